@@ -36,7 +36,7 @@ pub(crate) struct Apply {
     /// Also remove the topics, configs, members, rules, quotas and levels that the file lacks.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Let --prune delete topics, and unset retention, cleanup.policy and dead-letter topics. Records can be lost for good.
+    /// Let --prune delete topics and archives, and unset configs that keep records or backups. Records can be lost for good.
     #[arg(long, requires = "prune")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]

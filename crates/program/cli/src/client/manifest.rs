@@ -2,29 +2,36 @@
 //!
 //! ```text
 //!   gateway, kafka ──► Manifest ──► write ──► file ──► read ──► Manifest ─┐
-//!                          └─────────────────────────────────────────────┴─► plan ──► steps
+//!                          └─────────────────────────────────────────────┴─► plan ──► check ──► steps
 //! ```
 
+mod catalogue;
+mod check;
+mod defaults;
 mod gateway;
 mod kafka;
+mod loss;
 mod plan;
 mod read;
+mod rights;
 mod steps;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
 use serde_json::json;
 use thalweg_metadata_core::access::{Membership, QuotaEntity, QuotaKind, Rule};
-use thalweg_types::TopicName;
+use thalweg_notation::hidden;
+use thalweg_types::{ErrorCode, TopicName};
 
 use self::plan::Step;
-use crate::arguments::OutputFormat;
 use crate::arguments::manifest::{Apply, Export, Section};
 use crate::arguments::quota::DEFAULT;
 use crate::arguments::values::Bootstrap;
+use crate::arguments::{Kafka, OutputFormat};
 use crate::client::{Failure, Server, output};
+use crate::pipes::Stdout;
 
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -54,14 +61,21 @@ struct Topic {
 }
 
 pub(crate) async fn export(bootstrap: &Bootstrap, arguments: Export) -> Result<(), Failure> {
-    let sections = arguments.sections.chosen();
-    let (mut manifest, mut left_out) = match &arguments.kafka.addresses {
+    let Export { sections: only, kafka: Kafka { addresses, mechanism } } = arguments;
+    let sections = only.chosen();
+    let (mut manifest, mut left_out) = match &addresses {
         Some(addresses) => {
-            let mechanism = arguments.kafka.mechanism.as_deref();
-            kafka::manifest(bootstrap, addresses, mechanism, &sections).await?
+            kafka::manifest(bootstrap, addresses, mechanism.as_deref(), &sections).await?
         }
         None => (gateway::manifest(&Server::at(bootstrap)?, &sections).await?, Vec::new()),
     };
+    for (section, what) in
+        [(Section::Roles, "roles"), (Section::Compatibility, "compatibility levels")]
+    {
+        if addresses.is_some() && only.names(section) {
+            left_out.push(format!("{what}: the Kafka protocol has none"));
+        }
+    }
     manifest.quotas.retain(|(entity, kind), _| {
         let is_ambiguous = entity.parts().iter().any(|(_, name)| name.as_deref() == Some(DEFAULT));
         if is_ambiguous {
@@ -69,59 +83,89 @@ pub(crate) async fn export(bootstrap: &Bootstrap, arguments: Export) -> Result<(
         }
         !is_ambiguous
     });
-    let mut out = io::stdout().lock();
     for reason in left_out {
-        let reason = thalweg_notation::hidden::escaped(&reason, &[]);
+        let reason = hidden::escaped(&reason, &[]);
         eprintln!("thalweg: left out: {reason}");
-        writeln!(out, "# Left out: {reason}")?;
+        writeln!(Stdout, "# Left out: {reason}")?;
     }
-    out.write_all(write::text(&manifest).as_bytes())?;
-    Ok(out.flush()?)
+    Ok(Stdout.write_all(write::text(&manifest).as_bytes())?)
 }
 
 pub(crate) async fn apply(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), Failure> {
-    let in_file = |reason| Failure::Usage(format!("{}: {reason}", arguments.file.display()));
-    let text = thalweg_settings::text::read(&arguments.file, FILE_BYTES_MAX)
+    let Apply { file, sections: only, dry_run, prune, accept_data_loss, output } = arguments;
+    let in_file = |reason| Failure::Usage(format!("{}: {reason}", file.display()));
+    let text = thalweg_settings::text::read(&file, FILE_BYTES_MAX)
         .map_err(|error| in_file(error.to_string()))?;
-    let (wanted, lines) = read::manifest(&text).map_err(in_file)?;
-    if arguments.prune && wanted == Manifest::default() {
+    let read::File { manifest: wanted, lines, warnings } = read::file(&text).map_err(in_file)?;
+    warnings.into_iter().for_each(|warning| warn(&in_file(warning).to_string()));
+    if prune && wanted == Manifest::default() {
         return Err(in_file("it is empty, so --prune would remove everything".to_owned()));
     }
     // Reading a section takes a right, which the owner of a file without it need not have.
-    let mut sections = arguments.sections.chosen();
+    let mut sections = only.chosen();
     // A file of release 0.3.0 has no groups, and must not take the queues' configs away.
-    let is_pruned = |section| section != Section::Groups || arguments.sections.names(section);
-    sections.retain(|section| arguments.prune && is_pruned(*section) || wanted.has(*section));
+    let is_pruned = |section| section != Section::Groups || only.names(section);
+    sections.retain(|section| prune && is_pruned(*section) || wanted.has(*section));
     let server = Server::at(bootstrap)?;
     let present = gateway::manifest(&server, &sections).await?;
     let of_topic = |name: &TopicName, reason: String| {
         in_file(format!("line {}: topic {name}: {reason}; nothing was changed", lines[name]))
     };
-    let mut steps = plan::steps(&present, &wanted, arguments.prune)
+    let archives = prune && archives_by_default(&server, &sections, &wanted).await?;
+    let mut steps = plan::steps(&present, &wanted, prune, archives)
         .map_err(|(name, reason)| of_topic(&name, reason))?;
     steps.retain(|step| sections.contains(&step.section()));
-    for step in &steps {
-        match (steps::check(&server, step).await, step.topic()) {
-            (Ok(()), _) => {}
-            (Err(Failure::Refused { error, .. }), Some(name)) => {
-                return Err(of_topic(name, error.to_string()));
-            }
-            (Err(failure), _) => {
-                return Err(Failure::Incomplete(format!("{step}: {failure}; nothing was changed")));
-            }
-        }
+    let check::Verdict { refused, mut forbidden } =
+        check::plan(&server, &present, &mut steps).await?;
+    // Whoever reviews a change needs its plan, and often may not carry it out.
+    if let Some((step, failure)) = forbidden.first().filter(|_| dry_run) {
+        let count = output::counted(forbidden.len(), "step");
+        warn(&format!(
+            "the plan is not fully checked: you may not take {count}, such as \"{step}\": {failure}"
+        ));
+        forbidden.clear();
+    }
+    if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {
+        return Err(match (failure, step.topic()) {
+            (Failure::Refused { error, .. }, Some(name)) => of_topic(name, error.to_string()),
+            (failure, _) => Failure::Incomplete(format!("{step}: {failure}; nothing was changed")),
+        });
     }
     let losing = steps.iter().filter(|step| step.may_lose_records());
-    let mut held = losing.filter(|_| !arguments.accept_data_loss && !arguments.dry_run);
+    let mut held = losing.filter(|_| !accept_data_loss);
     let first_held = held.next();
-    run(&server, &steps, arguments.dry_run || first_held.is_some(), arguments.output.format)
-        .await?;
-    first_held.map_or(Ok(()), |step| {
-        Err(Failure::Incomplete(format!(
-            "nothing was changed: {} can delete records, such as \"{step}\"; add --accept-data-loss",
-            output::counted(1 + held.count(), "step")
-        )))
-    })
+    run(&server, &steps, dry_run || first_held.is_some(), output.format).await?;
+    let Some(step) = first_held else { return Ok(()) };
+    let count = output::counted(1 + held.count(), "step");
+    let reason = format!("{count} can delete records, such as \"{step}\"; add --accept-data-loss");
+    if dry_run {
+        warn(&reason);
+        return Ok(());
+    }
+    Err(Failure::Incomplete(format!("nothing was changed: {reason}")))
+}
+
+/// Whether new topics get an archive once `--prune` is done.
+async fn archives_by_default(
+    server: &Server,
+    sections: &[Section],
+    wanted: &Manifest,
+) -> Result<bool, Failure> {
+    let is_on = |manifest: &Manifest| {
+        manifest.configs.get(defaults::ARCHIVES).is_some_and(|it| it == "true")
+    };
+    if sections.contains(&Section::Configs) || !sections.contains(&Section::Topics) {
+        return Ok(is_on(wanted));
+    }
+    match gateway::manifest(server, &[Section::Configs]).await {
+        // In doubt, an archive stays.
+        Err(failure) if failure.is(ErrorCode::ClusterAuthorizationFailed) => Ok(true),
+        present => Ok(is_on(&present?)),
+    }
+}
+
+fn warn(text: &str) {
+    eprintln!("thalweg: {}", hidden::escaped(text, &[]));
 }
 
 /// Text names each step as it ends, so an interrupted run has told what it did.
@@ -146,15 +190,15 @@ async fn run(
             },
         };
         if format == OutputFormat::Table {
-            let line = thalweg_notation::hidden::escaped(&step.to_string(), &[]);
-            // Whoever stops reading must not stop the run half way, with exit code 0.
-            writeln!(io::stdout(), "{result:<8} {line}").ok();
+            let line = hidden::escaped(&step.to_string(), &[]);
+            // A full disk under the output must not stop the run half way.
+            writeln!(Stdout, "{result:<8} {line}").ok();
         }
         facts.push(json!({ "step": step.to_string(), "result": result }));
     }
     let written = match format {
         OutputFormat::Json => output::write_json(&facts),
-        OutputFormat::Table if steps.is_empty() => writeln!(io::stdout(), "nothing to change"),
+        OutputFormat::Table if steps.is_empty() => writeln!(Stdout, "nothing to change"),
         OutputFormat::Table => Ok(()),
     };
     failure.map_or_else(|| Ok(written?), Err)

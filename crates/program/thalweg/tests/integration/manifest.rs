@@ -91,16 +91,78 @@ fn only_prune_removes_and_a_refusal_changes_nothing() {
 }
 
 #[test]
-fn a_step_that_fails_ends_the_run_and_every_step_is_told() {
+fn what_would_stop_a_run_half_way_is_found_before_it() {
     let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     let directory = tempfile::tempdir().unwrap();
-    // Each name is valid alone, but the two would collide in metrics.
-    let topics = ["a", "b.c", "b_c", "d"].map(|name| format!("[[topics]]\nname = '{name}'\n"));
-    let file = saved(directory.path(), topics.concat());
-    let steps = shell.json_with_code(&format!("apply {file}"), 1);
-    let results: Vec<_> = steps.as_array().unwrap().iter().map(|step| &step["result"]).collect();
-    assert_eq!(results, ["done", "done", "failed", "skipped"]);
-    assert_eq!(shell.ok("export").matches("[[topics]]").count(), 2);
+    let apply = |text: &str| format!("apply {}", saved(directory.path(), text));
+    shell.ok("schema mode frozen --set READONLY");
+    let first = "[[topics]]\nname = 'a'\n";
+    for (rest, code, told) in [
+        // Each name is valid alone, but the two would collide in metrics.
+        ("[[topics]]\nname = 'b.c'\n[[topics]]\nname = 'b_c'", 2, "line 5: topic b_c: "),
+        (
+            "[configs]\nthalweg.remote.storage.default = true\n[[topics]]\nname = 'z'\nconfigs.local.retention.ms = '8d'",
+            2,
+            "line 5: topic z: ",
+        ),
+        (
+            "configs.max.compaction.lag.ms = 5\n[configs]\nlog.cleaner.min.compaction.lag.ms = 9",
+            2,
+            "must be at most",
+        ),
+        ("[[compatibility]]\nsubject = 'frozen'\nlevel = 'FULL'", 1, "its mode is READONLY"),
+    ] {
+        assert_says(
+            &shell.fails(&format!("{} --dry-run", apply(&format!("{first}{rest}"))), code),
+            told,
+        );
+    }
+    // This topic is valid only with the default that the same file sets.
+    shell.ok(&apply("[configs]\nthalweg.remote.storage.default = true\nlog.retention.ms = '30d'\n[[topics]]\nname = 'z'\nconfigs.local.retention.ms = '8d'"));
+}
+
+#[test]
+fn nothing_is_lost_that_the_file_does_not_name() {
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let apply = |text: &str| format!("apply {} --prune", saved(directory.path(), text));
+    let topic = "[[topics]]\nname = 'a'\nconfigs.remote.log.delete.on.disable = true\n";
+    let archived = format!("{topic}[configs]\nthalweg.remote.storage.default = true\n");
+    shell.ok(&apply(&archived));
+    for only in ["", "--only topics"] {
+        assert_eq!(shell.ok(&format!("{} {only}", apply(&archived))), "nothing to change\n");
+    }
+    let held = "remote.storage.enable true -> (unset)\"; add --accept-data-loss";
+    assert_says(&shell.fails(&apply(topic), 1), held);
+    assert_says(&shell.fails(&format!("{} --dry-run", apply(topic)), 0), held);
+
+    let shielded =
+        archived.replace("[configs]", "configs.retention.ms = -1\n[configs]\nlog.retention.ms = 1");
+    assert!(shell.ok(&apply(&shielded)).starts_with("done     change topic a, retention.ms"));
+
+    let rule = |host| {
+        format!("{shielded}[[rules]]\nprincipal = '*'\ndeny = 'all'\ntopic = 'a'\nhost = '{host}'")
+    };
+    shell.ok(&apply(&rule("10.0.0.1")));
+    assert_eq!(shell.ok(&apply(&rule("10.0.0.1/32"))), "nothing to change\n");
+}
+
+#[test]
+fn the_defaults_in_the_settings_of_brokers_come_along() {
+    let settings = [("broker.log.retention_ms", "2592000000"), ("broker.num_partitions", "2")];
+    let Some((server, shell)) = Shell::standalone(&settings) else { return };
+    shell.ok("topic create t");
+    let export = format!("export --kafka {}", server.kafka());
+    let all = shell.ok(&export);
+    assert_says(&all, "[configs]\n\"log.retention.ms\" = \"2592000000\"\n");
+    assert_says(
+        &all,
+        "# Left out: brokers' num.partitions=2: see the setting broker.num_partitions",
+    );
+    assert_says(
+        &shell.ok(&format!("{export} --only topics")),
+        "configs.\"retention.ms\" = \"2592000000\"",
+    );
 }
 
 #[test]
@@ -110,6 +172,7 @@ fn what_is_set_up_in_apache_kafka_moves_in() {
     let settings = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS"),
+        ("log.roll.hours", "2"),
     ];
     let (Some(kafka), Some(tools)) = (ApacheKafka::start(test, &settings), KafkaTools::find(test))
     else {
@@ -133,8 +196,11 @@ fn what_is_set_up_in_apache_kafka_moves_in() {
     let (file, exported) =
         (fs::read_to_string(directory.path().join("kafka.toml")).unwrap(), shell.ok("export"));
     assert!(file.starts_with("# Left out: ") && file.ends_with(&exported), "{file}\n{exported}");
+    assert_says(&file, "super.users");
+    assert!(!exported.contains("min.insync.replicas"), "{exported}");
     for moved in [
         "\"log.retention.ms\" = \"9000\"",
+        "\"log.roll.ms\" = \"7200000\"",
         "partitions = 2",
         "configs.\"retention.ms\" = \"5000\"",
         "allow = [\"Read\"]\ntopic = \"t\"\nprefix = true",

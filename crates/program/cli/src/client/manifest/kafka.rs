@@ -1,16 +1,17 @@
 //! What is set up in any Kafka cluster, as far as Thalweg can take it.
 
-use std::collections::BTreeMap;
+mod configs;
 
 use thalweg_client::admin::{
-    Acl, AclFilter, Admin, ConfigEntry, ConfigResource, ConfigSource, GroupType, PatternType,
-    Permission, QuotaName,
+    Acl, AclFilter, Admin, ConfigResource, ConfigSource, GroupType, PatternType, Permission,
+    QuotaName,
 };
 use thalweg_metadata_core::access::{self, QuotaKind, Rule};
-use thalweg_metadata_core::config::{InvalidConfig, cluster_value, group_value, topic_value};
 use thalweg_types::{ErrorCode, TopicName};
 
-use super::{Configs, Manifest, Topic, entity_of};
+use self::configs::{LeftOut, described};
+use super::catalogue::OF_GROUPS;
+use super::{Manifest, Topic, entity_of};
 use crate::arguments::manifest::Section;
 use crate::arguments::values::Bootstrap;
 use crate::client::Failure;
@@ -22,7 +23,7 @@ const TOPICS_PER_CALL: usize = 200;
 struct Reader {
     admin: Admin,
     manifest: Manifest,
-    left_out: Vec<String>,
+    left_out: LeftOut,
 }
 
 /// Also returns what is left out, each with its reason.
@@ -33,8 +34,12 @@ pub(super) async fn manifest(
     sections: &[Section],
 ) -> Result<(Manifest, Vec<String>), Failure> {
     let client = direct::builder(addresses, mechanism, bootstrap)?.connect().await?;
-    let mut reader =
-        Reader { admin: client.admin(), manifest: Manifest::default(), left_out: Vec::new() };
+    let mut reader = Reader {
+        admin: client.admin(),
+        manifest: Manifest::default(),
+        left_out: LeftOut::default(),
+    };
+    // The configs come before the topics, which go by them.
     for section in sections {
         match section {
             Section::Configs => reader.cluster_configs().await?,
@@ -46,16 +51,23 @@ pub(super) async fn manifest(
             Section::Quotas => reader.quotas().await?,
         }
     }
-    Ok((reader.manifest, reader.left_out))
+    Ok((reader.manifest, Vec::from_iter(reader.left_out.0)))
 }
 
 impl Reader {
     async fn cluster_configs(&mut self) -> Result<(), Failure> {
-        let described = self.admin.describe_configs(&[ConfigResource::AllBrokers]).await.all()?;
-        for entries in described.into_values() {
-            let source = ConfigSource::AllBrokers;
-            self.manifest.configs = self.configs("all brokers", entries, source, cluster_value);
+        let all = self.admin.describe_configs(&[ConfigResource::AllBrokers]).await.all()?;
+        let all = described(all.into_values().next().unwrap_or_default());
+        let mut brokers = Vec::new();
+        for node in self.admin.describe_cluster().await?.nodes {
+            match self.admin.describe_configs(&[ConfigResource::Broker(node.id)]).await.all() {
+                Ok(found) => brokers.extend(found.into_values().map(described)),
+                Err(error) => {
+                    self.left_out.add(format!("the configs of broker {}: {error}", node.id))
+                }
+            }
         }
+        self.manifest.configs = self.left_out.of_cluster(&all, &brokers);
         Ok(())
     }
 
@@ -66,18 +78,29 @@ impl Reader {
         for topics in listed.chunks(TOPICS_PER_CALL) {
             let resources: Vec<_> =
                 topics.iter().map(|it| ConfigResource::topic(&it.name)).collect();
-            let mut described = self.admin.describe_configs(&resources).await.all()?;
+            let mut found = self.admin.describe_configs(&resources).await.all()?;
             for (topic, resource) in topics.iter().zip(&resources) {
                 let name = TopicName::new(&topic.name)
                     .map_err(|error| Failure::Protocol(error.to_string()))?;
-                let entries = described.remove(resource).unwrap_or_default();
+                let entries = described(found.remove(resource).unwrap_or_default());
                 // A partition that is being moved lists more replicas than it will have.
-                let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min();
-                let whose = format!("topic {name}");
+                let counts = topic.partitions.iter().map(|it| it.replicas.len());
+                let (replicas, most) = (counts.clone().min(), counts.max());
+                if let Some(most) = most.filter(|_| most != replicas) {
+                    self.left_out.add(format!(
+                        "topic {name}: only some of its partitions have {most} replicas"
+                    ));
+                }
+                let cluster = &self.manifest.configs;
                 let topic = Topic {
                     partitions: topic.partitions.len().try_into().ok(),
                     replication_factor: replicas.and_then(|count| count.try_into().ok()),
-                    configs: self.configs(&whose, entries, ConfigSource::Resource, topic_value),
+                    configs: self.left_out.of_topic(
+                        name.as_str(),
+                        replicas.unwrap_or(0),
+                        &entries,
+                        cluster,
+                    ),
                 };
                 self.manifest.topics.insert(name, topic);
             }
@@ -88,57 +111,46 @@ impl Reader {
     /// Only the groups of Kafka 4's protocols have configs, so an older cluster is not asked.
     async fn groups(&mut self) -> Result<(), Failure> {
         let mut listed = self.admin.list_groups().await?;
-        listed.retain(|it| matches!(it.group_type, GroupType::Consumer | GroupType::Share));
+        listed.retain(|it| it.group_type != GroupType::Classic);
         for group in listed {
             let whose = format!("group {}", group.id);
             let resources = [ConfigResource::Group(group.id.clone())];
             match self.admin.describe_configs(&resources).await.all() {
-                Ok(described) => {
-                    let entries = described.into_values().next().unwrap_or_default();
+                Ok(found) => {
+                    let entries = described(found.into_values().next().unwrap_or_default());
                     let configs =
-                        self.configs(&whose, entries, ConfigSource::Resource, group_value);
+                        self.left_out.set_at(ConfigSource::Resource, &whose, &entries, &OF_GROUPS);
                     self.manifest
                         .groups
                         .extend((!configs.is_empty()).then_some((group.id, configs)));
                 }
-                Err(error) => self.left_out.push(format!("{whose}: {error}")),
+                Err(error) => self.left_out.add(format!("{whose}: {error}")),
             }
         }
         Ok(())
     }
 
-    fn configs(
-        &mut self,
-        whose: &str,
-        entries: BTreeMap<String, ConfigEntry>,
-        source: ConfigSource,
-        stored: fn(&str, &str) -> Result<String, InvalidConfig>,
-    ) -> Configs {
-        let mut configs = Configs::new();
-        for (name, entry) in entries.into_iter().filter(|(_, entry)| entry.source == source) {
-            match entry.value.filter(|_| !entry.is_sensitive).map(|value| stored(&name, &value)) {
-                Some(Ok(value)) => drop(configs.insert(name, value)),
-                Some(Err(reason)) => self.left_out.push(format!("{whose}: {reason}")),
-                None => self.left_out.push(format!("{whose}: config {name} is a secret")),
-            }
-        }
-        configs
-    }
-
     async fn rules(&mut self) -> Result<(), Failure> {
         let acls = match self.admin.describe_acls(&AclFilter::default()).await {
             Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => {
-                self.left_out.push("rules: the cluster enforces none, and lists none".to_owned());
+                self.left_out.add("rules: the cluster enforces none, and lists none".to_owned());
                 Vec::new()
             }
             listed => listed?,
         };
+        // A cluster without SCRAM, or an older one, refuses the call and has no users to lose.
+        let users = Vec::from_iter(self.admin.list_users().await.unwrap_or_default().into_keys());
+        if !users.is_empty() {
+            let users = users.join(", ");
+            self.left_out
+                .add(format!("users {users}: a password cannot be read; see `thalweg user add`"));
+        }
         for acl in acls {
             match rule(&acl) {
                 Ok(rule) => drop(self.manifest.rules.insert(rule)),
                 Err(reason) => {
                     let Acl { permission, principal, operation, resource, name, .. } = acl;
-                    self.left_out.push(format!(
+                    self.left_out.add(format!(
                         "{permission:?} {principal} {operation} on {resource} {name:?}: {reason}"
                     ));
                 }
@@ -165,7 +177,7 @@ impl Reader {
                     Ok(quota) => drop(self.manifest.quotas.insert(quota, rate)),
                     Err(reason) => {
                         let whose: Vec<_> = names.iter().flatten().flatten().collect();
-                        self.left_out.push(format!("{name} of {whose:?}: {reason}"));
+                        self.left_out.add(format!("{name} of {whose:?}: {reason}"));
                     }
                 }
             }

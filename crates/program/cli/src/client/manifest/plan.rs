@@ -4,15 +4,19 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use thalweg_metadata_core::access::{Membership, Permission, QuotaEntity, QuotaKind, Rule};
+use thalweg_metadata_core::Error;
+use thalweg_metadata_core::access::{
+    Membership, Permission, QuotaEntity, QuotaKind, Rule, RuleFilter,
+};
 use thalweg_types::TopicName;
 
-use super::{Configs, Manifest, Topic};
+use super::loss::{ARCHIVE, keeps_records};
+use super::{Configs, Manifest, Topic, defaults};
 use crate::arguments::config::Resource;
 use crate::arguments::manifest::Section;
 
 /// One call to the cluster.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) enum Step {
     CreateTopic(TopicName, Topic),
     AddPartitions {
@@ -33,7 +37,7 @@ pub(super) enum Step {
 }
 
 /// `None` is unset.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Difference<K, V> {
     pub(super) key: K,
     pub(super) from: Option<V>,
@@ -43,64 +47,115 @@ pub(super) struct Difference<K, V> {
 /// Topics, rules and members are removed last, so a run that fails has not taken them away early. A config is unset in the same step as
 /// the other configs of its resource. Rules that deny are added before those that allow, and removed after them.
 ///
+/// `archives_by_default` says whether new topics get an archive once the plan is carried out.
+///
 /// # Errors
 /// The topic that no step can make as wanted, and why.
 pub(super) fn steps(
     present: &Manifest,
     wanted: &Manifest,
     prune: bool,
+    archives_by_default: bool,
 ) -> Result<Vec<Step>, (TopicName, String)> {
-    let alter = |resource, from: &Configs, to: &Configs| {
-        let differences = differences(from, to, prune);
-        (!differences.is_empty()).then_some(Step::AlterConfigs(resource, differences))
-    };
+    let Manifest { configs, topics, groups, members, rules, quotas, levels } = wanted;
+    check_names(present, topics)?;
     let is_deny = |rule: &&Rule| rule.permission == Permission::Deny;
-    let (denying, allowing): (Vec<_>, Vec<_>) =
-        wanted.rules.difference(&present.rules).partition(is_deny);
+    let (denying, allowing): (Vec<_>, Vec<_>) = lacking(rules, &present.rules).partition(is_deny);
     let mut steps: Vec<_> =
         denying.into_iter().chain(allowing).cloned().map(Step::AddRule).collect();
-    steps.extend(wanted.members.difference(&present.members).cloned().map(Step::AddMember));
-    steps.extend(alter(Resource::AllBrokers, &present.configs, &wanted.configs));
+    steps.extend(members.difference(&present.members).cloned().map(Step::AddMember));
+    let defaults = differences(&present.configs, configs, prune);
+    let mut of_topics = Vec::new();
     // A topic of a section that was not read looks new, and its step is dropped with the section.
-    for (name, topic) in &wanted.topics {
+    for (name, topic) in topics {
         let Some(existing) = present.topics.get(name) else {
-            steps.push(Step::CreateTopic(name.clone(), topic.clone()));
+            of_topics.push(Step::CreateTopic(name.clone(), topic.clone()));
             continue;
         };
-        steps.extend(growth(name, existing, topic).map_err(|reason| (name.clone(), reason))?);
-        steps.extend(alter(Resource::Topic(name.clone()), &existing.configs, &topic.configs));
+        of_topics.extend(growth(name, existing, topic).map_err(|reason| (name.clone(), reason))?);
+        let mut changes = differences(&existing.configs, &topic.configs, prune);
+        // The cluster has written that config, as it would again for this file.
+        changes.retain(|it| {
+            !(archives_by_default
+                && it.key == ARCHIVE
+                && it.to.is_none()
+                && it.from.as_deref() == Some("true"))
+        });
+        let turn = if must_precede(&changes, &defaults) { &mut steps } else { &mut of_topics };
+        turn.extend(alter(Resource::Topic(name.clone()), changes));
     }
+    steps.extend(alter(Resource::AllBrokers, defaults));
+    steps.extend(of_topics);
     let none = Configs::new();
-    for name in wanted.groups.keys().chain(present.groups.keys()).collect::<BTreeSet<_>>() {
+    for name in groups.keys().chain(present.groups.keys()).collect::<BTreeSet<_>>() {
         let [from, to] = [present, wanted].map(|it| it.groups.get(name).unwrap_or(&none));
-        steps.extend(alter(Resource::Group(name.clone()), from, to));
+        steps.extend(alter(Resource::Group(name.clone()), differences(from, to, prune)));
     }
-    steps.extend(
-        differences(&present.quotas, &wanted.quotas, prune).into_iter().map(Step::AlterQuota),
-    );
-    steps.extend(
-        differences(&present.levels, &wanted.levels, prune).into_iter().map(Step::AlterLevel),
-    );
+    steps.extend(differences(&present.quotas, quotas, prune).into_iter().map(Step::AlterQuota));
+    steps.extend(differences(&present.levels, levels, prune).into_iter().map(Step::AlterLevel));
     if prune {
-        let topics = present.topics.keys().filter(|name| !wanted.topics.contains_key(*name));
-        steps.extend(topics.cloned().map(Step::DeleteTopic));
+        let gone = present.topics.keys().filter(|name| !topics.contains_key(*name));
+        steps.extend(gone.cloned().map(Step::DeleteTopic));
         let (denying, allowing): (Vec<_>, Vec<_>) =
-            present.rules.difference(&wanted.rules).partition(is_deny);
+            lacking(&present.rules, rules).partition(is_deny);
         steps.extend(allowing.into_iter().chain(denying).cloned().map(Step::RemoveRule));
-        steps.extend(present.members.difference(&wanted.members).cloned().map(Step::RemoveMember));
+        steps.extend(present.members.difference(members).cloned().map(Step::RemoveMember));
     }
     Ok(steps)
 }
 
+fn alter(resource: Resource, changes: Vec<Difference<String, String>>) -> Option<Step> {
+    (!changes.is_empty()).then_some(Step::AlterConfigs(resource, changes))
+}
+
+/// The cluster is asked about each new topic alone, so it cannot see that two of them collide.
+fn check_names(
+    present: &Manifest,
+    topics: &BTreeMap<TopicName, Topic>,
+) -> Result<(), (TopicName, String)> {
+    let mut by_folded = BTreeMap::new();
+    for name in topics.keys().filter(|name| !present.topics.contains_key(*name)) {
+        if let Some(existing) = by_folded.insert(name.folded(), name).cloned() {
+            let error = Error::CollidingTopicName { name: name.clone(), existing };
+            return Err((name.clone(), error.to_string()));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a topic's changes shield it from a new default. That must not hold even for a moment, because it may delete records at once.
+fn must_precede(
+    changes: &[Difference<String, String>],
+    defaults: &[Difference<String, String>],
+) -> bool {
+    changes.iter().any(|Difference { key, from, to }| {
+        let is_shield = from.is_none() && to.as_ref().is_some_and(|to| keeps_records(key, to));
+        is_shield && defaults.iter().any(|default| defaults::name_for(key) == Some(&default.key))
+    })
+}
+
+/// Those of `rules` that `others` lack. A host has several spellings, and the removal of one takes them all.
+fn lacking<'a>(
+    rules: &'a BTreeSet<Rule>,
+    others: &'a BTreeSet<Rule>,
+) -> impl Iterator<Item = &'a Rule> {
+    let with_host: Vec<_> = others.iter().filter(|other| !other.host.is_any()).collect();
+    rules.difference(others).filter(move |rule| {
+        let same = RuleFilter::from(*rule);
+        rule.host.is_any() || !with_host.iter().any(|other| same.matches(other))
+    })
+}
+
 fn growth(name: &TopicName, present: &Topic, wanted: &Topic) -> Result<Option<Step>, String> {
-    if let Some((from, to)) = present.replication_factor.zip(wanted.replication_factor)
+    let Topic { partitions, replication_factor, configs: _ } = *wanted;
+    if let Some((from, to)) = present.replication_factor.zip(replication_factor)
         && from != to
     {
         return Err(format!(
             "its replication factor is {from}, not {to}; change that with thalweg cluster reassign"
         ));
     }
-    let Some((from, to)) = present.partitions.zip(wanted.partitions) else { return Ok(None) };
+    let Some((from, to)) = present.partitions.zip(partitions) else { return Ok(None) };
     match to.cmp(&from) {
         Ordering::Less => Err(format!("it has {from} partitions, and none can be removed")),
         Ordering::Equal => Ok(None),
@@ -136,23 +191,6 @@ impl Step {
             | Self::AddPartitions { .. }
             | Self::AlterConfigs(Resource::Topic(_), _)
             | Self::DeleteTopic(_) => Section::Topics,
-        }
-    }
-
-    /// Whether it loses records because the file lacks something. When retention or the cleanup policy is unset, a default that keeps less
-    /// may apply at once. A queue without a dead-letter topic drops what it gives up.
-    pub(super) fn may_lose_records(&self) -> bool {
-        let keeps_records = |name: &str| {
-            name.contains("retention.")
-                || name.ends_with("cleanup.policy")
-                || name == "errors.deadletterqueue.topic.name"
-        };
-        match self {
-            Self::DeleteTopic(_) => true,
-            Self::AlterConfigs(_, all) => {
-                all.iter().any(|it| it.to.is_none() && keeps_records(&it.key))
-            }
-            _ => false,
         }
     }
 

@@ -5,7 +5,6 @@ mod fields;
 use std::collections::BTreeMap;
 
 use thalweg_metadata_core::access::{Host, Membership, Pattern, Permission, QuotaKind, Rule};
-use thalweg_metadata_core::config::{InvalidConfig, cluster_value, group_value, topic_value};
 use thalweg_notation::rights::principal;
 use thalweg_notation::units::{quota_rate, without_unit};
 use thalweg_registry_core::{Level, check_subject};
@@ -13,29 +12,40 @@ use thalweg_types::TopicName;
 use thalweg_types::access::{CLUSTER_RESOURCE_NAME, ResourceType};
 
 use self::fields::{Field, Fields, Mistake};
+use super::catalogue::{Catalogue, OF_BROKERS, OF_GROUPS, OF_TOPICS, why_without_effect};
 use super::write::resource_key;
 use super::{Configs, Manifest, Topic, entity_of};
 use crate::arguments::access::rights::Verb;
 use crate::arguments::access::role_name;
 use crate::arguments::quota::DEFAULT;
 
-/// Where each topic begins, for what only the cluster can refuse.
-pub(super) type Lines = BTreeMap<TopicName, usize>;
-
-pub(super) fn manifest(text: &str) -> Result<(Manifest, Lines), String> {
-    let line_ends: Vec<_> = memchr::memchr_iter(b'\n', text.as_bytes()).collect();
-    let line = |at: usize| 1 + line_ends.partition_point(|end| *end < at);
-    let (manifest, mut starts) =
-        parse(text).map_err(|Mistake { at, reason }| format!("line {}: {reason}", line(at)))?;
-    starts.values_mut().for_each(|at| *at = line(*at));
-    Ok((manifest, starts))
+pub(super) struct File {
+    pub(super) manifest: Manifest,
+    /// Where each topic begins, for what only the cluster can refuse.
+    pub(super) lines: BTreeMap<TopicName, usize>,
+    /// What the file says to no effect.
+    pub(super) warnings: Vec<String>,
 }
 
-fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> {
+pub(super) fn file(text: &str) -> Result<File, String> {
+    let line_ends: Vec<_> = memchr::memchr_iter(b'\n', text.as_bytes()).collect();
+    let line = |at: usize| 1 + line_ends.partition_point(|end| *end < at);
+    let told = |Mistake { at, reason }| format!("line {}: {reason}", line(at));
+    let mut idle = Vec::new();
+    let (manifest, mut lines) = parse(text, &mut idle).map_err(told)?;
+    lines.values_mut().for_each(|at| *at = line(*at));
+    Ok(File { manifest, lines, warnings: idle.into_iter().map(told).collect() })
+}
+
+/// `idle` gets what is valid but has no effect.
+fn parse(
+    text: &str,
+    idle: &mut Vec<Mistake>,
+) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> {
     let mut file = Fields::parse(text)?;
     file.allow_only(&["configs", "topics", "groups", "roles", "rules", "quotas", "compatibility"])?;
     let (mut manifest, mut starts) = (Manifest::default(), BTreeMap::new());
-    manifest.configs = configs(file.take("configs"), cluster_value)?;
+    manifest.configs = configs(file.take("configs"), &OF_BROKERS, idle)?;
     for mut fields in file.blocks("topics")? {
         fields.allow_only(&["name", "partitions", "replication_factor", "configs"])?;
         let name = fields.require("name")?.read(|name| TopicName::new(name.trim()))?;
@@ -48,7 +58,7 @@ fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> 
                 .take("replication_factor")
                 .map(|it| it.read(count))
                 .transpose()?,
-            configs: configs(fields.take("configs"), topic_value)?,
+            configs: configs(fields.take("configs"), &OF_TOPICS, idle)?,
         };
         manifest.topics.insert(name, topic);
     }
@@ -58,7 +68,11 @@ fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> 
             "" => Err("it is empty"),
             _ => Ok(name.to_owned()),
         })?;
-        if manifest.groups.insert(name, configs(fields.take("configs"), group_value)?).is_some() {
+        if manifest
+            .groups
+            .insert(name, configs(fields.take("configs"), &OF_GROUPS, idle)?)
+            .is_some()
+        {
             return Err(fields.mistake("this group is also listed further up"));
         }
     }
@@ -72,7 +86,7 @@ fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> 
         }
     }
     for fields in file.blocks("rules")? {
-        manifest.rules.extend(rules(fields)?);
+        manifest.rules.extend(rules(fields, idle)?);
     }
     for fields in file.blocks("quotas")? {
         quotas(fields, &mut manifest)?;
@@ -92,14 +106,17 @@ fn parse(text: &str) -> Result<(Manifest, BTreeMap<TopicName, usize>), Mistake> 
 
 fn configs(
     table: Option<Field<'_>>,
-    stored: fn(&str, &str) -> Result<String, InvalidConfig>,
+    catalogue: &Catalogue,
+    idle: &mut Vec<Mistake>,
 ) -> Result<Configs, Mistake> {
     let mut configs = Configs::new();
     for (name, field) in table.map(Field::leaves).transpose()?.unwrap_or_default() {
         let items = field.clone().items().into_iter().map(|item| item.text());
         let value = items.collect::<Result<Vec<_>, _>>()?.join(",");
         let value = without_unit(&name, value.trim()).map_err(|reason| field.mistake(reason))?;
-        let value = stored(&name, &value).map_err(|reason| field.mistake(reason))?;
+        let value = (catalogue.stored)(&name, &value).map_err(|reason| field.mistake(reason))?;
+        let reason = (catalogue.find)(&name).and_then(why_without_effect);
+        idle.extend(reason.map(|reason| field.mistake(format!("it has no effect: {reason}"))));
         if configs.insert(name.clone(), value).is_some() {
             return Err(field.mistake(format!("config {name} is given twice")));
         }
@@ -107,7 +124,7 @@ fn configs(
     Ok(configs)
 }
 
-fn rules(mut fields: Fields<'_>) -> Result<Vec<Rule>, Mistake> {
+fn rules(mut fields: Fields<'_>, idle: &mut Vec<Mistake>) -> Result<Vec<Rule>, Mistake> {
     let resource_keys = ResourceType::ALL.map(resource_key);
     let keys = ["principal", "allow", "deny", "prefix", "host"].into_iter();
     fields.allow_only(&keys.chain(resource_keys.iter().map(String::as_str)).collect::<Vec<_>>())?;
@@ -151,6 +168,11 @@ fn rules(mut fields: Fields<'_>) -> Result<Vec<Rule>, Mistake> {
             ));
         }
     }
+    let unused =
+        named.iter().filter(|(resource, ..)| rules.iter().all(|it| it.resource != *resource));
+    idle.extend(unused.map(|(.., place)| {
+        place.mistake("it has no effect: no operation of this rule applies to it")
+    }));
     if rules.is_empty() { Err(fields.mistake("the rule has no operation")) } else { Ok(rules) }
 }
 

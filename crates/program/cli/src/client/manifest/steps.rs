@@ -1,24 +1,44 @@
 //! The call behind each step of a plan.
 
+use std::time::Duration;
+
 use thalweg_metadata_core::access::{Membership, QuotaEntity};
 use thalweg_metadata_feed::rights::from_rule;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::config_change::{Change, Unset};
 use thalweg_proto::common::v1::ErrorDetail;
-use thalweg_proto::registry::v1::AlterSettingsRequest;
+use thalweg_proto::registry::v1::{AlterSettingsRequest, DescribeSettingsRequest};
 use thalweg_proto::security::v1 as security;
+use thalweg_registry_core::Mode;
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::{ResourceType, Right};
 
 use super::ENTITY_PARTS;
 use super::plan::{Difference, Step};
 use crate::client::{Failure, Server, config};
 
-/// Asks the cluster whether it would take the step, where it has a way to ask.
+const THROTTLED_PAUSE: Duration = Duration::from_millis(500);
+
+/// Asks the cluster whether it would take the step now.
 pub(super) async fn check(server: &Server, step: &Step) -> Result<(), Failure> {
-    call(server, step, true).await
+    patiently(server, step, true).await
 }
 
 pub(super) async fn take(server: &Server, step: &Step) -> Result<(), Failure> {
-    call(server, step, false).await
+    patiently(server, step, false).await
+}
+
+/// A quota slows the run, but must not end it. A throttled call has changed nothing.
+async fn patiently(server: &Server, step: &Step, validate_only: bool) -> Result<(), Failure> {
+    loop {
+        match call(server, step, validate_only).await {
+            Err(failure) if failure.is(ErrorCode::ThrottlingQuotaExceeded) => {
+                tokio::time::sleep(THROTTLED_PAUSE).await;
+            }
+            outcome => return outcome,
+        }
+    }
 }
 
 async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), Failure> {
@@ -61,7 +81,12 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             };
             server.answer(security.alter_quotas(request).await).map(drop)
         }
-        _ if validate_only => Ok(()),
+        // The calls below cannot only validate.
+        Step::AlterLevel(level) if validate_only => {
+            check_right(server, step.right()).await?;
+            check_writable(server, &level.key).await
+        }
+        _ if validate_only => check_right(server, step.right()).await,
         Step::AlterLevel(Difference { key, to, .. }) => {
             let (subject, level) = (key.clone(), Some(to.clone().unwrap_or_default()));
             let request = AlterSettingsRequest { subject, level, ..Default::default() };
@@ -88,6 +113,36 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             let request = admin::DeleteTopicsRequest { names, topic_ids, now: false };
             only(server.answer(admin.delete_topics(request).await)?.topics, |it| it.error)
         }
+    }
+}
+
+async fn check_right(server: &Server, right: Right<'_>) -> Result<(), Failure> {
+    let request = security::ExplainRequest {
+        operation: right.operation.code().into(),
+        resource_type: right.resource.code().into(),
+        name: right.name.to_owned(),
+        ..Default::default()
+    };
+    let answer = server.answer(server.security().explain(request).await)?;
+    if answer.allowed || answer.mode() != security::Mode::On {
+        return Ok(());
+    }
+    let code = match right.resource {
+        ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
+        _ => ErrorCode::ClusterAuthorizationFailed,
+    };
+    Err(Failure::Refused {
+        what: String::new(),
+        error: Error::new(code, answer.reason).not_applied(),
+    })
+}
+
+async fn check_writable(server: &Server, subject: &str) -> Result<(), Failure> {
+    let request = DescribeSettingsRequest { subject: subject.to_owned(), with_all: false };
+    let settings = server.answer(server.registry().describe_settings(request).await)?.effective;
+    match settings.and_then(|it| it.mode.parse().ok()) {
+        Some(mode @ Mode::ReadOnly) => Err(Failure::Incomplete(format!("its mode is {mode}"))),
+        _ => Ok(()),
     }
 }
 

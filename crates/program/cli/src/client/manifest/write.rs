@@ -7,39 +7,39 @@ use thalweg_notation::hidden::is_hidden;
 use thalweg_types::access::{Operation, ResourceType};
 use toml::Value;
 
-use super::{Configs, Manifest};
+use super::{Configs, Manifest, Topic};
 use crate::arguments::quota::DEFAULT;
 
 pub(super) fn text(manifest: &Manifest) -> String {
+    let Manifest { configs: defaults, topics, groups, members, rules, quotas, levels } = manifest;
     let mut blocks = Vec::new();
-    if !manifest.configs.is_empty() {
-        blocks.push(format!("[configs]\n{}", configs("", &manifest.configs)));
+    if !defaults.is_empty() {
+        blocks.push(format!("[configs]\n{}", configs("", defaults)));
     }
-    for (name, topic) in &manifest.topics {
-        let counts =
-            [("partitions", topic.partitions), ("replication_factor", topic.replication_factor)];
+    for (name, Topic { partitions, replication_factor, configs: own }) in topics {
+        let counts = [("partitions", *partitions), ("replication_factor", *replication_factor)];
         let counts: String =
             counts.into_iter().filter_map(|(key, count)| Some(line(key, count?))).collect();
-        let (name, configs) = (line("name", name.as_str()), configs("configs.", &topic.configs));
+        let (name, configs) = (line("name", name.as_str()), configs("configs.", own));
         blocks.push(format!("[[topics]]\n{name}{counts}{configs}"));
     }
-    for (name, own) in &manifest.groups {
+    for (name, own) in groups {
         let (name, configs) = (line("name", name.as_str()), configs("configs.", own));
         blocks.push(format!("[[groups]]\n{name}{configs}"));
     }
-    let roles = manifest.members.iter().map(|it| (it.role.as_str(), it.member.as_str()));
+    let roles = members.iter().map(|it| (it.role.as_str(), it.member.as_str()));
     for (role, members) in grouped(roles) {
         blocks.push(format!("[[roles]]\n{}{}", line("name", role), line("members", members)));
     }
     // Rules that differ only in their operation share a block, and those of a principal stand together.
-    let rules = manifest.rules.iter().map(|rule| {
+    let rules = rules.iter().map(|rule| {
         let shared = Rule { operation: Operation::All, ..rule.clone() };
         ((&rule.principal, shared), rule.operation.to_string())
     });
     blocks.extend(
         grouped(rules).into_iter().map(|((_, shared), operations)| rule(&shared, operations)),
     );
-    let quotas = manifest.quotas.iter().map(|((entity, kind), rate)| (entity, (kind, *rate)));
+    let quotas = quotas.iter().map(|((entity, kind), rate)| (entity, (kind, *rate)));
     for (entity, rates) in grouped(quotas) {
         let mut block = "[[quotas]]\n".to_owned();
         for (part, name) in entity.parts() {
@@ -52,7 +52,7 @@ pub(super) fn text(manifest: &Manifest) -> String {
         }
         blocks.push(block);
     }
-    for (subject, level) in &manifest.levels {
+    for (subject, level) in levels {
         let subject =
             if subject.is_empty() { String::new() } else { line("subject", subject.as_str()) };
         blocks.push(format!("[[compatibility]]\n{subject}{}", line("level", level.as_str())));

@@ -288,3 +288,35 @@ fn an_admin_opens_what_no_rule_names_and_any_rule_closes_it() {
         events.matches("set-allow-everyone").count() == 3
     });
 }
+
+#[test]
+fn a_plan_that_changes_rights_passes_only_if_it_can_be_carried_out() {
+    let Some(terminal) = SecureServer::start("security::apply").map(Terminal) else { return };
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let apply = |text: &str, flags: &str| {
+        fs::write(&file, text).unwrap();
+        format!("apply {} {flags}", file.path().display())
+    };
+    terminal.json("user add ci");
+    terminal.json("acl allow ci describe,describe-configs --topic * --cluster");
+    let topic = "[[topics]]\nname = 'orders'\n";
+    let reviewed = terminal.run("ci", &apply(topic, "--dry-run"));
+    assert!(reviewed.stderr.contains("you may not take 1 step"), "{}", reviewed.stderr);
+    assert_eq!(reviewed.expect_success(), "planned  create topic orders\n");
+    terminal.refused(ADMIN, &apply(topic, "--prune --dry-run"), "this would leave no admin");
+
+    terminal.json("acl allow ci alter,create --cluster");
+    let deny = "[[rules]]\nprincipal = '*'\ndeny = 'create'\ncluster = true";
+    terminal.refused(
+        "ci",
+        &apply(&format!("{topic}{deny}"), "--dry-run"),
+        "after the steps before it",
+    );
+    let admins = "[[roles]]\nname = 'admin'\nmembers = 'ci'";
+    terminal.refused("ci", &apply(admins, "--dry-run"), "only a member of the role admin");
+
+    // The admin resigns only when all else is done.
+    terminal.json("role add staff zoe");
+    let done = terminal.run(ADMIN, &apply(admins, "--prune --only roles")).expect_success();
+    assert!(done.ends_with(&format!("remove User:{ADMIN} from role admin\n")), "{done}");
+}

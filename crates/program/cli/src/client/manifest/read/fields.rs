@@ -115,7 +115,7 @@ impl Field<'_> {
         let mut leaves = Vec::new();
         for field in fields(table) {
             let name = field.key.clone();
-            if matches!(field.value, DeValue::Table(_)) {
+            if matches!(&field.value, DeValue::Table(below) if !below.is_empty()) {
                 let below = field.leaves()?.into_iter();
                 leaves.extend(below.map(|(rest, leaf)| (format!("{name}.{rest}"), leaf)));
             } else {

@@ -42,9 +42,26 @@ consumer_byte_rate = 1e19
 request_percentage = 0.5
 "#;
 
+fn manifest(text: &str) -> Result<Manifest, String> {
+    file(text).map(|file| file.manifest)
+}
+
+#[test]
+fn what_has_no_effect_is_told_with_its_line() {
+    let text = "[configs]\nlog.preallocate = true\n[[rules]]\nprincipal = 'a'\nallow = 'produce'\ntopic = 't'\ngroup = 'g'";
+    assert_eq!(
+        file(text).unwrap().warnings,
+        [
+            "line 2: log.preallocate: it has no effect: segment files grow as they are written",
+            "line 7: group: it has no effect: no operation of this rule applies to it",
+        ]
+    );
+}
+
 #[test]
 fn what_is_read_is_written_again_unchanged() {
-    let (read, lines) = manifest(CLEAN).unwrap();
+    let File { manifest: read, lines, warnings } = file(CLEAN).unwrap();
+    assert!(warnings.is_empty(), "{warnings:?}");
     assert_eq!(write::text(&read), CLEAN);
     assert_eq!(lines.into_values().collect::<Vec<_>>(), [4]);
 }
@@ -52,7 +69,7 @@ fn what_is_read_is_written_again_unchanged() {
 #[test]
 fn a_name_that_would_reorder_its_line_is_written_with_escapes() {
     let text = "[[roles]]\nname = \"staff\"\nmembers = [\"User:a\\u202E\\u0022b\"]\n";
-    assert_eq!(write::text(&manifest(text).unwrap().0), text);
+    assert_eq!(write::text(&manifest(text).unwrap()), text);
 }
 
 #[test]
@@ -86,7 +103,7 @@ fn a_file_written_by_hand_means_the_same() {
         name = "Role:billing"
         members = ["alice", "group:staff"]
     "#;
-    assert_eq!(manifest(&by_hand.replace('\n', "\r\n")).unwrap().0, manifest(CLEAN).unwrap().0);
+    assert_eq!(manifest(&by_hand.replace('\n', "\r\n")).unwrap(), manifest(CLEAN).unwrap());
 }
 
 #[test]
@@ -106,6 +123,12 @@ fn a_mistake_is_told_with_its_line_and_cause() {
         ),
         ("\"retention.ms", "\"retension.ms", "line 8: retension.ms: unknown topic config name"),
         ("\"3600000\"", "\"7 days\"", "line 8: retention.ms: invalid value \"7 days\""),
+        (
+            "\"3600000\"",
+            "\"6M\"",
+            "line 8: retention.ms: invalid value \"6M\" for config retention.ms; M is no unit",
+        ),
+        ("\"3600000\"", "{}", "line 8: retention.ms: expected one text or number"),
         ("[[roles]]", "[[topics]]\nname = \"a.b\"\n[[roles]]", "line 10: topic a.b is also listed"),
         ("\"User:alice\"]", "\n\"Role:x\"]", "line 13: members: "),
         ("[\"Read\"]", "[\"Reed\"]", "line 16: allow: expected produce, consume"),
