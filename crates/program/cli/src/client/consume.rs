@@ -12,6 +12,7 @@ pub(crate) mod render;
 pub(crate) mod search;
 mod subscription;
 
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use thalweg_client::ConsumerBuilder;
 
 use crate::arguments::values::{Bootstrap, StartAt};
@@ -60,20 +61,32 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
 
 async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result<(), Failure> {
     let source = Source { client: &link.client, arguments };
-    let plan = plan::make(source, &link.topics).await?;
+    let (mut ranges, mut late) = plan::make(source, link).await?;
     if let Some(filter) = search::filter(&arguments.filter) {
-        return search::run(&Server::at(bootstrap)?, arguments, filter, plan).await;
+        return search::run(&Server::at(bootstrap)?, arguments, filter, ranges, late).await;
     }
-    if plan.values().all(|range| range.is_empty()) || arguments.count == Some(0) {
+    if arguments.count == Some(0) {
         return Ok(());
+    }
+    while !reading::has_offsets(&ranges) {
+        let Some(next) = late.try_next().await? else { return Ok(()) };
+        ranges = next;
     }
     let gateway = arguments.decode.then(|| Server::at(bootstrap)).transpose()?;
     let mut printer = Printer::begin(arguments, gateway.as_ref())?;
-    let mut reading = Reading::open(source, plan).await?;
-    while !printer.has_enough()
-        && let Some(records) = reading.next().await?
-    {
-        printer.print_all(&records)?;
+    let mut reading = Reading::open(source, ranges).await?;
+    while !printer.has_enough() {
+        tokio::select! {
+            biased;
+            // A partition that stays without a leader fails the command only when the others are printed.
+            Some(ranges) = late.next(), if arguments.follow || reading.is_done() => {
+                reading.add(source, ranges?).await?;
+            }
+            records = reading.next(), if !reading.is_done() => {
+                printer.print_all(&records?.unwrap_or_default())?;
+            }
+            else => break,
+        }
     }
     Ok(())
 }

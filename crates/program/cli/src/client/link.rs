@@ -8,15 +8,16 @@
 mod bridge;
 pub(super) mod direct;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_client::admin::NewTopic;
 use thalweg_client::{Client, ErrorKind};
+use thalweg_proto::admin::v1::TopicDescription;
 use thalweg_proto::security::v1::ExplainRequest;
 use thalweg_rpc::Error;
 use thalweg_types::access::{Operation, ResourceType};
-use thalweg_types::{ErrorCode, TopicName};
+use thalweg_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
 pub(crate) use self::bridge::{Bridge, Writing};
 use crate::arguments::Kafka;
@@ -26,10 +27,17 @@ use crate::client::{Failure, Server, topic};
 /// How many partitions each topic has.
 pub(crate) type PartitionCounts = BTreeMap<TopicName, usize>;
 
+pub(crate) type Partitions = BTreeSet<TopicPartition>;
+
+/// Whether each partition of a topic has a leader, by index.
+type Leaders = Vec<bool>;
+
 /// A client, and topics that exist.
 pub(crate) struct Link {
     pub(crate) client: Client,
     pub(crate) topics: PartitionCounts,
+    /// The partitions that had no leader when the link was opened.
+    pub(crate) leaderless: Partitions,
     /// `None` with `--kafka`.
     pub(crate) bridge: Option<Arc<Bridge>>,
 }
@@ -75,14 +83,13 @@ impl Link {
             }
             None => purpose.topics.to_vec(),
         };
-        let mut topics = PartitionCounts::new();
+        let (mut topics, mut leaderless) = (PartitionCounts::new(), Partitions::new());
         for name in names {
-            let counted = count_directly(&client, name.as_str(), purpose.creates_topic).await;
-            let count =
-                counted.map_err(|error| Failure::of_client(format!("topic {name}"), error))?;
-            topics.insert(name, count);
+            let leaders = leaders_directly(&client, &name, purpose.creates_topic).await?;
+            leaderless.extend(without_leader(&name, &leaders));
+            topics.insert(name, leaders.len());
         }
-        Ok(Self { client, topics, bridge: None })
+        Ok(Self { client, topics, leaderless, bridge: None })
     }
 
     async fn through_gateway(server: Server, purpose: Purpose<'_>) -> Result<Self, Failure> {
@@ -93,13 +100,30 @@ impl Link {
             )?,
             None => purpose.topics.to_vec(),
         };
-        let mut topics = PartitionCounts::new();
+        let (mut topics, mut leaderless) = (PartitionCounts::new(), Partitions::new());
         for name in names {
-            let count = count_through_gateway(&server, &name, &purpose).await?;
-            topics.insert(name, count);
+            let leaders = leaders_through_gateway(&server, &name, &purpose).await?;
+            leaderless.extend(without_leader(&name, &leaders));
+            topics.insert(name, leaders.len());
         }
         let bridge = Bridge::new(server, topics.clone(), purpose.writing);
-        Ok(Self { client: bridge.connect().await?, topics, bridge: Some(bridge) })
+        Ok(Self { client: bridge.connect().await?, topics, leaderless, bridge: Some(bridge) })
+    }
+
+    /// Those of `partitions` that have no leader now.
+    pub(crate) async fn still_leaderless(
+        &self,
+        partitions: &Partitions,
+    ) -> Result<Partitions, Failure> {
+        let mut found = Partitions::new();
+        for name in partitions.iter().map(|at| &at.topic).collect::<BTreeSet<_>>() {
+            let leaders = match &self.bridge {
+                Some(bridge) => leaders_of(&bridge.server.describe_topic(name.as_str()).await?),
+                None => leaders_directly(&self.client, name, false).await?,
+            };
+            found.extend(without_leader(name, &leaders).filter(|at| partitions.contains(at)));
+        }
+        Ok(found)
     }
 
     /// Of all its topics together.
@@ -134,12 +158,22 @@ fn matching(
     }
 }
 
-async fn count_directly(
+fn without_leader(topic: &TopicName, leaders: &[bool]) -> impl Iterator<Item = TopicPartition> {
+    let indexes = (0..).zip(leaders).filter(|(_, has_leader)| !**has_leader);
+    indexes
+        .map(|(index, _)| TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) })
+}
+
+fn leaders_of(topic: &TopicDescription) -> Leaders {
+    topic.partitions.iter().map(|partition| partition.leader >= 0).collect()
+}
+
+async fn leaders_directly(
     client: &Client,
-    name: &str,
+    topic: &TopicName,
     creates_topic: bool,
-) -> Result<usize, thalweg_client::Error> {
-    let admin = client.admin();
+) -> Result<Leaders, Failure> {
+    let (admin, name) = (client.admin(), topic.as_str());
     let described = match admin.describe_topics(&[name]).await.all() {
         Err(error) if creates_topic && error.kind == ErrorKind::UnknownTopic => {
             match admin.create_topics(&[NewTopic::new(name)]).await.all() {
@@ -149,15 +183,22 @@ async fn count_directly(
         }
         other => other,
     };
-    Ok(described?.values().map(|topic| topic.partitions.len()).sum())
+    let described =
+        described.map_err(|error| Failure::of_client(format!("topic {name}"), error))?;
+    Ok(described.values().flat_map(|it| &it.partitions).map(|it| it.leader.is_some()).collect())
 }
 
-async fn count_through_gateway(
+async fn leaders_through_gateway(
     server: &Server,
     name: &TopicName,
     purpose: &Purpose<'_>,
-) -> Result<usize, Failure> {
-    let described = match server.describe_led_topic(name.as_str()).await {
+) -> Result<Leaders, Failure> {
+    // A reader begins with the partitions that have a leader.
+    let described = match purpose.writing {
+        Some(_) => server.describe_led_topic(name.as_str()).await,
+        None => server.describe_topic(name.as_str()).await,
+    };
+    let described = match described {
         Err(failure) if purpose.creates_topic && failure.is(ErrorCode::UnknownTopicOrPartition) => {
             topic::create_one(server, topic::new_topic(name, None, None, Vec::new()), true).await?;
             server.describe_led_topic(name.as_str()).await?
@@ -169,7 +210,7 @@ async fn count_through_gateway(
     };
     match described.partitions.len() {
         0 => Err(Failure::Protocol(format!("topic {name} has no partitions"))),
-        count => Ok(count),
+        _ => Ok(leaders_of(&described)),
     }
 }
 

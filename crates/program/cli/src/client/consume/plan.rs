@@ -1,27 +1,83 @@
 //! Which partitions are read, from where, and up to where.
+//!
+//! A partition without a leader must not hold up the others, so it is planned when it has one.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
+use futures_util::stream::LocalBoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_client::admin::OffsetSpec;
 use thalweg_notation::start_of_last;
 use thalweg_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
+use tokio::time::{Instant, sleep};
 
 use super::reading::{Ranges, Reading, Source};
 use crate::arguments::Isolation;
 use crate::arguments::values::StartAt;
-use crate::client::Failure;
-use crate::client::link::PartitionCounts;
+use crate::client::link::{Link, PartitionCounts, Partitions};
+use crate::client::{Failure, LEADER_WAIT};
 
 /// Partitions whose last records are looked for at the same time.
 const SEARCHES_IN_FLIGHT_MAX: usize = 16;
 
+const LEADER_POLL: Duration = Duration::from_millis(250);
+
+/// A topic that was just created has no leaders for a moment, which is no news.
+const UNTOLD_WAIT: Duration = Duration::from_secs(1);
+
 type Offsets = BTreeMap<TopicPartition, Offset>;
 
-pub(super) async fn make(source: Source<'_>, topics: &PartitionCounts) -> Result<Ranges, Failure> {
+/// The ranges of the partitions that had no leader, as they get one. Without `--follow`, it fails if some stay without.
+pub(super) type Late<'a> = LocalBoxStream<'a, Result<Ranges, Failure>>;
+
+pub(super) async fn make<'a>(
+    source: Source<'a>,
+    link: &'a Link,
+) -> Result<(Ranges, Late<'a>), Failure> {
+    let since = Instant::now();
+    let (waiting, led): (Partitions, Partitions) =
+        wanted(source, &link.topics)?.into_iter().partition(|at| link.leaderless.contains(at));
+    let late = stream::try_unfold(waiting, move |waiting| async move {
+        if waiting.is_empty() {
+            return Ok(None);
+        }
+        let rest = wait_for_a_leader(link, &waiting, since, source.arguments.follow).await?;
+        Ok(Some((ranges(source, &waiting - &rest).await?, rest)))
+    });
+    Ok((ranges(source, led).await?, late.fuse().boxed_local()))
+}
+
+/// Returns the partitions that still have none.
+async fn wait_for_a_leader(
+    link: &Link,
+    waiting: &Partitions,
+    since: Instant,
+    is_patient: bool,
+) -> Result<Partitions, Failure> {
+    let names = waiting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let mut is_told = false;
+    loop {
+        let rest = link.still_leaderless(waiting).await?;
+        if rest.len() < waiting.len() {
+            return Ok(rest);
+        }
+        if !is_patient && since.elapsed() > LEADER_WAIT {
+            return Err(Failure::Incomplete(format!(
+                "no leader, so nothing was read from {names}"
+            )));
+        }
+        if since.elapsed() > UNTOLD_WAIT && !std::mem::replace(&mut is_told, true) {
+            eprintln!("thalweg: waiting for a leader of {names}");
+        }
+        sleep(LEADER_POLL).await;
+    }
+}
+
+fn wanted(source: Source<'_>, topics: &PartitionCounts) -> Result<Partitions, Failure> {
     let arguments = source.arguments;
-    let mut wanted = Vec::new();
+    let mut wanted = Partitions::new();
     for (topic, count) in topics {
         let known: Vec<i32> = (0..).take(*count).collect();
         if let Some(absent) = arguments.partitions.iter().find(|index| !known.contains(index)) {
@@ -33,6 +89,14 @@ pub(super) async fn make(source: Source<'_>, topics: &PartitionCounts) -> Result
             partition: PartitionIndex(*index),
         };
         wanted.extend(indexes.iter().map(at));
+    }
+    Ok(wanted)
+}
+
+async fn ranges(source: Source<'_>, partitions: Partitions) -> Result<Ranges, Failure> {
+    let (arguments, wanted) = (source.arguments, Vec::from_iter(partitions));
+    if wanted.is_empty() {
+        return Ok(Ranges::new());
     }
     let starts = find(source, &wanted, arguments.from).await?;
     let mut ends = Vec::new();

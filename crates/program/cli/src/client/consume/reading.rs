@@ -26,26 +26,46 @@ pub(super) struct Source<'a> {
 
 pub(super) struct Reading {
     consumer: Consumer,
-    /// The partitions that are not done.
-    ends: BTreeMap<TopicPartition, Offset>,
+    /// What is left of the partitions that are not done.
+    ranges: Ranges,
+}
+
+pub(super) fn has_offsets(ranges: &Ranges) -> bool {
+    ranges.values().any(|range| !range.is_empty())
 }
 
 impl Reading {
     /// At least one range must not be empty.
-    pub(super) async fn open(source: Source<'_>, ranges: Ranges) -> Result<Self, Failure> {
-        let open = ranges.into_iter().filter(|(_, range)| !range.is_empty());
-        let (from, ends): (Vec<_>, BTreeMap<_, _>) = open
-            .map(|(at, range)| ((at.clone(), Position::Offset(range.start)), (at, range.end)))
-            .unzip();
+    pub(super) async fn open(source: Source<'_>, mut ranges: Ranges) -> Result<Self, Failure> {
+        ranges.retain(|_, range| !range.is_empty());
+        let from: Vec<_> =
+            ranges.iter().map(|(at, range)| (at.clone(), Position::Offset(range.start))).collect();
         let reader = super::configured(source.client.reader(), source.arguments)?;
         let consumer = reader.set("auto.offset.reset", "none")?.partitions(&from).build().await?;
-        Ok(Self { consumer, ends })
+        Ok(Self { consumer, ranges })
+    }
+
+    /// Goes on where it is, with these partitions too.
+    pub(super) async fn add(
+        &mut self,
+        source: Source<'_>,
+        mut ranges: Ranges,
+    ) -> Result<(), Failure> {
+        if has_offsets(&ranges) {
+            ranges.append(&mut self.ranges);
+            *self = Self::open(source, ranges).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.ranges.is_empty()
     }
 
     /// The next records within their ranges. `None` when every range is done.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Record>>, Failure> {
-        while !self.ends.is_empty() {
-            if self.ends.values().all(|end| *end == Offset::MAX) {
+        while !self.is_done() {
+            if self.ranges.values().all(|range| range.end == Offset::MAX) {
                 let records = self.consumer.poll().await?;
                 return Ok(Some(self.within_ranges(records)));
             }
@@ -59,8 +79,10 @@ impl Reading {
 
     fn within_ranges(&mut self, records: impl IntoIterator<Item = Record>) -> Vec<Record> {
         let wanted = records.into_iter().filter(|record| {
-            let Some(&end) = self.ends.get(&record.partition) else { return false };
-            if record.offset.0 + 1 >= end.0 {
+            let Some(range) = self.ranges.get_mut(&record.partition) else { return false };
+            range.start = Offset(record.offset.0 + 1);
+            let end = range.end;
+            if range.is_empty() {
                 self.finish(&record.partition);
             }
             record.offset < end
@@ -69,8 +91,8 @@ impl Reading {
     }
 
     async fn check_positions(&mut self) -> Result<(), Failure> {
-        for (partition, end) in self.ends.clone() {
-            if self.consumer.control().position(&partition).await? >= end {
+        for (partition, range) in self.ranges.clone() {
+            if self.consumer.control().position(&partition).await? >= range.end {
                 self.finish(&partition);
             }
         }
@@ -78,7 +100,7 @@ impl Reading {
     }
 
     fn finish(&mut self, partition: &TopicPartition) {
-        self.ends.remove(partition);
+        self.ranges.remove(partition);
         self.consumer.control().pause(std::slice::from_ref(partition));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::CLIENT_ID_HEADER;
@@ -9,6 +10,7 @@ use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::MetadataValue;
 
+use super::plan::Late;
 use super::printer::Printer;
 use super::reading::Ranges;
 use crate::arguments::{Consume, Filter, Isolation};
@@ -38,20 +40,14 @@ pub(super) async fn run(
     arguments: &Consume,
     filter: proto::RecordFilter,
     plan: Ranges,
+    mut late: Late<'_>,
 ) -> Result<(), Failure> {
-    let ranges = plan.into_iter().map(|(at, offsets)| proto::SearchRange {
-        topic: at.topic.to_string(),
-        partition: at.partition.0,
-        start_offset: offsets.start.0,
-        end_offset: Some(offsets.end.0),
-        error: None,
-    });
     let isolation = match arguments.isolation {
         Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
         Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
     };
     let mut request = proto::SearchRequest {
-        ranges: ranges.collect(),
+        ranges: on_the_wire(plan).collect(),
         filter: Some(filter),
         max_records: arguments.count.unwrap_or(u64::MAX).clamp(1, RECORDS_PER_CALL) as u32,
         max_bytes: BYTES_PER_CALL,
@@ -61,8 +57,17 @@ pub(super) async fn run(
         ..Default::default()
     };
     let (mut printer, mut undecided) = (Printer::begin(arguments, Some(server))?, 0);
-    while !request.ranges.is_empty() && !printer.has_enough() {
-        let page = next_page(server, &request).await?;
+    while !printer.has_enough() {
+        let is_done = request.ranges.is_empty();
+        let page = tokio::select! {
+            biased;
+            Some(ranges) = late.next(), if arguments.follow || is_done => {
+                request.ranges.extend(on_the_wire(ranges?));
+                continue;
+            }
+            page = next_page(server, &request), if !is_done => page?,
+            else => break,
+        };
         for found in &page.records {
             if let Some(record) = found.record.as_ref().filter(|_| !printer.has_enough()) {
                 printer.print((&found.topic, found.partition), &record.into())?;
@@ -85,6 +90,16 @@ pub(super) async fn run(
         );
     }
     Ok(())
+}
+
+fn on_the_wire(ranges: Ranges) -> impl Iterator<Item = proto::SearchRange> {
+    ranges.into_iter().map(|(at, offsets)| proto::SearchRange {
+        topic: at.topic.to_string(),
+        partition: at.partition.0,
+        start_offset: offsets.start.0,
+        end_offset: Some(offsets.end.0),
+        error: None,
+    })
 }
 
 /// A partition that fails stays among the remaining ranges, so it is tried again with the next page.

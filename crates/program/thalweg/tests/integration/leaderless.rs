@@ -1,0 +1,49 @@
+//! `consume` on a topic of which one partition has no leader.
+
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{Cluster, Operator as _, Shape, finish, wait_until};
+
+use crate::shell::{Shell, assert_says};
+
+#[test]
+fn the_other_partitions_are_printed_and_it_is_taken_up_when_it_returns() {
+    let Some(mut cluster) =
+        Cluster::start("a partition without a leader", &Shape::new(1, 2, 1).short_sessions())
+    else {
+        return;
+    };
+    let shell = Shell(cluster.grpc(1));
+    shell.ok("topic create t --partitions 2 --replication-factor 1");
+    for partition in 0..2 {
+        let line = format!("value {partition}");
+        finish(&mut shell.command(&format!("produce t -p {partition}")), line.as_bytes())
+            .expect_success();
+    }
+    let holder = Party::Broker(
+        cluster.broker_with_id(cluster.partition("t", 1)["leader"].as_i64().unwrap()),
+    );
+    cluster.kill(holder);
+    wait_until("the partition has no leader", || cluster.partition("t", 1)["leader"] == -1);
+
+    let direct = format!("--kafka {}", cluster.gateway_bootstrap());
+    let ways = ["", "--contains value", &direct];
+    let start = |flags: String| {
+        let mut command = shell.command(&format!("consume t {flags}"));
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+    };
+    let followers = ways.map(|way| start(format!("{way} --follow --count 2")));
+    for reader in ways.map(|way| start(way.to_owned())) {
+        let ended = reader.wait_with_output().unwrap();
+        assert_eq!((ended.status.code(), &ended.stdout[..]), (Some(1), &b"value 0\n"[..]));
+        assert_says(&String::from_utf8_lossy(&ended.stderr), "nothing was read from t-1");
+    }
+    cluster.restart(holder);
+    for mut follower in followers {
+        let lines = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);
+        assert_eq!(Vec::from_iter(lines), ["value 0", "value 1"]);
+        assert!(follower.wait().unwrap().success());
+    }
+}
