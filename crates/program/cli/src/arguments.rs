@@ -274,6 +274,9 @@ pub(crate) enum Topic {
     Describe {
         #[arg(required = true)]
         names: Vec<TopicName>,
+        /// Show the columns of offsets and sizes also in a pipe or a file.
+        #[arg(long)]
+        wide: bool,
         #[command(flatten)]
         output: Output,
     },

@@ -55,7 +55,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     let producer = link.run(producer(&link, &arguments, &topic, batches.clone())).await?;
     let turns = Turns::new(link.partition_count(), arguments.batch_bytes as usize);
     let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition, turns);
-    let records = Records::new(&arguments, outlet, encoder);
+    let records = Records::new(&arguments, link.partition_count(), outlet, encoder);
     let reading = thread::Builder::new()
         .name("lines".to_owned())
         .spawn(move || lines::read_all(input, records))?;
@@ -79,10 +79,42 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     read.map_err(|error| named(error, arguments.file.as_deref()))
 }
 
+/// Refuses or names the options that the others leave without effect. Every field is listed, so that a new one must be considered here.
 fn check(arguments: &Produce) -> Result<(), Failure> {
-    let Produce { key_separator, record_key, tombstone, file, .. } = arguments;
-    let problem = match arguments.input {
-        _ if arguments.expected_offset.is_some() && arguments.acks == Acks::None => {
+    let Produce {
+        input,
+        file,
+        key_separator,
+        record_key,
+        tombstone,
+        encode_key,
+        expected_offset,
+        acks,
+        // These hold whatever else is given, or the parser refuses what they do not go with.
+        topic: _,
+        headers: _,
+        encode: _,
+        message: _,
+        partition: _,
+        compression: _,
+        batch_bytes: _,
+        delivery_timeout: _,
+        create_topic: _,
+        output: _,
+        kafka: _,
+    } = arguments;
+    let has_keys = *input == InputFormat::Json
+        || key_separator.is_some()
+        || record_key.is_some()
+        || *tombstone;
+    if encode_key.is_some() && !has_keys {
+        eprintln!(
+            "thalweg: --encode-key has no effect, because no record has a key; add \
+             --key-separator, --record-key or --input json"
+        );
+    }
+    let problem = match input {
+        _ if expected_offset.is_some() && *acks == Acks::None => {
             "--expected-offset cannot be used with --acks 0: it needs acknowledgements"
         }
         InputFormat::Json if key_separator.is_some() => {

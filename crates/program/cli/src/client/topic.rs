@@ -58,7 +58,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Fai
         }
         Topic::List { deleted: true, output, .. } => trash::list(&server, output.format).await,
         Topic::List { internal, output, .. } => list(&server, internal, output.format).await,
-        Topic::Describe { names, output } => describe::run(&server, &names, output.format).await,
+        Topic::Describe { names, wide, output } => {
+            describe::run(&server, &names, wide, output.format).await
+        }
         Topic::Compact(arguments) => compact::run(&server, &arguments).await,
         Topic::Scrub(arguments) => scrub::run(&server, &arguments).await,
         Topic::AddPartitions { name, partitions, output } => {

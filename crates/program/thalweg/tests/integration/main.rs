@@ -1,12 +1,14 @@
 //! The program as a shell runs it.
 
 mod client_commands;
+mod closed_pipes;
 mod cluster_command;
 mod compact_command;
 mod config_command;
 mod daily_commands;
 mod delete_command;
 mod kafka_flag;
+mod leaderless;
 mod log_commands;
 mod manifest;
 mod records_commands;

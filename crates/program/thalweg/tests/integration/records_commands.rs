@@ -148,6 +148,24 @@ fn a_pipe_gets_the_columns_that_scripts_rely_on() {
         "TOPIC PARTITION LEADER LEADER EPOCH REPLICAS IN SYNC CONFIGS"
     );
     assert!(heading(shell.at_terminal("topic describe t", b"")).contains("START END SIZE"));
+    assert!(heading(shell.ok("topic describe t --wide")).contains("START END SIZE"));
+    assert!(shell.at_terminal("topic describe t | cat", b"").contains("only with --wide"));
+}
+
+#[test]
+fn what_produce_does_not_honour_is_named_once() {
+    let Some(shell) = Shell::start() else { return };
+    shell.ok("topic create two --partitions 2");
+    shell.run("schema add t-key - --type avro", b"\"long\"").expect_success();
+    let placed = "{\"value\": {\"partition\": 1}}\n{\"value\": 1, \"partition\": 1}\n".repeat(2);
+    for (line, input, told) in [
+        ("produce t -K :", "a:b\nc\nd\n", "line 2 lacks the --key-separator"),
+        ("produce t --encode-key", "a\n", "--encode-key has no effect"),
+        ("produce two --input json", &placed, "line 2 has a `partition`, which is ignored"),
+    ] {
+        let said = shell.run(line, input.as_bytes()).stderr;
+        assert!(said.contains(told) && said.matches("thalweg: ").count() == 1, "{said}");
+    }
 }
 
 #[test]

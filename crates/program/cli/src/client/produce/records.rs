@@ -3,6 +3,8 @@
 use std::ops::Range;
 
 use memchr::memmem;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use thalweg_client::Header;
 use thalweg_notation::record_json::{self, Invalid, Parsed};
 
@@ -24,12 +26,20 @@ pub(super) struct Records {
     text: Text,
     line_number: u64,
     has_warned_of_seconds: bool,
+    has_warned_of_separator: bool,
+    /// Set until a warning is given, if records can land in another partition than their line names.
+    partition_member: Option<memmem::Finder<'static>>,
     outlet: Outlet,
     encoder: Option<Encoder>,
 }
 
 impl Records {
-    pub(super) fn new(arguments: &Produce, outlet: Outlet, encoder: Option<Encoder>) -> Self {
+    pub(super) fn new(
+        arguments: &Produce,
+        partition_count: usize,
+        outlet: Outlet,
+        encoder: Option<Encoder>,
+    ) -> Self {
         let separator = arguments.key_separator.as_ref();
         Self {
             format: match arguments.tombstone && arguments.record_key.is_some() {
@@ -43,6 +53,9 @@ impl Records {
             text: Text::default(),
             line_number: 1,
             has_warned_of_seconds: false,
+            has_warned_of_separator: false,
+            partition_member: (arguments.partition.is_none() && partition_count > 1)
+                .then(|| memmem::Finder::new(r#""partition""#)),
             outlet,
             encoder,
         }
@@ -80,6 +93,16 @@ impl Records {
                          is sent as a time in 1970, so retention may delete the record at once"
                     );
                 }
+                if self
+                    .partition_member
+                    .take_if(|member| names_partition(member, content))
+                    .is_some()
+                {
+                    eprintln!(
+                        "thalweg: line {number} has a `partition`, which is ignored; a record's key \
+                         or --partition chooses its partition"
+                    );
+                }
                 let own =
                     headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
                 let headers: Vec<_> = own.chain(common).collect();
@@ -113,6 +136,14 @@ impl Records {
                         (key, Some(value))
                     }
                 };
+                if key.is_none()
+                    && self.key_separator.is_some()
+                    && !std::mem::replace(&mut self.has_warned_of_separator, true)
+                {
+                    eprintln!(
+                        "thalweg: line {number} lacks the --key-separator, so it is sent without a key"
+                    );
+                }
                 let headers: Vec<_> = common.collect();
                 send(
                     &mut self.encoder,
@@ -153,6 +184,16 @@ fn send(
         Some(encoder) => encoder.push(line, outlet),
         None => outlet.push(line),
     }
+}
+
+/// The search spares most lines a second parse.
+fn names_partition(member: &memmem::Finder<'_>, line: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Place {
+        partition: Option<IgnoredAny>,
+    }
+    member.find(line).is_some()
+        && serde_json::from_slice(line).is_ok_and(|it: Place| it.partition.is_some())
 }
 
 fn parse_json(line: &[u8]) -> Result<Parsed<'_>, String> {

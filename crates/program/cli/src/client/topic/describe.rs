@@ -24,7 +24,7 @@ const QUERIES_PER_CALL: usize = 10_000;
 
 const HEADING: [&str; 7] =
     ["topic", "partition", "leader", "leader epoch", "replicas", "in sync", "configs"];
-const TERMINAL_HEADING: [&str; 10] = [
+const WIDE_HEADING: [&str; 10] = [
     "topic",
     "partition",
     "leader",
@@ -49,6 +49,7 @@ struct Logs {
 pub(super) async fn run(
     server: &Server,
     names: &[TopicName],
+    is_wide: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let request = proto::DescribeTopicsRequest {
@@ -70,12 +71,15 @@ pub(super) async fn run(
     }
     let logs = Logs::of(server, &known).await;
     let facts: Vec<_> = known.iter().map(|topic| description_facts(topic, &logs)).collect();
-    // Scripts read the columns by position, so only a terminal gets those of the logs.
-    let shown = io::stdout().is_terminal().then_some(&logs);
+    // Scripts read the columns by position, so a pipe gets those of the logs only on request.
+    let shown = (is_wide || io::stdout().is_terminal()).then_some(&logs);
     let rows = known.iter().flat_map(|topic| description_rows(topic, shown)).collect();
-    let heading: &[&str] = if shown.is_some() { &TERMINAL_HEADING } else { &HEADING };
+    let heading: &[&str] = if shown.is_some() { &WIDE_HEADING } else { &HEADING };
     if !known.is_empty() {
         output::write(format, &facts, heading, rows)?;
+        if shown.is_none() && format == OutputFormat::Table && io::stderr().is_terminal() {
+            eprintln!("thalweg: in a pipe, offsets and sizes are shown only with --wide");
+        }
     }
     match asked - known.len() {
         0 => Ok(()),
