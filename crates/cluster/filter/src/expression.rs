@@ -4,7 +4,9 @@
 //! loop, the work is then linear in the record. Each step of a loop asks for the variable [`IN_BUDGET`], which watches the thread's time.
 //! [`patterns`] have a budget of their own.
 
+mod characters;
 mod check;
+mod json;
 mod patterns;
 mod values;
 

@@ -9,8 +9,13 @@ use thalweg_schema::framing::{Framed, Part};
 
 /// Reads keys and values by the schemas that they name.
 pub trait Schemas: Send + Sync {
-    /// The error says why not.
-    fn decode(&self, framed: &Framed<'_>) -> Result<Decoded, String>;
+    /// The error says why not. `None` if the bytes only look as if they named a schema.
+    fn decode(
+        &self,
+        topic: &str,
+        part: Part,
+        framed: &Framed<'_>,
+    ) -> Option<Result<Decoded, String>>;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,15 +27,23 @@ pub struct Decoded {
 
 /// Cheap to clone. The default knows no schemas.
 #[derive(Clone, Default)]
-pub struct Decoders(Option<Arc<dyn Schemas>>);
+pub struct Decoders {
+    schemas: Option<Arc<dyn Schemas>>,
+    topic: Arc<str>,
+}
 
 impl Decoders {
     pub fn new(schemas: Arc<dyn Schemas>) -> Self {
-        Self(Some(schemas))
+        Self { schemas: Some(schemas), ..Self::default() }
     }
 
-    /// `None` for null, for text, and for bytes of an unknown format. An integer can look like the id of a schema, so an error is told only
-    /// if no guess fits.
+    /// For the records of one topic.
+    #[must_use]
+    pub fn of_topic(&self, topic: &str) -> Self {
+        Self { schemas: self.schemas.clone(), topic: topic.into() }
+    }
+
+    /// `None` for null, for text, and for bytes of an unknown format. An error is told only if no guess fits.
     pub fn decode(&self, part: Part, record: &Record<'_>) -> Option<Result<Decoded, String>> {
         match self.by_schema(part, record) {
             Some(Ok(decoded)) => Some(Ok(decoded)),
@@ -43,9 +56,9 @@ impl Decoders {
         part: Part,
         record: &Record<'_>,
     ) -> Option<Result<Decoded, String>> {
-        let (schemas, bytes) = (self.0.as_ref()?, bytes_of(part, record)?);
+        let (schemas, bytes) = (self.schemas.as_ref()?, bytes_of(part, record)?);
         let headers = record.headers.clone().map(|header| (header.key, header.value));
-        Some(schemas.decode(&Framed::of(part, bytes, headers)?))
+        schemas.decode(&self.topic, part, &Framed::of(part, bytes, headers)?)
     }
 }
 

@@ -97,6 +97,65 @@ fn text_is_found_anywhere_in_any_case_and_a_key_must_be_whole() {
 }
 
 #[test]
+fn text_is_found_however_json_has_escaped_it() {
+    let value = br#"{"a": "Z\u00FCrich \ud83d\ude00 x\/y a\u0026b \"q\"", "log": "{\"c\": \"Gen\\u00e8ve\"}"} \u12"#;
+    let finds = |text| judge(&Filter::new(None, text, "").unwrap(), b"k", Some(value));
+    for text in ["zÜrich", "😀", "x/y", "a&b", "\"q\"", "genève", r"Z\u00fc", r"\u12"] {
+        assert_eq!(finds(text), Ok(true), "{text}");
+    }
+    assert_eq!(finds("zurich"), Ok(false));
+}
+
+#[test]
+fn a_key_is_found_as_it_is_shown_only_if_that_is_asked_for() {
+    let filter = |or_decoded| Filter::new(Some(b"42"), "", "").unwrap().or_decoded_key(or_decoded);
+    for (key, is_text) in [(&42_i64.to_be_bytes()[..], false), (b"\0\0\0*", false), (b"42", true)] {
+        assert_eq!(judge(&filter(true), key, None), Ok(true));
+        assert_eq!(judge(&filter(false), key, None), Ok(is_text));
+    }
+    assert_eq!(judge(&filter(true), &43_i64.to_be_bytes(), None), Ok(false));
+}
+
+#[test]
+fn what_writers_add_to_json_hides_no_record() {
+    let value = br#"{"t": NaN, "s": "cut \ud83d", "big": 1e999, "low": -Infinity, "\u0069d": 7, "l": [{"]": "\"}"}]}"#;
+    for expression in [
+        "value.id == 7",
+        "size(value) == 6 && value.t != value.t && value.big > 1e308 && value.low < -1e308",
+        r#"value.s == 'cut \ufffd' && value.l[0][']'] == '"}'"#,
+    ] {
+        assert_eq!(evaluate(expression, value), Ok(true), "{expression}");
+    }
+    for text in ["[007]", "[inf]", "[1.2.3]", "[1,]", "[INFO] up", "{\"a\" 1}", "{\"a\": \"\\"] {
+        assert_eq!(evaluate("type(value) == string", text.as_bytes()), Ok(true), "{text}");
+    }
+    assert_eq!(evaluate("value[0] == 0.1", b"\x91\xca\x3d\xcc\xcc\xcd"), Ok(true));
+}
+
+#[test]
+fn all_numbers_add_and_patterns_match_whole_characters() {
+    for expression in [
+        "1u + 2u == 3u && 0 + (-9223372036854775807 - 1) < 0",
+        "value.matches('^Z.rich$') && value.matches('^.{6}$') && !value.matches('^.{7}$')",
+        "value.matches('^Z[uü]rich$') && value.matches('^Z[^a]rich$') && !value.matches('Z[^ü]')",
+        r"value.matches(r'^\w\W\w{4}$') && value.matches(r'^[\wà-ÿ]{6}$') && value.matches(r'^\S{6}$')",
+        r"value.matches('(?i)^[^]a]{6}$') && !value.matches('(?i)^[^z]') && !value.matches(r'[.]|\.')",
+        "value.matches('^.{1,1000}$')",
+    ] {
+        assert_eq!(evaluate(expression, "Zürich".as_bytes()), Ok(true), "{expression}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_fraction_equals_itself(number in -180.0..180.0_f64) {
+        let value = format!("[{number:?}, {number:.30}]");
+        let expression = format!("value.all(it, it == {number:?})");
+        prop_assert_eq!(evaluate(&expression, value.as_bytes()), Ok(true));
+    }
+}
+
+#[test]
 fn a_mistake_is_named_at_once_or_for_each_record() {
     for (expression, told) in [
         ("value.id = 7", "not valid CEL at column 10"),
@@ -172,7 +231,7 @@ fn a_slow_pattern_is_given_up_and_an_ordinary_one_reads_a_long_record() {
 proptest! {
     #[test]
     fn a_pattern_matches_what_the_crate_regex_matches(
-        pattern in r"\^?(\(?[ab.]\)?[*+?|]?|\[\^a\]|\\\\[bBdw]|\(\?i\)){0,6}\$?",
+        pattern in r"\^?(\(?[ab.]\)?[*+?|]?|\[\^a\]|\\\\[bdwW]|\(\?i\)){0,6}\$?",
         text in "[abA1 ä]{0,8}",
     ) {
         let plain = pattern.replace(r"\\", r"\");
@@ -180,7 +239,7 @@ proptest! {
         let filter = Filter::new(None, "", &format!("key.matches('{pattern}')"));
         prop_assert_eq!(
             filter.ok().map(|it| judge(&it, text.as_bytes(), None)),
-            expected.ok().map(|it| Ok(it.is_match(text.as_bytes())))
+            expected.ok().map(|it| Ok(it.is_match(text.replace('ä', "~").as_bytes())))
         );
     }
 }

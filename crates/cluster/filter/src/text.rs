@@ -1,12 +1,17 @@
-//! Finds text in a record, in any letter case and in linear time.
+//! Finds text in a record, in any letter case, behind JSON's escapes too, and in linear time.
 
+use memchr::memchr;
 use regex::bytes::{Regex, RegexBuilder};
 use thalweg_record::Record;
 use thalweg_schema::framing::Part;
 
+use crate::escapes::unescaped;
 use crate::{Decoders, Invalid};
 
 const TEXT_BYTES_MAX: usize = 256;
+
+/// A log shipper puts a line of JSON into a string, which escapes it once more.
+const ESCAPE_LEVELS_MAX: u32 = 3;
 
 pub(crate) struct Text(Regex);
 
@@ -29,10 +34,18 @@ impl Text {
             .into_iter()
             .chain(headers)
             .flatten()
-            .any(|it| self.0.is_match(it))
+            .any(|it| self.is_within(it, ESCAPE_LEVELS_MAX))
             || [Part::Key, Part::Value]
                 .into_iter()
                 .filter_map(|part| decoders.by_schema(part, record)?.ok())
-                .any(|decoded| self.0.is_match(decoded.json.as_bytes()))
+                .any(|decoded| self.is_within(decoded.json.as_bytes(), ESCAPE_LEVELS_MAX))
+    }
+
+    fn is_within(&self, bytes: &[u8], levels: u32) -> bool {
+        if self.0.is_match(bytes) {
+            return true;
+        }
+        let plain = (levels > 0 && memchr(b'\\', bytes).is_some()).then(|| unescaped(bytes));
+        plain.is_some_and(|plain| plain.len() < bytes.len() && self.is_within(&plain, levels - 1))
     }
 }

@@ -37,6 +37,8 @@ pub struct Produced {
     /// The timestamp its records were given, on topics that do so.
     pub log_append_time: Option<Timestamp>,
     pub log_start_offset: Offset,
+    /// An earlier attempt has stored a batch with its sequences.
+    pub duplicate: bool,
 }
 
 /// Positions to read from.

@@ -162,6 +162,7 @@ pub(crate) fn decode_produced(result: proto::AppendResult) -> Result<Produced, E
             base_offset: Offset(result.base_offset),
             log_append_time: result.log_append_time_ms.map(Timestamp),
             log_start_offset: Offset(result.log_start_offset),
+            duplicate: result.duplicate,
         }),
     }
 }

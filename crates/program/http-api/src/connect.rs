@@ -8,8 +8,9 @@ use bytes::{BufMut as _, Bytes};
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use prost::Message as _;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{
-    DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions,
+    DescriptorPool, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use thalweg_proto::stubs::DECODED_BYTES_MAX;
 use thalweg_rpc::Error;
@@ -19,7 +20,7 @@ use tower::ServiceExt as _;
 
 use crate::gateway::Gateway;
 use crate::limits::check_parsed_size;
-use crate::media::{self, ContentType, text};
+use crate::media::{self, ContentType};
 use crate::problem::Problem;
 use crate::query;
 use crate::server::Call;
@@ -28,6 +29,10 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 const JSON_RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 const TIMEOUT_HEADER: &str = "connect-timeout-ms";
+const VERSION_HEADER: &str = "connect-protocol-version";
+
+/// More than any request has.
+const DEPTH_MAX: u32 = 16;
 
 /// The most that `grpc-timeout` can say in milliseconds.
 const TIMEOUT_MS_MAX: u64 = 99_999_999;
@@ -63,10 +68,19 @@ pub(crate) async fn post(
     if !is_json && content_type.media_type != media::PROTOBUF {
         return Err(Problem::media("Content-Type must be application/json or application/proto"));
     }
-    let timeout_ms = text(&call.head.headers, TIMEOUT_HEADER);
+    let timeout_ms = call.heed.header(TIMEOUT_HEADER);
     let timeout_ms = timeout_ms.map(|ms| query::parse(TIMEOUT_HEADER, ms)).transpose()?;
+    if let Some(version) = call.heed.header(VERSION_HEADER).filter(|version| *version != "1") {
+        call.heed
+            .warn(format!("{VERSION_HEADER} is {version:.20}, and the answer is of version 1"));
+    }
     let body = limits.receive(call.head, body, REQUEST_BYTES_MAX).await?;
     if !is_json {
+        let bytes = body.clone();
+        let look = move || Ok(unknown_field(&method.input(), &bytes, DEPTH_MAX));
+        if let Some(field) = limits.convert(body.len(), look).await? {
+            call.heed.warn(format!("{field} is unknown to this release, and is ignored"));
+        }
         let answer = ask(call.gateway, call.head.uri.path(), &body, timeout_ms).await?;
         return Ok(call.place.respond(media::PROTOBUF, answer.into()));
     }
@@ -103,6 +117,26 @@ fn from_json(kind: MessageDescriptor, json: &str) -> Result<Vec<u8>, Problem> {
     let message = message.and_then(|message| reader.end().map(|()| message));
     let refuse = |why| Problem::input(format!("the body is not a {}: {why}", kind.name()));
     Ok(message.map_err(refuse)?.encode_to_vec())
+}
+
+/// Protobuf passes over unknown fields, so that a newer client can call an older server. Broken bytes are left for the call to refuse.
+fn unknown_field(kind: &MessageDescriptor, mut bytes: &[u8], levels: u32) -> Option<String> {
+    while !bytes.is_empty() {
+        let (number, wire_type) = decode_key(&mut bytes).ok()?;
+        let Some(field) = kind.get_field(number) else {
+            return Some(format!("field {number} of {}", kind.name()));
+        };
+        let mut content = bytes;
+        skip_field(wire_type, number, &mut bytes, DecodeContext::default()).ok()?;
+        if let (Kind::Message(inner), WireType::LengthDelimited) = (field.kind(), wire_type) {
+            let length = usize::try_from(decode_varint(&mut content).ok()?).ok()?;
+            let found = unknown_field(&inner, content.get(..length)?, levels.checked_sub(1)?);
+            if found.is_some() {
+                return found;
+            }
+        }
+    }
+    None
 }
 
 /// With the fields that have their default, so that a person sees partition 0 and offset 0.

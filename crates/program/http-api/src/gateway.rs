@@ -13,7 +13,7 @@ use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_rpc::stack::identify::refused;
 use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX};
 use thalweg_telemetry::ops::Client;
-use thalweg_types::access::Operation::Read;
+use thalweg_types::access::Operation;
 use thalweg_types::{Caller, ErrorCode};
 use tonic::body::Body;
 use tower::Service;
@@ -59,9 +59,9 @@ impl Gateway {
         })
     }
 
-    /// Of a topic that the user may read. Others do not learn whether it exists (S3).
-    pub(crate) fn partition_count(&self, topic: &str) -> Result<i32, Error> {
-        self.parts.authorizer.check(&self.caller, Read.on_topic(topic))?;
+    /// Of a topic on which the user has this right. Others do not learn whether it exists (S3).
+    pub(crate) fn partition_count(&self, right: Operation, topic: &str) -> Result<i32, Error> {
+        self.parts.authorizer.check(&self.caller, right.on_topic(topic))?;
         let count = self.parts.feed.with_image(|image| Some(image.topic(topic)?.partitions.len()));
         count.and_then(|count| i32::try_from(count).ok()).ok_or_else(|| {
             let message = format!("there is no topic {topic}");

@@ -12,6 +12,7 @@
 mod admission;
 mod connect;
 mod gateway;
+mod heed;
 mod limits;
 mod media;
 mod openapi;
@@ -86,6 +87,7 @@ impl HttpApi {
         let Options { serves_calls, serves_registry, .. } = self.0.options;
         let paths = [
             ("/v1/{*path}", serves_calls),
+            ("/topics/{*path}", serves_calls),
             ("/thalweg.{*call}", serves_calls),
             ("/registry", serves_registry),
             ("/registry/", serves_registry),

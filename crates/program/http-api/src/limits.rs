@@ -1,11 +1,13 @@
 //! What bounds the memory of the API: places for requests and streams, a budget for bodies, and turns for large conversions.
 
+use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use flate2::bufread::MultiGzDecoder;
 use http::request::Parts as Head;
 use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
@@ -14,7 +16,6 @@ use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-use crate::media::text;
 use crate::problem::Problem;
 
 /// Of all requests together. Each is in memory about four times on its way to the brokers.
@@ -24,6 +25,9 @@ const BODY_BYTES_TOTAL: usize = 64 << 20;
 const UNCOUNTED_BYTES: usize = 16 << 10;
 
 const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Deflate cannot make data smaller than by this factor.
+const GZIP_RATIO_MAX: usize = 1032;
 
 /// Up to this size, converting takes less time than handing the work to another thread is worth.
 const INLINE_BYTES_MAX: usize = 256 << 10;
@@ -46,6 +50,16 @@ pub(crate) struct Limits {
 /// Held until the response has left, so a client that stops reading keeps its place and cannot add to what it holds.
 pub(crate) struct Place {
     _permit: OwnedSemaphorePermit,
+}
+
+/// A body that grows within its own limit and the budget of all.
+struct Buffer {
+    bytes: Vec<u8>,
+    bytes_max: usize,
+    /// The end of the sentence that says it is too large.
+    when: &'static str,
+    budget: Arc<Semaphore>,
+    held: Option<OwnedSemaphorePermit>,
 }
 
 /// Bytes that hold something until their last slice is dropped.
@@ -77,49 +91,31 @@ impl Limits {
         Ok(Place { _permit: permit })
     }
 
-    /// The whole body. It counts against the budget as long as any of it is kept.
+    /// The whole body, unpacked. It counts against the budget as long as any of it is kept.
     pub(crate) async fn receive(
         &self,
         head: &Head,
         body: Body,
         bytes_max: usize,
     ) -> Result<Bytes, Problem> {
-        let encoding = text(&head.headers, header::CONTENT_ENCODING.as_str());
-        if encoding.is_some_and(|encoding| !encoding.eq_ignore_ascii_case("identity")) {
-            return Err(Problem::media("the body must not be compressed (Content-Encoding)"));
-        }
-        timeout(BODY_TIME_MAX, self.collect(body, bytes_max)).await.unwrap_or_else(|_| {
+        let is_packed = is_packed(head)?;
+        let collected = timeout(BODY_TIME_MAX, collect(body, self.buffer(bytes_max, ""))).await;
+        let bytes = collected.unwrap_or_else(|_| {
             let message = format!("the body took more than {} s", BODY_TIME_MAX.as_secs());
             let error = Error::new(ErrorCode::RequestTimedOut, message).not_applied();
             Err(Problem::from(error).with_status(StatusCode::REQUEST_TIMEOUT))
-        })
+        })?;
+        if !is_packed {
+            return Ok(bytes);
+        }
+        let buffer = self.buffer(bytes_max, " when it is unpacked");
+        self.convert(bytes.len().saturating_mul(GZIP_RATIO_MAX), move || unpack(&bytes, buffer))
+            .await
     }
 
-    async fn collect(&self, mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
-        let too_large = || Problem::too_large(format!("the body has more than {bytes_max} bytes"));
-        if body.size_hint().lower() > bytes_max as u64 {
-            return Err(too_large());
-        }
-        let (mut bytes, mut held) = (Vec::new(), None::<OwnedSemaphorePermit>);
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| Problem::input("the body is incomplete"))?;
-            let Some(data) = frame.data_ref() else { continue };
-            let size = bytes.len() + data.len();
-            if size > bytes_max {
-                return Err(too_large());
-            }
-            let counted = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-            let more = u32::try_from(size.saturating_sub(UNCOUNTED_BYTES + counted));
-            let more =
-                Arc::clone(&self.body_bytes).try_acquire_many_owned(more.unwrap_or(u32::MAX));
-            let more = more.map_err(|_| busy("its memory for request bodies is in use"))?;
-            match &mut held {
-                Some(held) => held.merge(more),
-                None => held = Some(more),
-            }
-            bytes.extend_from_slice(data);
-        }
-        Ok(Bytes::from_owner(Holding { bytes, _held: held }))
+    fn buffer(&self, bytes_max: usize, when: &'static str) -> Buffer {
+        let budget = Arc::clone(&self.body_bytes);
+        Buffer { bytes: Vec::new(), bytes_max, when, budget, held: None }
     }
 
     /// Runs `work` on so many bytes without holding up other requests.
@@ -134,6 +130,69 @@ impl Limits {
         let turn = Arc::clone(&self.conversions).acquire_owned().await;
         let done = tokio::task::spawn_blocking(move || (work(), turn).0).await;
         done.unwrap_or_else(|_| Err(Error::from(ErrorCode::UnknownServerError).into()))
+    }
+}
+
+fn is_packed(head: &Head) -> Result<bool, Problem> {
+    let lists = head.headers.get_all(header::CONTENT_ENCODING).iter();
+    let names = lists.flat_map(|list| list.to_str().unwrap_or("?").split(','));
+    let names = names.map(|name| name.trim().to_ascii_lowercase());
+    match names.filter(|name| !["", "identity"].contains(&&**name)).collect::<Vec<_>>().join(", ") {
+        names if ["", "gzip", "x-gzip"].contains(&&*names) => Ok(!names.is_empty()),
+        names => Err(Problem::media(format!(
+            "Content-Encoding {names:.40} is not supported; send gzip, or a body that is not compressed"
+        ))),
+    }
+}
+
+async fn collect(mut body: Body, mut buffer: Buffer) -> Result<Bytes, Problem> {
+    buffer.check(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX))?;
+    while let Some(frame) = body.frame().await {
+        let frame = frame.map_err(|_| Problem::input("the body is incomplete"))?;
+        buffer.add(frame.data_ref().map_or(&[], |data| data))?;
+    }
+    Ok(buffer.finish())
+}
+
+fn unpack(packed: &[u8], mut buffer: Buffer) -> Result<Bytes, Problem> {
+    let (mut reader, mut piece) = (MultiGzDecoder::new(packed), [0; 16 << 10]);
+    loop {
+        match reader.read(&mut piece) {
+            Ok(0) => return Ok(buffer.finish()),
+            Ok(length) => buffer.add(&piece[..length])?,
+            Err(why) => return Err(Problem::input(format!("the body is not valid gzip: {why}"))),
+        }
+    }
+}
+
+impl Buffer {
+    fn check(&self, size: usize) -> Result<(), Problem> {
+        let Self { bytes_max, when, .. } = self;
+        match size > *bytes_max {
+            true => {
+                Err(Problem::too_large(format!("the body has more than {bytes_max} bytes{when}")))
+            }
+            false => Ok(()),
+        }
+    }
+
+    fn add(&mut self, data: &[u8]) -> Result<(), Problem> {
+        let size = self.bytes.len() + data.len();
+        self.check(size)?;
+        let counted = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let more = u32::try_from(size.saturating_sub(UNCOUNTED_BYTES + counted));
+        let more = Arc::clone(&self.budget).try_acquire_many_owned(more.unwrap_or(u32::MAX));
+        let more = more.map_err(|_| busy("its memory for request bodies is in use"))?;
+        match &mut self.held {
+            Some(held) => held.merge(more),
+            None => self.held = Some(more),
+        }
+        self.bytes.extend_from_slice(data);
+        Ok(())
+    }
+
+    fn finish(self) -> Bytes {
+        Bytes::from_owner(Holding { bytes: self.bytes, _held: self.held })
     }
 }
 

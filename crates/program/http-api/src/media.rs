@@ -9,16 +9,23 @@ use crate::problem::Problem;
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const JSON_LINES: &str = "application/x-ndjson";
+pub(crate) const JSON_SEQUENCE: &str = "application/json-seq";
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";
 pub(crate) const PROTOBUF: &str = "application/proto";
 
 /// JSON lines have no registered type.
-pub(crate) const JSON_LINES_NAMES: [&str; 5] = [
+pub(crate) const JSON_LINES_NAMES: [&str; 11] = [
     JSON_LINES,
     "application/ndjson",
     "application/jsonl",
     "application/jsonlines",
     "application/x-jsonlines",
+    "application/json-lines",
+    "application/jsonl+json",
+    "application/x-jsonl",
+    "application/x-ldjson",
+    "application/stream+json",
+    "text/jsonl",
 ];
 
 /// A request's `Content-Type`, in lower case. Empty without one.
@@ -53,6 +60,9 @@ impl ContentType {
 
     /// The body as text, without a byte-order mark. UTF-16 is recognised by its bytes, because programs that send a file do not declare it.
     pub(crate) fn decode<'a>(&self, body: &'a [u8]) -> Result<Cow<'a, str>, Problem> {
+        if body.starts_with(&[0x1f, 0x8b]) {
+            return Err(Problem::media("the body is compressed; send Content-Encoding: gzip"));
+        }
         let wide = Wide::of(body).or(match self.charset.as_deref() {
             Some("utf-16le") => Some(Wide::Utf16Le),
             Some("utf-16be" | "utf-16") => Some(Wide::Utf16Be),

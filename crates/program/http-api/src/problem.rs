@@ -121,13 +121,24 @@ impl From<Status> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
+        self.respond_with(&self.to_json())
+    }
+}
+
+impl Problem {
+    pub(crate) fn respond_with(&self, json: &Value) -> Response {
         let extra = match (self.status, self.allow) {
             (StatusCode::UNAUTHORIZED, _) => Some([(header::WWW_AUTHENTICATE, CHALLENGE)]),
             // A refused client that kept its connection would still hold a file descriptor.
             (StatusCode::TOO_MANY_REQUESTS, _) => Some([(header::CONNECTION, "close")]),
             (_, allow) => allow.map(|methods| [(header::ALLOW, methods)]),
         };
-        let body = format!("{}\n", self.to_json());
-        (self.status, [(header::CONTENT_TYPE, media::JSON)], extra, body).into_response()
+        // A Connect client shows headers as metadata, so it finds the same there as over gRPC.
+        let headers = [
+            ("content-type", media::JSON),
+            ("thalweg-error", self.error.code.name()),
+            ("thalweg-retriable", if self.error.retriable { "true" } else { "false" }),
+        ];
+        (self.status, headers, extra, format!("{json}\n")).into_response()
     }
 }

@@ -50,9 +50,19 @@ impl Query {
         name: &'static str,
         choices: [(&str, T); N],
     ) -> Result<T, Problem> {
-        let word = self.text(name)?.map(|word| word.trim().to_lowercase().replace('_', "-"));
-        let chosen = choices.iter().find(|(known, _)| word.as_ref().is_none_or(|it| it == known));
-        chosen.map(|(_, meaning)| *meaning).ok_or_else(|| {
+        Ok(self.chosen(name, choices)?.unwrap_or(choices[0].1))
+    }
+
+    /// As [`Self::choice`], but `None` without the parameter.
+    pub(crate) fn chosen<T: Copy, const N: usize>(
+        &mut self,
+        name: &'static str,
+        choices: [(&str, T); N],
+    ) -> Result<Option<T>, Problem> {
+        let Some(word) = self.text(name)? else { return Ok(None) };
+        let word = word.trim().to_lowercase().replace('_', "-");
+        let chosen = choices.iter().find(|(known, _)| word == *known);
+        chosen.map(|(_, meaning)| Some(*meaning)).ok_or_else(|| {
             let words = choices.map(|(word, _)| word).join(", ");
             Problem::input(format!("{name} must be one of: {words}"))
         })

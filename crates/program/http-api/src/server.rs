@@ -15,10 +15,11 @@ use tonic::Status;
 
 use crate::admission::{self, cors};
 use crate::gateway::Gateway;
+use crate::heed::Heed;
 use crate::limits::Place;
 use crate::media::ContentType;
 use crate::problem::Problem;
-use crate::records::{follow, read, write};
+use crate::records::{follow, read, rest_proxy, write};
 use crate::{Shared, connect, media, openapi, registry};
 
 /// Whatever a record holds, a browser neither guesses that it is a page nor runs any of it.
@@ -32,6 +33,7 @@ const HEADERS: [(HeaderName, &str); 3] = [
 pub(crate) struct Call<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) head: &'a Head,
+    pub(crate) heed: &'a Heed<'a>,
     pub(crate) gateway: Gateway,
     pub(crate) place: Place,
 }
@@ -51,10 +53,16 @@ pub(crate) async fn answer(
     if let Some(host) = head.uri.authority().and_then(|host| host.as_str().parse().ok()) {
         head.headers.insert(header::HOST, host);
     }
-    let mut response = match Box::pin(respond(&shared, &client, &head, body)).await {
-        Ok(response) => response,
+    let heed = Heed::of(&head);
+    let mut response = match Box::pin(respond(&shared, &client, &head, &heed, body)).await {
+        Ok(response) if is_registry(&head) || head.method == Method::OPTIONS => response,
+        Ok(mut response) => {
+            heed.add_warnings(response.headers_mut());
+            response
+        }
         Err(problem) if is_registry(&head) => registry::Refused::from(problem).into_response(),
         Err(problem) if is_stream(&head) => follow::refuse(&head, problem),
+        Err(problem) if rest_proxy::is_asked(&head) => rest_proxy::refuse(problem),
         Err(problem) => problem.into_response(),
     };
     let headers = response.headers_mut();
@@ -67,6 +75,7 @@ async fn respond(
     shared: &Shared,
     client: &Client,
     head: &Head,
+    heed: &Heed<'_>,
     body: Body,
 ) -> Result<Response, Problem> {
     cors::check_site(&shared.options, head)?;
@@ -81,7 +90,7 @@ async fn respond(
     let headers =
         if is_stream(head) { follow::with_login(head)? } else { Cow::Borrowed(&head.headers) };
     let gateway = Gateway::log_in(parts, client, &headers, needs_identity).await?;
-    let call = Call { shared, head, gateway, place: shared.limits.admit(is_stream(head))? };
+    let call = Call { shared, head, heed, gateway, place: shared.limits.admit(is_stream(head))? };
     let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
     match (&segments[..], &head.method) {
         (["registry", path @ ..], _) => {
@@ -93,8 +102,22 @@ async fn respond(
         (["v1", "topics", topic, "records"], &Method::GET | &Method::HEAD) => {
             read::page(call, topic).await
         }
+        (["v1", "topics", topic, "records"], &Method::POST) if rest_proxy::is_asked(head) => {
+            rest_proxy::post(call, topic, None, body).await
+        }
         (["v1", "topics", topic, "records"], &Method::POST) => write::post(call, topic, body).await,
         (["v1", "topics", _, "records"], _) => Err(Problem::method("GET, POST")),
+        (["topics", topic] | ["topics", topic, ""], &Method::POST) => {
+            rest_proxy::post(call, topic, None, body).await
+        }
+        (["topics", topic, "partitions", partition], &Method::POST) => {
+            rest_proxy::post(call, topic, Some(partition), body).await
+        }
+        (["topics", ..], _) => {
+            let message = "of the REST Proxy's API, only POST to /topics/TOPIC and to \
+                           /topics/TOPIC/partitions/NUMBER is served";
+            Err(Problem::input(message).with_status(StatusCode::NOT_FOUND))
+        }
         (["v1", "openapi.json"], &Method::GET | &Method::HEAD) => {
             Ok(call.place.respond(media::JSON, openapi::document().to_string().into_bytes()))
         }

@@ -88,6 +88,7 @@ impl BrokerPort for LocalBroker {
                 base_offset: Offset::NONE,
                 log_append_time: None,
                 log_start_offset: Offset::NONE,
+                duplicate: false,
             });
         }
         let appended = self
@@ -99,6 +100,7 @@ impl BrokerPort for LocalBroker {
             base_offset: appended.base_offset,
             log_append_time: appended.log_append_time,
             log_start_offset: appended.log_start_offset,
+            duplicate: appended.duplicate,
         })
     }
 

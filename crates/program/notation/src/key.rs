@@ -4,18 +4,25 @@ use std::str::FromStr;
 
 /// Text, or `hex:` and bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Key(pub Vec<u8>);
+pub struct Key {
+    pub bytes: Vec<u8>,
+    /// Text also stands for a key that is shown as this text, such as an integer.
+    pub is_text: bool,
+}
 
 impl FromStr for Key {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let Some(hex) = text.strip_prefix("hex:") else { return Ok(Self(text.into())) };
+        let Some(hex) = text.strip_prefix("hex:") else {
+            return Ok(Self { bytes: text.into(), is_text: true });
+        };
         let digits: Option<Vec<_>> =
             hex.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
         let digits = digits.filter(|digits| digits.len().is_multiple_of(2));
         let digits = digits.ok_or("hex: must be followed by pairs of hexadecimal digits")?;
-        Ok(Self(digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect()))
+        let bytes = digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect();
+        Ok(Self { bytes, is_text: false })
     }
 }
 
@@ -25,8 +32,8 @@ mod tests {
 
     #[test]
     fn a_key_is_text_or_hex() {
-        assert_eq!(" größe".parse(), Ok(Key(" größe".into())));
-        assert_eq!("hex:00 Ff1a".parse(), Ok(Key(vec![0, 0xff, 0x1a])));
+        assert_eq!(" größe".parse(), Ok(Key { bytes: " größe".into(), is_text: true }));
+        assert_eq!("hex:00 Ff1a".parse(), Ok(Key { bytes: vec![0, 0xff, 0x1a], is_text: false }));
         assert!("hex:0".parse::<Key>().is_err() && "hex:+1".parse::<Key>().is_err());
     }
 }

@@ -5,7 +5,7 @@
 mod read;
 mod write;
 
-pub use read::{Invalid, Nullable, Parsed, items, parse};
+pub use read::{Invalid, Nullable, Parsed, items, parse, parse_with_place};
 pub use write::{Style, Written};
 
 #[cfg(test)]

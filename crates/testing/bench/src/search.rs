@@ -135,7 +135,7 @@ fn search(
     let (contains, expression) = ((*text).to_owned(), (*expression).to_owned());
     let mut request = SearchRequest {
         topic: place.topic.clone(),
-        filter: Some(RecordFilter { contains, expression, key: None }),
+        filter: Some(RecordFilter { contains, expression, ..RecordFilter::default() }),
         order: (*order).into(),
         ..Default::default()
     };

@@ -238,6 +238,11 @@ pub fn helm(test: &str) -> Option<Command> {
     tool("helm", test)
 }
 
+/// The log shipper syslog-ng, or a recorded skip of the test.
+pub fn syslog_ng(test: &str) -> Option<Command> {
+    tool("syslog-ng", test)
+}
+
 fn tool(name: &str, test: &str) -> Option<Command> {
     let program = clients_directory().join(name);
     if !program.exists() {

@@ -42,7 +42,7 @@ pub mod wire;
 
 pub use apache_kafka::ApacheKafka;
 pub use client::{
-    Client, Library, browser, clients_directory, helm, kcat, promtool, sample_program,
+    Client, Library, browser, clients_directory, helm, kcat, promtool, sample_program, syslog_ng,
 };
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, Trouble, cluster_loop, under_load};

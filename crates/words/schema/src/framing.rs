@@ -34,6 +34,8 @@ pub struct Framed<'a> {
     /// What follows the id in its header.
     indexes: &'a [u8],
     data: &'a [u8],
+    /// Kafka's `LongSerializer` writes the same eight bytes for a number below 2^56.
+    pub may_be_long: bool,
 }
 
 impl Part {
@@ -66,8 +68,18 @@ impl<'a> Framed<'a> {
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
     ) -> Option<Self> {
         match headers.filter(|(name, _)| *name == part.header_name()).last().and_then(|it| it.1) {
-            Some(header) => split(header).map(|(id, indexes)| Self { id, indexes, data: bytes }),
-            None => split(bytes).map(|(id, data)| Self { id, indexes: &[], data }),
+            Some(header) => split(header).map(|(id, indexes)| Self {
+                id,
+                indexes,
+                data: bytes,
+                may_be_long: false,
+            }),
+            None => split(bytes).map(|(id, data)| Self {
+                id,
+                indexes: &[],
+                data,
+                may_be_long: bytes.len() == 8,
+            }),
         }
     }
 

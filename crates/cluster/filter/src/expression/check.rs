@@ -1,7 +1,7 @@
 //! Admits an expression: every name is known, nothing in it can grow, and its loops count their steps. Notes what it reads of a record.
 
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, operators};
-use cel::common::types::{CelBool, CelString};
+use cel::common::types::{CelBool, CelDouble, CelInt, CelString, CelUInt};
 use cel::common::value::CowVal;
 use cel::{Context, ExecutionError, FunctionContext, IdedExpr};
 
@@ -39,6 +39,9 @@ const FUNCTIONS: [&str; 16] = [
     "type",
 ];
 
+/// It stands in for `+`, which would also join strings and lists.
+const ADD_NUMBERS: &str = "@add";
+
 type Function = Box<
     dyn for<'a, 'b> Fn(&mut FunctionContext<'a, 'b>) -> Result<CowVal<'a, 'b>, ExecutionError>
         + Send
@@ -61,6 +64,8 @@ pub(super) fn admit(
     functions: &mut Context<'static, 'static>,
     patterns: &Patterns,
 ) -> Result<Reads, Invalid> {
+    let added = functions.add_function(ADD_NUMBERS, Box::new(add_numbers) as Function);
+    added.map_err(|error| unsupported(error.to_string()))?;
     let (reads, loop_variables) = Default::default();
     let mut walk = Walk { functions, patterns, reads, loop_variables, depth: 0, call_count: 0 };
     walk.node(tree, Vec::new())?;
@@ -125,11 +130,7 @@ impl Walk<'_> {
                     return self.node(operand, path);
                 }
             }
-            // As a - (-b), which only numbers can do.
-            (operators::ADD, [_, right]) => {
-                *right = called(operators::NEGATE, vec![std::mem::take(right)]);
-                call.func_name = operators::SUBSTRACT.to_owned();
-            }
+            (operators::ADD, _) => call.func_name = ADD_NUMBERS.to_owned(),
             ("matches", _) => self.compile_pattern(call)?,
             (name, _) if name.starts_with(['_', '@', '!', '-']) || FUNCTIONS.contains(&name) => {}
             (name, _) => {
@@ -175,6 +176,18 @@ impl Walk<'_> {
         each.loop_cond = called(operators::LOGICAL_AND, goes_on);
         Ok(())
     }
+}
+
+fn add_numbers<'a, 'b>(
+    call: &mut FunctionContext<'a, 'b>,
+) -> Result<CowVal<'a, 'b>, ExecutionError> {
+    let refusal = || ExecutionError::function_error("+", "it adds only numbers");
+    let [left, right] = &call.args[..] else { return Err(refusal()) };
+    let is_number = left.downcast_ref::<CelInt>().is_some()
+        || left.downcast_ref::<CelUInt>().is_some()
+        || left.downcast_ref::<CelDouble>().is_some();
+    let adder = left.as_adder().filter(|_| is_number).ok_or_else(refusal)?;
+    Ok(CowVal::Owned(adder.add(right.as_ref())?.into_owned()))
 }
 
 fn called(function: &str, args: Vec<IdedExpr>) -> IdedExpr {

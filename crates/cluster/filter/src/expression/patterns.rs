@@ -5,10 +5,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thalweg_schema::pattern::{Alphabet, Pattern};
 
+use super::characters::by_characters;
 use crate::Invalid;
 
-/// Of one compiled pattern.
-const PATTERN_BYTES_MAX: usize = 128 << 10;
+/// Of one compiled pattern. A `.` takes about 400 bytes.
+const PATTERN_BYTES_MAX: usize = 512 << 10;
 
 /// About 20 ms. Ordinary patterns need a few of them for the first records, and none later.
 const STEPS_PER_RECORD: usize = 20_000;
@@ -27,8 +28,10 @@ struct Shared {
 impl Patterns {
     /// Returns its number. Classes such as `\w`, and `(?i)`, cover ASCII only.
     pub(super) fn add(&self, text: &str) -> Result<usize, Invalid> {
-        let pattern = Pattern::new(text, Alphabet::Ascii, PATTERN_BYTES_MAX).map_err(|why| {
-            Invalid::Pattern { pattern: text.to_owned(), reason: why.to_string() }
+        let pattern = Pattern::new(&by_characters(text), Alphabet::Ascii, PATTERN_BYTES_MAX);
+        let pattern = pattern.map_err(|why| Invalid::Pattern {
+            pattern: text.to_owned(),
+            reason: why.to_string(),
         })?;
         let compiled = &mut self.0.lock().compiled;
         compiled.push(pattern);

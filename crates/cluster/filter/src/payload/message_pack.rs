@@ -90,6 +90,11 @@ impl<'de> Visitor<'de> for Json<'_> {
         self.plain(value)
     }
 
+    /// By its shortest digits, so that 0.1 equals 0.1.
+    fn visit_f32<E: Error>(self, value: f32) -> Result<(), E> {
+        self.plain(value.to_string().parse::<f64>().map_err(E::custom)?)
+    }
+
     fn visit_f64<E: Error>(self, value: f64) -> Result<(), E> {
         self.plain(value)
     }

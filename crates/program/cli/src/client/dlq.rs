@@ -133,7 +133,7 @@ async fn record_of(
         copy => copy,
     };
     let Some(record) = record else { return Ok(None) };
-    let request = DecodeRecordsRequest { records: vec![record.clone()] };
+    let request = DecodeRecordsRequest { records: vec![record.clone()], ..Default::default() };
     // Without a registry, the bytes are all there is to show.
     let decoded = server.registry().decode_records(request).await.ok();
     Ok(Some((record, decoded.and_then(|it| it.into_inner().records.pop()).unwrap_or_default())))

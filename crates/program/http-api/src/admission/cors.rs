@@ -11,6 +11,8 @@ use crate::Options;
 use crate::media::text;
 use crate::problem::Problem;
 
+const EXPOSED: &str = "thalweg-next, thalweg-warning, thalweg-error, thalweg-retriable";
+
 pub(crate) fn check_site(options: &Options, head: &Head) -> Result<(), Problem> {
     let of = |name| text(&head.headers, name);
     let is_link = head.method == Method::GET && of("sec-fetch-mode") == Some("navigate");
@@ -56,7 +58,7 @@ pub(crate) fn allow(options: &Options, request: &HeaderMap, response: &mut Heade
         response.extend([
             (header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone()),
             (header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true")),
-            (header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("thalweg-next")),
+            (header::ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static(EXPOSED)),
         ]);
     }
 }

@@ -1,7 +1,7 @@
 //! `encode` and `encode_key`: the registry turns JSON into a schema's data before anything is written.
 
 use thalweg_proto::producer::v1::Record;
-use thalweg_proto::registry::v1::EncodeJsonRequest;
+use thalweg_proto::registry::v1::{EncodeJsonRequest, SubjectVersion};
 
 use crate::gateway::Gateway;
 use crate::problem::Problem;
@@ -34,6 +34,16 @@ impl Encoding {
             key.map(|given| request(given, "key", String::new())),
             value.map(|given| request(given, "value", message.unwrap_or_default())),
         ]))
+    }
+
+    /// By the subject and version of the key's schema and of the value's.
+    pub(super) fn by(versions: [Option<SubjectVersion>; 2]) -> Self {
+        let request = |SubjectVersion { subject, version, .. }| EncodeJsonRequest {
+            subject,
+            version,
+            ..EncodeJsonRequest::default()
+        };
+        Self(versions.map(|version| version.map(request)))
     }
 
     /// A null stays null.

@@ -23,7 +23,7 @@ use tonic::Streaming;
 use super::cursor::Cursor;
 use super::reading::{self, Reading, Start};
 use crate::limits::Place;
-use crate::media::{self, text};
+use crate::media;
 use crate::problem::{self, Problem};
 use crate::query::Query;
 use crate::server::Call;
@@ -77,15 +77,15 @@ pub(crate) fn with_login(head: &Head) -> Result<Cow<'_, HeaderMap>, Problem> {
 }
 
 pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Problem> {
-    let mut query = Query::of(&call.head.uri)?;
+    let mut query = call.heed.query()?;
     query.all(TOKEN_PARAMETER);
     let mut from = Start::of(&mut query)?;
-    if let Some(id) = text(&call.head.headers, LAST_ID_HEADER).filter(|id| !id.is_empty()) {
+    if let Some(id) = call.heed.header(LAST_ID_HEADER).filter(|id| !id.is_empty()) {
         let problem =
             || Problem::input("Last-Event-ID is not an id of this stream, such as 0:17,1:5");
         from = Start::Cursor(Cursor::parse(id).ok_or_else(problem)?);
     }
-    let reading = Reading::begin(call.gateway, topic, from, query).await?;
+    let mut reading = Reading::begin(call.gateway, topic, from, query).await?;
     // A position that is gone or a wrong filter must fail with a status, or a browser would connect again for ever.
     match reading.filter {
         Some(_) => reading.search(1, Duration::ZERO).await?,

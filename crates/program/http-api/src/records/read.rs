@@ -42,7 +42,7 @@ struct Page {
 }
 
 pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Problem> {
-    let mut query = Query::of(&call.head.uri)?;
+    let mut query = call.heed.query()?;
     let (from, wait) = (Start::of(&mut query)?, wait(&mut query)?);
     let limit = query.parsed("limit")?.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
@@ -66,6 +66,9 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
         if page.is_full() || (page.is_at_end && !is_waiting) {
             break;
         }
+    }
+    if let Some(reason) = &page.reading.undecided {
+        call.heed.warn(format!("records for which `where` has no result are left out: {reason}"));
     }
     let (mut out, next) = (page.out, page.reading.cursor.to_string());
     if !is_lines {

@@ -14,6 +14,7 @@ use thalweg_proto::consumer::v1::{
 };
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
 use thalweg_rpc::Error;
+use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, Offset};
 use tokio::time::timeout;
 
@@ -54,6 +55,8 @@ pub(super) struct Reading {
     /// Empty: all, also those that are added.
     partitions: Vec<i32>,
     pub(super) cursor: Cursor,
+    /// The first reason why the filter had no result for a record.
+    pub(super) undecided: Option<String>,
 }
 
 impl Start {
@@ -93,6 +96,7 @@ impl Reading {
                 .map(|it| query::parse("partition", it))
                 .collect::<Result<_, _>>()?,
             cursor: Cursor::default(),
+            undecided: None,
         };
         query.finish()?;
         match from {
@@ -122,7 +126,7 @@ impl Reading {
     }
 
     fn wanted(&self) -> Result<Vec<i32>, Error> {
-        let (topic, count) = (&self.topic, self.gateway.partition_count(&self.topic)?);
+        let (topic, count) = (&self.topic, self.gateway.partition_count(Read, &self.topic)?);
         match self.partitions.iter().find(|partition| !(0..count).contains(partition)) {
             Some(absent) => {
                 let message = format!("topic {topic} has no partition {absent}: it has {count}");
@@ -228,7 +232,7 @@ impl Reading {
 
     /// The next records that match the filter, as if they had been fetched.
     pub(super) async fn search(
-        &self,
+        &mut self,
         records_max: usize,
         wait: Duration,
     ) -> Result<Vec<FetchedPartition>, Error> {
@@ -251,6 +255,9 @@ impl Reading {
             ..SearchRequest::default()
         };
         let found = self.gateway.consumer().search(request).await?.into_inner();
+        if self.undecided.is_none() && !found.undecided_reason.is_empty() {
+            self.undecided = Some(found.undecided_reason);
+        }
         let mut matches = BTreeMap::<i32, Vec<Record>>::new();
         for one in found.records {
             matches.entry(one.partition).or_default().extend(one.record);
@@ -273,7 +280,8 @@ impl Reading {
     ) -> Result<Vec<Vec<DecodedRecord>>, Error> {
         let records =
             fetched.iter().filter(|_| self.decodes).flat_map(|one| one.records.iter().cloned());
-        let request = DecodeRecordsRequest { records: records.collect() };
+        let request =
+            DecodeRecordsRequest { records: records.collect(), topic: self.topic.clone() };
         let mut decoded = match request.records.is_empty() {
             true => Vec::new().into_iter(),
             false => self

@@ -1,27 +1,35 @@
 //! POST: one Produce call, and an answer that says what became of each record.
 
+use std::ops::Range;
+
 use axum::body::Body;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use serde::Serialize;
 use serde_json::Value;
 use thalweg_proto::common::v1::{Compression, Header};
 use thalweg_proto::producer::v1::produce_request::Payload;
-use thalweg_proto::producer::v1::{ProduceRequest, ProduceResponse, Record, Records};
-use thalweg_rpc::Error;
+use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
 
 use super::encode::Encoding;
-use super::input::Input;
-use crate::media::{self, ContentType, text};
-use crate::problem::{self, Problem};
+use super::fates::{Fate, Fates};
+use super::input::{Input, SHAPES};
+use crate::heed::Heed;
+use crate::limits::Place;
+use crate::media::{self, ContentType};
+use crate::problem::Problem;
 use crate::query::{self, Query};
 use crate::server::Call;
 
-const BODY_BYTES_MAX: usize = 16 << 20;
-const TOKEN_HEADER: &str = "thalweg-producer-token";
+pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
+pub(super) const IDEMPOTENCY_HEADER: &str = "idempotency-key";
+pub(super) const TOKEN_HEADER: &str = "thalweg-producer-token";
 const NUMBER_HEADER: &str = "thalweg-request-number";
+
+/// From 2001 to 2286.
+const SECONDS_OF_OUR_TIME: Range<i64> = 1_000_000_000..10_000_000_000;
 
 const COMPRESSIONS: [(&str, Compression); 5] = [
     ("none", Compression::None),
@@ -35,65 +43,107 @@ const COMPRESSIONS: [(&str, Compression); 5] = [
 struct Answer<'a> {
     topic: &'a str,
     stored: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicates: Option<u32>,
     /// The first error, if only some records are stored.
     #[serde(flatten)]
     problem: Option<Value>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     producer_token: String,
     /// In the order of the body.
     records: Vec<Fate>,
 }
 
-#[derive(Clone, Copy, Default, Serialize)]
-struct Fate {
-    partition: i32,
-    /// Null if the record is not stored, or if an earlier attempt stored it long before.
-    offset: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    outcome: Option<&'static str>,
-}
-
 pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Response, Problem> {
-    let (headers, limits) = (&call.head.headers, &call.shared.limits);
-    let mut query = Query::of(&call.head.uri)?;
+    let (heed, limits) = (call.heed, &call.shared.limits);
+    let mut query = heed.query()?;
     let input = Input {
-        content_type: ContentType::of(headers),
-        is_value: query.choice("as", [("record", false), ("value", true)])?,
+        content_type: ContentType::of(&call.head.headers),
+        shape: query.chosen("as", SHAPES)?,
         template: Record {
             key: query.text("key")?.map(Into::into),
             headers: query.all("header").iter().map(|it| header(it)).collect::<Result<_, _>>()?,
             ..Record::default()
         },
     };
-    let (producer_token, request_number) = numbering(headers)?;
+    let (producer_token, request_number) = numbering(heed)?;
     let mut request = ProduceRequest {
-        topic: topic.to_owned(),
-        partition: query.parsed("partition")?,
-        create_topic: query.choice("create_topic", [("false", false), ("true", true)])?,
-        compression: query.choice("compression", COMPRESSIONS)?.into(),
         expected_offset: query.parsed("expected_offset")?,
         producer_token,
         request_number,
-        ..ProduceRequest::default()
+        ..request(topic, &mut query)?
     };
     let encoding = Encoding::of(&mut query, topic)?;
     query.finish()?;
     let body = limits.receive(call.head, body, BODY_BYTES_MAX).await?;
     // The records may be copies. The body stays until the answer, so that they are counted.
     let read = body.clone();
-    let mut records = limits.convert(body.len(), move || input.records(&read)).await?;
+    let (mut records, doubt) = limits.convert(body.len(), move || input.records(&read)).await?;
+    doubt.into_iter().chain(in_seconds(&records)).for_each(|warning| heed.warn(warning));
+    let has_timestamp = records.iter().any(|record| record.timestamp_ms.is_some());
     encoding.apply(&call.gateway, &mut records).await?;
-    let count = records.len();
+    let mut fates = Fates::new(records.len());
     request.payload = Some(Payload::Records(Records { records }));
     let produced = call.gateway.producer().produce(request).await?.into_inner();
-    let (status, answer) = answer(&produced, count);
-    let mut json = serde_json::to_vec(&answer).unwrap_or_default();
+    fates.note(&produced, Some);
+    if has_timestamp && produced.partitions.iter().any(|it| it.log_append_time_ms.is_some()) {
+        heed.warn(
+            "timestamp_ms is replaced, because the topic's message.timestamp.type is LogAppendTime",
+        );
+    }
+    if fates.duplicates > 0 {
+        heed.warn(format!(
+            "request {request_number} was stored before, and the offsets are those of its records; \
+             if this body has other records, send it with the next number and the newest token"
+        ));
+    }
+    let (status, problem) = fates.status();
+    let answer = Answer {
+        topic: &produced.topic,
+        stored: fates.stored,
+        duplicates: Some(fates.duplicates).filter(|count| *count > 0),
+        problem,
+        warnings: heed.warnings(),
+        producer_token: BASE64_STANDARD.encode(&produced.producer_token),
+        records: fates.records,
+    };
+    Ok(respond(call.place, media::JSON, status, &answer))
+}
+
+/// With the parameters that every kind of body takes.
+pub(super) fn request(topic: &str, query: &mut Query) -> Result<ProduceRequest, Problem> {
+    Ok(ProduceRequest {
+        topic: topic.to_owned(),
+        partition: query.parsed("partition")?,
+        create_topic: query.choice("create_topic", [("false", false), ("true", true)])?,
+        compression: query.choice("compression", COMPRESSIONS)?.into(),
+        ..ProduceRequest::default()
+    })
+}
+
+pub(super) fn respond(
+    place: Place,
+    media_type: &'static str,
+    status: StatusCode,
+    answer: &impl Serialize,
+) -> Response {
+    let mut json = serde_json::to_vec(answer).unwrap_or_default();
     json.push(b'\n');
-    let mut response = call.place.respond(media::JSON, json);
+    let mut response = place.respond(media_type, json);
     *response.status_mut() = status;
-    Ok(response)
+    response
+}
+
+/// It is no error, because a topic may keep records of 1970.
+fn in_seconds(records: &[Record]) -> Option<String> {
+    let times = (1..).zip(records).filter_map(|(at, it): (u32, _)| Some((at, it.timestamp_ms?)));
+    let (number, time) = times.into_iter().find(|(_, time)| SECONDS_OF_OUR_TIME.contains(time))?;
+    Some(format!(
+        "record {number}: timestamp_ms {time} is in 1970, so retention may delete it at once; if \
+         it is in seconds, multiply it by 1000"
+    ))
 }
 
 fn header(given: &str) -> Result<Header, Problem> {
@@ -103,10 +153,10 @@ fn header(given: &str) -> Result<Header, Problem> {
 }
 
 /// The producer's token and the request's number; empty and 0 without them.
-fn numbering(headers: &HeaderMap) -> Result<(Bytes, u64), Problem> {
-    let token = text(headers, TOKEN_HEADER);
+fn numbering(heed: &Heed<'_>) -> Result<(Bytes, u64), Problem> {
+    let token = heed.header(TOKEN_HEADER);
     // Its sender would believe that a repetition is safe.
-    if token.is_none() && headers.contains_key("idempotency-key") {
+    if heed.header(IDEMPOTENCY_HEADER).is_some() && token.is_none() {
         return Err(Problem::input(
             "Idempotency-Key is not supported; to make a repetition safe, send \
              Thalweg-Producer-Token and Thalweg-Request-Number, or set expected_offset",
@@ -115,39 +165,6 @@ fn numbering(headers: &HeaderMap) -> Result<(Bytes, u64), Problem> {
     let token = BASE64_STANDARD.decode(token.unwrap_or_default());
     let token =
         token.map_err(|why| Problem::input(format!("{TOKEN_HEADER} is not base64: {why}")))?;
-    let number = text(headers, NUMBER_HEADER).map(|number| query::parse(NUMBER_HEADER, number));
+    let number = heed.header(NUMBER_HEADER).map(|number| query::parse(NUMBER_HEADER, number));
     Ok((token.into(), number.transpose()?.unwrap_or(0)))
-}
-
-fn answer(produced: &ProduceResponse, count: usize) -> (StatusCode, Answer<'_>) {
-    let (mut records, mut stored, mut first) = (vec![Fate::default(); count], 0, None);
-    for batch in &produced.partitions {
-        let error = batch.error.clone().map(Error::from_detail);
-        let fate = Fate {
-            partition: batch.partition,
-            offset: None,
-            error: error.as_ref().map(|error| error.code.name()),
-            outcome: error.as_ref().map(problem::outcome),
-        };
-        for place in 0..batch.record_count {
-            let index = batch.record_indexes.get(place as usize).unwrap_or(&place);
-            let offset = (batch.base_offset >= 0).then(|| batch.base_offset + i64::from(place));
-            if let Some(record) = records.get_mut(*index as usize) {
-                *record = Fate { offset, ..fate };
-            }
-        }
-        stored += if error.is_none() { batch.record_count } else { 0 };
-        first = first.or(error);
-    }
-    // A client that repeated the whole body would store some records twice.
-    let first =
-        first.map(|error| Problem::from(Error { retriable: false, ..error }.outcome_unknown()));
-    let problem = first.as_ref().map(|problem| {
-        let mut json = problem.to_json();
-        json["outcome"] = "partly_applied".into();
-        json
-    });
-    let producer_token = BASE64_STANDARD.encode(&produced.producer_token);
-    let answer = Answer { topic: &produced.topic, stored, problem, producer_token, records };
-    (if first.is_some() { StatusCode::CONFLICT } else { StatusCode::OK }, answer)
 }

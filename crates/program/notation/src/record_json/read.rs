@@ -12,6 +12,12 @@ use thalweg_types::Timestamp;
 /// More than a server takes. It only bounds the memory for reading them.
 const HEADERS_MAX: usize = 100_000;
 
+/// Together they say where a record was read, and nothing about where it is written.
+const PLACE: [&str; 3] = ["topic", "partition", "offset"];
+
+/// They only repeat the key and the value.
+const DECODED: [&str; 2] = ["decoded_key", "decoded_value"];
+
 /// `None` is null.
 pub type Nullable<'a> = Option<Cow<'a, [u8]>>;
 
@@ -39,6 +45,8 @@ struct Fields<'a> {
     value_base64: Option<&'a RawValue>,
     headers: Option<&'a RawValue>,
     timestamp_ms: Option<&'a RawValue>,
+    /// Which of [`PLACE`] it has.
+    place: [bool; 3],
     unknown: Option<String>,
 }
 
@@ -51,6 +59,11 @@ struct ItemsVisitor(usize);
 
 /// A missing value is an error: it would delete its key from a compacted topic.
 pub fn parse(text: &str) -> Result<Parsed<'_>, Invalid> {
+    parse_with_place(text).map(|(parsed, _)| parsed)
+}
+
+/// Also names a `topic`, `partition` or `offset` that stands without the other two. Its author expects it to have an effect, and it has none.
+pub fn parse_with_place(text: &str) -> Result<(Parsed<'_>, Option<&'static str>), Invalid> {
     let fields: Fields<'_> = serde_json::from_str(text).map_err(|error| {
         // The parser has seen one line and calls it the first.
         let reason = error.to_string().replace(" at line 1 ", " at ");
@@ -65,7 +78,8 @@ pub fn parse(text: &str) -> Result<Parsed<'_>, Invalid> {
     let headers =
         headers.map_err(|_| r#"`headers` must be a list such as [{"key": "a", "value": "b"}]"#)?;
     let headers = headers.into_iter().map(header).collect::<Result<_, _>>()?;
-    Ok(Parsed { timestamp, key, value, headers })
+    let named = PLACE.into_iter().zip(fields.place).find_map(|(name, has)| has.then_some(name));
+    Ok((Parsed { timestamp, key, value, headers }, named.filter(|_| fields.place != [true; 3])))
 }
 
 /// The items of a JSON list, each as it is written.
@@ -80,8 +94,11 @@ fn given(field: Option<&RawValue>) -> Option<&str> {
 }
 
 fn header(text: &str) -> Result<(Cow<'_, [u8]>, Nullable<'_>), Invalid> {
-    let fields: Fields<'_> =
-        serde_json::from_str(text).map_err(|_| "a header must be an object")?;
+    let fields: Fields<'_> = serde_json::from_str(text)
+        .map_err(|_| "a header must be an object with each field once")?;
+    if fields.headers.or(fields.timestamp_ms).is_some() || fields.place != [false; 3] {
+        return Err("a header has only `key` and `value`, or their forms in base64".into());
+    }
     let (key, value) = fields.key_and_value().map_err(|it| format!("in a header, {it}"))?;
     Ok((key.ok_or("a header has no `key`")?, value))
 }
@@ -148,17 +165,18 @@ impl<'a> Visitor<'a> for FieldsVisitor {
                 "headers" => &mut fields.headers,
                 "timestamp_ms" => &mut fields.timestamp_ms,
                 other => {
-                    // These say where the record was and what it means, and nothing about what is written.
-                    if !["topic", "partition", "offset", "decoded_key", "decoded_value"]
-                        .contains(&other)
-                    {
+                    if let Some(at) = PLACE.iter().position(|it| *it == other) {
+                        fields.place[at] = true;
+                    } else if !DECODED.contains(&other) {
                         fields.unknown.get_or_insert_with(|| other.chars().take(100).collect());
                     }
                     map.next_value::<IgnoredAny>()?;
                     continue;
                 }
             };
-            *field = Some(map.next_value()?);
+            if field.replace(map.next_value()?).is_some() {
+                return Err(A::Error::custom(format_args!("`{name}` is given twice")));
+            }
         }
         Ok(fields)
     }

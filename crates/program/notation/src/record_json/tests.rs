@@ -57,6 +57,11 @@ fn a_wrong_record_is_named_for_what_it_is() {
         (r#"{"value": 1, "timestamp_ms": 1.5}"#, "milliseconds"),
         (r#"{"value": 1, "headers": {"a": "b"}}"#, "must be a list"),
         (r#"{"value": 1, "headers": [{"value": "b"}]}"#, "no `key`"),
+        (r#"{"value": 1, "value": 2}"#, "`value` is given twice"),
+        (
+            r#"{"value": 1, "headers": [{"key": "a", "value": "b", "offset": 1}]}"#,
+            "a header has only",
+        ),
         ("[1]", "not one JSON object"),
     ] {
         let said = parse(json).unwrap_err().to_string();

@@ -341,6 +341,7 @@ fn acknowledged_result(
             log_start_offset: appended.log_start_offset.0,
             log_append_time_ms: appended.log_append_time.map(|time| time.0),
             refusal: None,
+            duplicate: appended.duplicate,
         },
         Err(error) => refused(number, &convert::not_produced(broker, &error, at)),
     }
@@ -353,6 +354,7 @@ fn without_offsets(number: u64) -> proto::AppendResult {
         log_start_offset: Offset::NONE.0,
         log_append_time_ms: None,
         refusal: None,
+        duplicate: false,
     }
 }
 

@@ -97,7 +97,9 @@ impl Delivery {
                 Err(error) if self.is_out_of_order(&error) && place + 1 < count => {}
                 Ok(produced) => {
                     // Sequences have no gaps (P2), so those that were passed over are stored too.
-                    results.resize(place, Ok(Produced { base_offset: Offset::NONE, ..produced }));
+                    let passed =
+                        Produced { base_offset: Offset::NONE, duplicate: true, ..produced };
+                    results.resize(place, Ok(passed));
                     results.push(Ok(produced));
                 }
                 Err(error) => {
@@ -226,12 +228,14 @@ fn answered(part: Part, result: Result<Produced, Error>) -> proto::ProducedParti
         log_append_time_ms: None,
         log_start_offset: Offset::NONE.0,
         error: None,
+        duplicate: false,
     };
     match result {
         Ok(produced) => proto::ProducedPartition {
             base_offset: produced.base_offset.0,
             log_append_time_ms: produced.log_append_time.map(|time| time.0),
             log_start_offset: produced.log_start_offset.0,
+            duplicate: produced.duplicate,
             ..answer
         },
         Err(error) => proto::ProducedPartition { error: Some(error.to_detail()), ..answer },

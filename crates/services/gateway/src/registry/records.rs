@@ -71,7 +71,11 @@ pub(super) async fn decode(
             let framed = Framed::of(part, data?, headers)?;
             let decoded =
                 (bytes < OUTPUT_BYTES_MAX && Instant::now() < until && !abandoned.is_so())
-                    .then(|| schemas.decode(&framed));
+                    .then(|| schemas.decode(&request.topic, part, &framed));
+            let decoded = match decoded {
+                Some(None) => return None,
+                decoded => decoded.flatten(),
+            };
             bytes += decoded
                 .iter()
                 .map(|it| it.as_ref().map_or_else(String::len, |it| it.json.len()))
@@ -169,10 +173,8 @@ impl Readable {
         };
         Ok((schema, format!("{format}, schema {id}")))
     }
-}
 
-impl Schemas for Readable {
-    fn decode(&self, framed: &Framed<'_>) -> Result<Decoded, String> {
+    fn read(&self, framed: &Framed<'_>) -> Result<Decoded, String> {
         let mut recent = self.recent.lock();
         if recent.len() > RECENT_MAX {
             recent.clear();
@@ -184,5 +186,33 @@ impl Schemas for Readable {
             format!("it does not fit schema {}: {:.PROBLEM_CHARACTERS_MAX$}", framed.id, why.0)
         })?;
         Ok(Decoded { format, json })
+    }
+}
+
+impl Schemas for Readable {
+    /// Eight bytes count as a schema's data only if they fit it, and if it is a schema for this place.
+    fn decode(
+        &self,
+        topic: &str,
+        part: Part,
+        framed: &Framed<'_>,
+    ) -> Option<Result<Decoded, String>> {
+        let (SchemaId::Number(id), true) = (framed.id, framed.may_be_long) else {
+            return Some(self.read(framed));
+        };
+        let is_likely = {
+            let state = &self.registry.feed.copy().state;
+            state.uses(id).any(|(subject, _)| may_describe(subject, topic, part))
+        };
+        is_likely.then(|| self.read(framed)).filter(Result::is_ok)
+    }
+}
+
+/// Mirrors and topics of dead letters have the name of their source within their own. Values are copied more freely, and are seldom integers.
+fn may_describe(subject: &str, topic: &str, part: Part) -> bool {
+    match (part, subject.strip_suffix("-key")) {
+        (Part::Key, Some(source)) => topic.is_empty() || topic.contains(source),
+        (Part::Key, None) => !subject.ends_with("-value"),
+        (Part::Value, source) => source.is_none(),
     }
 }

@@ -50,7 +50,7 @@ def records(person: Visitor) -> None:
     person.open("/topic/record?topic=orders&partition=0&offset=2")
     person.sees("Not decoded: it does not fit schema 1")
     person.open("/topic/write?topic=orders")
-    person.submit("Write the record", {"Value": '{"id": 3}', "Encode the JSON with the subject": "orders-value"})
+    person.submit("Write the record", {"Value": '{"id": 3}'})
     person.sees("total")
     assert "--encode=orders-value" in person.command()
     person.check()

@@ -62,7 +62,7 @@ class Writing(Case):
         self.refused(self.post("[" * 100_000, JSON), 400, "cannot read")
         self.refused(self.post("x" * 2_000_000), 413, "limit")
         self.refused(self.post("", {"Content-Length": str(17 << 20)}), 413, "more than")
-        self.refused(self.post("a", {"Content-Encoding": "gzip"}), 415, "compressed")
+        self.refused(self.post("a", {"Content-Encoding": "br"}), 415, "compressed")
         self.refused(self.post("a", {"Idempotency-Key": "1"}), 400, "Thalweg-Producer-Token")
         self.refused(self.post("a", query="partiton=0"), 400, "unknown parameter partiton")
         self.refused(self.post("a", query="key=%ff"), 400, "not UTF-8")
@@ -91,6 +91,8 @@ class Writing(Case):
         for number in (1, 2):
             headers = {"Thalweg-Producer-Token": token, "Thalweg-Request-Number": str(number)}
             first, again = (self.ok(self.post_records([{"key": k, "value": k} for k in "abcde"], headers=headers)) for _ in range(2))
+            self.assertIn(f"request {number} was stored before", again.pop("warnings")[0])
+            self.assertEqual(again.pop("duplicates"), 5)
             self.assertEqual(first, again)
             token = first["producer_token"]
         self.assertEqual(sorted(self.values()), sorted("abcde" * 2))
@@ -181,6 +183,8 @@ class Calls(Case):
     def test_errors_have_the_shape_of_the_connect_protocol(self) -> None:
         answer = call("Producer/Produce", {"topic": "absent", "records": {"records": [{}]}})
         self.assertEqual((answer.status, answer.json["code"]), (404, "not_found"))
+        self.assertEqual(answer.headers["Thalweg-Error"], "UNKNOWN_TOPIC_OR_PARTITION")
+        self.assertEqual(answer.headers["Thalweg-Retriable"], str(answer.json["retriable"]).lower())
         [detail] = answer.json["details"]
         self.assertIn(b"UNKNOWN_TOPIC_OR_PARTITION", base64.b64decode(detail["value"] + "=="))
         self.refused(call("Consumer/Subscribe", {}), 501, "stream")
@@ -229,6 +233,24 @@ class Meaning(Case):
         for headers in ({}, EVENTS):
             self.refused(self.get("where=value.n%3E", headers), 400, "expression")
 
+    def test_a_long_is_not_taken_for_the_data_of_a_schema(self) -> None:
+        self.create()
+
+        def register(subject: str) -> int:
+            schema = {"text": '{"type": "record", "name": "K", "fields": [{"name": "id", "type": "int"}]}'}
+            return int(self.ok(call("Registry/RegisterSchema", {"subject": subject, "schema": schema}))["version"]["id"])
+
+        fitting = register("customers-key") << 24 | 0x808001
+        keys = [base64.b64encode(number.to_bytes(8, "big")).decode() for number in (100_000, fitting)]
+        self.ok(self.post_records([{"key_base64": key, "value": "x"} for key in keys]))
+        self.assertEqual([record["key_base64"] for record in self.ok(self.get("decode=true"))["records"]], keys)
+        self.assertNotIn(b"key_problem", self.get("decode=true").body)
+        self.assertEqual(self.values(f"where=key+in+[100000,{fitting}]"), ["x", "x"])
+        by_key = {"key": base64.b64encode(b"100000").decode(), "orDecodedKey": True}
+        self.assertEqual(len(self.ok(call("Consumer/Search", {"topic": self.topic, "filter": by_key}))["records"]), 1)
+        register(f"{self.topic}-key")
+        self.assertEqual(self.ok(self.get("decode=true&from=1"))["records"][0]["key"], {"id": 8192})
+
     def test_encode_stores_the_data_of_a_schema_or_nothing(self) -> None:
         self.create()
         self.refused(self.post('{"n": 1}', query="encode"), 404, f"{self.topic}-value")
@@ -240,7 +262,7 @@ class Meaning(Case):
         self.ok(self.post('{"n": 2}\n' * 30_000, LINES, f"as=value&encode={self.topic}-value:1"))
         self.assertEqual(self.values("decode=true&limit=3"), [{"n": 1}, None, {"n": 2}])
         self.assertEqual(self.values("from=-1&where=value.n==2&decode=true"), [{"n": 2}])
-        self.assertEqual(self.values("from=-1"), ["\0\0\0\0\1\4"])
+        self.assertRegex(self.values("from=-1")[0], "^\0\0\0\0.\4$")
 
 
 if __name__ == "__main__":

@@ -1,14 +1,17 @@
 //! The HTTP API, with Python's own client, curl and Chromium. The steps are in `clients/http`; these tests start the servers for them.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
-use thalweg_testkit::{Client, Cluster, Library, Server, Shape, browser, cluster, finish};
+use thalweg_testkit::{
+    Client, Cluster, Library, Running, Server, Shape, browser, cluster, finish, syslog_ng,
+};
 
 const FEW_PARTITIONS: [(&str, &str); 2] =
     [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
@@ -29,6 +32,50 @@ fn records_are_written_read_and_followed() {
     let Some(server) = Server::start_with(test, &settings) else { return };
     let Some(mut steps) = steps("records.py", test, &server) else { return };
     finish(&mut steps, b"").expect_success();
+}
+
+#[test]
+fn the_bodies_of_shippers_and_of_the_rest_proxy_are_stored_as_meant() {
+    let test = "http_api::shippers";
+    let Some(server) = Server::start(test) else { return };
+    let Some(mut steps) = steps("shippers.py", test, &server) else { return };
+    finish(&mut steps, b"").expect_success();
+}
+
+#[test]
+fn syslog_ng_ships_a_log_as_the_guide_says() {
+    let test = "http_api::syslog_ng";
+    let (Some(mut shipper), Some(server)) = (syslog_ng(test), Server::start(test)) else { return };
+    let folder = tempfile::tempdir().unwrap();
+    let (address, log) = (server.http().to_string(), folder.path().join("shop.log"));
+    let lines: Vec<_> = (0..1200).map(|number| format!(r#"{number}: "Zürich" \ [a]"#)).collect();
+    fs::write(&log, lines.join("\n") + "\n").unwrap();
+    let guide = script("docs/guides/http.md", "syslog-ng");
+    let own = [("127.0.0.1:8080", address.as_str()), ("/var/log/shop.log", log.to_str().unwrap())];
+    let settings = own.into_iter().fold(guide, |text, (old, new)| {
+        assert!(text.contains(old), "the shipper must not leave its test: {text}");
+        text.replace(old, new)
+    });
+    // Debian's main file has this line before it includes the guide's.
+    fs::write(folder.path().join("cfgfile"), format!("@version: 3.38\n{settings}")).unwrap();
+    for file in ["cfgfile", "persist-file", "pidfile", "control"] {
+        shipper.arg(format!("--{file}")).arg(folder.path().join(file));
+    }
+    shipper.args(["--foreground", "--stderr", "--no-caps"]).env("no_proxy", "*");
+    let _shipper = Running::start(&mut shipper);
+    let deadline = Instant::now() + Duration::from_secs(60);
+    let shipped = loop {
+        let url = format!("{address}/v1/topics/logs/records?limit=2000");
+        let page = finish(Command::new("curl").args(["-sS", &url]), b"").expect_success();
+        let page: Value = serde_json::from_str(&page).unwrap();
+        let records = page["records"].as_array().cloned().unwrap_or_default();
+        if records.len() >= lines.len() || Instant::now() > deadline {
+            break records;
+        }
+        std::thread::sleep(Duration::from_millis(300));
+    };
+    let messages = shipped.iter().map(|record| record["value"]["message"].as_str().unwrap());
+    assert_eq!(messages.collect::<Vec<_>>(), lines);
 }
 
 #[test]
@@ -98,6 +145,7 @@ fn the_readme_and_the_guide_work_with_curl_alone() {
     assert!(!printed.contains("\"outcome\""), "{printed}");
     assert_eq!(printed.matches(r#""offset":4}]"#).count(), 2, "{printed}");
     assert!(printed.contains(r#""next":"0:5""#), "{printed}");
+    assert!(printed.contains(r#"{"offsets":[{"partition":0,"offset":5,"#), "{printed}");
     assert!(printed.contains("\ndata: {") && printed.contains("\"partitionCount\":3"), "{printed}");
 }
 

@@ -56,20 +56,21 @@ impl Decoder {
         &mut self,
         mut print: impl FnMut((&str, i32), &Record, &DecodedRecord) -> io::Result<()>,
     ) -> io::Result<()> {
-        if self.held.is_empty() {
-            return Ok(());
+        let mut decoded = Vec::new();
+        for of_one_topic in self.held.chunk_by(|one, next| one.0 == next.0) {
+            let records = of_one_topic.iter().map(|it| it.2.clone()).collect();
+            let request = DecodeRecordsRequest { records, topic: of_one_topic[0].0.clone() };
+            let answer = tokio::task::block_in_place(|| {
+                Handle::current().block_on(self.server.registry().decode_records(request))
+            });
+            let answer = self
+                .server
+                .answer(answer)
+                .map_err(|failure| io::Error::other(format!("cannot decode: {failure}")))?;
+            decoded.extend(answer.records);
         }
-        let request =
-            DecodeRecordsRequest { records: self.held.iter().map(|it| it.2.clone()).collect() };
-        let decoded = tokio::task::block_in_place(|| {
-            Handle::current().block_on(self.server.registry().decode_records(request))
-        });
-        let decoded = self
-            .server
-            .answer(decoded)
-            .map_err(|failure| io::Error::other(format!("cannot decode: {failure}")))?;
         self.held_bytes = 0;
-        for ((topic, partition, record), decoded) in self.held.drain(..).zip(decoded.records) {
+        for ((topic, partition, record), decoded) in self.held.drain(..).zip(decoded) {
             for problem in decoded
                 .key
                 .iter()

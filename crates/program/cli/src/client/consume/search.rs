@@ -30,7 +30,8 @@ pub(super) fn filter(filter: &Filter) -> Option<proto::RecordFilter> {
         proto::RecordFilter {
             expression: expression.clone().unwrap_or_default(),
             contains: contains.clone().unwrap_or_default(),
-            key: with_key.clone().map(|key| key.0.into()),
+            key: with_key.clone().map(|key| key.bytes.into()),
+            or_decoded_key: with_key.as_ref().is_some_and(|key| key.is_text),
         }
     })
 }

@@ -36,7 +36,7 @@ pub(super) fn filter_fields(visit: &Visit) -> Markup {
     html! {
         (widgets::field(visit, "contains", "Contains", "text in key, value or header"))
         (widgets::field(visit, "where", "Where (CEL)", r#"value.total > 100 && key != "test""#))
-        (widgets::field(visit, "key", "Key", "text, or hex:00ff"))
+        (widgets::field(visit, "key", "Key", "as it is shown, or hex:00ff"))
         (widgets::field(visit, "partition", "Partition", "all"))
     }
 }
@@ -44,10 +44,12 @@ pub(super) fn filter_fields(visit: &Visit) -> Markup {
 /// `None` if every record is wanted.
 pub(super) fn filter(visit: &Visit) -> Result<Option<proto::RecordFilter>, Problem> {
     let key = Some(visit.text("key")).filter(|key| !key.is_empty()).map(str::parse).transpose();
+    let key: Option<Key> = key.map_err(Problem::input)?;
     let filter = proto::RecordFilter {
         expression: visit.text("where").trim().to_owned(),
         contains: visit.text("contains").to_owned(),
-        key: key.map_err(Problem::input)?.map(|Key(bytes)| bytes.into()),
+        or_decoded_key: key.as_ref().is_some_and(|key| key.is_text),
+        key: key.map(|key| key.bytes.into()),
     };
     Ok(Some(filter).filter(|filter| *filter != proto::RecordFilter::default()))
 }
@@ -83,10 +85,23 @@ pub(super) fn command(visit: &Visit) -> Command {
 
 /// Where Java's and librdkafka's partitioners put the key, if the search is for one and is to look only there.
 pub(super) fn likely_partitions(visit: &Visit, topic: &TopicDescription) -> Option<Vec<i32>> {
-    let key = filter(visit).ok()??.key?;
-    let (count, mut crc) = (topic.partitions.len() as u32, flate2::Crc::new());
-    crc.update(&key);
-    let mut likely = vec![partition_of(&key, count).0, (crc.sum() % count) as i32];
+    let Key { bytes, is_text } =
+        Some(visit.text("key")).filter(|it| !it.is_empty())?.parse().ok()?;
+    let text = if is_text { visit.text("key") } else { "" };
+    // A key that is shown as JSON may be stored in any format.
+    if text.starts_with(['{', '[', '"']) {
+        return None;
+    }
+    let as_int = text.parse::<i32>().ok().map(|it| it.to_be_bytes().to_vec());
+    let as_long = text.parse::<i64>().ok().map(|it| it.to_be_bytes().to_vec());
+    let count = topic.partitions.len() as u32;
+    let partitions = |key: Vec<u8>| {
+        let mut crc = flate2::Crc::new();
+        crc.update(&key);
+        [partition_of(&key, count).0, (crc.sum() % count) as i32]
+    };
+    let forms = [Some(bytes), as_int, as_long].into_iter().flatten();
+    let mut likely: Vec<_> = forms.flat_map(partitions).collect();
     likely.sort_unstable();
     likely.dedup();
     let is_free = visit.text("partition").trim().is_empty() && visit.text("everywhere").is_empty();

@@ -6,7 +6,7 @@ use serde_json::json;
 use thalweg_notation::hidden::is_hidden;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_proto::registry::v1::EncodeJsonRequest;
+use thalweg_proto::registry::v1::{EncodeJsonRequest, ListSubjectsRequest};
 
 use crate::command::Command;
 use crate::html::payload::Payload;
@@ -31,10 +31,10 @@ pub(super) struct Draft {
     subjects: [String; 2],
 }
 
-/// If the address names a record, the form begins as a copy of it.
+/// If the address names a record, the form begins as a copy of it. That record is text, so its copy takes no subject.
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     if visit.text("offset").is_empty() {
-        return form(visit, None);
+        return form(&with_subjects(visit).await?, None);
     }
     let draft = Draft::of(&Excerpt::of(reading::named_record(visit).await?, SHOWN));
     let Some(Draft { key, value, headers, .. }) = draft.filter(Draft::fits_the_form) else {
@@ -52,10 +52,32 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     form(&Visit { address: filled, ..visit.clone() }, None)
 }
 
+/// Fills in the subjects that serializers use for the topic, because text would stop their deserializers.
+async fn with_subjects(visit: &Visit) -> Result<Visit, Problem> {
+    let (topic, mut address) = (visit.required("topic")?, visit.address.clone());
+    let request = ListSubjectsRequest { prefix: format!("{topic}-"), include_deleted: false };
+    let subjects = match visit.gateway.registry().list_subjects(request).await {
+        Ok(listed) => listed.into_inner().subjects,
+        // Text can be written without the registry, so the form only warns.
+        Err(_) => return Ok(Visit { address: address.with("unlisted", "yes"), ..visit.clone() }),
+    };
+    for (field, part) in [("key_subject", "key"), ("value_subject", "value")] {
+        let own = format!("{topic}-{part}");
+        if visit.text(field).is_empty() && subjects.iter().any(|subject| subject.name == own) {
+            address = address.with(field, own);
+        }
+    }
+    Ok(Visit { address, ..visit.clone() })
+}
+
 fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
     let topic = visit.required("topic")?;
-    let example =
-        || Draft { key: Some("KEY".into()), value: Some("VALUE".into()), ..Draft::default() };
+    let example = || Draft {
+        key: Some("KEY".into()),
+        value: Some("VALUE".into()),
+        subjects: subjects(visit),
+        ..Draft::default()
+    };
     let draft = problem.and_then(|_| Draft::of_form(visit).ok()).unwrap_or_else(example);
     // A parser drops the first line break in a text area, so each gets one to drop.
     let content = html! {
@@ -72,6 +94,9 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
                 "Headers, one name=value in each line"
                 textarea name="headers" rows="2" spellcheck="false" { "\n" (visit.text("headers")) }
             }
+            @if !visit.text("unlisted").is_empty() {
+                p { "The schema registry does not answer. If this topic has a schema, enter its subject." }
+            }
             (widgets::field(visit, "value_subject", "Encode the JSON with the subject", &format!("such as {topic}-value; none for text")))
             (widgets::field(visit, "key_subject", "Encode the key with the subject", "none"))
             (widgets::field(visit, "partition", "Partition", "by the key's hash"))
@@ -80,6 +105,10 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
         (widgets::same_as(&draft.command(topic)))
     };
     Ok(topic::page(topic, Route::Write, content).failed(problem))
+}
+
+fn subjects(visit: &Visit) -> [String; 2] {
+    ["key_subject", "value_subject"].map(|name| visit.text(name).trim().to_owned())
 }
 
 pub(in crate::pages) async fn change(visit: &Visit) -> Result<Changed, Problem> {
@@ -181,8 +210,7 @@ impl Draft {
             key: Some(visit.text("key").to_owned()).filter(|key| !key.is_empty()),
             value: (!is_null).then_some(value),
             headers: lines.map(header).collect::<Result<_, _>>()?,
-            subjects: ["key_subject", "value_subject"]
-                .map(|name| visit.text(name).trim().to_owned()),
+            subjects: subjects(visit),
         })
     }
 

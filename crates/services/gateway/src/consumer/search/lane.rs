@@ -8,6 +8,7 @@ use std::ops::Range;
 use std::time::Instant;
 
 use bytes::Bytes;
+use thalweg_filter::Decoders;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
 use thalweg_routes::{FetchPartition, Fetched, Wanted};
@@ -28,6 +29,7 @@ const WINDOW_BYTES_MAX: usize = 8 << 20;
 
 pub(super) struct Lane {
     pub(super) name: TopicPartition,
+    decoders: Decoders,
     is_backward: bool,
     /// The range of this call, and the part of it that has not been searched.
     asked: Range<i64>,
@@ -80,6 +82,7 @@ impl Lane {
     pub(super) fn new(name: TopicPartition, start: i64, end: Option<i64>, terms: &Terms) -> Self {
         let range = start..end.unwrap_or(i64::MAX).max(start);
         Self {
+            decoders: terms.decoders.of_topic(name.topic.as_str()),
             name,
             is_backward: terms.order == Order::NewestFirst,
             asked: range.clone(),
@@ -296,7 +299,7 @@ impl Lane {
                 true => self.left.end = record.offset.0,
                 false => self.left.start = record.offset.0 + 1,
             }
-            match scan.terms.filter.matches(self.name.partition, record, &scan.terms.decoders) {
+            match scan.terms.filter.matches(self.name.partition, record, &self.decoders) {
                 Ok(true) => self.add(decoded.header(), record, rank, scan.terms),
                 Ok(false) => {}
                 Err(reason) => scan.undecided.count(&reason),
@@ -315,7 +318,7 @@ impl Lane {
     }
 
     fn add(&mut self, header: &BatchHeader, record: &Record<'_>, rank: i64, terms: &Terms) {
-        let decoded = |part| terms.decodes.then(|| terms.decoders.decode(part, record)).flatten();
+        let decoded = |part| terms.decodes.then(|| self.decoders.decode(part, record)).flatten();
         let [decoded_key, decoded_value] =
             [Part::Key, Part::Value].map(|part| decoded(part).map(registry::on_the_wire));
         // A copy, so that one small match does not keep a whole fetch in memory.

@@ -62,7 +62,8 @@ pub(super) fn check(
     let bytes_max = fetch::bytes_or("max_bytes", request.max_bytes, fetch::ANSWER_BYTES_DEFAULT)?;
     let terms = Terms {
         filter: Filter::new(filter.key.as_deref(), &filter.contains, &filter.expression)
-            .map_err(|invalid| Error::invalid_request(invalid.to_string()))?,
+            .map_err(|invalid| Error::invalid_request(invalid.to_string()))?
+            .or_decoded_key(filter.or_decoded_key),
         decoders: registry::decoders(shared, context),
         decodes: request.decode,
         order,

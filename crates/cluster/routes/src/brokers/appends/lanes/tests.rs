@@ -82,7 +82,12 @@ fn at() -> TopicPartition {
 }
 
 fn produced() -> Verdict {
-    Ok(Produced { base_offset: Offset(5), log_append_time: None, log_start_offset: Offset::ZERO })
+    Ok(Produced {
+        base_offset: Offset(5),
+        log_append_time: None,
+        log_start_offset: Offset::ZERO,
+        duplicate: false,
+    })
 }
 
 #[tokio::test]

@@ -1,0 +1,174 @@
+//! A POST as version 2 of Confluent's REST Proxy takes and answers it.
+
+mod body;
+mod schemas;
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::response::Response;
+use futures_util::{StreamExt as _, stream};
+use http::request::Parts as Head;
+use serde::Serialize;
+use serde_json::Value;
+use thalweg_client_core::partitioner::partition_of;
+use thalweg_proto::producer::v1::produce_request::Payload;
+use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::Write;
+
+use super::encode::Encoding;
+use super::fates::{Fate, Fates};
+use super::write;
+use crate::gateway::Gateway;
+use crate::media::ContentType;
+use crate::problem::Problem;
+use crate::query;
+use crate::server::Call;
+use body::{Envelope, Format};
+
+const TYPE_PREFIX: &str = "application/vnd.kafka.";
+const RESPONSE_TYPE: &str = "application/vnd.kafka.v2+json";
+
+/// A Produce call names at most one partition, so a body that names several needs several calls.
+const CALLS_IN_FLIGHT_MAX: usize = 8;
+
+#[derive(Serialize)]
+struct Answer {
+    offsets: Vec<Offset>,
+    key_schema_id: Option<i32>,
+    value_schema_id: Option<i32>,
+    #[serde(flatten)]
+    problem: Option<Value>,
+}
+
+#[derive(Serialize)]
+struct Offset {
+    partition: Option<i32>,
+    offset: Option<i64>,
+    error_code: Option<u32>,
+    error: Option<String>,
+}
+
+pub(crate) fn is_asked(head: &Head) -> bool {
+    head.uri.path().starts_with("/topics/")
+        || ContentType::of(&head.headers).media_type.starts_with(TYPE_PREFIX)
+}
+
+/// Its clients expect a number that begins with the status.
+pub(crate) fn refuse(problem: Problem) -> Response {
+    let mut json = problem.to_json();
+    json["error_code"] = match problem.error.code {
+        ErrorCode::UnknownTopicOrPartition => 40401,
+        ErrorCode::ResourceNotFound => 40403,
+        _ => problem.status.as_u16(),
+    }
+    .into();
+    problem.respond_with(&json)
+}
+
+pub(crate) async fn post(
+    call: Call<'_>,
+    topic: &str,
+    partition: Option<&str>,
+    body: Body,
+) -> Result<Response, Problem> {
+    let (content_type, limits) = (ContentType::of(&call.head.headers), &call.shared.limits);
+    let format = Format::of(&content_type.media_type)?;
+    let mut query = call.heed.query()?;
+    let mut request = write::request(topic, &mut query)?;
+    query.finish()?;
+    if let Some(partition) = partition
+        && request.partition.replace(query::parse("partition", partition)?).is_some()
+    {
+        return Err(Problem::input("the path names the partition, and so does a parameter"));
+    }
+    // Its sender would believe that a repetition is safe.
+    let mut promises = [write::TOKEN_HEADER, write::IDEMPOTENCY_HEADER].into_iter();
+    if let Some(name) = promises.find(|name| call.heed.header(name).is_some()) {
+        return Err(Problem::input(format!(
+            "header {name} does not go with a body of the REST Proxy"
+        )));
+    }
+    let body = limits.receive(call.head, body, write::BODY_BYTES_MAX).await?;
+    // The records are copies. The body stays until the answer, so that they are counted.
+    let json = body.clone();
+    let read = move || Envelope::read(format, &content_type.decode(&json)?);
+    let Envelope { schemas, mut records, mut partitions } =
+        limits.convert(body.len(), read).await?;
+    partitions.iter_mut().for_each(|own| *own = own.or(request.partition));
+    let count = checked_partition_count(&call.gateway, &request, &partitions)?;
+    let versions = schemas::versions(&call.gateway, topic, format, schemas).await?;
+    let [key_schema_id, value_schema_id] = versions.each_ref().map(|it| Some(it.as_ref()?.id));
+    Encoding::by(versions).apply(&call.gateway, &mut records).await?;
+    if let Some(count) = count {
+        // All records of a partition go in one call, which keeps their order.
+        for (own, record) in partitions.iter_mut().zip(&records) {
+            *own = own.or_else(|| Some(partition_of(record.key.as_ref()?, count).0));
+        }
+    }
+    let fates = produce(&call.gateway, &request, partitions, records).await;
+    fates.check_any_stored()?;
+    let (status, problem) = fates.status();
+    let offsets = fates.records.iter().map(Offset::from).collect();
+    let answer = Answer { offsets, key_schema_id, value_schema_id, problem };
+    Ok(write::respond(call.place, RESPONSE_TYPE, status, &answer))
+}
+
+/// Finds a wrong topic or partition before a schema is registered or a call stores its part. `None` unless the body needs several calls.
+fn checked_partition_count(
+    gateway: &Gateway,
+    request: &ProduceRequest,
+    partitions: &[Option<i32>],
+) -> Result<Option<u32>, Error> {
+    let is_one_call = partitions.iter().all(|own| Some(own) == partitions.first());
+    if is_one_call && request.create_topic {
+        return Ok(None);
+    }
+    let (topic, count) = (&request.topic, gateway.partition_count(Write, &request.topic)?);
+    match partitions.iter().flatten().find(|own| !(0..count).contains(own)) {
+        Some(absent) => {
+            let message = format!("topic {topic} has no partition {absent}: it has {count}");
+            Err(Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied())
+        }
+        None => Ok((!is_one_call).then_some(count.unsigned_abs())),
+    }
+}
+
+async fn produce(
+    gateway: &Gateway,
+    request: &ProduceRequest,
+    partitions: Vec<Option<i32>>,
+    records: Vec<Record>,
+) -> Fates {
+    let mut fates = Fates::new(records.len());
+    let mut groups = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+    for (position, (partition, record)) in partitions.into_iter().zip(records).enumerate() {
+        groups.entry(partition).or_default().extend([(position, record)]);
+    }
+    let calls = groups.into_iter().map(|(partition, (positions, records))| async move {
+        let payload = Some(Payload::Records(Records { records }));
+        let request = ProduceRequest { partition, payload, ..request.clone() };
+        (partition, positions, gateway.producer().produce(request).await)
+    });
+    let mut answers = stream::iter(calls.collect::<Vec<_>>()).buffered(CALLS_IN_FLIGHT_MAX);
+    while let Some((partition, positions, answer)) = answers.next().await {
+        match answer {
+            Ok(produced) => fates.note(produced.get_ref(), |at| positions.get(at).copied()),
+            Err(status) => fates.note_failure(status.into(), partition.unwrap_or(-1), &positions),
+        }
+    }
+    fates
+}
+
+impl From<&Fate> for Offset {
+    fn from(fate: &Fate) -> Self {
+        Self {
+            partition: fate.error.is_none().then_some(fate.partition),
+            offset: fate.offset,
+            error_code: fate.error.map(|_| if fate.is_retriable { 50003 } else { 50002 }),
+            error: fate.error.zip(fate.outcome).map(|(name, outcome)| format!("{name}, {outcome}")),
+        }
+    }
+}
