@@ -15,7 +15,7 @@ use thalweg_controller_client::{ControllerClient, NewTopic};
 use thalweg_metadata_core::SCHEMAS_TOPIC;
 use thalweg_metadata_feed::Feed;
 use thalweg_record::BatchBuilder;
-use thalweg_registry_core::{Entry, State};
+use thalweg_registry_core::{Entry, Loss, State};
 use thalweg_routes::{BrokerPort, OffsetQuery, ProduceCall};
 use thalweg_rpc::Error;
 use thalweg_types::{
@@ -89,6 +89,16 @@ impl RegistryFeed {
     pub fn has_topic(&self) -> bool {
         self.is_enabled()
             && self.parts.feed.with_image(|image| image.topic(SCHEMAS_TOPIC).is_some())
+    }
+
+    /// The last event that may have taken schemas from the log. A recovery that cannot prove a log complete counts as an unclean election.
+    pub fn loss(&self) -> Option<Loss> {
+        self.parts.feed.with_image(|image| {
+            let partition = image.topic(SCHEMAS_TOPIC).and_then(|it| it.partitions.get(&PARTITION));
+            let election = partition.and_then(|it| it.unclean_epoch).map(|epoch| epoch.0);
+            let epoch = election.or_else(|| image.restoration().map(|_| 0))?;
+            Some(Loss { cluster: image.cluster_id()?.to_string(), epoch })
+        })
     }
 
     /// Returns once the copy has all that any node had confirmed when this was called (E2).

@@ -45,6 +45,8 @@ const SECURITY_LEVEL: RequiredLevel = RequiredLevel {
 };
 
 /// The schema registry. It reserves [`SCHEMAS_TOPIC`](crate::SCHEMAS_TOPIC), which release 0.2.0 would let clients write and delete.
+///
+/// Level 2 allows what a node of release 0.3.0 would ignore: reserved ids, the setting `normalize`, and [`SCHEMA_SUBJECTS_CONFIG`](crate::config::SCHEMA_SUBJECTS_CONFIG).
 pub const REGISTRY_VERSION: &str = "registry.version";
 
 /// Share groups (KIP-932). A coordinator of release 0.2.0 would skip their records, so there is no way back.
@@ -105,8 +107,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: REGISTRY_VERSION,
         level_min: 0,
-        level_max: 1,
-        level_default: 1,
+        level_max: 2,
+        level_default: 2,
         is_reversible: false,
     },
     Feature {
@@ -225,6 +227,13 @@ impl Record {
                     feature: REGISTRY_VERSION,
                     level: 1,
                     subject: "a check of schemas",
+                })
+            }
+            Self::ConfigSet { name, .. } if name == crate::config::SCHEMA_SUBJECTS_CONFIG => {
+                Some(RequiredLevel {
+                    feature: REGISTRY_VERSION,
+                    level: 2,
+                    subject: "a list of subjects",
                 })
             }
             // A controller of release 0.2.0 would go on refusing the disk.

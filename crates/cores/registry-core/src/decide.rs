@@ -7,8 +7,8 @@ use std::sync::Arc;
 use crate::Refusal::NotPermitted;
 use crate::state::small_entry_bytes;
 use crate::{
-    Deleted, Entry, Id, Level, Mode, Reference, Refusal, STATE_BYTES_MAX, Settings, State, Stored,
-    Version, Which,
+    Deleted, Entry, Id, Level, Loss, Mode, Reference, Refusal, STATE_BYTES_MAX, Settings, State,
+    Stored, Version, Which,
 };
 
 const SUBJECT_BYTES_MAX: usize = 1024;
@@ -37,6 +37,8 @@ pub struct Registration {
     pub subject: String,
     pub schema: Arc<Stored>,
     pub normalizes: bool,
+    /// The number that the version must have. `None`: the next one, unless the subject has the schema.
+    pub number: Option<i32>,
     pub imported: Option<Imported>,
 }
 
@@ -44,8 +46,6 @@ pub struct Registration {
 #[derive(Debug, Clone, Copy)]
 pub struct Imported {
     pub id: Id,
-    /// `None`: the next one.
-    pub version: Option<i32>,
     /// The schema's guid is the foreign one, and not one made here.
     pub has_guid: bool,
     pub is_deleted: bool,
@@ -66,6 +66,7 @@ pub struct SettingsChange {
     pub subject: String,
     pub level: Option<Option<Level>>,
     pub mode: Option<Option<Mode>>,
+    pub normalize: Option<Option<bool>>,
     /// Allows IMPORT where there are schemas already.
     pub is_forced: bool,
 }
@@ -85,12 +86,15 @@ impl State {
     pub fn decide_register(
         &self,
         registration: &Registration,
+        loss: Option<&Loss>,
+        unix_seconds: i64,
     ) -> Result<Decision<(i32, Version)>, Refusal> {
         let Registration { subject, schema, imported, .. } = registration;
         check_subject(subject)?;
         if let Some(existing) = self.registered(registration) {
             return Ok(Decision::unchanged(existing));
         }
+        let mut entries = Vec::new();
         let (id, checks) = match (self.writable(subject)?, imported) {
             (Mode::Import, Some(imported)) => (self.importable(schema, *imported)?, Vec::new()),
             (Mode::Import, None) => {
@@ -103,13 +107,19 @@ impl State {
                     "an id can be given only in mode IMPORT, and '{subject}' is not"
                 )));
             }
-            (_, None) => (self.id_for(schema)?, self.checks(subject, None)?),
+            (_, None) => {
+                let (id, skip) = match self.ids_of_fingerprint(&schema.fingerprint).next() {
+                    Some(known) => (known, None),
+                    None => self.next_id(loss, unix_seconds)?,
+                };
+                entries.extend(skip);
+                (id, self.checks(subject, None)?)
+            }
         };
         let deleted = Deleted::shown_if(imported.is_some());
         schema.references.iter().try_for_each(|it| self.check_reference(it, deleted))?;
-        let number = self.number_for(subject, id, imported.and_then(|it| it.version))?;
+        let number = self.number_for(registration, id)?;
         let version = Version { id, is_deleted: imported.is_some_and(|it| it.is_deleted) };
-        let mut entries = Vec::new();
         let mut bytes = small_entry_bytes(subject);
         if self.uses(id).next().is_none() {
             // Records may carry the guid that the id had before its hard delete.
@@ -124,15 +134,16 @@ impl State {
 
     /// The version that makes a registration needless (E3).
     pub fn registered(&self, registration: &Registration) -> Option<(i32, Version)> {
-        let Registration { subject, schema, normalizes, imported } = registration;
+        let Registration { subject, schema, normalizes, number, imported } = registration;
+        let has_number = |found: i32| number.is_none_or(|it| it == found);
         let Some(imported) = imported else {
-            return self.find(subject, schema, *normalizes, Deleted::Hidden);
+            let found = self.find(subject, schema, *normalizes, Deleted::Hidden);
+            return found.filter(|(found, _)| has_number(*found));
         };
         self.importable(schema, *imported).ok()?;
         let wanted = Version { id: imported.id, is_deleted: imported.is_deleted };
         let mut versions = self.versions(subject, Deleted::Shown);
-        versions
-            .rfind(|(number, it)| *it == wanted && imported.version.is_none_or(|it| it == *number))
+        versions.rfind(|(found, it)| *it == wanted && has_number(*found))
     }
 
     /// What the subject's level asks of a new schema, the latest version first. `which` names one version to check against instead.
@@ -148,13 +159,6 @@ impl State {
         };
         let checks = versions.into_iter().map(|(version, it)| Check { version, id: it.id, level });
         Ok(checks.filter(|_| level != Level::None).collect())
-    }
-
-    fn id_for(&self, schema: &Stored) -> Result<Id, Refusal> {
-        let known = self.ids_of_fingerprint(&schema.fingerprint).next();
-        known
-            .or_else(|| self.id_max().checked_add(1))
-            .ok_or_else(|| Refusal::Full("no id is left".into()))
     }
 
     /// Keeps E1, for ids and for guids.
@@ -184,12 +188,16 @@ impl State {
         }
     }
 
-    fn number_for(&self, subject: &str, id: Id, given: Option<i32>) -> Result<i32, Refusal> {
+    fn number_for(&self, registration: &Registration, id: Id) -> Result<i32, Refusal> {
+        let Registration { subject, number: given, imported, .. } = registration;
         let last =
             self.versions(subject, Deleted::Shown).next_back().map_or(0, |(number, _)| number);
         let number = given.or_else(|| last.checked_add(1)).unwrap_or(0);
         match self.version(subject, Which::Number(number), Deleted::Shown) {
             _ if number < 1 => Err(Refusal::InvalidVersion(number.to_string())),
+            _ if imported.is_none() && number - 1 != last => Err(Refusal::InvalidSchema(format!(
+                "it asks to be version {number} of '{subject}', whose last version is {last}"
+            ))),
             Ok((_, taken)) if taken.id == id => Ok(number),
             Ok((_, taken)) => Err(NotPermitted(format!(
                 "version {number} of '{subject}' has the id {}",
@@ -253,17 +261,20 @@ impl State {
 
     /// The result is what was set before.
     pub fn decide_settings(&self, change: &SettingsChange) -> Result<Decision<Settings>, Refusal> {
-        let SettingsChange { subject, level, mode, is_forced } = change;
+        let SettingsChange { subject, level, mode, normalize, is_forced } = change;
         if !subject.is_empty() {
             check_subject(subject)?;
         }
         let old = self.own_settings(subject);
-        let settings =
-            Settings { level: level.unwrap_or(old.level), mode: mode.unwrap_or(old.mode) };
+        let settings = Settings {
+            level: level.unwrap_or(old.level),
+            mode: mode.unwrap_or(old.mode),
+            normalize: normalize.unwrap_or(old.normalize),
+        };
         if settings == old {
             return Ok(Decision::unchanged(old));
         }
-        if settings.level != old.level && mode.is_none() {
+        if mode.is_none() {
             self.writable(subject)?;
         }
         let has_schemas = match subject.as_str() {
@@ -306,7 +317,7 @@ impl State {
 }
 
 impl<T> Decision<T> {
-    fn unchanged(result: T) -> Self {
+    pub(crate) fn unchanged(result: T) -> Self {
         Self { entries: Vec::new(), checks: Vec::new(), result }
     }
 }

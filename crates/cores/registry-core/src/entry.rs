@@ -4,13 +4,14 @@
 //! |---|---|---|
 //! | `schema/ID` | [`Stored`] | is never written (E1) |
 //! | `version/NUMBER/SUBJECT` | [`Version`] | deletes the version for good |
-//! | `settings/SUBJECT` | [`Settings`]; the global ones have an empty subject | unsets both |
+//! | `settings/SUBJECT` | [`Settings`]; the global ones have an empty subject | unsets them |
+//! | `reserved/`, `reserved/EPOCH/CLUSTER` | the highest id that is never given: on request, or after that [`Loss`] | is never written (E1) |
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Settings;
+use crate::{Loss, Settings};
 
 /// What records carry in front of their data. The first is 1.
 pub type Id = i32;
@@ -20,6 +21,7 @@ pub enum Entry {
     Schema(Id, Arc<Stored>),
     Version { subject: String, number: i32, version: Option<Version> },
     Settings { subject: String, settings: Settings },
+    Reserved { loss: Option<Loss>, id_max: Id },
 }
 
 /// What an id means.
@@ -71,6 +73,15 @@ impl Entry {
                 let settings = value.map(serde_json::from_slice).transpose().ok()?;
                 Self::Settings { subject: rest.to_owned(), settings: settings.unwrap_or_default() }
             }
+            "reserved" => {
+                let loss = match rest.split_once('/') {
+                    Some((epoch, it)) => {
+                        Some(Loss { cluster: it.to_owned(), epoch: epoch.parse().ok()? })
+                    }
+                    None => None,
+                };
+                Self::Reserved { loss, id_max: serde_json::from_slice(value?).ok()? }
+            }
             _ => return None,
         })
     }
@@ -80,6 +91,10 @@ impl Entry {
             Self::Schema(id, _) => format!("schema/{id}"),
             Self::Version { subject, number, .. } => format!("version/{number}/{subject}"),
             Self::Settings { subject, .. } => format!("settings/{subject}"),
+            Self::Reserved { loss: None, .. } => "reserved/".to_owned(),
+            Self::Reserved { loss: Some(it), .. } => {
+                format!("reserved/{}/{}", it.epoch, it.cluster)
+            }
         }
     }
 
@@ -89,6 +104,7 @@ impl Entry {
             Self::Version { version, .. } => serde_json::to_vec(version.as_ref()?),
             Self::Settings { settings, .. } if *settings == Settings::default() => return None,
             Self::Settings { settings, .. } => serde_json::to_vec(settings),
+            Self::Reserved { id_max, .. } => serde_json::to_vec(id_max),
         };
         Some(json.expect("text and numbers"))
     }

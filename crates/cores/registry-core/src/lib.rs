@@ -10,11 +10,15 @@
 //! | `entry` | the records of `__schemas` |
 //! | `state` | the last entry of each key, and questions about it |
 //! | `decide` | registering, deleting, and changing settings |
-//! | `settings` | compatibility levels and modes |
+//! | `ids` | the next id, and those that are never given |
+//! | `settings` | compatibility levels, modes, and whether schemas are normalized |
+//! | `confluent` | what Confluent's API can say and this registry lacks |
 //! | `refusal` | why not, with the codes of the REST API |
 
+pub mod confluent;
 mod decide;
 mod entry;
+mod ids;
 mod refusal;
 mod settings;
 mod state;
@@ -25,6 +29,7 @@ pub use decide::{
     Check, Decision, Deletion, Imported, Registration, SettingsChange, check_subject,
 };
 pub use entry::{Entry, Id, Reference, Stored, Version};
+pub use ids::Loss;
 pub use refusal::Refusal;
 pub use settings::{Level, Mode, Settings};
 pub use state::{Deleted, State, Which};

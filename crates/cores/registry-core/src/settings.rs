@@ -1,4 +1,4 @@
-//! Compatibility levels and modes. Their names are stored.
+//! Compatibility levels, modes, and whether schemas are normalized. Their names are stored.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,6 +12,9 @@ use crate::Refusal;
 pub struct Settings {
     pub level: Option<Level>,
     pub mode: Option<Mode>,
+    /// Every registration and look-up acts as if it had asked to normalize.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub normalize: Option<bool>,
 }
 
 /// Which versions a new schema must get along with.

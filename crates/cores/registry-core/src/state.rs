@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::{Entry, Id, Level, Mode, Reference, Refusal, Settings, Stored, Version};
+use crate::{Entry, Id, Level, Loss, Mode, Reference, Refusal, Settings, Stored, Version};
 
 /// What a version or a setting takes in memory, besides the name of its subject.
 const SMALL_ENTRY_BYTES: usize = 400;
@@ -17,6 +17,7 @@ pub struct State {
     subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     /// The global ones have an empty name.
     settings: BTreeMap<String, Settings>,
+    reserved: BTreeMap<Option<Loss>, Id>,
     by_fingerprint: BTreeSet<(String, Id)>,
     by_guid: BTreeSet<(String, Id)>,
     /// Each id with its subjects and versions.
@@ -47,6 +48,7 @@ impl State {
             Entry::Version { subject, number, version } => {
                 self.set_version(subject, number, version)
             }
+            Entry::Reserved { loss, id_max } => drop(self.reserved.insert(loss, id_max)),
             Entry::Settings { subject, settings } => {
                 let bytes = small_entry_bytes(&subject);
                 self.size_bytes -= self.settings.remove(&subject).map_or(0, |_| bytes);
@@ -94,9 +96,15 @@ impl State {
         self.size_bytes
     }
 
-    /// The highest id ever given; 0 without any.
+    /// The highest id ever given or reserved; 0 without any.
     pub fn id_max(&self) -> Id {
-        self.schemas.last_key_value().map_or(0, |(id, _)| *id)
+        let given = self.schemas.last_key_value().map_or(0, |(id, _)| *id);
+        self.reserved.values().copied().fold(given, Id::max)
+    }
+
+    /// Those after which ids have been skipped, in order.
+    pub(crate) fn losses(&self) -> impl Iterator<Item = &Loss> {
+        self.reserved.keys().flatten()
     }
 
     /// Also one whose versions are all gone, and which has no text any more.
@@ -227,6 +235,11 @@ impl State {
 
     pub fn mode(&self, subject: &str) -> Mode {
         self.own_settings(subject).mode.or_else(|| self.own_settings("").mode).unwrap_or_default()
+    }
+
+    pub fn normalizes(&self, subject: &str) -> bool {
+        self.own_settings(subject).normalize.or_else(|| self.own_settings("").normalize)
+            == Some(true)
     }
 }
 

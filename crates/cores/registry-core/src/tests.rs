@@ -1,6 +1,6 @@
 //! The decisions and the stored records, by example and on random histories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -12,6 +12,8 @@ use super::*;
 struct Registry {
     state: State,
     log: Vec<(String, Option<Vec<u8>>)>,
+    loss: Option<Loss>,
+    unix_seconds: i64,
 }
 
 fn schema(text: &str, references: Vec<Reference>) -> Arc<Stored> {
@@ -31,13 +33,14 @@ fn registration(subject: &str, text: &str) -> Registration {
         subject: subject.into(),
         schema: schema(text, vec![]),
         normalizes: false,
+        number: None,
         imported: None,
     }
 }
 
 fn imported(subject: &str, text: &str, id: Id, version: i32) -> Registration {
-    let imported = Imported { id, version: Some(version), has_guid: true, is_deleted: false };
-    Registration { imported: Some(imported), ..registration(subject, text) }
+    let imported = Imported { id, has_guid: true, is_deleted: false };
+    Registration { number: Some(version), imported: Some(imported), ..registration(subject, text) }
 }
 
 impl Registry {
@@ -52,7 +55,9 @@ impl Registry {
 
     /// The version and the id.
     fn register(&mut self, registration: &Registration) -> Result<(i32, Id), u32> {
-        self.commit(self.state.decide_register(registration)).map(|(number, it)| (number, it.id))
+        let decision =
+            self.state.decide_register(registration, self.loss.as_ref(), self.unix_seconds);
+        self.commit(decision).map(|(number, it)| (number, it.id))
     }
 
     fn add(&mut self, subject: &str, text: &str) -> Result<(i32, Id), u32> {
@@ -79,9 +84,9 @@ impl Registry {
     fn set_mode(&mut self, subject: &str, mode: Mode, is_forced: bool) -> Result<Settings, u32> {
         let change = SettingsChange {
             subject: subject.into(),
-            level: None,
             mode: Some(Some(mode)),
             is_forced,
+            ..Default::default()
         };
         self.commit(self.state.decide_settings(&change))
     }
@@ -157,7 +162,7 @@ fn the_level_names_the_versions_to_check_against() {
     registry.delete("a", 4, false).unwrap();
     let mut checked = |subject, level| {
         registry.set_level(subject, level).unwrap();
-        let decision = registry.state.decide_register(&registration("a", "new")).unwrap();
+        let decision = registry.state.decide_register(&registration("a", "new"), None, 0).unwrap();
         decision.checks.iter().map(|check| check.version).collect::<Vec<_>>()
     };
     assert_eq!(checked("", None), [3]);
@@ -187,6 +192,41 @@ fn an_import_keeps_ids_and_never_changes_a_meaning() {
 }
 
 #[test]
+fn two_restores_of_a_log_that_is_ahead_of_the_clock_give_different_ids() {
+    let first_id = |seconds_later: i64| {
+        let loss = Some(Loss { cluster: seconds_later.to_string(), epoch: 0 });
+        let unix_seconds = 1_800_000_000 + seconds_later;
+        let mut registry = Registry { loss, unix_seconds, ..Registry::default() };
+        registry.commit(registry.state.decide_reserve(Some(100_000_000), 0)).unwrap();
+        registry.add("a", "x").unwrap().1
+    };
+    assert_eq!([0, 600].map(first_id), [100_014_401, 100_015_001]);
+}
+
+#[test]
+fn a_reserved_id_is_never_given_but_can_be_imported() {
+    let mut registry = Registry::default();
+    let mut reserve = |id_max| registry.commit(registry.state.decide_reserve(id_max, 0));
+    assert_eq!([Some(40), Some(7), None].map(&mut reserve), [Ok(40), Ok(40), Ok(20_000)]);
+    assert_eq!([Some(-1), Some(Id::MAX)].map(reserve), [Err(42205); 2]);
+    assert_eq!(registry.add("a", "x"), Ok((1, 20_001)));
+    registry.set_mode("", Mode::Import, true).unwrap();
+    assert_eq!(registry.register(&imported("b", "y", 40, 1)), Ok((1, 40)));
+}
+
+#[test]
+fn a_registration_may_name_its_version() {
+    let mut registry = Registry::default();
+    let mut add =
+        |text, number| registry.register(&Registration { number, ..registration("a", text) });
+    assert_eq!(add("x", Some(2)), Err(42201));
+    assert_eq!(add("x", Some(1)), Ok((1, 1)));
+    assert_eq!(add("x", Some(1)), Ok((1, 1)));
+    assert_eq!(add("y", Some(1)), Err(42201));
+    assert_eq!(add("x", Some(2)), Ok((2, 1)));
+}
+
+#[test]
 fn a_full_registry_takes_nothing_new_until_something_is_deleted() {
     let mut registry = Registry::default();
     registry.add("a", "x").unwrap();
@@ -208,6 +248,9 @@ fn stored_records_keep_their_bytes() {
         ),
         ("version/2/a/b", r#"{"id":7,"deleted":true}"#),
         ("settings/", r#"{"level":"FULL_TRANSITIVE","mode":"READONLY"}"#),
+        ("settings/a", r#"{"level":null,"mode":null,"normalize":true}"#),
+        ("reserved/", "40"),
+        ("reserved/7/cluster", "31000000"),
     ];
     for (key, value) in records {
         let entry = Entry::decode(key.as_bytes(), Some(value.as_bytes())).unwrap();
@@ -217,6 +260,41 @@ fn stored_records_keep_their_bytes() {
 }
 
 proptest! {
+    /// A loss keeps any beginning of the log. Elections may follow each other within a second, but a restore takes a few minutes.
+    #[test]
+    fn no_id_is_given_twice_whatever_the_log_loses(
+        steps in prop::collection::vec((0..8_u8, 0..100_usize), 1..60),
+    ) {
+        let mut registry = Registry { unix_seconds: 1_800_000_000, ..Registry::default() };
+        let (mut given, mut cluster, mut epoch) = (BTreeSet::new(), 0, 0);
+        registry.commit(registry.state.decide_reserve(Some(100_000), 0)).unwrap();
+        // Batches are kept or lost whole.
+        let (mut ends, mut restored) = (vec![0, 1], 0);
+        for (step, (kind, kept)) in steps.into_iter().enumerate() {
+            match kind {
+                0 => (cluster, epoch) = (cluster + 1, 0),
+                1 | 2 => epoch += 1 + step as i32 % 3,
+                _ => {
+                    let (_, id) = registry.add("a", &step.to_string()).unwrap();
+                    prop_assert!(given.insert(id), "{id} is given twice");
+                    ends.push(registry.log.len());
+                    continue;
+                }
+            }
+            ends.truncate(1 + kept % ends.len());
+            registry.log.truncate(ends[ends.len() - 1]);
+            // The epochs protect the ids within one second. Across clusters only the clock can.
+            if kind == 0 || ends.len() < restored {
+                registry.unix_seconds += 100;
+            }
+            if kind == 0 {
+                restored = ends.len();
+            }
+            registry.state = registry.compacted();
+            registry.loss = Some(Loss { cluster: cluster.to_string(), epoch });
+        }
+    }
+
     #[test]
     fn no_history_gives_an_id_two_meanings_or_breaks_a_reference(
         steps in prop::collection::vec((0..8_u8, 0..3_usize, 0..3_usize, 0..4_i32), 1..80),

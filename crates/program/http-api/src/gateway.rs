@@ -69,6 +69,14 @@ impl Gateway {
         })
     }
 
+    pub(crate) fn cluster_id(&self) -> String {
+        self.parts
+            .feed
+            .with_image(|image| image.cluster_id())
+            .map(|id| id.to_string())
+            .unwrap_or_default()
+    }
+
     pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
         ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }

@@ -13,7 +13,7 @@ use crate::problem::Problem;
 use crate::query::Query;
 
 const WARNING_HEADER: HeaderName = HeaderName::from_static("thalweg-warning");
-const WARNINGS_MAX: usize = 10;
+pub(crate) const WARNINGS_MAX: usize = 10;
 
 /// A header that begins so asks for something. The others describe the client, or come from a proxy.
 const DEMANDS: [&str; 17] = [
@@ -60,6 +60,12 @@ impl<'a> Heed<'a> {
     pub(crate) fn query(&self) -> Result<Query, Problem> {
         self.taken().has_query = true;
         Query::of(&self.head.uri)
+    }
+
+    /// For a route that warns of the parameters that it leaves, instead of refusing them.
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = (String, String)> + use<'a> {
+        self.taken().has_query = true;
+        form_urlencoded::parse(self.head.uri.query().unwrap_or_default().as_bytes()).into_owned()
     }
 
     pub(crate) fn header(&self, name: &'static str) -> Option<&'a str> {

@@ -55,7 +55,7 @@ pub(crate) async fn answer(
     }
     let heed = Heed::of(&head);
     let mut response = match Box::pin(respond(&shared, &client, &head, &heed, body)).await {
-        Ok(response) if is_registry(&head) || head.method == Method::OPTIONS => response,
+        Ok(response) if head.method == Method::OPTIONS => response,
         Ok(mut response) => {
             heed.add_warnings(response.headers_mut());
             response

@@ -1,6 +1,7 @@
 //! Amounts, times, positions, states and records as people read and write them. The command line, the console and the HTTP API share them.
 
 pub mod amounts;
+pub mod avro_json;
 pub mod hidden;
 mod key;
 mod last;

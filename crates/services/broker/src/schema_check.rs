@@ -1,4 +1,4 @@
-//! `thalweg.schema.check`: every key or value names a schema of its topic's subject. The data itself is not validated.
+//! `thalweg.schema.check`: every key or value names a schema of its topic's subject, or of one in `thalweg.schema.subjects`. The data itself is not validated.
 //!
 //! A producer registers a schema and sends at once, so an id may be newer than this broker's copy of the registry. The batch then waits
 //! briefly for the copy to catch up, and its partition's later batches wait behind it.
@@ -6,6 +6,8 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use thalweg_metadata_core::ConfigResource;
+use thalweg_metadata_core::config::SCHEMA_SUBJECTS_CONFIG;
 use thalweg_record::{BatchError, DecompressLimits, ProduceLimits, check_produced, records};
 use thalweg_registry_core::State;
 use thalweg_registry_feed::{Parts, RegistryFeed};
@@ -27,6 +29,14 @@ use crate::record_errors::{self, InvalidRecords};
 pub(crate) struct Schemas {
     connected: OnceLock<(Arc<RegistryFeed>, Handle)>,
     following: OnceLock<AbortHandle>,
+}
+
+/// The subjects whose schemas a topic takes.
+#[derive(Clone, Copy)]
+struct Subjects<'a> {
+    topic: &'a str,
+    /// Separated by commas. One that ends in `*` stands for all that begin so.
+    further: &'a str,
 }
 
 /// The records of a batch that fail the check.
@@ -65,8 +75,11 @@ impl Broker {
         parts: [bool; 2],
     ) -> Result<(), AppendError> {
         let registry = self.schemas.followed().ok_or(AppendError::SchemasUnavailable)?;
-        let find =
-            || find_faults(&registry.copy().state, partition.name().topic.as_str(), batch, parts);
+        let (image, topic) = (self.feed.image(), ConfigResource::Topic(partition.id().topic_id));
+        let further = image.config(&topic, SCHEMA_SUBJECTS_CONFIG).unwrap_or_default();
+        let name = partition.name();
+        let subjects = Subjects { topic: name.topic.as_str(), further };
+        let find = || find_faults(&registry.copy().state, subjects, batch, parts);
         let found = find();
         if found.as_ref().is_ok_and(|faults| faults.records.is_empty()) {
             return Ok(());
@@ -109,7 +122,7 @@ impl Schemas {
 
 fn find_faults(
     state: &State,
-    topic: &str,
+    subjects: Subjects<'_>,
     batch: &[u8],
     parts: [bool; 2],
 ) -> Result<Faults, BatchError> {
@@ -122,14 +135,14 @@ fn find_faults(
             let headers = record.headers.clone().map(|header| (header.key, header.value));
             let id = Framed::of(part, bytes, headers).map(|framed| framed.id);
             if id.is_some_and(|id| {
-                passed[part as usize] == Some(id) || is_in(state, id, &part.subject_of(topic))
+                passed[part as usize] == Some(id) || subjects.have(state, id, part)
             }) {
                 passed[part as usize] = id;
                 continue;
             }
             faults.has_unknown_id |= id.is_some();
             record_errors::name(&mut faults.records, index, || {
-                let (name, subject) = (part.name(), part.subject_of(topic));
+                let (name, subject) = (part.name(), subjects.in_words(part));
                 match id {
                     Some(id) => {
                         format!("the {name} has schema {id}, which is not in the subject {subject}")
@@ -145,11 +158,28 @@ fn find_faults(
     Ok(faults)
 }
 
-fn is_in(state: &State, id: SchemaId, subject: &str) -> bool {
-    match id {
-        SchemaId::Number(id) => state.is_in_subject(id, subject),
-        SchemaId::Guid(guid) => {
-            state.ids_of_guid(&guid.to_string()).any(|id| state.is_in_subject(id, subject))
+impl Subjects<'_> {
+    fn have(self, state: &State, id: SchemaId, part: Part) -> bool {
+        let is_further = |subject: &str| {
+            self.further.split(',').map(str::trim).any(|named| match named.strip_suffix('*') {
+                Some(prefix) => subject.starts_with(prefix),
+                None => subject == named,
+            })
+        };
+        let passes = |id| {
+            state.is_in_subject(id, &part.subject_of(self.topic))
+                || state.uses(id).any(|(it, _)| is_further(it) && state.is_in_subject(id, it))
+        };
+        match id {
+            SchemaId::Number(id) => passes(id),
+            SchemaId::Guid(guid) => state.ids_of_guid(&guid.to_string()).any(passes),
+        }
+    }
+
+    fn in_words(self, part: Part) -> String {
+        match (part.subject_of(self.topic), self.further) {
+            (own, "") => own,
+            (own, _) => format!("{own} or in {SCHEMA_SUBJECTS_CONFIG}"),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `changes` | registers, deletes and alters settings: decide, check, append |
+//! | `changes` | registers, deletes, alters settings and reserves ids: decide, check, append |
 //! | `questions` | answers from this gateway's copy |
 //! | `parsing` | parses and compares schemas, off the runtime's threads |
 //! | `matching` | finds the version that a text is another spelling of |
@@ -76,6 +76,7 @@ methods! {
     register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse = changes::register;
     delete_versions(DeleteVersionsRequest) -> DeleteVersionsResponse = changes::delete;
     alter_settings(AlterSettingsRequest) -> AlterSettingsResponse = changes::alter_settings;
+    reserve_ids(ReserveIdsRequest) -> ReserveIdsResponse = changes::reserve_ids;
     look_up_schema(LookUpSchemaRequest) -> LookUpSchemaResponse = questions::look_up;
     check_schema(CheckSchemaRequest) -> CheckSchemaResponse = questions::check;
     get_schema(GetSchemaRequest) -> GetSchemaResponse = questions::get;
@@ -114,7 +115,7 @@ impl Registry {
 
     fn check_enabled(&self) -> Result<(), Error> {
         let message = "the schema registry is off in this cluster (registry.version=0): turn it on with \
-                       `thalweg cluster features registry.version=1`";
+                       `thalweg cluster features registry.version=2`";
         self.feed
             .is_enabled()
             .then_some(())

@@ -143,6 +143,8 @@ pub(super) const TOPIC: &[Definition] = configs! {
          on every in-sync replica.";
     "thalweg.schema.check" List Some(""), Allowed::Among(&["key", "value"]), [], Dynamic,
         "Which parts of a record must carry the id of a schema in the subject TOPIC-key or TOPIC-value. Nulls pass.";
+    "thalweg.schema.subjects" List Some(""), Allowed::Any, [], Dynamic,
+        "Further subjects whose schemas pass thalweg.schema.check. One that ends in * stands for all that begin so.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), ["unclean.leader.election.enable"], Dynamic,
         "Always false: an unclean leader election requires an explicit command for each partition.";
 };

@@ -1,6 +1,7 @@
 //! `thalweg schema`: the schema registry.
 
 use std::convert::Infallible;
+use std::error::Error;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -92,6 +93,22 @@ latest version, and with -transitive behind them with every version.")]
 
 The modes are readwrite, readonly and import.")]
     Mode(Setting<Mode>),
+    /// Show or set whether a subject, or all, ignore an order without meaning.
+    #[command(after_help = "Example:
+  thalweg schema normalize orders-value --set true")]
+    Normalize(Setting<bool>),
+    /// Keep new schemas from getting ids that records may carry already.
+    #[command(after_help = "Examples:
+  thalweg schema skip-ids
+  thalweg schema skip-ids --to 5000
+
+Run it after the registry has gone back in time unnoticed, as when old copies of
+all disks are put back. It cannot be undone.")]
+    SkipIds {
+        /// The last id to skip [default: one far beyond all that may have been lost].
+        #[arg(long, value_name = "ID", value_parser = value_parser!(i32).range(1..))]
+        to: Option<i32>,
+    },
     /// Copy another registry, with its ids.
     Import(Import),
 }
@@ -112,9 +129,7 @@ pub(crate) struct Candidate {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Setting<
-    T: FromStr<Err = thalweg_registry_core::Refusal> + Clone + Send + Sync + 'static,
-> {
+pub(crate) struct Setting<T: FromStr<Err: Error + Send + Sync> + Clone + Send + Sync + 'static> {
     /// Without one, it is what holds for subjects that have none of their own.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) subject: Option<String>,
@@ -133,7 +148,8 @@ pub(crate) struct Setting<
   thalweg schema import --from http://old-registry:8081
   thalweg schema import --from http://old-registry:8081 --finish
 
-It copies every version, soft-deleted ones too, and the compatibility levels.
+It copies every version, soft-deleted ones too, with the configs and modes. Then
+it asks both registries the same questions, and lists what differs.
 Run it as often as you like. Until --finish, this registry takes no new schema,
 so that no id gets two meanings.")]
 pub(crate) struct Import {
@@ -155,6 +171,9 @@ pub(crate) struct Import {
     /// Import although this registry has schemas of its own. An id that is taken is refused.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Copy schemas that have metadata without it, so that their records can be read.
+    #[arg(long)]
+    pub(crate) drop_metadata: bool,
 }
 
 /// A subject, and one of its versions or -1 for the latest.

@@ -1,4 +1,4 @@
-//! `thalweg schema`: list, show, add, check, delete, level, mode and import.
+//! `thalweg schema`: list, show, add, check, delete, level, mode, normalize, skip-ids and import.
 
 mod import;
 
@@ -92,6 +92,17 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Schema) -> Result<(), Fa
             )
             .await
         }
+        Schema::Normalize(it) => {
+            let (subject, normalize) =
+                (it.subject.unwrap_or_default(), change(it.set.map(|it| it.to_string()), it.unset));
+            let request = proto::AlterSettingsRequest { subject, normalize, ..Default::default() };
+            settings(server, request, it.output.format).await
+        }
+        Schema::SkipIds { to } => {
+            let request = proto::ReserveIdsRequest { max_id: to.unwrap_or(0) };
+            let id = server.answer(server.registry().reserve_ids(request).await)?.max_id;
+            Ok(writeln!(Stdout, "new schemas get ids above {id}")?)
+        }
         Schema::Import(arguments) => import::run(server, arguments).await,
     }
 }
@@ -163,7 +174,7 @@ async fn add(server: &Server, candidate: Candidate, normalize: bool) -> Result<(
         subject: candidate.subject,
         schema,
         normalize,
-        imported: None,
+        ..Default::default()
     };
     let registered = server.answer(server.registry().register_schema(request).await)?;
     let proto::SubjectVersion { subject, version, id, guid, .. } =
@@ -184,7 +195,7 @@ async fn check(server: &Server, candidate: Candidate) -> Result<(), Failure> {
     let request = proto::CheckSchemaRequest {
         subject: candidate.subject.clone(),
         schema: Some(read(&candidate)?),
-        version: 0,
+        ..Default::default()
     };
     let proto::CheckSchemaResponse { level, incompatibilities } =
         server.answer(server.registry().check_schema(request).await)?;
@@ -214,14 +225,14 @@ async fn check(server: &Server, candidate: Candidate) -> Result<(), Failure> {
     }
 }
 
-/// Alters them if the request changes any, and shows both.
+/// Alters them if the request changes any, and shows all.
 async fn settings(
     server: &Server,
     change: proto::AlterSettingsRequest,
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let subject = change.subject.clone();
-    if change.level.is_some() || change.mode.is_some() {
+    if change.level.is_some() || change.mode.is_some() || change.normalize.is_some() {
         server.answer(server.registry().alter_settings(change).await)?;
     }
     let request =
@@ -233,15 +244,16 @@ async fn settings(
         .chain(found.all.into_iter().filter(|it| !it.subject.is_empty()))
         .collect();
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
-    let facts: Vec<_> = all.iter().map(|it| json!({ "subject": given(&it.subject), "level": given(&it.level), "mode": given(&it.mode) })).collect();
+    let facts: Vec<_> = all.iter().map(|it| json!({ "subject": given(&it.subject), "level": given(&it.level), "mode": given(&it.mode), "normalize": it.normalize.parse::<bool>().ok() })).collect();
     let rows = all.iter().map(|it| {
         vec![
             given(&it.subject).unwrap_or_else(|| "(default)".to_owned()),
             output::known(given(&it.level)),
             output::known(given(&it.mode)),
+            output::known(given(&it.normalize)),
         ]
     });
-    Ok(output::write(format, &facts, &["subject", "level", "mode"], rows.collect())?)
+    Ok(output::write(format, &facts, &["subject", "level", "mode", "normalize"], rows.collect())?)
 }
 
 fn read(Candidate { file, format, references, .. }: &Candidate) -> Result<proto::Schema, Failure> {

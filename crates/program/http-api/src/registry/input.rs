@@ -1,40 +1,27 @@
-//! The parameters and the body of a request to the registry.
+//! The parameters and the body of a request to the registry. A route takes out what it honours, and the response warns of the rest.
 
 use std::collections::BTreeMap;
 
 use axum::body::Body;
 use http::{Method, StatusCode};
 use serde::Deserialize;
-use serde_json::value::RawValue;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use thalweg_proto::registry::v1 as proto;
+use thalweg_registry_core::confluent::{UNSUPPORTED, changes_nothing, unqualified};
 
 use super::Refused;
+use crate::heed::{Heed, WARNINGS_MAX};
 use crate::limits::check_parsed_size;
 use crate::media::{self, ContentType};
 use crate::server::Call;
 
 /// The largest schema, with room for its escapes and references.
 const BODY_BYTES_MAX: usize = 4 << 20;
-/// Dropping one of these in silence would change what a client does: without its encryption rule, it would write clear text.
-const UNSUPPORTED: [&str; 12] = [
-    "metadata",
-    "ruleSet",
-    "schemaTagsToAdd",
-    "schemaTagsToRemove",
-    "alias",
-    "normalize",
-    "validateFields",
-    "compatibilityGroup",
-    "defaultMetadata",
-    "overrideMetadata",
-    "defaultRuleSet",
-    "overrideRuleSet",
-];
 
 pub(super) struct Input {
-    query: BTreeMap<String, String>,
-    /// Without the members that are null.
-    members: BTreeMap<String, Box<RawValue>>,
+    query: Vec<(String, String)>,
+    members: BTreeMap<String, Value>,
 }
 
 #[derive(Deserialize)]
@@ -42,12 +29,14 @@ struct Reference {
     name: String,
     subject: String,
     version: i32,
+    #[serde(flatten)]
+    rest: BTreeMap<String, Value>,
 }
 
 impl Input {
     pub(super) async fn read(call: &Call<'_>, body: Body) -> Result<Self, Refused> {
-        let query = form_urlencoded::parse(call.head.uri.query().unwrap_or_default().as_bytes());
-        let mut input = Self { query: query.into_owned().collect(), members: BTreeMap::new() };
+        let query = call.heed.parameters().filter(|(_, value)| !value.is_empty()).collect();
+        let mut input = Self { query, members: BTreeMap::new() };
         if !matches!(call.head.method, Method::POST | Method::PUT) {
             return Ok(input);
         }
@@ -63,86 +52,119 @@ impl Input {
         input.members = serde_json::from_str(&json).map_err(|why| {
             Refused::plain(StatusCode::BAD_REQUEST, format!("the body is not a JSON object: {why}"))
         })?;
-        input.members.retain(|_, value| value.get() != "null");
-        match UNSUPPORTED
-            .into_iter()
-            .find(|name| input.members.get(*name).is_some_and(|it| says_something(it)))
-        {
-            Some(name) => Err(Refused::new(
-                42205,
-                format!("Not permitted: this registry does not support {name}"),
-            )),
+        let is_asked_for =
+            |name: &&str| input.members.get(*name).is_some_and(|it| !changes_nothing(name, it));
+        match UNSUPPORTED.into_iter().find(is_asked_for) {
+            Some(name) => Err(Refused::unsupported(name)),
             None => Ok(input),
         }
     }
 
-    pub(super) fn parameter(&self, name: &str) -> &str {
-        self.query.get(name).map_or("", String::as_str)
+    /// The last of this name that `parse` understands. Any other is left for the warning.
+    fn parsed<T>(&mut self, name: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+        let mut given = self.query.iter().enumerate().rev().filter(|(_, it)| it.0 == name);
+        let (place, value) = given.find_map(|(place, it)| Some((place, parse(&it.1)?)))?;
+        self.query.remove(place);
+        Some(value)
+    }
+
+    pub(super) fn parameter(&mut self, name: &str) -> String {
+        self.parsed(name, |text| Some(text.to_owned())).unwrap_or_default()
     }
 
     /// Python writes `True`.
-    pub(super) fn flag(&self, name: &str) -> bool {
-        self.parameter(name).eq_ignore_ascii_case("true")
+    pub(super) fn flag(&mut self, name: &str) -> bool {
+        self.parsed(name, |text| text.to_ascii_lowercase().parse().ok()).unwrap_or(false)
     }
 
-    pub(super) fn is_serialized(&self) -> bool {
-        self.parameter("format") == "serialized"
+    /// For parameters that cannot change this answer.
+    pub(super) fn pass_over(&mut self, names: &[&str]) {
+        self.query.retain(|(name, _)| !names.contains(&name.as_str()));
     }
 
-    /// `offset`, and `limit` or 0 for none.
-    pub(super) fn page(&self) -> (u32, u32) {
-        let number = |name| self.parameter(name).parse().unwrap_or(0);
+    /// For parameters without which the answer would be wrong.
+    pub(super) fn refuse(&self, names: &[&str]) -> Result<(), Refused> {
+        let found = self.query.iter().find(|(name, _)| names.contains(&name.as_str()));
+        found.map_or(Ok(()), |(name, _)| Err(Refused::unsupported(name)))
+    }
+
+    /// `format=serialized`. Its other values are left for the warning, because the text as it was registered means the same.
+    pub(super) fn is_serialized(&mut self) -> bool {
+        self.parsed("format", |text| text.eq_ignore_ascii_case("serialized").then_some(()))
+            .is_some()
+    }
+
+    /// `offset`, and `limit` or 0 for none. Clients send a limit of -1.
+    pub(super) fn page(&mut self) -> (u32, u32) {
+        let mut number = |name| {
+            self.parsed(name, |text| text.parse().ok())
+                .map_or(0, |it: i32| it.max(0).unsigned_abs())
+        };
         (number("offset"), number("limit"))
     }
 
-    pub(super) fn member<'a, T: Deserialize<'a>>(
-        &'a self,
+    /// Such as `"validateFields": false`, which asks for what this registry does anyway.
+    pub(super) fn has_member_without_effect(&self) -> bool {
+        UNSUPPORTED.iter().any(|name| self.members.contains_key(*name))
+    }
+
+    /// The inner `None` is a null.
+    pub(super) fn nullable<T: DeserializeOwned>(
+        &mut self,
         name: &str,
-    ) -> Result<Option<T>, Refused> {
-        let value =
-            self.members.get(name).map(|value| serde_json::from_str(value.get())).transpose();
-        value.map_err(|why| {
-            Refused::plain(
-                StatusCode::UNPROCESSABLE_ENTITY,
-                format!("{name}: {:.200}", why.to_string()),
-            )
+    ) -> Result<Option<Option<T>>, Refused> {
+        self.members.remove(name).map(serde_json::from_value).transpose().map_err(|why| {
+            let message = format!("{name}: {:.200}", why.to_string());
+            Refused::plain(StatusCode::UNPROCESSABLE_ENTITY, message)
         })
     }
 
-    pub(super) fn schema(&self) -> Result<Option<proto::Schema>, Refused> {
-        let text = self.member("schema").ok().flatten();
-        let missing = || {
+    pub(super) fn member<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, Refused> {
+        Ok(self.nullable(name)?.flatten())
+    }
+
+    /// 0 for none. Confluent's registry makes `metadata` of -1, so that is left for the warning.
+    pub(super) fn version(&mut self) -> Result<i32, Refused> {
+        match self.members.get("version").and_then(Value::as_i64) {
+            Some(..0) => Ok(0),
+            _ => Ok(self.member("version")?.unwrap_or(0)),
+        }
+    }
+
+    pub(super) fn schema(&mut self) -> Result<Option<proto::Schema>, Refused> {
+        let text = self.member("schema").ok().flatten().ok_or_else(|| {
             Refused::new(
                 42201,
                 "Invalid schema: the member `schema` must hold its text, as a string",
             )
-        };
-        let references =
-            self.member::<Vec<Reference>>("references")?.unwrap_or_default().into_iter();
+        })?;
+        let mut references = Vec::new();
+        for Reference { name, subject, version, rest } in
+            self.member::<Vec<_>>("references")?.unwrap_or_default()
+        {
+            self.members
+                .extend(rest.into_iter().map(|(name, it)| (format!("references.{name}"), it)));
+            references.push(proto::Reference {
+                name,
+                subject: unqualified(&subject).to_owned(),
+                version,
+            });
+        }
         Ok(Some(proto::Schema {
             format: self.member("schemaType")?.unwrap_or_default(),
-            text: text.ok_or_else(missing)?,
-            references: references
-                .map(|Reference { name, subject, version }| proto::Reference {
-                    name,
-                    subject,
-                    version,
-                })
-                .collect(),
+            text,
+            references,
         }))
     }
-}
 
-/// Clients send `false`, and objects whose members are all empty.
-fn says_something(value: &RawValue) -> bool {
-    let is_empty = |json: &str| {
-        matches!(
-            json.split_whitespace().collect::<String>().as_str(),
-            "null" | "false" | "\"\"" | "[]" | "{}"
-        )
-    };
-    match serde_json::from_str::<BTreeMap<String, &RawValue>>(value.get()) {
-        Ok(members) => !members.values().all(|member| is_empty(member.get())),
-        Err(_) => !is_empty(value.get()),
+    /// Names what no route has taken out.
+    pub(super) fn warn_of_the_rest(self, heed: &Heed<'_>) {
+        let parameters =
+            self.query.iter().map(|(name, it)| format!("parameter {name:.40}={it:.40}"));
+        let members = self.members.iter().filter(|(name, value)| !changes_nothing(name, value));
+        let members = members.map(|(name, _)| format!("member {name:.40}"));
+        for what in parameters.chain(members).take(WARNINGS_MAX) {
+            heed.warn(format!("{what} is ignored"));
+        }
     }
 }

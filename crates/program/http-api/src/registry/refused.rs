@@ -21,6 +21,10 @@ impl Refused {
         Self { code, message: message.into() }
     }
 
+    pub(super) fn unsupported(name: &str) -> Self {
+        Self::new(42205, format!("Not permitted: this registry does not support {name}"))
+    }
+
     pub(super) fn plain(status: StatusCode, message: impl Into<String>) -> Self {
         Self::new(status.as_u16().into(), message)
     }

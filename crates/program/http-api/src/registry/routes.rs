@@ -1,57 +1,62 @@
-//! The call behind each route, and its response as JSON.
+//! The call behind each route of schemas and subjects, and its response as JSON.
 
 use serde_json::{Value, json};
 use thalweg_proto::registry::v1 as proto;
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
+use thalweg_registry_core::confluent::unqualified;
 
 use super::Refused;
 use super::input::Input;
 use crate::gateway::Gateway;
 
-type Answer = Result<Value, Refused>;
+pub(super) type Answer = Result<Value, Refused>;
 
 pub(super) struct Routes {
     pub(super) registry: RegistryClient<Gateway>,
     pub(super) input: Input,
 }
 
-/// What is shown of an id.
+/// What is shown of an id or a guid.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum View {
     Whole,
     Text,
     Subjects,
     Versions,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Setting {
-    Level,
-    Mode,
+    Ids,
 }
 
 impl Routes {
-    pub(super) async fn register(mut self, subject: &str) -> Answer {
-        let input = &self.input;
+    pub(super) async fn register(&mut self, subject: &str) -> Answer {
+        let input = &mut self.input;
         // Clients that have no id send 0 or -1.
         let imported = match input.member::<i32>("id")?.filter(|id| *id > 0) {
             Some(id) => Some(proto::SubjectVersion {
                 id,
-                version: input.member("version")?.unwrap_or(0).max(0),
                 guid: input.member("guid")?.unwrap_or_default(),
+                deleted: input.member("deleted")?.unwrap_or_default(),
                 ..Default::default()
             }),
             None => None,
         };
-        let (subject, schema, normalize) =
-            (subject.to_owned(), input.schema()?, input.flag("normalize"));
-        let request = proto::RegisterSchemaRequest { subject, schema, normalize, imported };
-        Ok(version_json(
-            self.registry.register_schema(request).await?.into_inner().version.unwrap_or_default(),
-        ))
+        let request = proto::RegisterSchemaRequest {
+            subject: subject.to_owned(),
+            schema: input.schema()?,
+            normalize: input.flag("normalize"),
+            version: input.version()?,
+            imported,
+        };
+        let response = self.registry.register_schema(request).await?.into_inner();
+        let mut added = response.version.unwrap_or_default();
+        if self.input.is_serialized() {
+            let request =
+                proto::GetSchemaRequest { id: added.id, serialized: true, ..Default::default() };
+            added.schema = self.registry.get_schema(request).await?.into_inner().schema;
+        }
+        Ok(version_json(added))
     }
 
-    pub(super) async fn look_up(mut self, subject: &str) -> Answer {
+    pub(super) async fn look_up(&mut self, subject: &str) -> Answer {
         let request = proto::LookUpSchemaRequest {
             subject: subject.to_owned(),
             schema: self.input.schema()?,
@@ -64,10 +69,13 @@ impl Routes {
         ))
     }
 
-    pub(super) async fn check(mut self, subject: &str, version: Option<&str>) -> Answer {
-        let (subject, schema) = (subject.to_owned(), self.input.schema()?);
-        let request =
-            proto::CheckSchemaRequest { subject, schema, version: version.map_or(Ok(0), number)? };
+    pub(super) async fn check(&mut self, subject: &str, version: Option<&str>) -> Answer {
+        let request = proto::CheckSchemaRequest {
+            subject: subject.to_owned(),
+            schema: self.input.schema()?,
+            version: version.map_or(Ok(0), number)?,
+            normalize: self.input.flag("normalize"),
+        };
         let faults = self.registry.check_schema(request).await?.into_inner().incompatibilities;
         let mut json = json!({ "is_compatible": faults.is_empty() });
         if self.input.flag("verbose") {
@@ -76,24 +84,28 @@ impl Routes {
         Ok(json)
     }
 
-    pub(super) async fn schema(mut self, id: &str, guid: &str, view: View) -> Answer {
-        let wants_max_id = self.input.flag("fetchMaxId");
+    pub(super) async fn schema(&mut self, id: &str, guid: &str, view: View) -> Answer {
+        let is_list = !matches!(view, View::Whole | View::Text);
+        let wants_max_id = view == View::Whole && self.input.flag("fetchMaxId");
         let request = proto::GetSchemaRequest {
             id: id
                 .parse()
                 .map_err(|_| Refused::new(40403, format!("Schema {id:.40} not found")))?,
             guid: guid.to_owned(),
-            serialized: self.input.is_serialized(),
-            with_uses: wants_max_id || matches!(view, View::Subjects | View::Versions),
+            subject: unqualified(&self.input.parameter("subject")).to_owned(),
+            serialized: !is_list && self.is_serialized()?,
+            with_uses: is_list || wants_max_id,
         };
         let mut found = self.registry.get_schema(request).await?.into_inner();
-        found.uses.retain(|it| !it.deleted || self.input.flag("deleted"));
+        let shows_deleted = is_list && self.input.flag("deleted");
+        found.uses.retain(|it| !it.deleted || shows_deleted);
         let schema = found.schema.unwrap_or_default();
         Ok(match view {
             View::Text => schema.text.into(),
             View::Whole => {
-                let mut json = schema_json(schema, found.guid);
-                json["id"] = found.id.into();
+                let used_in = found.used_in.unwrap_or_default();
+                let mut json =
+                    version_json(proto::SubjectVersion { schema: Some(schema), ..used_in });
                 if wants_max_id {
                     json["maxId"] = found.max_id.into();
                 }
@@ -109,59 +121,74 @@ impl Routes {
                     .into_iter()
                     .map(|it| json!({ "subject": it.subject, "version": it.version })),
             ),
+            View::Ids => {
+                found.guid_ids.iter().map(|id| json!({ "context": ".", "id": id })).collect()
+            }
         })
     }
 
-    pub(super) async fn all_schemas(mut self) -> Answer {
+    pub(super) async fn all_schemas(&mut self) -> Answer {
+        self.input.refuse(&["ruleType", "resourceType", "associationType", "lifecycle"])?;
+        // No subject has an alias.
+        self.input.pass_over(&["aliases"]);
         let (skip, limit) = self.input.page();
-        let version = if self.input.flag("latestOnly") { -1 } else { 0 };
         let request = proto::ListVersionsRequest {
             prefix: self.prefix(),
             skip,
             limit,
-            ..self.listing("", version, true)
+            version: if self.input.flag("latestOnly") { -1 } else { 0 },
+            with_schemas: true,
+            serialized: self.input.is_serialized(),
+            ..self.listing("")
         };
-        Ok(self
-            .registry
-            .list_versions(request)
-            .await?
-            .into_inner()
-            .versions
-            .into_iter()
-            .map(version_json)
-            .collect())
+        Ok(self.list(request).await?.into_iter().map(version_json).collect())
     }
 
-    pub(super) async fn subjects(mut self) -> Answer {
+    pub(super) async fn subjects(&mut self) -> Answer {
         let only_deleted = self.input.flag("deletedOnly");
         let request = proto::ListSubjectsRequest {
             prefix: self.prefix(),
-            include_deleted: only_deleted || self.input.flag("deleted"),
+            include_deleted: self.input.flag("deleted") || only_deleted,
         };
         let subjects =
             self.registry.list_subjects(request).await?.into_inner().subjects.into_iter();
         Ok(self.paged(subjects.filter(|it| it.deleted || !only_deleted).map(|it| it.name)))
     }
 
-    pub(super) async fn versions(mut self, subject: &str) -> Answer {
-        let (mut request, only_deleted) =
-            (self.listing(subject, 0, false), self.input.flag("deletedOnly"));
-        request.include_deleted |= only_deleted;
+    pub(super) async fn versions(&mut self, subject: &str) -> Answer {
+        let (only_deleted, negates) =
+            (self.input.flag("deletedOnly"), self.input.flag("deletedAsNegative"));
+        let mut request = self.listing(subject);
+        request.include_deleted |= only_deleted || negates;
         let versions =
-            self.registry.list_versions(request).await?.into_inner().versions.into_iter();
-        Ok(self.paged(versions.filter(|it| it.deleted || !only_deleted).map(|it| it.version)))
+            self.list(request).await?.into_iter().filter(|it| it.deleted || !only_deleted);
+        Ok(self
+            .paged(versions.map(|it| if negates && it.deleted { -it.version } else { it.version })))
     }
 
-    pub(super) async fn version(mut self, subject: &str, version: &str) -> Answer {
-        Ok(version_json(self.one(subject, version, true).await?))
+    pub(super) async fn version(&mut self, subject: &str, version: &str) -> Answer {
+        let request = proto::ListVersionsRequest {
+            version: number(version)?,
+            with_schemas: true,
+            serialized: self.is_serialized()?,
+            ..self.listing(subject)
+        };
+        Ok(version_json(self.list(request).await?.pop().unwrap_or_default()))
     }
 
-    pub(super) async fn referrers(mut self, subject: &str, version: &str) -> Answer {
-        let found = self.one(subject, version, false).await?;
+    pub(super) async fn referrers(&mut self, subject: &str, version: &str) -> Answer {
+        let request =
+            proto::ListVersionsRequest { version: number(version)?, ..self.listing(subject) };
+        let found = self.list(request).await?.pop().unwrap_or_default();
         Ok(self.paged(found.referenced_by.into_iter()))
     }
 
-    pub(super) async fn delete(mut self, subject: &str, version: Option<&str>) -> Answer {
+    pub(super) fn contexts(&mut self) -> Value {
+        let prefix = self.input.parameter("contextPrefix");
+        self.paged(["."].into_iter().filter(|name| name.starts_with(&prefix)))
+    }
+
+    pub(super) async fn delete(&mut self, subject: &str, version: Option<&str>) -> Answer {
         let (subject, permanent) = (subject.to_owned(), self.input.flag("permanent"));
         let request = proto::DeleteVersionsRequest {
             subject,
@@ -171,126 +198,38 @@ impl Routes {
         Ok(self.registry.delete_versions(request).await?.into_inner().versions.into())
     }
 
-    pub(super) async fn setting(mut self, setting: Setting, subject: &str) -> Answer {
-        let falls_back = subject.is_empty() || self.input.flag("defaultToGlobal");
-        let request =
-            proto::DescribeSettingsRequest { subject: subject.to_owned(), with_all: false };
-        let found = self.registry.describe_settings(request).await?.into_inner();
-        setting.json(if falls_back { found.effective } else { found.own }.unwrap_or_default())
-    }
-
-    pub(super) async fn set(mut self, setting: Setting, subject: &str) -> Answer {
-        let (name, code) =
-            if setting == Setting::Level { ("compatibility", 42203) } else { ("mode", 42204) };
-        // Some clients send what a GET has returned.
-        let value = self
-            .input
-            .member::<String>(name)?
-            .or(self.input.member("compatibilityLevel")?.filter(|_| setting == Setting::Level));
-        let value = value
-            .filter(|it| !it.is_empty())
-            .ok_or_else(|| Refused::new(code, format!("Invalid {name}: it is missing")))?;
-        self.alter(setting, subject, &value).await?;
-        Ok(json!({ name: value.to_uppercase() }))
-    }
-
-    /// It returns what was set.
-    pub(super) async fn unset(mut self, setting: Setting, subject: &str) -> Answer {
-        let mut previous = self.alter(setting, subject, "").await?;
-        if subject.is_empty() {
-            for (value, default) in
-                [(&mut previous.level, "BACKWARD"), (&mut previous.mode, "READWRITE")]
-            {
-                if value.is_empty() {
-                    default.clone_into(value);
-                }
-            }
-        }
-        setting
-            .json(previous)
-            .map_err(|_| Refused::new(40401, format!("Subject '{subject}' not found")))
-    }
-
-    async fn alter(
+    async fn list(
         &mut self,
-        setting: Setting,
-        subject: &str,
-        value: &str,
-    ) -> Result<proto::Settings, Refused> {
-        let given = |its| (setting == its).then(|| value.to_owned());
-        let (level, mode, force) =
-            (given(Setting::Level), given(Setting::Mode), self.input.flag("force"));
-        let request =
-            proto::AlterSettingsRequest { subject: subject.to_owned(), level, mode, force };
-        Ok(self.registry.alter_settings(request).await?.into_inner().previous.unwrap_or_default())
+        request: proto::ListVersionsRequest,
+    ) -> Result<Vec<proto::SubjectVersion>, Refused> {
+        Ok(self.registry.list_versions(request).await?.into_inner().versions)
     }
 
-    async fn one(
-        &mut self,
-        subject: &str,
-        version: &str,
-        with_schema: bool,
-    ) -> Result<proto::SubjectVersion, Refused> {
-        let request = self.listing(subject, number(version)?, with_schema);
-        Ok(self
-            .registry
-            .list_versions(request)
-            .await?
-            .into_inner()
-            .versions
-            .pop()
-            .unwrap_or_default())
+    fn listing(&mut self, subject: &str) -> proto::ListVersionsRequest {
+        let (subject, include_deleted) = (subject.to_owned(), self.input.flag("deleted"));
+        proto::ListVersionsRequest { subject, include_deleted, ..Default::default() }
     }
 
-    fn listing(
-        &self,
-        subject: &str,
-        version: i32,
-        with_schemas: bool,
-    ) -> proto::ListVersionsRequest {
-        let (subject, include_deleted, serialized) =
-            (subject.to_owned(), self.input.flag("deleted"), self.input.is_serialized());
-        proto::ListVersionsRequest {
-            subject,
-            version,
-            include_deleted,
-            with_schemas,
-            serialized,
-            ..Default::default()
-        }
+    /// Takes the parameters that say how to show one schema.
+    fn is_serialized(&mut self) -> Result<bool, Refused> {
+        self.input.refuse(&["findTags"])?;
+        // In the default context a qualified reference is the plain one.
+        self.input.pass_over(&["referenceFormat"]);
+        Ok(self.input.is_serialized())
     }
 
-    /// Clients put `:*:` in front for all contexts, or `:.:` for the default one.
-    fn prefix(&self) -> String {
+    /// Clients put `:*:` in front for all contexts.
+    fn prefix(&mut self) -> String {
         let prefix = self.input.parameter("subjectPrefix");
-        prefix
-            .strip_prefix(":*:")
-            .or_else(|| prefix.strip_prefix(":.:"))
-            .unwrap_or(prefix)
-            .to_owned()
+        unqualified(prefix.strip_prefix(":*:").unwrap_or(&prefix)).to_owned()
     }
 
-    fn paged(&self, items: impl Iterator<Item: Into<Value>>) -> Value {
+    fn paged(&mut self, items: impl Iterator<Item: Into<Value>>) -> Value {
         let (skip, limit) = self.input.page();
         items
             .skip(skip as usize)
             .take(if limit == 0 { usize::MAX } else { limit as usize })
             .collect()
-    }
-}
-
-impl Setting {
-    fn json(self, proto::Settings { subject, level, mode }: proto::Settings) -> Answer {
-        let (member, value, code, noun) = match self {
-            Self::Level => ("compatibilityLevel", level, 40408, "compatibility level"),
-            Self::Mode => ("mode", mode, 40409, "mode"),
-        };
-        match value.is_empty() {
-            true => {
-                Err(Refused::new(code, format!("Subject '{subject}' has no {noun} of its own")))
-            }
-            false => Ok(json!({ member: value })),
-        }
     }
 }
 
@@ -307,21 +246,17 @@ fn number(version: &str) -> Result<i32, Refused> {
     }
 }
 
-fn schema_json(proto::Schema { format, text, references }: proto::Schema, guid: String) -> Value {
-    let mut json = json!({ "guid": guid, "schemaType": format, "schema": text });
+fn version_json(found: proto::SubjectVersion) -> Value {
+    let proto::SubjectVersion { subject, version, id, guid, deleted, schema, .. } = found;
+    let proto::Schema { format, text, references } = schema.unwrap_or_default();
+    let mut json = json!({
+        "guid": guid, "schemaType": format, "schema": text, "subject": subject, "version": version, "id": id,
+    });
     if !references.is_empty() {
         let one = |it: proto::Reference| json!({ "name": it.name, "subject": it.subject, "version": it.version });
         json["references"] = references.into_iter().map(one).collect();
     }
-    json
-}
-
-fn version_json(found: proto::SubjectVersion) -> Value {
-    let mut json = schema_json(found.schema.unwrap_or_default(), found.guid);
-    json["subject"] = found.subject.into();
-    json["version"] = found.version.into();
-    json["id"] = found.id.into();
-    if found.deleted {
+    if deleted {
         json["deleted"] = true.into();
     }
     json

@@ -111,6 +111,7 @@ fn what_would_stop_a_run_half_way_is_found_before_it() {
             "must be at most",
         ),
         ("[[compatibility]]\nsubject = 'frozen'\nlevel = 'FULL'", 1, "its mode is READONLY"),
+        ("[[compatibility]]\nsubject = ':.test:a'\nlevel = 'FULL'", 2, "contexts"),
     ] {
         assert_says(
             &shell.fails(&format!("{} --dry-run", apply(&format!("{first}{rest}"))), code),

@@ -1,8 +1,9 @@
-//! Registers, deletes and alters settings: decide on this gateway's copy, check, and append unless the log has moved.
+//! Registers, deletes, alters settings and reserves ids: decide on this gateway's copy, check, and append unless the log has moved.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_metadata_core::REGISTRY_VERSION;
 use thalweg_metadata_core::access::Mode;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::{
@@ -38,7 +39,7 @@ pub(super) async fn register(
     request: proto::RegisterSchemaRequest,
     context: &CallContext,
 ) -> Answer<proto::RegisterSchemaResponse> {
-    let proto::RegisterSchemaRequest { subject, schema, normalize, imported } = request;
+    let proto::RegisterSchemaRequest { subject, schema, normalize, imported, version } = request;
     let (registry, rights) = (&shared.registry, shared.rights(context)?);
     check_subject(&subject)?;
     if !rights::allows(rights, Describe, &subject) {
@@ -48,12 +49,17 @@ pub(super) async fn register(
         // All subjects share the ids.
         rights::check(rights, AlterConfigs, "")?;
     }
+    // A copy that was cut off may end where an unclean election ends the log. The append would then succeed, and give a lost id again.
+    registry.catch_up(context).await?;
+    // An imported schema keeps the text that its id had.
+    let normalize =
+        normalize || imported.is_none() && registry.feed.copy().state.normalizes(&subject);
     let purpose = if imported.is_some() { Purpose::Import } else { Purpose::Registration };
     let reading = Reading { subject: subject.clone(), purpose, normalizes: normalize };
     let candidate = parsing::candidate(shared, context, schema, reading).await?;
-    let registration = registration(subject, &candidate, normalize, imported)?;
+    let registration = registration(subject, &candidate, normalize, version, imported)?;
     let subject = &registration.subject;
-    // Registering what the subject has counts as a read (E3). The copy was brought to the log's end for the candidate.
+    // Registering what the subject has counts as a read (E3).
     let known = registry.feed.copy().state.registered(&registration);
     if let Some(found) = known {
         let version = questions::described(shared, context, subject, found, false).await?;
@@ -65,7 +71,13 @@ pub(super) async fn register(
         describe: &|(number, it): &(i32, Version)| {
             format!("{subject}: version {number}, id {}", it.id)
         },
-        decide: &|state| state.decide_register(&registration),
+        decide: &|state| {
+            state.decide_register(
+                &registration,
+                registry.feed.loss().as_ref(),
+                unix_seconds(shared),
+            )
+        },
         candidate: Some((&candidate, subject)),
     };
     let (found, added) = commit(shared, context, change).await?;
@@ -88,6 +100,7 @@ fn registration(
     subject: String,
     candidate: &Candidate,
     normalizes: bool,
+    version: i32,
     foreign: Option<proto::SubjectVersion>,
 ) -> Result<Registration, Refusal> {
     let mut schema = Arc::clone(&candidate.stored);
@@ -96,13 +109,14 @@ fn registration(
             .ok_or_else(|| Refusal::InvalidSchema("its guid is not a UUID".into()))?;
         schema = Arc::new(Stored { guid: guid.to_string(), ..Stored::clone(&schema) });
     }
+    let number =
+        [foreign.as_ref().map_or(0, |it| it.version), version].into_iter().find(|it| *it != 0);
     let imported = foreign.map(|it| Imported {
         id: it.id,
-        version: (it.version != 0).then_some(it.version),
         has_guid: !it.guid.is_empty(),
         is_deleted: it.deleted,
     });
-    Ok(Registration { subject, schema, normalizes, imported })
+    Ok(Registration { subject, schema, normalizes, number, imported })
 }
 
 pub(super) async fn delete(
@@ -131,16 +145,24 @@ pub(super) async fn alter_settings(
     fn parsed<T: std::str::FromStr>(given: Option<&str>) -> Result<Option<Option<T>>, T::Err> {
         given.map(|text| (!text.is_empty()).then(|| text.parse()).transpose()).transpose()
     }
-    let proto::AlterSettingsRequest { subject, level, mode, force } = request;
+    let proto::AlterSettingsRequest { subject, level, mode, normalize, force } = request;
     rights::check(shared.rights(context)?, AlterConfigs, &subject)?;
     let wanted = SettingsChange {
         subject,
         level: parsed(level.as_deref())?,
         mode: parsed(mode.as_deref())?,
+        normalize: parsed(normalize.as_ref().map(|it| it.to_ascii_lowercase()).as_deref())
+            .map_err(|_| {
+                Error::new(ErrorCode::InvalidRequest, "normalize must be true or false")
+                    .not_applied()
+            })?,
         is_forced: force,
     };
+    if wanted.normalize == Some(Some(true)) {
+        check_level(shared, "the setting normalize")?;
+    }
     let describe = |_: &_| {
-        let given = [("level", &level), ("mode", &mode)].into_iter();
+        let given = [("level", &level), ("mode", &mode), ("normalize", &normalize)].into_iter();
         let given: Vec<_> =
             given.filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?))).collect();
         format!(
@@ -160,6 +182,38 @@ pub(super) async fn alter_settings(
     Ok(proto::AlterSettingsResponse {
         previous: Some(settings_on_the_wire(&wanted.subject, previous)),
     })
+}
+
+pub(super) async fn reserve_ids(
+    shared: &Shared,
+    request: proto::ReserveIdsRequest,
+    context: &CallContext,
+) -> Answer<proto::ReserveIdsResponse> {
+    // All subjects share the ids.
+    rights::check(shared.rights(context)?, AlterConfigs, "")?;
+    check_level(shared, "reserving ids")?;
+    let id_max = (request.max_id != 0).then_some(request.max_id);
+    let change = Change {
+        action: "reserve-schema-ids",
+        describe: &|id_max| format!("up to {id_max}"),
+        decide: &|state| state.decide_reserve(id_max, unix_seconds(shared)),
+        candidate: None,
+    };
+    Ok(proto::ReserveIdsResponse { max_id: commit(shared, context, change).await?.0 })
+}
+
+/// For changes that a gateway of release 0.3.0 would ignore.
+fn check_level(shared: &Shared, what: &str) -> Result<(), Refusal> {
+    match shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
+        2.. => Ok(()),
+        _ => Err(Refusal::NotPermitted(format!(
+            "{what} needs a higher feature level: run `thalweg cluster features {REGISTRY_VERSION}=2`"
+        ))),
+    }
+}
+
+fn unix_seconds(shared: &Shared) -> i64 {
+    shared.clock.now().0 / 1000
 }
 
 /// The decision's result, and whether it has appended anything.

@@ -53,6 +53,7 @@ pub(super) enum Purpose {
     Import,
 }
 
+/// The caller has brought the copy to the log's end.
 pub(super) async fn candidate(
     shared: &Shared,
     context: &CallContext,
@@ -71,10 +72,6 @@ pub(super) async fn candidate(
     }
     let rights = shared.rights(context)?;
     references.iter().try_for_each(|it| rights::check(rights, Describe, &it.subject))?;
-    // A look-up has done that already.
-    if !matches!(reading.purpose, Purpose::LookUp(_)) {
-        shared.registry.catch_up(context).await?;
-    }
     let (authorizer, caller) = (shared.authorizer.clone(), Arc::clone(&context.caller));
     let work = move |registry: &Registry, abandoned: &Abandoned| {
         let rights = authorizer.rights_of_admitted(&caller);

@@ -29,6 +29,7 @@ pub(super) async fn look_up(
     let deleted = Deleted::shown_if(include_deleted);
     begin(shared, context, &subject).await?;
     shared.registry.feed.copy().state.version(&subject, Which::Latest, deleted)?;
+    let normalize = normalize || shared.registry.feed.copy().state.normalizes(&subject);
     let reading = Reading {
         subject: subject.clone(),
         purpose: Purpose::LookUp(deleted),
@@ -49,17 +50,17 @@ pub(super) async fn check(
     request: proto::CheckSchemaRequest,
     context: &CallContext,
 ) -> Answer<proto::CheckSchemaResponse> {
-    let proto::CheckSchemaRequest { subject, schema, version } = request;
+    let proto::CheckSchemaRequest { subject, schema, version, normalize } = request;
     let which = which(version)?;
     begin(shared, context, &subject).await?;
-    let reading =
-        Reading { subject: subject.clone(), purpose: Purpose::Registration, normalizes: false };
+    let normalizes = normalize || shared.registry.feed.copy().state.normalizes(&subject);
+    let reading = Reading { subject: subject.clone(), purpose: Purpose::Registration, normalizes };
     let candidate = parsing::candidate(shared, context, schema, reading).await?;
     let (level, checks) = {
         let state = &shared.registry.feed.copy().state;
         // A registration would succeed without a check.
         let is_known = which.is_none()
-            && state.find(&subject, &candidate.stored, false, Deleted::Hidden).is_some();
+            && state.find(&subject, &candidate.stored, normalizes, Deleted::Hidden).is_some();
         (state.level(&subject), if is_known { Vec::new() } else { state.checks(&subject, which)? })
     };
     let rights = shared.rights(context)?;
@@ -76,6 +77,9 @@ pub(super) async fn get(
     context: &CallContext,
 ) -> Answer<proto::GetSchemaResponse> {
     let (registry, rights) = (&shared.registry, shared.rights(context)?);
+    if !request.subject.is_empty() {
+        check_subject(&request.subject)?;
+    }
     let asked = match request.guid.as_str() {
         "" => SchemaId::Number(request.id),
         guid => SchemaId::Guid(
@@ -93,15 +97,23 @@ pub(super) async fn get(
     let mut response =
         proto::GetSchemaResponse { id, guid: stored.guid.clone(), ..Default::default() };
     response.schema = registry.shown(context, vec![stored], request.serialized).await?.pop();
-    if request.with_uses {
-        let state = &registry.feed.copy().state;
+    let state = &registry.feed.copy().state;
+    let uses = || {
         let uses = state.uses(id).filter(|(subject, _)| rights::allows(rights, Describe, subject));
-        let uses = uses.filter_map(|(subject, number)| {
-            let found = state.version(subject, Which::Number(number), Deleted::Shown).ok()?;
-            Some(on_the_wire(subject, found, &response.guid))
-        });
-        response.uses = uses.collect();
+        uses.filter_map(|(subject, number)| {
+            Some((subject, state.version(subject, Which::Number(number), Deleted::Shown).ok()?))
+        })
+    };
+    let guid = response.guid.clone();
+    let described = |(subject, found)| on_the_wire(subject, found, &guid);
+    response.used_in = uses()
+        .min_by_key(|(subject, (number, it))| (*subject != request.subject, it.is_deleted, -number))
+        .map(described);
+    if request.with_uses {
+        response.uses = uses().map(described).collect();
         response.max_id = state.id_max();
+        let ids = state.ids_of_guid(&guid);
+        response.guid_ids = ids.filter(|id| rights::may_read_id(rights, state, *id)).collect();
     }
     Ok(response)
 }
@@ -224,7 +236,14 @@ pub(super) async fn settings(
     rights::check(rights, Describe, subject)?;
     shared.registry.catch_up(context).await?;
     let state = &shared.registry.feed.copy().state;
-    let effective = Settings { level: Some(state.level(subject)), mode: Some(state.mode(subject)) };
+    let effective = Settings {
+        level: Some(state.level(subject)),
+        mode: Some(state.mode(subject)),
+        normalize: state
+            .own_settings(subject)
+            .normalize
+            .or_else(|| state.own_settings("").normalize),
+    };
     let all = state.all_settings().take_while(|_| request.with_all);
     let all = all.filter(|(subject, _)| rights::allows(rights, Describe, subject));
     Ok(proto::DescribeSettingsResponse {
@@ -284,11 +303,12 @@ fn on_the_wire(
 
 pub(super) fn settings_on_the_wire(
     subject: &str,
-    Settings { level, mode }: Settings,
+    Settings { level, mode, normalize }: Settings,
 ) -> proto::Settings {
     proto::Settings {
         subject: subject.to_owned(),
         level: level.map(|it| it.to_string()).unwrap_or_default(),
         mode: mode.map(|it| it.to_string()).unwrap_or_default(),
+        normalize: normalize.map(|it| it.to_string()).unwrap_or_default(),
     }
 }

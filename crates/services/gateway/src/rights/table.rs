@@ -52,6 +52,7 @@ const QUEUE: &[(&str, Row)] = &[("Take", Named), ("Settle", Named), ("Receive", 
 
 const REGISTRY: &[(&str, Row)] = &[
     ("RegisterSchema", Named),
+    ("ReserveIds", Named),
     ("LookUpSchema", Named),
     ("CheckSchema", Named),
     ("GetSchema", Named),

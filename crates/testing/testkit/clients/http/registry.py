@@ -31,6 +31,36 @@ class Routes(Subjects):
         self.assertEqual(self.ok(ask("POST", f"/subjects/{self.subject}", {"schema": self.schema("a")})), first)
         self.assertEqual((self.read("/contexts"), self.read("/associations/resources/-/a?resourceType=topic")), (["."], []))
 
+    def test_an_id_names_one_of_its_versions_and_the_default_context_may_be_spelt_out(self) -> None:
+        added = self.add("a")
+        other = self.ok(register(f":.:{self.topic}-key", self.schema("a")))
+        self.assertEqual(other["subject"], f"{self.topic}-key")
+        for version in (added, other):
+            self.assertEqual(self.read(f"/schemas/ids/{added['id']}?subject=:.:{version['subject']}"), version)
+        self.assertEqual(self.read(f"/contexts/.{self.versions}/1"), added)
+        self.assertEqual(self.read("/config/:.:"), self.read("/config"))
+        self.assertEqual(self.read(f"/schemas/guids/{added['guid']}/ids"), [{"context": ".", "id": added["id"]}])
+        self.assertEqual(len(self.read("/v1/metadata/id")["scope"]["clusters"]["kafka-cluster"]), 22)
+
+    def test_a_registration_may_name_the_next_version(self) -> None:
+        self.fails(register(self.subject, self.schema("a"), version=2), 42201, "last version is 0")
+        self.ok(register(self.subject, self.schema("a"), version=1))
+        self.ok(register(self.subject, self.schema("a", "b?"), version=2))
+        self.ok(ask("DELETE", f"{self.versions}/1"))
+        self.assertEqual(self.read(f"{self.versions}?deletedAsNegative=true"), [-1, 2])
+
+    def test_a_subject_can_normalize_for_all_its_clients(self) -> None:
+        config = f"/config/{self.subject}"
+        one, other = (f'syntax = "proto3"; message M {{ {it} }}' for it in ("int32 a = 1; int32 b = 2;", "int32 b = 2; int32 a = 1;"))
+        added, question = self.ok(register(self.subject, one, schemaType="PROTOBUF")), {"schema": other, "schemaType": "PROTOBUF"}
+        self.fails(ask("POST", f"/subjects/{self.subject}", question), 40403)
+        self.assertEqual(self.ok(ask("PUT", config, {"normalize": True})), {"normalize": True})
+        self.assertEqual([self.ok(ask("POST", path, question)) for path in (f"/subjects/{self.subject}", self.versions)], [added] * 2)
+        self.ok(ask("PUT", config, {"compatibility": "FULL"}))
+        self.assertEqual(self.read(config), {"compatibilityLevel": "FULL", "normalize": True})
+        self.ok(ask("PUT", config, {"compatibility": None}))
+        self.assertEqual(self.ok(ask("DELETE", config)), {"normalize": True})
+
     def test_what_is_missing_has_its_code(self) -> None:
         self.fails(ask("GET", self.versions), 40401)
         self.add("a")
@@ -106,7 +136,7 @@ class Routes(Subjects):
         self.fails(register(self.subject, self.schema()), 42205, "READONLY")
         self.assertEqual(self.ok(register(self.subject, bad_default)), imported, "its producers go on")
         self.assertEqual(self.ok(ask("DELETE", mode)), {"mode": "READONLY"})
-        self.fails(register("elsewhere", bad_default), 42201, "default")
+        self.ok(register("elsewhere", bad_default))
         self.assertEqual(self.add()["id"], 7001)
         self.fails(ask("PUT", mode, {"mode": "IMPORT"}), 42205, "force")
         self.fails(ask("PUT", mode, {"mode": "OFF"}), 42204)
@@ -159,10 +189,24 @@ class BadInput(Subjects):
     def test_what_would_be_dropped_is_refused_by_name(self) -> None:
         self.fails(register(self.subject, '"int"', ruleSet={"domainRules": [{"type": "ENCRYPT"}]}), 42205, "ruleSet")
         self.fails(register(self.subject, '"int"', metadata={"tags": {"a": ["PII"]}}), 42205, "metadata")
-        self.fails(ask("PUT", "/config", {"compatibility": "NONE", "normalize": True}), 42205, "normalize")
+        self.assertEqual(ask("PUT", "/config", {"validateFields": False}).status, 200)
+        self.fails(ask("PUT", "/config", {"compatibilty": "FULL"}), 42203)
+        for name, value in {"alias": "a", "compatibilityPolicy": "LENIENT", "validateNewSchemas": False}.items():
+            self.fails(ask("PUT", "/config", {"compatibility": "NONE", name: value}), 42205, name)
+        self.fails(ask("GET", "/schemas?ruleType=ENCRYPT"), 42205, "ruleType")
+        self.fails(ask("GET", "/schemas/ids/1?subject=:.context:a"), 42208, "contexts")
         for subject in (":.context:a", "a\nb", "x" * 2000):
             self.fails(register(subject, '"int"'), 42208)
-        self.ok(register(self.subject, '"int"', ruleSet=None, metadata={"tags": {}}, references=None, id=-1, later=1))
+
+    def test_what_is_unknown_is_named_in_a_warning(self) -> None:
+        empty = register(self.subject, '"int"', ruleSet=None, metadata={"tags": {}}, references=None, id=-1, version=0)
+        self.assertEqual((empty.status, empty.headers["Thalweg-Warning"]), (200, None))
+        for answer, names in [
+            (register(self.subject, '"int"', later=1, version=-1), ["member later", "member version"]),
+            (ask("GET", f"{self.versions}?deleted=yes&limt=1&limit=-1&offset=0"), ["parameter deleted=yes", "parameter limt=1"]),
+            (ask("GET", "/subjects?a%0A=%C3%BC"), ["parameter a?=?"]),
+        ]:
+            self.assertEqual((answer.status, answer.headers.get_all("Thalweg-Warning")), (200, [f"{it} is ignored" for it in names]))
 
     def test_no_web_page_can_write(self) -> None:
         path, body = "/registry" + self.versions, json.dumps({"schema": '"int"'})

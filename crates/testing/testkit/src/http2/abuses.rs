@@ -30,6 +30,8 @@ pub struct Abuse {
 const CLOSED: &str = "connection closed";
 const CALM: &str = "connection closed: ENHANCE_YOUR_CALM";
 const PROTOCOL: &str = "connection closed: PROTOCOL_ERROR";
+/// On a starved machine a flood lasts until the server misses the answer to its own PING.
+const SILENT: &str = "connection closed: NO_ERROR";
 const WAITS: &str = "waits, connection open";
 const FULL: &str = "the socket takes no more";
 const STATUS: &str = "a status";
@@ -58,12 +60,12 @@ pub const ABUSES: &[Abuse] = &[
     Abuse {
         what: "200,000 SETTINGS, answers not read",
         act: settings,
-        expected: &[WAITS, FULL, CALM, CLOSED],
+        expected: &[WAITS, FULL, CALM, CLOSED, SILENT],
     },
     Abuse {
         what: "200,000 PINGs, answers not read",
         act: pings,
-        expected: &[WAITS, FULL, CALM, CLOSED],
+        expected: &[WAITS, FULL, CALM, CLOSED, SILENT],
     },
     Abuse {
         what: "a call with a window of 0, the answer never taken",

@@ -4,6 +4,7 @@
 
 mod brokers;
 mod controllers;
+mod schemas;
 mod standalone;
 
 use std::collections::BTreeSet;

@@ -3,6 +3,7 @@
 mod clients;
 mod commands;
 mod flink;
+mod import;
 mod kills;
 mod rest;
 mod spellings;

@@ -13,9 +13,10 @@ enum Needs {
 }
 
 fn needs(format: Format, sent: &str, known: &str, references: &[Source<'_>]) -> Needs {
-    let stored = Schema::parse(format, known, references, Strictness::Lenient).unwrap();
-    let known = Likeness::of(format, &stored.text(Form::Stored), references).unwrap();
-    let sent = Likeness::of(format, sent, &[]).unwrap();
+    let stored =
+        Schema::parse(format, known, references, Strictness::Lenient).expect("it is valid");
+    let known = Likeness::of(format, &stored.text(Form::Stored), references).expect("it is valid");
+    let sent = Likeness::of(format, sent, &[]).expect("it is valid");
     let searches = [
         (false, false, Needs::Nothing),
         (true, false, Needs::Normalize),
@@ -29,7 +30,10 @@ fn needs(format: Format, sent: &str, known: &str, references: &[Source<'_>]) -> 
 }
 
 fn descriptor(text: &str) -> String {
-    Schema::parse(Format::Protobuf, text, &[], Strictness::Lenient).unwrap().serialized("").unwrap()
+    Schema::parse(Format::Protobuf, text, &[], Strictness::Lenient)
+        .expect("it is valid")
+        .serialized("")
+        .expect("it is valid")
 }
 
 #[test]

@@ -56,7 +56,8 @@ mod tests {
             "log.segment.delete.delay.ms",
             // Its default refuses the deletion.
             "remote.log.delete.on.disable",
-            // It keeps a codec.
+            // These keep replicas away, and a codec.
+            "cordoned.log.dirs",
             "compression.type",
             // These have no effect.
             "remote.copy.lag.bytes",

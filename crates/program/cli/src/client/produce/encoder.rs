@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use serde_json::Value;
 use thalweg_client::Header;
+use thalweg_notation::avro_json;
 use thalweg_proto::registry::v1::{EncodeJsonRequest, ListVersionsRequest};
 use thalweg_schema::Format;
 use thalweg_schema::framing::Part;
@@ -164,7 +164,7 @@ impl Encoder {
     }
 }
 
-/// Whether an Avro schema or one of its references has bytes. Avro's own JSON has a character for each byte, and such a string may also be base64.
+/// Whether an Avro schema or one of its references has bytes.
 async fn has_bytes(server: &Server, subject: &str, version: i32) -> bool {
     let (mut pending, mut seen) = (vec![(subject.to_owned(), version)], BTreeSet::new());
     while let Some((subject, version)) = pending.pop() {
@@ -174,22 +174,11 @@ async fn has_bytes(server: &Server, subject: &str, version: i32) -> bool {
         let listed = server.answer(server.registry().list_versions(request).await);
         let schema = listed.ok().and_then(|mut it| it.versions.pop()?.schema);
         let Some(schema) = schema.filter(|it| it.format == Format::Avro.name()) else { continue };
-        if serde_json::from_str(&schema.text).is_ok_and(|it| names_bytes(&it)) {
+        if avro_json::has_bytes(&schema.text) {
             return true;
         }
         let references = schema.references.into_iter().map(|it| (it.subject, it.version));
         pending.extend(references.filter(|it| seen.insert(it.clone())));
     }
     false
-}
-
-fn names_bytes(schema: &Value) -> bool {
-    match schema {
-        Value::String(name) => name == "bytes" || name == "fixed",
-        Value::Array(parts) => parts.iter().any(names_bytes),
-        _ => ["type", "fields", "items", "values"]
-            .iter()
-            .filter_map(|it| schema.get(it))
-            .any(names_bytes),
-    }
 }

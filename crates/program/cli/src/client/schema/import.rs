@@ -1,215 +1,219 @@
 //! `thalweg schema import`: copies another registry through its REST API, with its ids.
+//!
+//! ```text
+//!  read all ─► reserve its ids ─► versions ─► configs ─► compare both registries ─► modes
+//! ```
 
+mod compare;
+mod contents;
 mod foreign;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 
-use serde::Deserialize;
-use serde_json::Value;
 use thalweg_notation::hidden;
 use thalweg_proto::registry::v1 as proto;
-use thalweg_registry_core::{Mode, STATE_BYTES_MAX};
+use thalweg_registry_core::Mode;
+use thalweg_registry_core::check_subject;
 
 use crate::arguments::schema::Import;
 use crate::client::{Failure, Server, output};
 use crate::pipes::Stdout;
-use foreign::{Foreign, encoded};
+use contents::{Contents, Version};
+use foreign::Foreign;
 
-/// All that is copied.
+/// Tells the user what did not arrive.
 #[derive(Default)]
-struct Stock {
-    versions: Vec<Version>,
-    /// By subject; the global one has an empty name.
-    levels: BTreeMap<String, String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Version {
-    subject: String,
-    version: i32,
-    id: i32,
-    schema: String,
-    guid: Option<String>,
-    schema_type: Option<String>,
-    references: Option<Vec<Reference>>,
-    #[serde(default)]
-    metadata: Value,
-    #[serde(default)]
-    rule_set: Value,
-    #[serde(skip)]
-    is_deleted: bool,
-}
-
-#[derive(Deserialize)]
-struct Reference {
-    name: String,
-    subject: String,
-    version: i32,
+struct Report {
+    /// Of the things without which a program that worked there would not work here.
+    failure_count: usize,
 }
 
 pub(super) async fn run(server: &Server, arguments: Import) -> Result<(), Failure> {
-    let stock = Stock::read(&mut Foreign::new(&arguments)?).await?;
-    let present =
-        server.registry().describe_settings(proto::DescribeSettingsRequest::default()).await;
-    let is_repeated =
-        server.answer(present)?.effective.unwrap_or_default().mode != Mode::ReadWrite.to_string();
-    set_mode(server, Mode::Import, arguments.force || is_repeated).await?;
-    let (total, mut added, mut failed) = (stock.versions.len(), 0, 0);
-    for version in references_first(stock.versions) {
-        let what = format!("version {} of {}", version.version, version.subject);
-        match import(server, version).await {
-            Ok(is_new) => added += usize::from(is_new),
-            Err(failure) => failed += tell(&what, failure)?,
+    let (foreign, mut report) = (&mut Foreign::new(&arguments)?, Report::default());
+    let contents = Contents::read(foreign).await.map_err(|failure| match failure {
+        Failure::Incomplete(why) => Failure::Incomplete(format!("{why}; nothing was changed")),
+        other => other,
+    })?;
+    let request = proto::DescribeSettingsRequest { subject: String::new(), with_all: true };
+    let present = server.answer(server.registry().describe_settings(request).await)?;
+    let is_repeated = present.effective.unwrap_or_default().mode != Mode::ReadWrite.to_string();
+    set_mode(server, "", Some(Mode::Import), arguments.force || is_repeated).await?;
+    // A subject's own mode would stand in the way.
+    for own in present.all.iter().filter(|it| !it.subject.is_empty() && !it.mode.is_empty()) {
+        if contents.settings.contains_key(&own.subject) {
+            set_mode(server, &own.subject, None, false).await?;
         }
     }
-    for (subject, level) in stock.levels {
-        let request = proto::AlterSettingsRequest {
-            subject: subject.clone(),
-            level: Some(level),
-            ..Default::default()
-        };
-        if let Err(failure) = server.answer(server.registry().alter_settings(request).await) {
-            failed += tell(&format!("the level of {subject}"), failure)?;
+    // Records also carry the ids of schemas that are left out, were deleted for good, or come after an interruption.
+    let mut reserved = Ok(());
+    if contents.id_max > 0 {
+        let request = proto::ReserveIdsRequest { max_id: contents.id_max };
+        reserved = refusal(server.answer(server.registry().reserve_ids(request).await).map(drop))?;
+    }
+
+    let (mut copied, mut added) = (Vec::new(), 0);
+    for version in &contents.versions {
+        let is_new = copy(server, version, arguments.drop_metadata).await;
+        if let Some(is_new) = report.check(&version.to_string(), is_new)? {
+            added += usize::from(is_new);
+            copied.push(version);
         }
     }
-    let mode = if arguments.finish && failed == 0 { Mode::ReadWrite } else { Mode::ReadOnly };
-    set_mode(server, mode, false).await?;
-    writeln!(
-        Stdout,
-        "{} there, {added} copied now; this registry is {mode}",
-        output::counted(total as u64, "version")
-    )?;
-    match failed {
+    if let Err(why) = reserved
+        && copied.iter().map(|it| it.id).max().unwrap_or(0) < contents.id_max
+    {
+        report.fail(&format!("the ids up to {}", contents.id_max), &why);
+    }
+    copy_configs(server, &contents, &mut report).await?;
+    compare::run(server, foreign, &contents, &copied, &mut report).await?;
+
+    let is_finished = arguments.finish && report.failure_count == 0;
+    let failures_before_modes = report.failure_count;
+    copy_modes(server, &contents, is_finished, &mut report).await?;
+    let is_finished = is_finished && report.failure_count == failures_before_modes;
+    let mode = if is_finished { Mode::ReadWrite } else { Mode::ReadOnly };
+    set_mode(server, "", Some(mode), false).await?;
+    let total = output::counted(contents.versions.len() as u64, "version");
+    writeln!(Stdout, "{total} there, {added} copied now; this registry is {mode}")?;
+    match report.failure_count {
         0 => Ok(()),
-        _ => Err(Failure::Incomplete(format!(
-            "{failed} could not be copied; to go on without them, run `thalweg schema mode --set readwrite`"
+        count => Err(Failure::Incomplete(format!(
+            "{count} could not be copied; to go on without them, run `thalweg schema mode --set readwrite`"
         ))),
     }
 }
 
-/// Counts a refusal of one thing. Any other failure ends the import.
-fn tell(what: &str, failure: Failure) -> Result<usize, Failure> {
-    let reason = match failure {
-        Failure::Refused { error, .. } if !error.retriable => error.message,
-        Failure::Found(reason) => reason,
-        other => return Err(other),
-    };
-    eprintln!("thalweg: {}", hidden::escaped(&format!("{what}: {reason}"), &[]));
-    Ok(1)
-}
-
-async fn set_mode(server: &Server, mode: Mode, force: bool) -> Result<(), Failure> {
-    let request =
-        proto::AlterSettingsRequest { mode: Some(mode.to_string()), force, ..Default::default() };
-    server.answer(server.registry().alter_settings(request).await).map(drop)
-}
-
 /// Whether it was new.
-async fn import(server: &Server, found: Version) -> Result<bool, Failure> {
-    for (name, value) in [("metadata", &found.metadata), ("a ruleSet", &found.rule_set)] {
-        if has_content(value) {
-            return Err(Failure::Found(format!(
-                "it has {name}, which this registry does not support"
-            )));
-        }
+async fn copy(server: &Server, found: &Version, drops_metadata: bool) -> Result<bool, Failure> {
+    let left_out =
+        Vec::from_iter(found.unsupported().filter(|name| !drops_metadata || *name != "metadata"));
+    if !left_out.is_empty() {
+        let cure =
+            if left_out == ["metadata"] { "; --drop-metadata copies it without" } else { "" };
+        let names = left_out.join(" and ");
+        return Err(Failure::Found(format!(
+            "it has {names}, which this registry does not support{cure}"
+        )));
     }
-    let Version { subject, version, id, schema, guid, schema_type, references, is_deleted, .. } =
-        found;
-    let references = references.into_iter().flatten();
-    let references = references.map(|Reference { name, subject, version }| proto::Reference {
-        name,
-        subject,
-        version,
-    });
     let request = proto::RegisterSchemaRequest {
-        subject,
-        schema: Some(proto::Schema {
-            format: schema_type.unwrap_or_default(),
-            text: schema,
-            references: references.collect(),
-        }),
-        normalize: false,
+        subject: found.subject.clone(),
+        schema: Some(found.schema()),
         imported: Some(proto::SubjectVersion {
-            id,
-            version,
-            guid: guid.unwrap_or_default(),
-            deleted: is_deleted,
+            id: found.id,
+            version: found.version,
+            guid: found.guid.clone().unwrap_or_default(),
+            deleted: found.is_deleted,
             ..Default::default()
         }),
+        ..Default::default()
     };
     Ok(server.answer(server.registry().register_schema(request).await)?.added)
 }
 
-fn has_content(value: &Value) -> bool {
-    match value {
-        Value::Null => false,
-        Value::Array(items) => !items.is_empty(),
-        Value::Object(members) => members.values().any(has_content),
-        _ => true,
-    }
-}
-
-/// A version whose references never come is put last, and then refused.
-fn references_first(mut waiting: Vec<Version>) -> Vec<Version> {
-    waiting.sort_by_key(|it| it.id);
-    let (mut ordered, mut placed) = (Vec::new(), BTreeSet::new());
-    loop {
-        let count = ordered.len();
-        ordered.extend(waiting.extract_if(.., |it| {
-            let mut references = it.references.iter().flatten();
-            references.all(|it| placed.contains(&(it.subject.clone(), it.version)))
-                && placed.insert((it.subject.clone(), it.version))
-        }));
-        if ordered.len() == count {
-            ordered.append(&mut waiting);
-            return ordered;
-        }
-    }
-}
-
-impl Stock {
-    async fn read(foreign: &mut Foreign) -> Result<Self, Failure> {
-        let (mut stock, mut bytes) = (Self::default(), 0);
-        let subjects: Option<Vec<String>> = foreign.get("/subjects?deleted=true").await?;
-        let subjects = subjects.ok_or_else(|| {
-            Failure::Usage("--from has no /subjects, so it is no schema registry".to_owned())
-        })?;
-        stock.read_level(foreign, "").await?;
-        for subject in subjects {
-            let path = format!("/subjects/{}/versions", encoded(&subject));
-            let all: Vec<i32> =
-                foreign.get(&format!("{path}?deleted=true")).await?.unwrap_or_default();
-            // Read second, so that a version that is added meanwhile does not look deleted.
-            let live: BTreeSet<i32> = foreign.get(&path).await?.unwrap_or_default();
-            for number in all {
-                let Some(found) =
-                    foreign.get::<Version>(&format!("{path}/{number}?deleted=true")).await?
-                else {
-                    continue;
-                };
-                bytes += found.schema.len() + size_of::<Version>();
-                if bytes > 4 * STATE_BYTES_MAX {
-                    return Err(Failure::Incomplete(
-                        "the other registry holds more than this one can".to_owned(),
-                    ));
-                }
-                stock.versions.push(Version { is_deleted: !live.contains(&number), ..found });
+async fn copy_configs(
+    server: &Server,
+    contents: &Contents,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    for (subject, settings) in &contents.settings {
+        let what = format!("the config of {}", named(subject));
+        // Each has a call of its own, so that one that is refused does not take the other along.
+        let change = proto::AlterSettingsRequest { subject: subject.clone(), ..Default::default() };
+        let level = Some(settings.level.clone().unwrap_or_default());
+        let normalize = Some(settings.normalize.map(|it| it.to_string()).unwrap_or_default());
+        for (request, is_set) in [
+            (proto::AlterSettingsRequest { level, ..change.clone() }, settings.level.is_some()),
+            (proto::AlterSettingsRequest { normalize, ..change }, settings.normalize.is_some()),
+        ] {
+            // A subject that cannot exist here has nothing to unset.
+            if !is_set && !subject.is_empty() && check_subject(subject).is_err() {
+                continue;
             }
-            stock.read_level(foreign, &subject).await?;
+            if report
+                .check(&what, server.answer(server.registry().alter_settings(request).await))?
+                .is_none()
+            {
+                break;
+            }
         }
-        Ok(stock)
+        if settings.normalize == Some(true) {
+            report.note(&what, "it has normalize, so schemas are normalized here too");
+        }
+        for name in settings.unsupported() {
+            report.fail(&what, &format!("it has {name}, which this registry does not support"));
+        }
+    }
+    for (alias, subject) in &contents.aliases {
+        report.fail(
+            alias,
+            &format!("it is an alias of {subject}, which this registry does not support"),
+        );
+    }
+    Ok(())
+}
+
+/// The global mode is not copied, because the other registry is usually read-only for the move.
+async fn copy_modes(
+    server: &Server,
+    contents: &Contents,
+    is_finished: bool,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    for (subject, settings) in &contents.settings {
+        let Some(name) = &settings.mode else { continue };
+        let what = format!("the mode {name} of {}", named(subject));
+        match name.parse() {
+            Ok(Mode::ReadWrite) if subject.is_empty() || !is_finished => {}
+            _ if subject.is_empty() => report.note(&what, "it is not copied"),
+            // Any other would let the subject take a new schema too early.
+            Ok(mode) if is_finished || mode == Mode::ReadOnly => {
+                report.check(&what, set_mode(server, subject, Some(mode), true).await)?;
+            }
+            Ok(_) => report.note(&what, "only an import that finishes copies it"),
+            Err(_) => report.fail(&what, "this registry does not support it"),
+        }
+    }
+    Ok(())
+}
+
+async fn set_mode(
+    server: &Server,
+    subject: &str,
+    mode: Option<Mode>,
+    force: bool,
+) -> Result<(), Failure> {
+    let (subject, mode) =
+        (subject.to_owned(), Some(mode.map(|it| it.to_string()).unwrap_or_default()));
+    let request = proto::AlterSettingsRequest { subject, mode, force, ..Default::default() };
+    server.answer(server.registry().alter_settings(request).await).map(drop)
+}
+
+fn named(subject: &str) -> &str {
+    if subject.is_empty() { "all subjects" } else { subject }
+}
+
+/// The inner error is a refusal of one thing. Any other failure ends the import.
+fn refusal<T>(result: Result<T, Failure>) -> Result<Result<T, String>, Failure> {
+    match result {
+        Ok(it) => Ok(Ok(it)),
+        Err(Failure::Refused { error, .. }) if !error.retriable => Ok(Err(error.message)),
+        Err(Failure::Found(reason)) => Ok(Err(reason)),
+        Err(other) => Err(other),
+    }
+}
+
+impl Report {
+    fn note(&self, what: &str, reason: &str) {
+        eprintln!("thalweg: {}", hidden::escaped(&format!("{what}: {reason}"), &[]));
     }
 
-    async fn read_level(&mut self, foreign: &mut Foreign, subject: &str) -> Result<(), Failure> {
-        let path = format!("/config/{}", encoded(subject));
-        let config: Value = foreign.get(path.trim_end_matches('/')).await?.unwrap_or_default();
-        self.levels.extend(
-            config["compatibilityLevel"]
-                .as_str()
-                .map(|level| (subject.to_owned(), level.to_owned())),
-        );
-        Ok(())
+    fn fail(&mut self, what: &str, reason: &str) {
+        self.note(what, reason);
+        self.failure_count += 1;
+    }
+
+    /// `None` if it was refused.
+    fn check<T>(&mut self, what: &str, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+        Ok(refusal(result)?.inspect_err(|reason| self.fail(what, reason)).ok())
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use thalweg_notation::avro_json;
 use thalweg_proto::registry::v1 as proto;
 
 use super::body::{Format, Schema};
@@ -65,13 +65,7 @@ async fn check_readable(gateway: &Gateway, schema: proto::Schema) -> Result<(), 
     let (mut pending, mut seen) = (vec![schema], BTreeSet::new());
     while let Some(schema) = pending.pop().filter(|schema| schema.format == "AVRO") {
         check_parsed_size(&schema.text, PARSED_BYTES_MAX)?;
-        let text = schema.text.trim_start_matches('\u{feff}');
-        let has_bytes = match serde_json::from_str(text) {
-            Ok(json) => has_bytes(&json),
-            // The registry also takes schemas with comments.
-            Err(_) => text.contains("\"bytes\"") || text.contains("\"fixed\""),
-        };
-        if has_bytes {
+        if avro_json::has_bytes(&schema.text) {
             return Err(Problem::input(
                 "an Avro schema with bytes or fixed is not supported in a body of the REST Proxy; \
                  send the values to /v1/topics/TOPIC/records?encode=true, with bytes in base64",
@@ -93,15 +87,4 @@ async fn check_readable(gateway: &Gateway, schema: proto::Schema) -> Result<(), 
         }
     }
     Ok(())
-}
-
-fn has_bytes(avro: &Value) -> bool {
-    match avro {
-        Value::String(name) => name == "bytes" || name == "fixed",
-        Value::Array(items) => items.iter().any(has_bytes),
-        _ => ["type", "fields", "items", "values"]
-            .iter()
-            .filter_map(|it| avro.get(it))
-            .any(has_bytes),
-    }
 }

@@ -70,6 +70,14 @@ async fn stream(
     answers.try_collect().await.unwrap()
 }
 
+/// The response that a request gets when it is repeated.
+fn as_duplicate(mut first: proto::ProduceResponse) -> proto::ProduceResponse {
+    for batch in &mut first.partitions {
+        assert!(!std::mem::replace(&mut batch.duplicate, true));
+    }
+    first
+}
+
 #[tokio::test]
 async fn a_request_is_stored_once_through_any_gateway_while_partitions_are_added() {
     let rig = Rig::start(&[("orders", 2)]).await;
@@ -90,7 +98,7 @@ async fn a_request_is_stored_once_through_any_gateway_while_partitions_are_added
         }
         let again = ProducerClient::new(channel.clone()).produce(keyed(&token, number)).await;
         let again = again.unwrap().into_inner();
-        assert_eq!(again.partitions, lost.partitions);
+        assert_eq!(again.partitions, as_duplicate(lost).partitions);
         token = again.producer_token;
     }
     let stored = stored(&rig, 5).await;
@@ -104,7 +112,8 @@ async fn five_unanswered_requests_of_a_stream_can_be_repeated_and_a_sixth_is_ref
     let token = init(&rig, "").await;
     let requests: Vec<_> = (1..=6).map(|number| keyed(&token, number)).collect();
     let first = stream(&rig, requests.clone()).await;
-    assert_eq!(stream(&rig, requests).await, first);
+    let repeated: Vec<_> = first.iter().cloned().map(|it| it.map(as_duplicate)).collect();
+    assert_eq!(stream(&rig, requests).await, repeated);
     assert_refused(first[5].as_ref().unwrap_err(), ErrorCode::OutOfOrderSequenceNumber);
     rig.produce(keyed(&first[4].as_ref().unwrap().producer_token, 6)).await;
     assert_eq!(stored(&rig, 3).await.concat().len(), 6 * 21);

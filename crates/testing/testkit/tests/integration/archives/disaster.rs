@@ -114,6 +114,9 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
     restored.expect_sound();
     assert!(restored.verdict.acknowledged > 100, "{restored}");
     assert_eq!(LISTINGS.map(|line| cluster.ok(line)), listed);
+    // The source may have given ids after its last backup.
+    finish(&mut cluster.command_of("schema add later - --type avro"), b"\"int\"").expect_success();
+    assert!(cluster.json("schema show later")[0]["id"].as_i64() > Some(10_000));
 
     // The restored cluster takes records, and does without its source once it has copied them.
     cluster.ok("config set cluster thalweg.backup.interval.ms=1000");

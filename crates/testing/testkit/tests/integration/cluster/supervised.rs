@@ -142,5 +142,6 @@ fn no_broker_is_emptied_onto_a_disk_that_is_too_small() {
             && said.contains("nothing was changed"),
         "{said}"
     );
-    assert!(brokers(&cluster).iter().all(|(state, _)| state == "live"));
+    // The small broker may be degraded by now, because its own journal fills its disk.
+    assert!(brokers(&cluster).iter().all(|(state, _)| state != "cordoned"));
 }

@@ -1,10 +1,10 @@
-//! `docs/guides/schemas.md` as it is written, the import, records on the command line, and the check on produce.
+//! `docs/guides/schemas.md` as it is written, records on the command line, and the check on produce.
 
 use std::fs;
 
 use serde_json::{Value, json};
 use thalweg_testkit::documents::{Shell, script};
-use thalweg_testkit::{Operator as _, Server, cluster, finish, kcat};
+use thalweg_testkit::{Operator as _, Server, finish, kcat};
 
 use super::{add, avro, run};
 
@@ -21,71 +21,6 @@ fn the_commands_of_the_guide_work() {
     ] {
         assert!(output.contains(expected), "{expected}: {output}");
     }
-}
-
-#[test]
-fn an_import_keeps_ids_and_can_be_repeated() {
-    let test = "schemas::import";
-    let (Some(old), Some(new), Some(shell)) =
-        (Server::start(test), Server::start(test), Shell::open(test))
-    else {
-        return;
-    };
-    let import = |step: usize| {
-        let commands =
-            script("docs/guides/schemas.md", "import").replace("http://old-registry:8081", "$OLD");
-        let (from, to) = (format!("http://{}/registry", old.http()), new.grpc().to_string());
-        let line = commands.lines().nth(step).expect("the guide has two steps");
-        shell.run(line, &[("OLD", from.as_ref()), ("THALWEG_BOOTSTRAP", to.as_ref())])
-    };
-    let everything = |server: &Server| {
-        let all =
-            cluster::get(server.http(), "/registry/schemas?deleted=true").expect("it answers");
-        (all.lines().last().map(str::to_owned), server.ok("export --only compatibility"))
-    };
-    for (subject, field) in [("gone", "a"), ("a/b", "b"), ("a/b", "c"), ("z", "d")] {
-        add(&old, subject, &avro(&[field]));
-    }
-    run(
-        &old,
-        "schema add list - --type avro --reference Order=z:1",
-        r#"{"type":"array","items":"Order"}"#,
-    )
-    .expect_success();
-    for line in [
-        "delete gone",
-        "delete gone --permanent",
-        "delete a/b --version 1",
-        "level --set full",
-        "level z --set none",
-    ] {
-        old.ok(&format!("schema {line}"));
-    }
-    assert_eq!(import(0), "4 versions there, 4 copied now; this registry is READONLY\n");
-    assert_eq!(everything(&new), everything(&old));
-    assert!(
-        run(&new, "schema add z - --type avro", avro(&["e"])).expect_failure().contains("READONLY")
-    );
-
-    add(&old, "z", &avro(&["late"]));
-    old.ok("schema delete list");
-    assert_eq!(import(1), "5 versions there, 2 copied now; this registry is READWRITE\n");
-    assert_eq!(everything(&new), everything(&old));
-
-    // Both give the next id to a schema of their own.
-    add(&new, "z", &avro(&["here"]));
-    add(&old, "other", &avro(&["there"]));
-    let again = format!("schema import --from http://{}/registry --finish", old.http());
-    assert!(run(&new, &again, "").expect_failure().contains("force"));
-    assert!(
-        run(&new, &format!("{again} --force"), "")
-            .expect_failure()
-            .contains("id 7 means another schema")
-    );
-    assert_eq!(new.json("schema mode")[0]["mode"], "READONLY");
-    let refusal =
-        run(&new, "schema import --from http://me:secret@localhost:1", "").expect_failure();
-    assert!(refusal.contains("--from-user") && !refusal.contains("secret"), "{refusal}");
 }
 
 #[test]
@@ -160,6 +95,16 @@ fn a_topic_can_demand_schemas_of_its_subjects_and_nobody_can_write_the_registry_
     );
     add(&server, "other-value", &avro(&["other"]));
     assert!(refusal(b"\0\0\0\0\x01\0").contains("INVALID_RECORD"));
+    // As serializers need it that name a subject after the record.
+    for (subjects, passes) in
+        [("a,other-*", true), ("other", false), ("other-value", true), ("", false)]
+    {
+        server.ok(&format!("config set topic orders thalweg.schema.subjects={subjects}"));
+        thalweg_testkit::wait_until("the subjects count", || {
+            run(&server, "produce orders --input whole", b"\0\0\0\0\x01\0").status.success()
+                == passes
+        });
+    }
     add(&server, "orders-value", &avro(&["total"]));
     for codec in ["none", "zstd"] {
         run(&server, &format!("produce orders --encode -k plain -z {codec}"), "{}")

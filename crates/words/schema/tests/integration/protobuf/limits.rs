@@ -17,7 +17,7 @@ use super::{FORMS, parse, proto3, refusal, schema};
 /// It imports nothing, so it is quick to parse.
 const COMPACT: &str = r#"package p; option java_package = "j"; message A { reserved 9; extensions 20 to 29;
     optional bytes b = 1 [default = "\001"]; map<string, A> m = 2; oneof o { E e = 3; group G = 4 {} }
-    message N {} } enum E { X = 0; } extend A { repeated int32 x = 20 [packed = true]; }
+    message N {} optional N n = 5; } enum E { X = 0; } extend A { repeated int32 x = 20 [packed = true]; }
     service S { rpc R(A) returns (stream A); }"#;
 
 static DESCRIPTOR: LazyLock<Vec<u8>> = LazyLock::new(|| {

@@ -63,8 +63,9 @@ message Account {
 
 fn replaced(descriptor: &str, from: &str, to: &str) -> String {
     use base64::prelude::{BASE64_STANDARD, Engine};
-    let mut bytes = BASE64_STANDARD.decode(descriptor).unwrap();
-    let at = bytes.windows(from.len()).position(|it| it == from.as_bytes()).unwrap();
+    let mut bytes = BASE64_STANDARD.decode(descriptor).expect("it is base64");
+    let at =
+        bytes.windows(from.len()).position(|it| it == from.as_bytes()).expect("it has the name");
     bytes[at..at + to.len()].copy_from_slice(to.as_bytes());
     BASE64_STANDARD.encode(bytes)
 }

@@ -1,18 +1,19 @@
-//! GET requests to another registry, over one connection. No redirect is followed, so a password goes only where it was meant to.
+//! Requests that only read another registry, over one connection. No redirect is followed, so a password goes only where it was meant to.
 
 use std::error::Error;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{ACCEPT, AUTHORIZATION, HOST};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use hyper::http::uri::Authority;
-use hyper::{Request, StatusCode, Uri};
+use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use thalweg_tls::{Application, ClientFiles, Connector};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -34,7 +35,7 @@ pub(super) struct Foreign {
     base_path: String,
     tls: Option<Connector>,
     authorization: Option<String>,
-    connection: Option<SendRequest<Empty<Bytes>>>,
+    connection: Option<SendRequest<Full<Bytes>>>,
 }
 
 /// A subject as a part of a path.
@@ -83,11 +84,21 @@ impl Foreign {
         &mut self,
         path: &str,
     ) -> Result<Option<T>, Failure> {
+        self.ask(path, None).await.map_err(Failure::Incomplete)
+    }
+
+    /// With a question, it is a POST.
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        question: Option<Value>,
+    ) -> Result<Option<T>, String> {
+        let question = question.map(|json| Bytes::from(json.to_string()));
         let asking = async {
             // The server may have closed the kept connection.
-            let (status, body) = match self.ask(path).await {
+            let (status, body) = match self.send(path, question.clone()).await {
                 Ok(response) => response,
-                Err(_) => self.ask(path).await?,
+                Err(_) => self.send(path, question).await?,
             };
             match status {
                 StatusCode::OK => Ok(Some(serde_json::from_slice(&body)?)),
@@ -98,15 +109,14 @@ impl Foreign {
         let answer = timeout(REQUEST_TIME_MAX, asking)
             .await
             .unwrap_or_else(|_| Err("it does not respond".into()));
-        answer.map_err(|why| {
-            Failure::Incomplete(format!(
-                "cannot read {path} of {}: {why}; nothing was changed",
-                self.authority
-            ))
-        })
+        answer.map_err(|why| format!("cannot read {path} of {}: {why}", self.authority))
     }
 
-    async fn ask(&mut self, path: &str) -> Result<(StatusCode, Bytes), Fault> {
+    async fn send(
+        &mut self,
+        path: &str,
+        body: Option<Bytes>,
+    ) -> Result<(StatusCode, Bytes), Fault> {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect().await?,
@@ -114,17 +124,23 @@ impl Foreign {
         let mut request = Request::get(format!("{}{path}", self.base_path))
             .header(HOST, self.authority.as_str())
             .header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json");
+        if body.is_some() {
+            request = request.method(Method::POST).header(CONTENT_TYPE, "application/json");
+        }
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
         connection.ready().await?;
-        let (head, body) = connection.send_request(request.body(Empty::new())?).await?.into_parts();
+        let (head, body) = connection
+            .send_request(request.body(Full::new(body.unwrap_or_default()))?)
+            .await?
+            .into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         self.connection = Some(connection);
         Ok((head.status, body))
     }
 
-    async fn connect(&self) -> Result<SendRequest<Empty<Bytes>>, Fault> {
+    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Fault> {
         let host = self.authority.host().trim_matches(['[', ']']);
         let port =
             self.authority.port_u16().or_else(|| self.tls.as_ref().map(|_| 443)).unwrap_or(80);
@@ -138,7 +154,7 @@ impl Foreign {
 
 async fn speak_http(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-) -> Result<SendRequest<Empty<Bytes>>, Fault> {
+) -> Result<SendRequest<Full<Bytes>>, Fault> {
     let (sender, connection) = handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
     Ok(sender)

@@ -212,6 +212,7 @@ fn schemas() -> Vec<Call> {
         call("DeleteVersions", Delete.on_topic("__schemas"), &named("shared")),
         call("AlterSettings", AlterConfigs.on_topic(TOPIC), &named(subject)),
         call("AlterSettings", AlterConfigs.on_topic("__schemas"), &named("")),
+        call("ReserveIds", AlterConfigs.on_topic("__schemas"), &named("")),
     ]
 }
 
