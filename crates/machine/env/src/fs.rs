@@ -156,6 +156,12 @@ pub trait File: Debug + Send + Sync {
     /// sync reports what fails.
     fn start_writeback(&self) {}
 
+    /// Waits for the writes that have begun. One commit of the file system then covers all files that were waited for. Nothing is durable
+    /// yet. An error counts as a failed sync, because the sync will not report it again.
+    fn await_writeback(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Makes the bytes, and a length that is needed to read them, durable.
     fn sync_data(&self) -> io::Result<()>;
 
@@ -186,7 +192,7 @@ pub trait File: Debug + Send + Sync {
     /// copy-on-write file system (btrfs, ZFS, or after a snapshot), which needs new blocks for every write.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
 
-    /// The descriptor behind a real file, for `sendfile`; `None` for a simulated one.
+    /// The descriptor behind a real file; `None` for a simulated one.
     fn descriptor(&self) -> Option<BorrowedFd<'_>>;
 
     /// Writes one slice at `position`.

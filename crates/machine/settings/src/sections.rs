@@ -127,6 +127,7 @@ pub struct Broker {
     pub auto_create_topics: bool,
     pub tail_bytes_max: u64,
     pub read_cache_bytes_max: u64,
+    pub backlog_cache_bytes_max: u64,
     /// -1: off.
     pub trace_slow_ms: i64,
     /// -1 = automatic.

@@ -9,6 +9,7 @@ use thalweg_log_core::EpochIndex;
 use thalweg_record::{BatchError, BatchHeader, Batches};
 use thalweg_types::Offset;
 
+use crate::backlog_cache::BacklogCache;
 use crate::error::ReadError;
 use crate::read_cache::{Claim, Lookup, RUN_BYTES, ReadCache, Run};
 use crate::segment::{Miss, Patience, Segment, check_batch};
@@ -54,9 +55,18 @@ pub struct FileRange {
     pub(crate) bytes_max: usize,
     pub(crate) at_least_one: bool,
     pub(crate) cache: Arc<ReadCache>,
+    pub(crate) backlog: Arc<BacklogCache>,
 }
 
-/// Whole batches that were read from disk, each checked against its CRC (D2).
+/// Which batches a reader takes from a cache.
+#[derive(Debug)]
+pub(crate) struct Wanted {
+    pub(crate) offsets: Range<Offset>,
+    pub(crate) bytes_max: usize,
+    pub(crate) at_least_one: bool,
+}
+
+/// Whole batches of a segment, each checked against its CRC since it came into memory (D2).
 #[derive(Debug, Clone, Default)]
 pub struct FileSlice {
     /// The first batch may begin below the offset asked for, which lies in it.
@@ -76,6 +86,26 @@ impl ReadSlice {
     }
 }
 
+impl Wanted {
+    /// The wanted ones of these consecutive batches, which have the first offset.
+    pub(crate) fn part_of(&self, batches: &Bytes) -> FileSlice {
+        let (mut start, mut bytes, mut next_offset) = (0, 0, self.offsets.start);
+        for (header, batch) in Batches::new(batches).map_while(Result::ok) {
+            if header.next_offset() <= self.offsets.start {
+                start += batch.len();
+                continue;
+            }
+            let fits = bytes + batch.len() <= self.bytes_max || (bytes == 0 && self.at_least_one);
+            if !fits || header.next_offset() > self.offsets.end {
+                break;
+            }
+            bytes += batch.len();
+            next_offset = header.next_offset();
+        }
+        FileSlice { bytes: batches.slice(start..start + bytes), next_offset }
+    }
+}
+
 impl FileRange {
     /// The offset that was asked for.
     pub fn start_offset(&self) -> Offset {
@@ -84,7 +114,8 @@ impl FileRange {
 
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
-        let shared = self.is_shareable().then(|| self.cache.find(self)).flatten();
+        let find = || self.backlog.find(self).or_else(|| self.cache.find(self));
+        let shared = self.is_shareable().then(find).flatten();
         if shared.is_some() || self.is_large() {
             return Ok(shared);
         }
@@ -110,7 +141,7 @@ impl FileRange {
 
     /// Has it read in the background, because a reader will soon ask for it. Does not wait.
     pub fn prefetch(&self) {
-        if self.is_large() && self.is_shareable() {
+        if self.is_large() && self.is_shareable() && !self.backlog.has(self) {
             self.cache.expect(self);
         }
     }
@@ -151,7 +182,15 @@ impl FileRange {
         (self.segment.id, self.from)
     }
 
+    pub(crate) fn wanted(&self) -> Wanted {
+        let Self { from, end, bytes_max, at_least_one, .. } = *self;
+        Wanted { offsets: from..end, bytes_max, at_least_one }
+    }
+
     fn read_waiting(&self) -> Result<FileSlice, ReadError> {
+        if let Some(slice) = self.is_shareable().then(|| self.backlog.find(self)).flatten() {
+            return Ok(slice);
+        }
         if self.is_large() && self.is_shareable() {
             let claim = match self.cache.find_or_claim(self) {
                 Lookup::Hit(slice) => return Ok(slice),
@@ -175,7 +214,9 @@ impl FileRange {
     /// Loads a run into the cache, if that has room. Its reader meets a failure again, and reports it.
     pub(crate) fn read_ahead(&self, claim: Claim<'_>) {
         let start = self.position.or_else(|| self.start_position().ok());
-        let Some(start) = start.filter(|_| self.is_shareable()) else { return };
+        let Some(start) = start.filter(|_| self.is_shareable() && !self.backlog.has(self)) else {
+            return;
+        };
         let positions = self.positions(start, self.bytes_max.max(RUN_BYTES));
         if self.cache.make_room(whole_blocks(&positions))
             && let Ok(Some(run)) = self.read_run(positions)

@@ -30,8 +30,10 @@ mod presence;
 mod reclaim;
 mod recovery;
 mod retire;
+mod saturation;
 mod shared;
 mod space;
+mod syncers;
 mod work;
 
 pub(crate) use background::Throttle;
@@ -58,6 +60,8 @@ pub struct LogDirOptions {
     pub tail_bytes_max: u64,
     /// Memory for batches that were read from segments. Default 512 MiB.
     pub read_cache_bytes_max: u64,
+    /// Free memory for the batches that were written last. Default: none.
+    pub backlog_cache_bytes_max: u64,
     /// The bytes for each flush from which a busy log bypasses the journal; `None` for never. Default 128 KiB.
     pub bypass_bytes_min: Option<u64>,
     /// Segment files open at a time, besides those that readers keep from deletion. One that is written past the page cache takes two
@@ -193,6 +197,7 @@ impl LogDirOptions {
             journal_bytes_max: 512 << 20,
             tail_bytes_max: 256 << 20,
             read_cache_bytes_max: 512 << 20,
+            backlog_cache_bytes_max: 0,
             bypass_bytes_min: Some(128 << 10),
             segment_files_max: 256,
             reserve: Reserve::Automatic { bytes_min: (2 << 30) + (512 << 20) },
@@ -363,6 +368,11 @@ impl LogDir {
     /// Bytes in memory of batches that were read from segments.
     pub fn read_cache_bytes(&self) -> u64 {
         self.inner.shared.read_cache.bytes() as u64
+    }
+
+    /// An upper bound of the free memory that holds written batches.
+    pub fn backlog_cache_bytes(&self) -> u64 {
+        self.inner.shared.backlog_cache.bytes() as u64
     }
 
     /// Segment files open now, besides those kept for readers of deleted segments.

@@ -49,11 +49,12 @@ mod stage;
 pub(crate) use entry::{Entry, EntryKind};
 pub(crate) use erase::Erasing;
 pub(crate) use recovery::{Found, FoundEntry, scan};
+pub(crate) use space::PREWRITE_BYTES;
 
 use entry::{FILE_HEADER, FileHeader};
 use erase::Remains;
 use flush::Gathering;
-use space::{PREWRITE_BYTES, create_file};
+use space::create_file;
 use stage::{Piece, Stage};
 
 /// Size of the very first file of a new dir: written in advance within milliseconds, so that a first start is instant.

@@ -9,10 +9,11 @@
 //!     │
 //!     └─────► tail (newest batches, in memory) ──► write behind ──► segments ──► checkpoint ──► journal space is freed
 //!                                    ▲                                ▲
-//!  read ─────────────────────────────┴── else ──► read cache ── else ─┘
+//!  read ─────────────────────────────┴── else ──► two caches ── else ─┘
 //! ```
 //!
-//! The few logs that carry most of the bytes are flushed in their segments instead, and so written once (`log::bypass`).
+//! The few logs that carry most of the bytes are flushed in their segments instead, and so written once (`log::bypass`, `dir::saturation`).
+//! The `backlog_cache` has what was written last, and the `read_cache` what is being read from the disk.
 //!
 //! This crate executes; what may be appended, where a segment ends and what retention may take is decided in `log-core`. Two threads
 //! belong to an open dir, one that flushes and one that writes behind; both only loop over [`LogDir::step_flush`] and
@@ -36,6 +37,7 @@
 //! | a full disk | `dir::space`, and `fs::ballast` in `env` |
 //! | a removed directory | `dir::presence` |
 
+mod backlog_cache;
 mod checkpoint;
 mod chunk;
 mod clean;

@@ -100,6 +100,8 @@ struct State {
     understated: Option<(Offset, Timestamp)>,
     /// Base offset of a segment that became the active one with batches, but without an index of aborts.
     unindexed: Option<Offset>,
+    /// It has led, or a consumer has read it, since the segment writer last came by. Other followers would waste the backlog cache.
+    has_consumers: bool,
 }
 
 /// What only the holder of the `files` lock changes: what is on disk, beside the segments themselves.
@@ -213,6 +215,7 @@ impl Log {
                 noted_log_start: None,
                 truncated_at: 0,
                 understated: None,
+                has_consumers: false,
             }),
             files: Mutex::new(Files {
                 durable_active_base: match parts.is_checkpointed {
@@ -271,6 +274,7 @@ impl Log {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
+        state.has_consumers = true;
         let header = header_to_store(produced);
         state.prepare_for(&header);
         let decision = state.core.decide_append(&header, origin, now)?;
@@ -600,10 +604,6 @@ impl Log {
 
     pub(crate) fn oldest_uncovered(&self) -> u64 {
         self.oldest_uncovered.load(Ordering::Acquire)
-    }
-
-    pub(crate) fn has_lagging_reader(&self) -> bool {
-        self.state.lock().tail.has_lagging_reader(&*self.shared.clock)
     }
 
     pub(crate) fn evict(&self, below: u64) {

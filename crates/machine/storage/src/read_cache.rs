@@ -113,7 +113,7 @@ impl ReadCache {
 
     /// Takes a reader's part of `run`, and has what follows read ahead.
     pub(crate) fn serve(&self, run: &Run, range: &FileRange) -> FileSlice {
-        let slice = run.part_for(range);
+        let slice = range.wanted().part_of(&run.bytes);
         if slice.bytes.is_empty() {
             return slice;
         }

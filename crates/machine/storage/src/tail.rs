@@ -1,7 +1,7 @@
 //! The newest batches of a log, in memory: the received bytes themselves.
 //!
 //! Readers that keep up are served from here without touching a file. A batch must stay until it is in its segment; after that, only the
-//! dir's most recent batches stay. A log with a lagging reader keeps older ones too, as long as the dir's memory budget allows.
+//! dir's most recent batches stay.
 //!
 //! The budget is shared by all logs of the dir and counts batches, so a batch must not keep a
 //! much larger buffer alive: with spare room behind it, it is copied into one of its own size. What lies before it, or was split off, is not
@@ -12,7 +12,6 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use thalweg_env::Clock;
 use thalweg_log_core::Placement;
 use thalweg_record::BatchHeader;
 use thalweg_types::{AbortedRange, Offset};
@@ -26,14 +25,12 @@ use aborts::RecentAborts;
 /// A buffer with more spare room than this is not kept for the sake of its batch.
 const SPARE_BYTES_MAX: usize = 4096;
 
-/// How long a log counts as having a lagging reader after such a read.
-const LAGGING_READER_NS: u64 = 300 * 1_000_000_000;
-
 /// Memory of all tails of a dir, and how much of it waits for its segment.
 #[derive(Debug, Default)]
 pub(crate) struct TailBudget {
     bytes: AtomicU64,
     unwritten_bytes: AtomicU64,
+    appended_bytes: AtomicU64,
 }
 
 /// One log's newest batches, oldest first, without gaps.
@@ -42,8 +39,6 @@ pub(crate) struct Tail {
     batches: VecDeque<TailBatch>,
     /// How many from the front are in their segments.
     written: usize,
-    /// On the monotonic clock.
-    lagging_reader_until_ns: u64,
     aborts: RecentAborts,
 }
 
@@ -62,6 +57,11 @@ pub(crate) struct TailBatch {
 impl TailBudget {
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Of all batches so far.
+    pub(crate) fn appended_bytes(&self) -> u64 {
+        self.appended_bytes.load(Ordering::Relaxed)
     }
 
     pub(crate) fn unwritten_bytes(&self) -> u64 {
@@ -102,6 +102,7 @@ impl Tail {
         let bytes = batch.bytes.len() as u64;
         budget.bytes.fetch_add(bytes, Ordering::Relaxed);
         budget.unwritten_bytes.fetch_add(bytes, Ordering::Relaxed);
+        budget.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
         if let Some(entry) = batch.note.as_deref().and_then(Note::entry) {
             self.aborts.push(entry);
         }
@@ -121,18 +122,6 @@ impl Tail {
         }
         let at = self.batches.partition_point(|batch| batch.next_offset <= from);
         Some(self.batches.range(at..))
-    }
-
-    /// A reader asks for `from`. It lags unless that is in memory and arrived at or after `recent_from`.
-    pub(crate) fn note_read(&mut self, from: Offset, recent_from: u64, clock: &dyn Clock) {
-        let first = self.from(from).and_then(|mut batches| batches.next());
-        if first.is_none_or(|batch| batch.arrival < recent_from) {
-            self.lagging_reader_until_ns = clock.monotonic_ns() + LAGGING_READER_NS;
-        }
-    }
-
-    pub(crate) fn has_lagging_reader(&self, clock: &dyn Clock) -> bool {
-        clock.monotonic_ns() < self.lagging_reader_until_ns
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &TailBatch> {

@@ -39,14 +39,14 @@ impl Collector for Process {
             "When the process started, in seconds since the Unix epoch",
             &ConstGauge::new(self.started_seconds),
         )?;
-        if let Some(bytes) = memory_bytes("VmRSS:") {
+        if let Some(bytes) = resident_bytes() {
             write(
                 "process_resident_memory_bytes",
                 "Memory resident in RAM",
                 &ConstGauge::new(bytes),
             )?;
         }
-        if let Some(bytes) = memory_bytes("VmSize:") {
+        if let Some(bytes) = memory_bytes("status", "VmSize:") {
             write("process_virtual_memory_bytes", "Virtual memory size", &ConstGauge::new(bytes))?;
         }
         if let Some(count) = open_files() {
@@ -90,9 +90,15 @@ fn cpu_seconds() -> f64 {
     used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
 }
 
-/// A figure of /proc/self/status, which gives KiB.
-fn memory_bytes(name: &str) -> Option<i64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
+/// Without the memory that the kernel may take back at any time. That is a cache, and the page cache does not count either.
+fn resident_bytes() -> Option<i64> {
+    let discardable = memory_bytes("smaps_rollup", "LazyFree:").unwrap_or(0);
+    Some((memory_bytes("status", "VmRSS:")? - discardable).max(0))
+}
+
+/// A figure of a file in /proc/self, which gives KiB.
+fn memory_bytes(file: &str, name: &str) -> Option<i64> {
+    let status = fs::read_to_string(format!("/proc/self/{file}")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse::<i64>().ok()?.checked_mul(1024)
 }

@@ -34,6 +34,7 @@ pub(super) async fn open(
     options.journal_bytes_max = settings.broker.journal.space_bytes_max;
     options.tail_bytes_max = settings.broker.tail_bytes_max;
     options.read_cache_bytes_max = settings.broker.read_cache_bytes_max;
+    options.backlog_cache_bytes_max = settings.broker.backlog_cache_bytes_max;
     options.bypass_bytes_min = u64::try_from(settings.broker.journal.bypass_bytes_min).ok();
     options.reserve = reserve(settings);
     options.ballast_bytes = Ballast::USUAL_BYTES;

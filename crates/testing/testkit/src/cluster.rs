@@ -549,7 +549,7 @@ impl Cluster {
 
     /// The most memory of a process that was in RAM at a time.
     pub fn resident_bytes_peak(&self, party: Party) -> u64 {
-        self.node(party).memory_bytes("VmHWM:")
+        self.node(party).memory_bytes("status", "VmHWM:")
     }
 
     /// What a process says of itself: whether it can do its work, and the conditions of that, a line each.

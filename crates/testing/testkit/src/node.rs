@@ -192,9 +192,9 @@ impl Node {
         self.process.as_ref().unwrap_or_else(|| panic!("{} runs", self.name)).id()
     }
 
-    /// A `figure` of the process's status, such as `VmRSS:`.
-    pub(crate) fn memory_bytes(&self, figure: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.process_id()))
+    /// A `figure` of one of the process's files, such as `VmRSS:` of `status`.
+    pub(crate) fn memory_bytes(&self, file: &str, figure: &str) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/{file}", self.process_id()))
             .expect("the process is ours and there");
         let line = status.lines().find_map(|line| line.strip_prefix(figure));
         let kibibytes = line.and_then(|line| line.trim().strip_suffix(" kB"));

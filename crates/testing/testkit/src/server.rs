@@ -218,7 +218,15 @@ impl Server {
     /// # Panics
     /// When it does not run.
     pub fn resident_bytes(&self) -> u64 {
-        self.node.memory_bytes("VmRSS:")
+        self.node.memory_bytes("status", "VmRSS:").saturating_sub(self.discardable_bytes())
+    }
+
+    /// The memory that the kernel may take back at any time. It does not count as resident.
+    ///
+    /// # Panics
+    /// When it does not run.
+    pub fn discardable_bytes(&self) -> u64 {
+        self.node.memory_bytes("smaps_rollup", "LazyFree:")
     }
 
     /// The most memory of the process that was in RAM at a time.
@@ -226,6 +234,6 @@ impl Server {
     /// # Panics
     /// When it does not run.
     pub fn resident_bytes_peak(&self) -> u64 {
-        self.node.memory_bytes("VmHWM:")
+        self.node.memory_bytes("status", "VmHWM:")
     }
 }

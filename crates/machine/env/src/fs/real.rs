@@ -181,6 +181,15 @@ impl Fs for RealFs {
     }
 }
 
+impl RealFile {
+    fn sync_file_range(&self, flags: libc::c_uint) -> io::Result<()> {
+        #[expect(unsafe_code, reason = "rustix lacks this call")]
+        // SAFETY: the descriptor is open, and the call touches no memory of the process.
+        let outcome = unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, flags) };
+        if outcome == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    }
+}
+
 impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         self.file.read_at(buffer, position)
@@ -213,10 +222,16 @@ impl File for RealFile {
     }
 
     fn start_writeback(&self) {
-        #[expect(unsafe_code, reason = "rustix lacks this call")]
-        // SAFETY: the descriptor is open, and the call touches no memory of the process.
-        unsafe {
-            libc::sync_file_range(self.file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE);
+        let _ = self.sync_file_range(libc::SYNC_FILE_RANGE_WRITE);
+    }
+
+    fn await_writeback(&self) -> io::Result<()> {
+        match self.sync_file_range(libc::SYNC_FILE_RANGE_WAIT_BEFORE) {
+            // A sandbox lacks the call, so the sync does all the waiting.
+            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
+                Ok(())
+            }
+            waited => waited,
         }
     }
 

@@ -472,8 +472,8 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         4 * MIB,
         UNBOUNDED,
-        "Memory for caching the newest records of all partitions. Once records are in segments, \
-         they use more than 1/16 of it only for partitions with a lagging reader.",
+        "Memory for the newest records of all partitions, until they are in segments. After that \
+         they use 1/16 of it.",
     )
     .within_memory(8),
     Key::integer(
@@ -485,6 +485,15 @@ pub const KEYS: &[Key] = &[
          read ahead and what a slower consumer is about to reach, and is released when idle.",
     )
     .within_memory(16),
+    Key::integer(
+        "broker.backlog_cache_bytes_max",
+        32 * 1024 * MIB,
+        0,
+        128 * 1024 * MIB,
+        "Free memory for the records that were written last, for consumers that fall behind. The \
+         kernel takes it back when it is needed elsewhere, as it does the page cache.",
+    )
+    .within_memory(2),
     Key::integer(
         "broker.trace_slow_ms",
         -1,
@@ -816,7 +825,8 @@ pub const KEYS: &[Key] = &[
         -1,
         UNBOUNDED,
         "A partition with 1/16 of the broker's bytes, and at least this many in an average flush, \
-         is flushed in its segment and so written only once. -1 sends everything through the journal.",
+         is flushed in its segment and so written only once. On a saturated disk, smaller ones are too. \
+         -1 sends everything through the journal.",
     ),
     Key::new(
         "gateway.rack",

@@ -3,6 +3,8 @@
 //! Producers wait for flushes, and a flush waits for what the disk has begun before it. So as long as memory and the journal have room, segments
 //! are written in small pieces with rests between them, and flushes go first. The more is waiting, the shorter the rests; when it is much, or
 //! somebody waits for the segments themselves, the disk is given all it takes.
+//!
+//! A rented volume takes a burst at once, and then stalls every request to make up for it. So the writer is also not much faster than the producers.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
@@ -18,6 +20,9 @@ const FULL_BYTES: usize = 4 << 20;
 
 /// The least part of its time that the writer works.
 const SHARE_MIN: f64 = 0.1;
+
+/// Bytes a second that the writer may always reach. The smallest cloud volumes take twice as many.
+const RATE_MIN: u64 = 32_000_000;
 
 /// A disk that stood still for a while is not to be left alone for longer still.
 const REST_MAX: Duration = Duration::from_millis(20);
@@ -36,6 +41,8 @@ pub(super) struct Pace {
     piece_bytes: usize,
     /// The part of its time that the writer works; the rest it rests.
     share: f64,
+    /// A piece and its rest take at least this long.
+    period: Duration,
 }
 
 /// How many wait for a writer to let go of a log, or of the dir.
@@ -59,6 +66,13 @@ impl<'a> Pacer<'a> {
         pace.piece_bytes
     }
 
+    /// The last piece was shorter than it was allowed to be.
+    pub(crate) fn wrote_only(&mut self, bytes: u64) {
+        if let Some((pace, _)) = &mut self.present {
+            pace.period = pace.period.mul_f64((bytes as f64 / pace.piece_bytes as f64).min(1.0));
+        }
+    }
+
     /// Rests after the last piece: others of the same kind may follow.
     pub(crate) fn rest(&mut self) {
         let Some((pace, begun_ns)) = self.present.take() else { return };
@@ -71,17 +85,20 @@ impl<'a> Pacer<'a> {
 }
 
 impl Pace {
-    pub(super) const FULL: Self = Self { piece_bytes: FULL_BYTES, share: 1.0 };
+    pub(super) const FULL: Self =
+        Self { piece_bytes: FULL_BYTES, share: 1.0, period: Duration::ZERO };
 
     /// Pieces grow and rests become shorter from a quarter of `full_bytes` on; the disk gets no rest when so much is unwritten.
-    pub(super) fn of(unwritten_bytes: u64, full_bytes: u64) -> Self {
+    pub(super) fn of(unwritten_bytes: u64, full_bytes: u64, append_rate: u64) -> Self {
         let filled = unwritten_bytes as f64 / full_bytes.max(1) as f64;
         if filled >= 1.0 {
             return Self::FULL;
         }
         let urgency = ((filled - 0.25) / 0.75).max(0.0);
         let piece_bytes = GENTLE_BYTES * (1 + (urgency * 8.0) as usize);
-        Self { piece_bytes, share: SHARE_MIN + (1.0 - SHARE_MIN) * urgency }
+        let rate = RATE_MIN.max(append_rate) as f64 * (1.0 + 3.0 * urgency);
+        let period = Duration::from_secs_f64(piece_bytes as f64 / rate);
+        Self { piece_bytes, share: SHARE_MIN + (1.0 - SHARE_MIN) * urgency, period }
     }
 
     /// Whether one thread should write alone. Several would fill each other's rests.
@@ -91,7 +108,8 @@ impl Pace {
 
     /// How long to rest after a piece that took so long.
     fn rest(self, took: Duration) -> Duration {
-        took.mul_f64((1.0 - self.share) / self.share).min(REST_MAX)
+        let by_share = took.mul_f64((1.0 - self.share) / self.share);
+        by_share.max(self.period.saturating_sub(took)).min(REST_MAX)
     }
 }
 
@@ -119,14 +137,25 @@ mod tests {
     #[test]
     fn the_more_is_unwritten_the_less_the_writer_rests() {
         let took = Duration::from_millis(2);
-        let rest = |unwritten| Pace::of(unwritten, 1_000).rest(took);
+        let rest = |unwritten| Pace::of(unwritten, 1_000, u64::MAX).rest(took);
         assert_eq!(rest(0), 9 * took);
         assert_eq!(rest(250), 9 * took);
         assert!(rest(250) > rest(700) && rest(700) > rest(999) && rest(999) > Duration::ZERO);
         assert_eq!((rest(1_000), rest(u64::MAX)), (Duration::ZERO, Duration::ZERO));
-        assert_eq!(Pace::of(1_000, 1_000), Pace::FULL);
-        assert_eq!(Pace::of(0, 0).rest(took), 9 * took, "nothing to write");
-        assert_eq!(Pace::of(0, 1_000).rest(Duration::from_secs(5)), REST_MAX);
+        assert_eq!(Pace::of(1_000, 1_000, 0), Pace::FULL);
+        assert_eq!(Pace::of(0, 0, 0).rest(took), 9 * took, "nothing to write");
+        assert_eq!(Pace::of(0, 1_000, 0).rest(Duration::from_secs(5)), REST_MAX);
+    }
+
+    #[test]
+    fn a_disk_that_takes_a_piece_at_once_gets_no_burst() {
+        let megabytes_a_second = |unwritten, append_rate| {
+            let pace = Pace::of(unwritten, 1_000, append_rate);
+            (pace.piece_bytes as f64 / pace.rest(Duration::ZERO).as_secs_f64() / 1e6).round()
+        };
+        assert_eq!(megabytes_a_second(0, 10_000_000), 32.0);
+        assert_eq!(megabytes_a_second(250, 50_000_000), 50.0);
+        assert_eq!(megabytes_a_second(500, 50_000_000), 100.0);
     }
 
     #[test]

@@ -23,6 +23,7 @@ use super::pace::Waiting;
 use super::space::Room;
 use super::work::Writing;
 use super::{Inner, LogDirOptions, Shared, Suspect};
+use crate::backlog_cache::BacklogCache;
 use crate::checkpoint::{self, LogCheckpoint};
 use crate::error::OpenError;
 use crate::journal::{self, Entry, EntryKind, FoundEntry, Journal, JournalLimits};
@@ -147,6 +148,10 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
             Arc::clone(&options.clock),
             options.threads,
         )),
+        backlog_cache: Arc::new(BacklogCache::new(
+            usize::try_from(options.backlog_cache_bytes_max).unwrap_or(usize::MAX),
+            usize::try_from(options.read_cache_bytes_max).unwrap_or(usize::MAX),
+        )),
         unpacking: Unpacking::default(),
         clock: Arc::clone(&options.clock),
         random: Arc::clone(&options.random),
@@ -163,7 +168,9 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         deferred_bytes: AtomicU64::new(0),
         deferred_bytes_passed: AtomicU64::new(0),
         evict_below: AtomicU64::new(0),
-        recent_from: AtomicU64::new(0),
+        written_behind_bytes: AtomicU64::new(0),
+        append_rate: AtomicU64::new(0),
+        is_saturated: false.into(),
         failed: OnceLock::new(),
         failure_reported: AtomicBool::new(false),
         room_wanted: AtomicBool::new(false),

@@ -16,6 +16,7 @@ use super::background::Background;
 use super::erasure::SweepCounts;
 use super::pace::{Hurry, Pace, Pacer, Waiting};
 use super::space::{DiskSpace, Room};
+use crate::backlog_cache::BacklogCache;
 use crate::clean::CleanerConfig;
 use crate::error::{AppendError, DirFailed, WriteError};
 use crate::journal::{Journal, Written};
@@ -37,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) ballast: Arc<Ballast>,
     pub(crate) open_files: Arc<OpenFiles>,
     pub(crate) read_cache: Arc<ReadCache>,
+    pub(crate) backlog_cache: Arc<BacklogCache>,
     pub(crate) unpacking: Unpacking,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Random>,
@@ -55,8 +57,13 @@ pub(crate) struct Shared {
     /// The bytes of all batches that were ever deferred, and their number when the segment writer last came for them.
     pub(super) deferred_bytes: AtomicU64,
     pub(super) deferred_bytes_passed: AtomicU64,
+    /// What the segment writer has written so far, to segments and to journal files.
+    pub(crate) written_behind_bytes: AtomicU64,
+    /// Bytes a second, lately.
+    pub(super) append_rate: AtomicU64,
+    /// The disk cannot write everything twice (`saturation.rs`).
+    pub(crate) is_saturated: AtomicBool,
     pub(super) evict_below: AtomicU64,
-    pub(super) recent_from: AtomicU64,
     pub(super) failed: OnceLock<DirFailed>,
     pub(super) failure_reported: AtomicBool,
     pub(super) room_wanted: AtomicBool,
@@ -235,6 +242,11 @@ impl Shared {
         self.tail_budget.unwritten_bytes() > self.tail_bytes_max / 2 || !self.journal().has_room()
     }
 
+    /// Whether the next pass of the segment writer is overdue.
+    pub(super) fn is_behind(&self) -> bool {
+        self.tail_budget.unwritten_bytes() > self.pass_bytes() / 4 * 5 || self.is_short()
+    }
+
     /// For whoever writes segments or journal files in advance.
     pub(crate) fn pacer(&self) -> Pacer<'_> {
         Pacer::new(self)
@@ -244,7 +256,8 @@ impl Shared {
         if !self.has_threads || self.is_stopping() || self.waiting.is_any() || self.is_short() {
             return Pace::FULL;
         }
-        Pace::of(self.tail_budget.unwritten_bytes(), self.tail_bytes_max / 2)
+        let append_rate = self.append_rate.load(Ordering::Relaxed);
+        Pace::of(self.tail_budget.unwritten_bytes(), self.tail_bytes_max / 2, append_rate)
     }
 
     /// Until this is dropped, segments are written as fast as the disk can: the caller waits for them, or for what their writer holds.
@@ -321,33 +334,19 @@ impl Shared {
         }
     }
 
-    /// The arrival below which written batches leave memory when there are too many.
+    /// The arrival below which written batches leave the tails.
     pub(crate) fn evict_below(&self) -> u64 {
         self.evict_below.load(Ordering::Relaxed)
     }
 
-    /// Batches that arrived within the last three quarters of the budget's bytes stay.
-    pub(super) fn move_eviction(&self) {
-        let kept = self.tail_bytes_max / 4 * 3;
-        let below = self.arrival().saturating_sub(kept);
-        if self.tail_budget.bytes() > self.tail_bytes_max {
-            self.evict_below.fetch_max(below, Ordering::Relaxed);
-        }
-    }
-
-    /// This much of the newest batches stays in memory even without a lagging reader: enough for readers that keep up.
+    /// This much of the newest batches stays in the tails, which is enough for readers that keep up.
     pub(super) fn recent_bytes(&self) -> u64 {
         self.tail_bytes_max / 16
     }
 
-    /// The arrival below which written batches stay in memory only for lagging readers.
-    pub(crate) fn recent_from(&self) -> u64 {
-        self.recent_from.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn move_recent(&self) {
-        let from = self.arrival().saturating_sub(self.recent_bytes());
-        self.recent_from.store(from, Ordering::Relaxed);
+    pub(super) fn move_eviction(&self) {
+        let below = self.arrival().saturating_sub(self.recent_bytes());
+        self.evict_below.fetch_max(below, Ordering::Relaxed);
     }
 
     pub(crate) fn doom(&self, id: TopicIdPartition, segments: impl Iterator<Item = Arc<Segment>>) {

@@ -20,6 +20,7 @@ use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
 mod backlog;
+mod backlog_cache;
 mod bypass;
 mod compaction;
 mod crashes;

@@ -14,6 +14,7 @@ use super::erasure::Sweep;
 use super::flush::{LAZY_FLUSH, NO_SPACE_PAUSE};
 use super::presence::Presence;
 use crate::error::{StorageError, WriteError};
+use crate::journal::PREWRITE_BYTES;
 use crate::log::{Log, Unsynced};
 use crate::parallel::in_parallel;
 use crate::segment::Segment;
@@ -83,7 +84,6 @@ impl Inner {
         done |= self.step_sweep(&mut writing.sweep)?;
         done |= passed?;
         self.evict();
-        self.shared.read_cache.expire();
         if done && !self.shared.deferring.lock().is_empty() {
             // They may have found the journal full.
             self.shared.wake_flusher();
@@ -266,9 +266,14 @@ impl Inner {
         Err(error)
     }
 
+    /// For the zeros that fill journal files.
     pub(super) fn next_piece(&self) -> impl FnMut() -> usize {
         let mut pacer = self.shared.pacer();
-        move || pacer.next_piece()
+        move || {
+            let bytes = pacer.next_piece().min(PREWRITE_BYTES);
+            self.shared.written_behind_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+            bytes
+        }
     }
 
     fn remove_doomed(
@@ -310,17 +315,17 @@ impl Inner {
         done
     }
 
-    /// Releases the written batches that no reader is likely to want, or that exceed the budget.
+    /// Releases the written batches that readers who keep up have passed, and what the caches need no more.
     fn evict(&self) {
         let shared = &self.shared;
-        shared.move_eviction();
+        // A region's unfilled rest is lost, so only a pass of some size ends one.
+        shared.backlog_cache.offer_partial(shared.pass_bytes() as usize / 32);
         if shared.tail_budget.bytes() > shared.recent_bytes() {
-            shared.move_recent();
-            for log in self.logs.read().values() {
-                let is_wanted = log.has_lagging_reader();
-                log.evict(if is_wanted { shared.evict_below() } else { shared.recent_from() });
-            }
+            shared.move_eviction();
+            self.logs.read().values().for_each(|log| log.evict(shared.evict_below()));
         }
+        shared.backlog_cache.expire();
+        shared.read_cache.expire();
     }
 
     pub(super) fn write_behind_forever(&self) {

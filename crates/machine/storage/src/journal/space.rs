@@ -12,7 +12,7 @@ use crate::frame;
 use crate::log::failed_sync;
 
 /// How much is written at a time, at most, when a file is prepared.
-pub(super) const PREWRITE_BYTES: usize = 1 << 20;
+pub(crate) const PREWRITE_BYTES: usize = 1 << 20;
 
 impl Journal {
     /// Stream position below which everything should be written to segments, so that ended files can be freed.

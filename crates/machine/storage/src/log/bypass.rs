@@ -1,4 +1,5 @@
 //! Writing once: a log that carries much of its dir's bytes, in large flushes, is flushed in its segment and bypasses the journal (ADR 28).
+//! On a saturated disk, so is every busy log.
 //!
 //! An append then only *defers* its batch, which stays in the tail. The flushing thread writes it to the segment's file and syncs that.
 //! Indexes and checkpoint are left to the segment writer, and recovery reads whole batches beyond the checkpoint in any case.
@@ -21,7 +22,7 @@ use thalweg_env::fs::{File, is_out_of_space};
 use thalweg_record::BatchHeader;
 use thalweg_types::{Durability, Offset};
 
-use super::write_behind::{bytes_of, failed_sync};
+use super::write_behind::bytes_of;
 use super::{Files, Log, State};
 use crate::error::{AppendError, DirFailed};
 use crate::journal::EntryKind;
@@ -29,6 +30,9 @@ use crate::tail::TailBatch;
 
 /// A log begins to bypass the journal with this part of its dir's bytes. Each such log costs a sync in every flush, so they must be few.
 const SHARE_DIVISOR: u64 = 16;
+
+/// On a saturated disk, a smaller part is enough.
+const SATURATED_SHARE_DIVISOR: u64 = 64;
 
 /// Journaled batches that a flush writes to the segment on its way. More are left to the segment writer, because producers would wait.
 const BACKLOG_BYTES_MAX: u64 = 4 << 20;
@@ -41,6 +45,8 @@ const UNCACHED_BYTES_MIN: u64 = 512 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Bypass {
     pub(super) is_on: bool,
+    /// Its flushes are small, so it bypasses the journal only while the disk is saturated.
+    needs_saturation: bool,
     /// The batches from here on are neither in the journal nor known to be in the segment.
     deferred_from: Option<Offset>,
     /// The batches below are synced in the segment's file.
@@ -66,7 +72,7 @@ pub(crate) struct SegmentWrite<'a> {
     pub(crate) log: &'a Log,
     /// No truncation or deletion comes in between.
     _files: MutexGuard<'a, Files>,
-    file: Arc<dyn File>,
+    pub(crate) file: Arc<dyn File>,
     end: Offset,
     pub(crate) bytes: u64,
 }
@@ -98,6 +104,8 @@ impl Log {
     ) -> Option<u64> {
         // Only the journal keeps a `replicated` batch when the process dies, and only it can say that a segment begins.
         state.bypass.is_on &= state.core.config().durability == Durability::Fsync;
+        state.bypass.is_on &=
+            !state.bypass.needs_saturation || self.shared.is_saturated.load(Ordering::Relaxed);
         if !state.bypass.is_on
             || rolls
             || header.size_bytes() > self.shared.journal().batch_bytes_max()
@@ -140,9 +148,13 @@ impl Log {
 
 impl Log {
     /// Writes the deferred batches to their segment, or else journals them. Waits for nobody who may be waiting for the disk, because other
-    /// logs wait for this flush.
-    pub(crate) fn begin_segment_flush(&self) -> Result<Begun<'_>, DirFailed> {
+    /// logs wait for this flush. With `affords_journal`, a small flush takes the journal because that is quicker.
+    pub(crate) fn begin_segment_flush(
+        &self,
+        affords_journal: bool,
+    ) -> Result<Begun<'_>, DirFailed> {
         if let Some(files) = self.files.try_lock()
+            && !(affords_journal && self.state.lock().bypass.needs_saturation)
             && let Some(write) = self.write_deferred(files)?
         {
             return Ok(Begun::Writing(write));
@@ -209,12 +221,13 @@ fn write(file: &dyn File, batches: &[TailBatch]) -> io::Result<()> {
 }
 
 impl SegmentWrite<'_> {
-    /// Makes the batches durable. Returns the offset and the stream position for [`Log::flushed`], or those of the journal's flush if that
+    /// The file was synced. Returns the offset and the stream position for [`Log::flushed`], or those of the journal's flush if that
     /// reached further.
-    pub(crate) fn sync(self, journaled: Option<(Offset, u64)>) -> Result<(Offset, u64), DirFailed> {
+    pub(crate) fn synced(
+        self,
+        journaled: Option<(Offset, u64)>,
+    ) -> Result<(Offset, u64), DirFailed> {
         let Self { log, end, .. } = self;
-        let synced = self.file.sync_data().map_err(failed_sync);
-        synced.map_err(|error| log.shared.fail("flush a segment", error))?;
         let mut state = log.state.lock();
         let is_all = end == state.core.offsets().log_end();
         let bypass = &mut state.bypass;
@@ -247,9 +260,13 @@ impl Log {
         let pass_bytes = self.shared.pass_bytes();
         if dir_bytes >= pass_bytes / 2 {
             let bytes: u64 = tail.unwritten().map(|it| it.bytes.len() as u64).sum();
-            let bytes = if bypass.is_on { 2 * bytes } else { bytes };
-            let is_busy = bytes * SHARE_DIVISOR >= dir_bytes.max(pass_bytes);
-            bypass.is_on = is_busy && bytes / flush_count >= bytes_min;
+            let has_share = |bytes, divisor| bytes * divisor >= dir_bytes.max(pass_bytes);
+            let kept = if bypass.is_on { 2 * bytes } else { bytes };
+            let large = if bypass.needs_saturation { bytes } else { kept };
+            let is_large = has_share(large, SHARE_DIVISOR) && large / flush_count >= bytes_min;
+            let is_saturated = self.shared.is_saturated.load(Ordering::Relaxed);
+            bypass.is_on = is_large || (is_saturated && has_share(kept, SATURATED_SHARE_DIVISOR));
+            bypass.needs_saturation = !is_large;
         }
     }
 

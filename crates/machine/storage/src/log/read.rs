@@ -103,7 +103,7 @@ impl Log {
         if from >= end {
             return Ok(ReadSlice::default());
         }
-        state.tail.note_read(from, self.shared.recent_from(), &*self.shared.clock);
+        state.has_consumers |= audience == Audience::Consumer;
         if let Some(batches) = state.tail.from(from) {
             let mut slice = ReadSlice::default();
             let mut needs_one = at_least_one;
@@ -152,6 +152,7 @@ impl Log {
             bytes_max,
             at_least_one,
             cache: Arc::clone(&self.shared.read_cache),
+            backlog: Arc::clone(&self.shared.backlog_cache),
         };
         Ok(ReadSlice { chunks: vec![Chunk::File(range)], bytes: bytes_max.min(left) })
     }

@@ -12,7 +12,9 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use parking_lot::MutexGuard;
 use thalweg_env::fs::{
     BLOCK_BYTES, File, Fs, OpenMode, is_out_of_space, read_whole, remove_file_if_there,
 };
@@ -104,6 +106,18 @@ impl Log {
         for segment in created {
             state.segments.insert(segment.base_offset, segment);
         }
+        let has_more = state.tail.unwritten().nth(work.batches.len()).is_some();
+        let has_consumers = state.has_consumers;
+        // Batches that came meanwhile may be the last for a long time.
+        state.has_consumers &= has_more;
+        if has_consumers {
+            for batches in by_segment(&work.batches) {
+                let segment =
+                    state.segments.get(&batches[0].placement.segment_base_offset).cloned();
+                let keep = |it| self.shared.backlog_cache.keep(&it, batches);
+                MutexGuard::unlocked(&mut state, || segment.map(keep));
+            }
+        }
         // Readers turn to the file for evicted batches: it must be listed before they are evictable.
         state.tail.mark_written(work.batches.len(), &self.shared.tail_budget);
         state.begun_with.drain(..work.begun_with.len());
@@ -191,7 +205,7 @@ impl Log {
         let state = self.state.lock();
         let is_all = state.journal_end <= position && state.tail.unwritten().next().is_none();
         let oldest = if is_all { u64::MAX } else { position };
-        self.oldest_uncovered.store(oldest, std::sync::atomic::Ordering::Release);
+        self.oldest_uncovered.store(oldest, Ordering::Release);
         Ok(())
     }
 
@@ -241,10 +255,7 @@ impl Log {
         // A start may have found segments beyond the checkpoint's.
         let newest = self.state.lock().segments.keys().next_back().copied();
         let mut previous = newest.unwrap_or_default().max(files.checkpoint.active.base_offset);
-        let chunks = work
-            .batches
-            .chunk_by(|a, b| a.placement.segment_base_offset == b.placement.segment_base_offset);
-        for batches in chunks {
+        for batches in by_segment(&work.batches) {
             let base_offset = batches[0].placement.segment_base_offset;
             if base_offset != previous {
                 self.end_segment(previous, &work.segments, &created)?;
@@ -310,6 +321,8 @@ impl Log {
             piece.clear();
             take(&mut rest, piece_end - position, &mut piece);
             file.write_all_uncached_at(&mut piece, position)?;
+            self.shared.written_behind_bytes.fetch_add(piece_end - position, Ordering::Relaxed);
+            pacer.wrote_only(piece_end - position);
             position = piece_end;
         }
         pacer.rest();
@@ -455,6 +468,10 @@ fn take<'a>(from: &mut VecDeque<&'a [u8]>, mut bytes: u64, to: &mut Vec<IoSlice<
         }
         bytes -= count as u64;
     }
+}
+
+fn by_segment(batches: &[TailBatch]) -> impl Iterator<Item = &[TailBatch]> {
+    batches.chunk_by(|a, b| a.placement.segment_base_offset == b.placement.segment_base_offset)
 }
 
 pub(super) fn bytes_of(batches: &[TailBatch]) -> u64 {

@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use thalweg_record::Batches;
 use thalweg_types::Offset;
 
-use crate::chunk::{FileRange, FileSlice};
+use crate::chunk::FileSlice;
 
 /// Consecutive whole batches of one segment, from one read, all verified (D2).
 #[derive(Debug, Clone)]
@@ -23,24 +22,6 @@ pub(crate) struct Run {
 impl Run {
     pub(super) fn offsets(&self) -> Range<Offset> {
         self.base_offset..self.next_offset
-    }
-
-    /// The batches that `range` asks for, as far as they are in this run. It has the first one.
-    pub(super) fn part_for(&self, range: &FileRange) -> FileSlice {
-        let (mut start, mut bytes, mut next_offset) = (0, 0, range.from);
-        for (header, batch) in Batches::new(&self.bytes).map_while(Result::ok) {
-            if header.next_offset() <= range.from {
-                start += batch.len();
-                continue;
-            }
-            let fits = bytes + batch.len() <= range.bytes_max || (bytes == 0 && range.at_least_one);
-            if !fits || header.next_offset() > range.end {
-                break;
-            }
-            bytes += batch.len();
-            next_offset = header.next_offset();
-        }
-        FileSlice { bytes: self.bytes.slice(start..start + bytes), next_offset }
     }
 
     /// Where a part of this run ends in the segment's file.

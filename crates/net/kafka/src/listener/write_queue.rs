@@ -1,11 +1,15 @@
-//! Answers on their way out: the pieces of several of them leave in one system call.
+//! Answers on their way out: the pieces of several of them leave in one system call. Records of the backlog cache leave without a copy.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use rustix::net::{SendFlags, sendmsg};
+use thalweg_env::discardable;
+use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::wire::{ByteStream, Wire};
@@ -103,13 +107,25 @@ impl WriteQueue {
     }
 
     fn try_write(&self, socket: &TcpStream) -> io::Result<usize> {
+        if let Some(piece) = self.pieces.front().filter(|it| discardable::is_sendable(it)) {
+            let send = || discardable::send(socket.as_fd(), piece, self.pieces.len() > 1);
+            return socket.try_io(Interest::WRITABLE, send);
+        }
         // One piece is what a heartbeat's answer is; the kernel takes it for less than a list of one.
         if let (Some(piece), 1) = (self.pieces.front(), self.pieces.len()) {
             return socket.try_write(piece);
         }
         let mut slices = [IoSlice::new(&[]); PIECES_MAX];
         let count = self.slices(&mut slices);
-        socket.try_write_vectored(slices.get(..count).unwrap_or_default())
+        let slices = slices.get(..count).unwrap_or_default();
+        let Some(uncopied) = slices.iter().position(|it| discardable::is_sendable(it)) else {
+            return socket.try_write_vectored(slices);
+        };
+        // What comes before the records leaves in one packet with them.
+        let before = slices.get(..uncopied).unwrap_or_default();
+        let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+        let send = || Ok(sendmsg(socket, before, &mut Default::default(), flags)?);
+        socket.try_io(Interest::WRITABLE, send)
     }
 
     /// Fills `slices` from the front of the queue and says how many.

@@ -36,7 +36,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const WARM_UP_BATCHES: usize = 1_024;
 const BATCHES: usize = 3_072;
 
-const SETTINGS: [(&str, &str); 3] = [
+const SETTINGS: [(&str, &str); 4] = [
+    ("broker.backlog_cache_bytes_max", "16777216"),
     ("broker.tail_bytes_max", "16777216"),
     ("broker.journal.file_bytes", "8388608"),
     ("broker.journal.space_bytes_max", "33554432"),

@@ -84,6 +84,54 @@ fn a_log_returns_to_the_journal_when_its_flushes_become_small() {
 }
 
 #[test]
+fn on_a_saturated_disk_small_flushes_bypass_it_too_and_return_at_once() {
+    let (_bench, dir, logs) = opened(24);
+    let shared = &dir.inner.shared;
+    let journaled_in_a_round = |is_saturated| {
+        // A flush judges the disk anew, and no time passes here.
+        let judge = || shared.is_saturated.store(is_saturated, Ordering::Relaxed);
+        let before = shared.journal().position();
+        judge();
+        for log in &logs {
+            append(log, batch(&[&[7; 2_000]], 1, None)).unwrap();
+        }
+        dir.step_flush().unwrap();
+        judge();
+        dir.step_write_behind().unwrap();
+        (shared.journal().position() - before) * 100 / (24 * 2_000)
+    };
+    let shares: Vec<_> = (0..30).map(|_| journaled_in_a_round(true)).collect();
+    assert!(shares[0] >= 100 && shares[15..].iter().all(|it| *it < 10), "{shares:?}");
+    assert!(journaled_in_a_round(false) >= 100);
+}
+
+#[test]
+fn what_threads_have_synced_side_by_side_survives_a_power_cut() {
+    let (mut bench, dir, logs) = opened(4);
+    drop((dir, logs));
+    bench.options.threads = true;
+    let dir = bench.open();
+    let mut bypassed_rounds = 0;
+    while bypassed_rounds < 20 {
+        let before = dir.inner.shared.journal().position();
+        for log in dir.logs() {
+            append(&log, batch(&[&[7; 5_000]], 1, None)).unwrap();
+        }
+        while dir.logs().iter().any(|it| it.offsets().recovery_point() < it.offsets().log_end()) {
+            assert!(dir.failure().is_none());
+            std::thread::yield_now();
+        }
+        bypassed_rounds += u32::from(dir.inner.shared.journal().position() - before < 5_000);
+        while !dir.room() {
+            std::thread::yield_now();
+        }
+    }
+    let ends = |dir: &LogDir| Vec::from_iter(dir.logs().iter().map(|it| it.offsets().log_end()));
+    let acknowledged = ends(&dir);
+    assert_eq!(ends(&after_power_cut(&bench, dir)), acknowledged);
+}
+
+#[test]
 fn a_new_segment_interrupts_it_only_for_a_moment() {
     let (_bench, dir, log) = bypassing();
     log.configure(LogConfig { segment_bytes: 200_000, ..LogConfig::default() });

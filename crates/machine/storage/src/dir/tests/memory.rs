@@ -35,21 +35,3 @@ fn a_reader_that_keeps_up_needs_a_sixteenth_of_the_budget() {
         assert!(dir.tail_bytes() <= BUDGET_BYTES / 16);
     }
 }
-
-#[test]
-fn a_lagging_reader_gets_the_budget_for_its_log_until_it_has_left() {
-    let (bench, dir, logs) = opened();
-    write(&dir, &logs, 100);
-    assert!(!reads_from_memory(&logs[0], 0));
-
-    write(&dir, &logs, 200);
-    assert!(reads_from_memory(&logs[0], 100));
-    assert!(!reads_from_memory(&logs[1], 100));
-
-    write(&dir, &logs, 600);
-    assert!((BUDGET_BYTES / 2..=BUDGET_BYTES).contains(&dir.tail_bytes()));
-
-    bench.clock.advance_ms(301_000);
-    dir.step_write_behind().unwrap();
-    assert!(dir.tail_bytes() <= BUDGET_BYTES / 16);
-}

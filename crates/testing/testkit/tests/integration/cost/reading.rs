@@ -7,6 +7,7 @@ use super::{Account, BATCH_BYTES, TOPIC, WARM_UP_BATCHES, count, start};
 use crate::hostile::wire::{Arrival, Connection, PATIENCE, decode, frame};
 
 const VERSION: i16 = 4;
+const BACKLOG_CACHE: &str = "broker.backlog_cache_bytes_max";
 
 /// Each batch has one record, and one more was sent before the warm-up.
 const END: i64 = WARM_UP_BATCHES as i64 + 1;
@@ -37,7 +38,7 @@ fn take(reader: &mut Connection) -> i64 {
 
 #[test]
 fn four_readers_of_a_backlog_share_what_is_read_from_the_disk() {
-    let Some((server, _)) = start("the cost of a backlog", &[]) else { return };
+    let Some((server, _)) = start("the cost of a backlog", &[(BACKLOG_CACHE, "0")]) else { return };
     let mut readers = [0, 0, 40, 100].map(|offset| (Connection::open(server.kafka()), offset));
     let account = || Account::of(server.process_id()).expect("as before");
     let before = account();
@@ -53,6 +54,30 @@ fn four_readers_of_a_backlog_share_what_is_read_from_the_disk() {
     let read = account().since(before).disk_read_bytes as f64 / (END as usize * BATCH_BYTES) as f64;
     // The newest part is in the tail.
     assert!((0.5..1.1).contains(&read), "the backlog was read {read:.2} times");
+}
+
+#[test]
+fn a_recent_backlog_is_neither_read_from_the_disk_nor_copied_and_its_memory_is_on_offer() {
+    let Some((server, _)) = start("the cost of a recent backlog", &[(BACKLOG_CACHE, "1073741824")])
+    else {
+        return;
+    };
+    let bytes = END as u64 * BATCH_BYTES as u64;
+    let account = || Account::of(server.process_id()).expect("as before");
+    let copied = || count(server.process_id(), "kafka", ("io", "wchar:"));
+    let (before, copied_before) = (account(), copied());
+    let (mut reader, mut offset) = (Connection::open(server.kafka()), 0);
+    while offset < END {
+        ask(&mut reader, offset);
+        offset += take(&mut reader);
+    }
+    let read = account().since(before).disk_read_bytes;
+    assert!(read < bytes / 10, "{read} of {bytes} bytes came from the disk");
+    // The newest quarter may still be in the tail.
+    let copied = copied() - copied_before;
+    assert!(copied < bytes / 2, "{copied} of {bytes} bytes were copied to the socket");
+    let offered = server.discardable_bytes();
+    assert!(offered > bytes / 2, "the kernel may take back only {offered} bytes");
 }
 
 /// The listener's thread wakes for the produce request, for the commit that ends the fetch, and for the next fetch. The acknowledgement

@@ -50,6 +50,8 @@ fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() 
         ("broker.kafka.connections_max", CONNECTIONS_MAX),
         ("broker.kafka.connections_per_ip_max", CONNECTIONS_PER_IP_MAX),
         ("broker.tail_bytes_max", TAIL_BYTES_MAX),
+        // The kernel's peak also counts memory that it may take back.
+        ("broker.backlog_cache_bytes_max", 0),
     ];
     let settings = settings.map(|(key, value)| (key, value.to_string()));
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();

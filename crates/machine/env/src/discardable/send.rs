@@ -1,0 +1,134 @@
+//! Zero copy: a socket gets references to the pages of a held region, by way of a pipe (`vmsplice`, `splice`).
+//!
+//! The socket may read those pages long after the call. That is safe only because such a region is never written again.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{BorrowedFd, OwnedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use rustix::io::Errno;
+use rustix::pipe::{self, IoSliceRaw, PipeFlags, SpliceFlags};
+
+use super::{HELD, REGION_BYTES};
+
+/// Fewer bytes are copied faster than two system calls are made.
+const BYTES_MIN: usize = 64 << 10;
+
+/// What a socket does not take is thrown away and offered again later, so a larger pipe would make a slow reader dear.
+const PIPE_BYTES: usize = 256 << 10;
+
+/// Some containers forbid these calls.
+static IS_FORBIDDEN: AtomicBool = AtomicBool::new(false);
+
+thread_local! {
+    static PIPE: std::cell::Cell<Option<Pipe>> = const { std::cell::Cell::new(None) };
+}
+
+/// Empty between two calls, so all sockets of a thread share it.
+struct Pipe {
+    inlet: OwnedFd,
+    outlet: OwnedFd,
+    sink: File,
+}
+
+/// Whether [`send`] saves a copy of these bytes.
+pub fn is_sendable(bytes: &[u8]) -> bool {
+    bytes.len() >= BYTES_MIN
+        && !IS_FORBIDDEN.load(Ordering::Relaxed)
+        && HELD.read().contains(&(bytes.as_ptr().addr() / REGION_BYTES * REGION_BYTES))
+}
+
+/// Sends the start of `bytes` as a write to a socket that does not block would. It copies them where it must. With `has_more`, the caller
+/// sends more at once, so the last packet may wait for that.
+pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], has_more: bool) -> io::Result<usize> {
+    let copy = || Ok(rustix::io::write(socket, bytes)?);
+    if !is_sendable(bytes) {
+        return copy();
+    }
+    let Some(pipe) = PIPE.take().or_else(|| Pipe::new().ok()) else { return copy() };
+    #[expect(unsafe_code, reason = "the kernel keeps references to the pages")]
+    // SAFETY: the inlet is open only for writing, so the kernel only reads the bytes. They lie in a held region.
+    let piped = unsafe {
+        pipe::vmsplice(&pipe.inlet, &[IoSliceRaw::from_slice(bytes)], SpliceFlags::NONBLOCK)
+    };
+    let piped = match piped {
+        Ok(piped) => piped,
+        Err(errno) => {
+            IS_FORBIDDEN.fetch_or(is_forbidden(errno), Ordering::Relaxed);
+            return copy();
+        }
+    };
+    let mut flags = SpliceFlags::NONBLOCK;
+    flags.set(SpliceFlags::MORE, has_more || piped < bytes.len());
+    let sent = pipe::splice(&pipe.outlet, None, socket, None, piped, flags);
+    let left = piped - sent.unwrap_or(0);
+    let throw_away = || pipe::splice(&pipe.outlet, None, &pipe.sink, None, left, flags);
+    if left == 0 || throw_away() == Ok(left) {
+        PIPE.set(Some(pipe));
+    }
+    if sent.is_err_and(is_forbidden) {
+        IS_FORBIDDEN.store(true, Ordering::Relaxed);
+        return copy();
+    }
+    Ok(sent?)
+}
+
+fn is_forbidden(errno: Errno) -> bool {
+    matches!(errno, Errno::PERM | Errno::NOSYS)
+}
+
+impl Pipe {
+    fn new() -> io::Result<Self> {
+        let (outlet, inlet) = pipe::pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
+        // Beyond the user's limit for pipes, it keeps its usual size.
+        let _ = pipe::fcntl_setpipe_size(&inlet, PIPE_BYTES);
+        Ok(Self { inlet, outlet, sink: File::options().write(true).open("/dev/null")? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read as _;
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::AsFd as _;
+    use std::sync::Arc;
+
+    use super::super::Region;
+    use super::*;
+
+    #[test]
+    fn sockets_that_take_a_part_at_a_time_each_get_their_own_bytes_also_after_the_region_is_gone() {
+        let bytes: Vec<u8> = (0..REGION_BYTES).map(|at| (at % 251) as u8).collect();
+        let mut region = Region::new().unwrap();
+        region.copy_from_slice(&bytes);
+        let region = Arc::new(region.offer(REGION_BYTES).unwrap());
+        let held = region.hold(0..REGION_BYTES).unwrap();
+        assert!(is_sendable(&held.as_ref()[5..]) && !is_sendable(&bytes));
+
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut connections = [5, 70_001].map(|start| {
+            let sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            sender.set_nonblocking(true).unwrap();
+            rustix::net::sockopt::set_socket_send_buffer_size(&sender, 100_000).unwrap();
+            (sender, listener.accept().unwrap().0, start, bytes[..start].to_vec())
+        });
+        while connections.iter().any(|it| it.2 < REGION_BYTES) {
+            for (sender, receiver, sent, got) in &mut connections {
+                match send(sender.as_fd(), &held.as_ref()[*sent..], false) {
+                    Ok(count) => *sent += count,
+                    Err(error) => {
+                        assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+                        receiver.take((*sent - got.len()) as u64).read_to_end(got).unwrap();
+                    }
+                }
+            }
+        }
+        drop((held, region));
+        for (sender, mut receiver, _, mut got) in connections {
+            drop(sender);
+            receiver.read_to_end(&mut got).unwrap();
+            assert!(got == bytes);
+        }
+    }
+}
