@@ -51,6 +51,9 @@ pub(crate) struct Compare {
     /// Multiplies all amounts and the warm-up of `steady`; 0.1 gives a first impression.
     #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
     scale: f64,
+    /// The file system on the slow disk of `steady`.
+    #[arg(long, default_value = "ext4", value_parser = ["ext4", "xfs"])]
+    file_system: String,
     /// Duration of each workload with a fixed rate. Not for `steady`.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,

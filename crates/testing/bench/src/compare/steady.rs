@@ -8,6 +8,7 @@ mod ceilings;
 mod clients;
 mod disk;
 mod queues;
+mod rented;
 mod table;
 mod turn;
 
@@ -40,8 +41,7 @@ impl Stage {
         match self {
             Self::OneNode => (0.2, 120.0),
             Self::ThreeNodes => (2.0, 70.0),
-            // The disk is the limit here, and CPU time is not reported.
-            Self::SlowDisk => (0.5, 25.0),
+            Self::SlowDisk => (0.2, 70.0),
         }
     }
 }
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &Compare) -> Result<(), Error> {
 impl Run<'_> {
     fn on_slow_disk(&mut self, cases: &[Case]) -> Result<(), Error> {
         let site = &self.arguments.site;
-        match SlowDisk::make(site, self.arguments.scale) {
+        match SlowDisk::make(site, self.arguments.scale, &self.arguments.file_system) {
             Ok(disk) => self.on(&site.on(disk.path()), Stage::SlowDisk, cases),
             Err(error) => {
                 println!("The slow disk is skipped: {error}\n");

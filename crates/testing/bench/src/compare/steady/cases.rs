@@ -4,16 +4,15 @@ use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use rustix::process::setpriority_process;
 
 use super::ceilings::Ceiling;
-use super::clients::{Payload, RECORD_BYTES, Sending, Sent};
-use super::disk::{self, SLOW_BYTES_PER_SECOND, Traffic};
+use super::clients::{Payload, RECORD_BYTES, Sending};
+use super::disk;
 use super::table::{Figure, Readings};
 use super::turn::{Spent, Turn};
-use super::{Stage, queues, turns};
+use super::{Stage, queues, rented, turns};
 use crate::compare::table::mebibytes;
 use crate::compare::touch;
 use crate::doors::{self, Numbering, RECORDS_AT_ONCE};
@@ -21,22 +20,22 @@ use crate::error::Error;
 use crate::system::{Process, Servers};
 use crate::{Fetch, Place, Produce, Protocol, connections, fetch, kafka, produce};
 
-const PARTITIONS: i32 = 12;
+pub(super) const PARTITIONS: i32 = 12;
 const FEW_PARTITIONS: i32 = 3;
-const BACKLOG_RECORDS: u64 = 1_500_000;
+pub(super) const BACKLOG_RECORDS: u64 = 1_500_000;
 
 /// 10 MB/s.
 const LIVE_RECORDS_PER_SECOND: u64 = 10_000;
 const LIVE_SECONDS: u64 = 6;
 
-const LARGE_BATCHES: &[&str] = &["batch.size=262144", "linger.ms=5"];
+pub(super) const LARGE_BATCHES: &[&str] = &["batch.size=262144", "linger.ms=5"];
 
-const WRITE_RATE: Figure = Figure::new("MB/s", 0).under(Ceiling::Write);
+pub(super) const WRITE_RATE: Figure = Figure::new("MB/s", 0).under(Ceiling::Write);
 const READ_RATE: Figure = Figure::new("MB/s", 0).under(Ceiling::Read);
 const WRITE_CPU: Figure = Figure::new("CPU s/GB", 2).under(Ceiling::ReceivingCpu);
 const READ_CPU: Figure = Figure::new("CPU s/GB", 2).under(Ceiling::SendingCpu);
-const DISK_WRITES: Figure = Figure::new("disk bytes written per byte", 2);
-const DISK_READS: Figure = Figure::new("disk bytes read per byte", 2);
+pub(super) const DISK_WRITES: Figure = Figure::new("disk bytes written per byte", 2);
+pub(super) const DISK_READS: Figure = Figure::new("disk bytes read per byte", 2);
 const RESIDENT: Figure = Figure::new("resident MiB, without the page cache", 0);
 
 /// Cases that share their turns and a table.
@@ -97,10 +96,18 @@ pub(super) fn all() -> Vec<Case> {
         case(three, "queue, three replicas, 16 partitions, 8 workers", |turn| {
             queues::work_off(turn, 16, 8)
         }),
-        case(slow, "slow disk, defaults", |turn| slow_disk(turn, PARTITIONS, &[])),
-        case(slow, "slow disk, large batches", |turn| {
-            slow_disk(turn, FEW_PARTITIONS, LARGE_BATCHES)
-        }),
+        case(slow, "slow disk, 10 MB/s and a live reader", |turn| live(turn, 1)),
+        case(slow, "slow disk, defaults", rented::one_producer),
+        case(slow, "slow disk, one kcat", |turn| kcats(turn, 1)),
+        case(slow, "slow disk, four kcats", |turn| kcats(turn, 4)),
+        case(slow, "slow disk, three producers", rented::three_producers),
+        case(slow, "slow disk, large batches", rented::large_batches),
+        // A group of its own, so that the other topics have left the disk.
+        case(
+            Group { title: "a consumer that returns", ..slow },
+            "slow disk, away for two minutes",
+            rented::returning_consumer,
+        ),
     ]
 }
 
@@ -383,40 +390,12 @@ fn small_records(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     ])
 }
 
-/// The rate that could go on for ever: its time includes what the disk still has to write when the producer ends.
-fn slow_disk(turn: &mut Turn<'_>, partitions: i32, settings: &[&str]) -> Result<Readings, Error> {
-    const SYNC_PAUSE: Duration = Duration::from_millis(200);
-    let (topic, records) = (turn.new_topic(partitions)?, turn.scaled(300_000));
-    let sending = Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings };
-    let (site, is_ours) = (&turn.contender.site, turn.contender.is_ours);
-    // In a long run the kernel writes Kafka's pages while more arrive. In a short one it would leave the disk idle until the end.
-    let write_back = |is_over: &AtomicBool| {
-        while !is_ours && !is_over.load(Ordering::Relaxed) {
-            site.flush()?;
-            thread::sleep(SYNC_PAUSE);
-        }
-        Ok(())
-    };
-    let produce = || -> Result<(Sent, Traffic), Error> {
-        let sent = turn.clients.produce(turn.address(), &sending)?;
-        Ok((sent, Traffic::so_far(site.volume())))
-    };
-    let ((sent, at_end), spent) = turn.writing(|| beside(write_back, produce))?;
-    // By bytes and not by the clock, which would count a server's wait for more records.
-    let left_bytes = Traffic::so_far(site.volume()).since(at_end).written_bytes;
-    let seconds = sent.seconds() + left_bytes / SLOW_BYTES_PER_SECOND as f64;
-    Ok(vec![
-        (Figure { name: "sustained MB/s", ..WRITE_RATE }, bytes_of(sent.records) / 1e6 / seconds),
-        (DISK_WRITES, spent.disk.written_bytes / bytes_of(records)),
-    ])
-}
-
 fn fetching(place: Place) -> Fetch {
     Fetch { place, output: None, fetch_bytes: 4 << 20 }
 }
 
 /// Of their values, before compression.
-fn bytes_of(records: u64) -> f64 {
+pub(super) fn bytes_of(records: u64) -> f64 {
     (records * RECORD_BYTES) as f64
 }
 

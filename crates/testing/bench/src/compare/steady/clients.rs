@@ -60,6 +60,16 @@ impl Clients {
     }
 
     pub(super) fn produce(&self, address: SocketAddr, load: &Sending<'_>) -> Result<Sent, Error> {
+        self.produce_as(0, address, load)
+    }
+
+    /// `number` names its log.
+    pub(super) fn produce_as(
+        &self,
+        number: u32,
+        address: SocketAddr,
+        load: &Sending<'_>,
+    ) -> Result<Sent, Error> {
         // At a fixed rate the client's speed does not matter, but its optimising compiler would show in the latency.
         let (java, warm_up_records): (&[_], _) = match load.rate {
             Some(_) => (&["-XX:TieredStopAtLevel=1"], load.records / 2),
@@ -81,7 +91,9 @@ impl Clients {
         if !load.settings.is_empty() {
             command.arg("--command-property").args(load.settings);
         }
-        self.run(command, "producer.log", |output| Sent::parse(output, load.records))
+        self.run(command, &format!("producer-{number}.log"), |output| {
+            Sent::parse(output, load.records)
+        })
     }
 
     /// Runs `ConsumerPerformance`. Returns its seconds of fetching, without those of joining its group.

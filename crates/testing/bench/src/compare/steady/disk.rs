@@ -14,9 +14,10 @@ use crate::system::Site;
 
 /// What a cloud's usual network disk gives without a surcharge.
 pub(super) const SLOW_BYTES_PER_SECOND: u64 = 125_000_000;
+const SLOW_REQUESTS_PER_SECOND: u64 = 3_000;
 
 /// Holds one turn's topics and every system's journal.
-const SLOW_DISK_BYTES: f64 = 4e9;
+const SLOW_DISK_BYTES: f64 = 12e9;
 
 /// The kernel counts in these, whatever the device's own sector is.
 const SECTOR_BYTES: f64 = 512.0;
@@ -71,12 +72,16 @@ pub(super) struct SlowDisk {
 }
 
 impl SlowDisk {
-    pub(super) fn make(site: &Site, scale: f64) -> Result<Self, Error> {
+    pub(super) fn make(site: &Site, scale: f64, file_system: &str) -> Result<Self, Error> {
         let path = site.new_file("slow-disk")?;
-        let bytes = (SLOW_DISK_BYTES * scale.max(1.0)) as u64;
+        let bytes = (SLOW_DISK_BYTES * scale.max(0.4)) as u64;
         let mut command = Command::new("sh");
         command.args(["-c", include_str!("slow-disk.sh"), "slow-disk"]).arg(&path);
-        command.args([bytes, SLOW_BYTES_PER_SECOND].map(|number| number.to_string()));
+        command.args(
+            [bytes, SLOW_BYTES_PER_SECOND, SLOW_REQUESTS_PER_SECOND]
+                .map(|number| number.to_string()),
+        );
+        command.arg(file_system);
         // Out of reach of the terminal's Ctrl-C.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut disk = Self { keeper: command.spawn()?, path };

@@ -1,27 +1,29 @@
 #!/bin/sh
-# slow-disk DIRECTORY BYTES BYTES_PER_SECOND: mounts a new ext4 on a loop device with that limit for reads and for writes.
+# slow-disk DIRECTORY BYTES BYTES_PER_SECOND REQUESTS_PER_SECOND ext4|xfs: mounts a new file system on a loop device with those limits for reads and for writes.
 # Prints "ready", or why not. Removes everything when its input closes. No other device is limited.
 set -u
-directory=$1 image=$1.img bytes=$2 rate=$3
+directory=$1 image=$1.img bytes=$2 rate=$3 requests=$4 kind=$5
 device='' number='' is_mounted=''
 v1=/sys/fs/cgroup/blkio
 v2=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)
 
-# limit V1_RATE V2_RATE
+# limit V1_RATE V2_RATE V1_REQUESTS V2_REQUESTS
 limit() {
     if [ -d "$v1" ]; then
         # Version 1 charges write-back to the root group, and a group's rule does not reach its children.
         for group in "$v1" "$v1$(sed -n 's/^[0-9]*:blkio://p' /proc/self/cgroup)"; do
-            echo "$number $1" >"$group/blkio.throttle.read_bps_device" || return
-            echo "$number $1" >"$group/blkio.throttle.write_bps_device" || return
+            for way in read write; do
+                echo "$number $1" >"$group/blkio.throttle.${way}_bps_device" || return
+                echo "$number $3" >"$group/blkio.throttle.${way}_iops_device" || return
+            done
         done
     else
-        [ -e "$v2/io.max" ] && echo "$number rbps=$2 wbps=$2" >"$v2/io.max"
+        [ -e "$v2/io.max" ] && echo "$number rbps=$2 wbps=$2 riops=$4 wiops=$4" >"$v2/io.max"
     fi
 }
 
 remove() {
-    [ -z "$number" ] || limit 0 max
+    [ -z "$number" ] || limit 0 max 0 max
     # Lazily, because servers may still be ending. The kernel frees the device after its last user.
     [ -z "$is_mounted" ] || umount --lazy "$directory"
     [ -z "$device" ] || losetup --detach "$device"
@@ -42,10 +44,13 @@ trap exit HUP INT TERM PIPE
 fallocate --length "$bytes" "$image" || fail "no room for $image"
 device=$(losetup --find --show --direct-io=on "$image") || fail "no loop device"
 # Nothing is left to initialise in the background, where it would use up the limit.
-mkfs.ext4 -q -b 4096 -E nodiscard,lazy_itable_init=0,lazy_journal_init=0 "$device" >&2 || fail "cannot make an ext4"
+case $kind in
+    ext4) mkfs.ext4 -q -b 4096 -E nodiscard,lazy_itable_init=0,lazy_journal_init=0 "$device" ;;
+    xfs) mkfs.xfs -q -K "$device" ;;
+esac >&2 || fail "cannot make a file system with mkfs.$kind"
 mount "$device" "$directory" || fail "cannot mount $device"
 is_mounted=yes
 number=$(cat "/sys/block/${device#/dev/}/dev") || fail "$device has no number"
-limit "$rate" "$rate" || fail "no control group can limit $device"
+limit "$rate" "$rate" "$requests" "$requests" || fail "no control group can limit $device"
 echo ready
 read -r _

@@ -1,0 +1,111 @@
+//! The loads that are only about a disk with a cloud volume's limits.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::cases::{
+    BACKLOG_RECORDS, DISK_READS, DISK_WRITES, LARGE_BATCHES, PARTITIONS, WRITE_RATE, beside,
+    bytes_of,
+};
+use super::clients::{Payload, Sending, Sent};
+use super::disk::{SLOW_BYTES_PER_SECOND, Traffic};
+use super::table::{Figure, Readings};
+use super::turn::Turn;
+use crate::error::Error;
+
+pub(super) fn one_producer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    sustained(turn, 1, PARTITIONS, &[])
+}
+
+pub(super) fn three_producers(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    sustained(turn, 3, PARTITIONS, &[])
+}
+
+pub(super) fn large_batches(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    sustained(turn, 1, 3, LARGE_BATCHES)
+}
+
+/// The rate that could go on for ever: its time includes what the disk still has to write when the producers end. The topic becomes the
+/// turn's backlog, if it has none.
+fn sustained(
+    turn: &mut Turn<'_>,
+    producers: u32,
+    partitions: i32,
+    settings: &[&str],
+) -> Result<Readings, Error> {
+    const SYNC_PAUSE: Duration = Duration::from_millis(200);
+    let topic = turn.new_topic(partitions)?;
+    let records = turn.scaled(BACKLOG_RECORDS).div_ceil(producers.into());
+    let sending = Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings };
+    let (site, is_ours) = (&turn.contender.site, turn.contender.is_ours);
+    let (clients, address) = (turn.clients, turn.address());
+    // In a long run the kernel writes Kafka's pages while more arrive. In a short one it would leave the disk idle until the end.
+    let write_back = |is_over: &AtomicBool| {
+        while !is_ours && !is_over.load(Ordering::Relaxed) {
+            site.flush()?;
+            thread::sleep(SYNC_PAUSE);
+        }
+        Ok(())
+    };
+    let produce = || -> Result<(Vec<Sent>, Traffic), Error> {
+        let sent = thread::scope(|scope| {
+            let sending = &sending;
+            let start = |number| scope.spawn(move || clients.produce_as(number, address, sending));
+            let running: Vec<_> = (0..producers).map(start).collect();
+            running
+                .into_iter()
+                .map(|it| it.join().expect("it returns its errors"))
+                .collect::<Result<_, _>>()
+        })?;
+        Ok((sent, Traffic::so_far(site.volume())))
+    };
+    let ((sent, at_end), spent) = turn.writing(|| beside(write_back, produce))?;
+    // By bytes and not by the clock, which would count a server's wait for more records.
+    let left_bytes = Traffic::so_far(site.volume()).since(at_end).written_bytes;
+    let seconds = sent.iter().map(Sent::seconds).fold(0.0, f64::max)
+        + left_bytes / SLOW_BYTES_PER_SECOND as f64;
+    let steady_bytes = bytes_of(sent.iter().map(|it| it.records).sum());
+    let bytes = bytes_of(records * u64::from(producers));
+    turn.backlog.get_or_insert(topic);
+    Ok(vec![
+        (Figure { name: "sustained MB/s", ..WRITE_RATE }, steady_bytes / 1e6 / seconds),
+        (Figure::new("CPU s/GB", 2), spent.cpu_seconds * 1e9 / bytes),
+        (DISK_WRITES, spent.disk.written_bytes / bytes),
+    ])
+}
+
+/// 40 MB/s are written for two minutes without a consumer. It then reads those records while the producer goes on.
+pub(super) fn returning_consumer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    const RATE: u64 = 40_000;
+    const AWAY_SECONDS: u64 = 120;
+    const BESIDE_SECONDS: u64 = 20;
+    if turn.round.is_none() {
+        return Ok(Vec::new());
+    }
+    let (topic, missed) = (turn.new_topic(PARTITIONS)?, turn.scaled(AWAY_SECONDS * RATE));
+    let (clients, address) = (turn.clients, turn.address());
+    let produce = |records| {
+        let (rate, payload) = (Some(RATE), Payload::Text);
+        clients.produce(address, &Sending { topic: &topic, records, rate, payload, settings: &[] })
+    };
+    let alone = produce(missed)?;
+    // The producer reports only the second half of its run.
+    let (half, mut seconds) = (turn.scaled(BESIDE_SECONDS * RATE), f64::NAN);
+    let read = |_: &AtomicBool| {
+        thread::sleep(Duration::from_secs_f64(half as f64 / RATE as f64));
+        let started = Instant::now();
+        clients.start_kcat(0, address, &topic, None, missed)?.finish()?;
+        seconds = started.elapsed().as_secs_f64();
+        Ok(())
+    };
+    let before = Traffic::so_far(turn.contender.site.volume());
+    let disturbed = beside(read, || produce(2 * half))?;
+    let read_bytes = Traffic::so_far(turn.contender.site.volume()).since(before).read_bytes;
+    Ok(vec![
+        (Figure::new("seconds to read what it missed", 1), seconds),
+        (DISK_READS, read_bytes / bytes_of(missed)),
+        (Figure::new("producer's p99 ms alone", 0), alone.p99_ms),
+        (Figure::new("producer's p99 ms beside it", 0), disturbed.p99_ms),
+    ])
+}
