@@ -99,6 +99,8 @@ impl Backups {
 
     /// This cluster's backups that lead into the folder, oldest first. Fails if its topics still do.
     async fn backups_that_need(&self, cluster: ClusterId) -> Result<Vec<BackupName>, Error> {
+        // A sweep would delete backups that are still to be read here.
+        let _sweeping = self.sweeping.lock().await;
         let image = self.parts.cluster.latest().await?;
         let Some(restoration) = image.restoration() else { return Ok(Vec::new()) };
         if !restoration.is_finished || self.foreign_folders(&image).await?.contains(&cluster) {
