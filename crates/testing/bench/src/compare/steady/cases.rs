@@ -259,6 +259,11 @@ fn cold_reader(turn: &mut Turn<'_>) -> Result<Readings, Error> {
         Ok(())
     };
     let (disturbed, spent) = turn.reading(|| beside(read, p99_ms))?;
+    // Nothing empties Thalweg's backlog cache from outside.
+    if spent.disk.read_bytes < bytes as f64 / 2.0 {
+        eprintln!("warning: the reader was not cold; add --set broker.backlog_cache_bytes_max=0");
+        return Ok(Vec::new());
+    }
     Ok(vec![
         (Figure::new("p99 ms alone", 2), alone),
         (Figure::new("p99 ms beside the reader", 2), disturbed),
