@@ -21,7 +21,7 @@ const FULL_BYTES: usize = 4 << 20;
 /// The least part of its time that the writer works.
 const SHARE_MIN: f64 = 0.1;
 
-/// Bytes a second that the writer may always reach. The smallest cloud volumes take twice as many.
+/// Bytes a second that the writer may always reach. That is a quarter of a usual cloud volume's rate.
 const RATE_MIN: u64 = 32_000_000;
 
 /// A disk that stood still for a while is not to be left alone for longer still.
