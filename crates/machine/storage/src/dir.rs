@@ -33,7 +33,6 @@ mod retire;
 mod saturation;
 mod shared;
 mod space;
-mod syncers;
 mod work;
 
 pub(crate) use background::Throttle;

@@ -1,16 +1,15 @@
 //! The flushing thread: one flush covers the journal and the segments of the logs that bypass it.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use thalweg_env::fs;
 use thalweg_types::{Offset, TopicIdPartition};
 
 use super::saturation::{Sample, Saturation};
-use super::syncers::Syncers;
 use super::{Inner, TimedFlush};
 use crate::error::{DirFailed, WriteError};
 use crate::log::{Begun, BeingCut, Log, SegmentWrite, failed_sync};
@@ -27,10 +26,6 @@ const JOURNAL_INTERVAL_NS: u64 = 10_000_000;
 /// A flush of fewer bytes may have nothing but marks.
 const MARKS_BYTES_MAX: u64 = 1024;
 
-/// The longest wait for a flush to grow, and how often the flusher looks meanwhile.
-const GATHERING_MAX: Duration = Duration::from_millis(10);
-const GATHERING_STEP: Duration = Duration::from_micros(400);
-
 /// What ended flushes cover and their logs have not heard of yet: up to which offset, and the stream position that the flush reached to.
 type Unreported = BTreeMap<TopicIdPartition, (Offset, u64)>;
 
@@ -40,32 +35,7 @@ pub(super) struct Flushing {
     unreported: Unreported,
     /// When, on the monotonic clock, the journal was last flushed.
     journal_flushed_ns: u64,
-    syncers: Syncers,
     saturation: Saturation,
-    gathering: Gathering,
-}
-
-/// What tells how long a flush in the segments should wait for more batches.
-#[derive(Debug, Default, Clone, Copy)]
-struct Gathering {
-    /// The bytes that were appended when the last flush began.
-    flushed_to: u64,
-    /// The most that producers have lately sent without an answer.
-    in_flight_bytes: u64,
-    /// Of the last flush in segments.
-    segment_count: u64,
-    took: Duration,
-}
-
-impl Gathering {
-    /// `appended` has the dir's count of bytes at the start and at the end of a flush.
-    fn note(&mut self, appended: Range<u64>, segment_count: usize, took: Duration) {
-        let unanswered = appended.end - std::mem::replace(&mut self.flushed_to, appended.start);
-        self.in_flight_bytes = unanswered.max(self.in_flight_bytes - self.in_flight_bytes / 32);
-        if segment_count > 0 {
-            (self.segment_count, self.took) = (segment_count as u64, took);
-        }
-    }
 }
 
 impl Inner {
@@ -84,19 +54,17 @@ impl Inner {
         shared.check_health()?;
         let (begun_ns, was_writing) = (shared.clock.monotonic_ns(), self.writing.is_locked());
         let mut turn = shared.read_cache.turns.begin_flush();
-        let appended_bytes = shared.tail_budget.appended_bytes();
         let deferring = self.take_deferring();
-        let affords_journal =
-            flushing.saturation.is_saturated() && flushing.saturation.affords_journal();
-        let writes = self.begin_segment_flushes(&deferring, affords_journal)?;
+        let writes =
+            self.begin_segment_flushes(&deferring, flushing.saturation.is_turn_of_journal())?;
+        let segment_count = writes.len() as u64;
         let is_journal_due =
-            !writes.is_empty() && begun_ns >= flushing.journal_flushed_ns + JOURNAL_INTERVAL_NS;
-        let files: Vec<_> = writes.iter().map(|write| Arc::clone(&write.file)).collect();
-        let Flushing { syncers, unreported, journal_flushed_ns, .. } = &mut *flushing;
-        let (journaled, synced) = syncers.sync_beside(&files, shared.has_threads, || {
-            self.flush_journal(only_wanted && !is_journal_due, unreported, journal_flushed_ns)
-        });
-        synced.map_err(|error| shared.fail("flush a segment", failed_sync(error)))?;
+            segment_count > 0 && begun_ns >= flushing.journal_flushed_ns + JOURNAL_INTERVAL_NS;
+        let Flushing { unreported, journal_flushed_ns, .. } = &mut *flushing;
+        let journaled =
+            self.flush_journal(only_wanted && !is_journal_due, unreported, journal_flushed_ns);
+        sync_together(&writes)
+            .map_err(|error| shared.fail("flush a segment", failed_sync(error)))?;
         let mut bytes = journaled.as_ref().ok().copied().flatten();
         for write in writes {
             // A sync that succeeds after a failed one proves nothing (D1).
@@ -111,13 +79,9 @@ impl Inner {
         let now_ns = shared.clock.monotonic_ns();
         let took = Duration::from_nanos(now_ns.saturating_sub(begun_ns));
         // Marks are not synced, so their time says nothing about the disk.
-        let is_journal_alone = files.is_empty() && bytes >= Some(MARKS_BYTES_MAX);
-        self.watch_saturation(&mut flushing.saturation, now_ns, is_journal_alone.then_some(took));
-        flushing.gathering.note(
-            appended_bytes..shared.tail_budget.appended_bytes(),
-            files.len(),
-            took,
-        );
+        let is_journal_alone = segment_count == 0 && bytes >= Some(MARKS_BYTES_MAX);
+        let journal_flush = is_journal_alone.then_some(took);
+        self.watch_saturation(&mut flushing.saturation, now_ns, journal_flush, segment_count);
         if let Some(bytes) = bytes {
             shared.observer.flush_timed(TimedFlush {
                 took,
@@ -137,8 +101,11 @@ impl Inner {
         saturation: &mut Saturation,
         at_ns: u64,
         journal_flush: Option<Duration>,
+        segment_count: u64,
     ) {
         let shared = &self.shared;
+        // The bytes that a turn of the journal writes twice count twice, so it takes half as much again as a flush that is large by itself.
+        let worthwhile = |bytes_min: u64| bytes_min.saturating_mul(3 * segment_count) / 2;
         saturation.observe(Sample {
             at_ns,
             appended_bytes: shared.tail_budget.appended_bytes(),
@@ -146,29 +113,12 @@ impl Inner {
             written_behind_bytes: shared.written_behind_bytes.load(Ordering::Relaxed),
             is_behind: shared.is_behind() && shared.bypass_bytes_min.is_some(),
             journal_flush_ns: journal_flush.map(|it| it.as_nanos() as u64),
+            worthwhile_bytes: shared.bypass_bytes_min.filter(|_| segment_count > 0).map(worthwhile),
         });
         shared.append_rate.store(saturation.append_rate, Ordering::Relaxed);
         let is_saturated = saturation.is_saturated();
         if shared.is_saturated.swap(is_saturated, Ordering::Relaxed) != is_saturated {
             tracing::debug!(is_saturated, "busy partitions change their way to the disk");
-        }
-    }
-
-    /// Before a saturated disk syncs every segment for little in each, waits until the producers that were just answered have sent again.
-    fn let_gather(&self) {
-        let (shared, flushing) = (&self.shared, self.flushing.lock());
-        let Gathering { flushed_to, in_flight_bytes, segment_count, took } = flushing.gathering;
-        let Some(bytes_min) =
-            shared.bypass_bytes_min.filter(|_| !flushing.saturation.affords_journal())
-        else {
-            return;
-        };
-        drop(flushing);
-        let wanted = (in_flight_bytes / 8 * 7).min(bytes_min.saturating_mul(segment_count));
-        let deadline = Instant::now() + (took / 2).min(GATHERING_MAX);
-        while shared.tail_budget.appended_bytes() < flushed_to + wanted && Instant::now() < deadline
-        {
-            std::thread::sleep(GATHERING_STEP);
         }
     }
 
@@ -180,11 +130,11 @@ impl Inner {
     fn begin_segment_flushes<'a>(
         &self,
         logs: &'a [Arc<Log>],
-        affords_journal: bool,
+        is_turn_of_journal: bool,
     ) -> Result<Vec<SegmentWrite<'a>>, DirFailed> {
         let mut writes = Vec::with_capacity(logs.len());
         for log in logs {
-            match log.begin_segment_flush(affords_journal)? {
+            match log.begin_segment_flush(is_turn_of_journal)? {
                 Begun::Writing(write) => writes.push(write),
                 Begun::Journaled => {}
                 Begun::Postponed => drop(self.shared.deferring.lock().insert(log.id())),
@@ -229,7 +179,6 @@ impl Inner {
     pub(super) fn flush_forever(&self) {
         let shared = &self.shared;
         while !shared.is_stopping() {
-            self.let_gather();
             shared.flush_wanted.store(false, Ordering::Release);
             let mut flushed = Ok(false);
             shared.observer.around_flush(&mut || flushed = self.step_flush(true));
@@ -253,4 +202,13 @@ impl Inner {
             }
         }
     }
+}
+
+/// The disk has been given all these writes. If they have ended before the first sync, the file system commits once for all of them, and
+/// the other syncs find little to do.
+fn sync_together(writes: &[SegmentWrite<'_>]) -> io::Result<()> {
+    if writes.len() > 1 {
+        writes.iter().try_for_each(|write| write.file.await_writeback())?;
+    }
+    writes.iter().rev().try_for_each(|write| write.file.sync_data())
 }

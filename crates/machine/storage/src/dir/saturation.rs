@@ -1,8 +1,9 @@
 //! Whether the disk is too slow to write everything twice, and which way each flush then takes (ADR 28).
 //!
-//! While the segment writer stays behind and flushes queue, the disk writes all it can. That rate becomes a budget. A flush in the journal is
-//! quick but spends its bytes twice, and one in the segments is slow but spends them once. So a flush takes the journal while the budget
-//! allows it, and the segments otherwise. The dir keeps to this as long as it carries more than the journal alone could.
+//! The disk is saturated when the segment writer stays behind and flushes queue. A flush in the journal is quick, but its bytes are written
+//! twice. A flush in the segments writes them once, but is slow however little it has, so that small ones leave the disk idle. The two
+//! therefore take turns: after a flush in the segments, the journal is used until the disk has had enough to write. Large flushes are
+//! enough by themselves. The dir keeps to this mixture as long as it carries more than the journal alone could.
 
 const SECOND_NS: u64 = 1_000_000_000;
 
@@ -16,20 +17,6 @@ const QUEUED_MIN_NS: u64 = 4_000_000;
 /// The part of a window that such flushes take on a saturated disk.
 const QUEUED_SHARE_MIN: f64 = 0.15;
 
-/// The disk has kept up if they take less than this part.
-const KEPT_UP_SHARE_MAX: f64 = 0.04;
-
-/// The first and the least budget, as parts of what the disk was seen to write. With all of it, the disk's queue would never shrink.
-const BUDGET_FIRST: f64 = 0.9;
-const BUDGET_MIN: f64 = 0.7;
-
-/// The budget grows by this factor after a window in which the disk kept up, and shrinks by it after any other.
-const BUDGET_STEP: f64 = 1.03;
-
-/// Bytes that were not spent for this long are lost, and a debt this old is forgiven.
-const SAVING_NS: f64 = 20e6;
-const DEBT_NS: f64 = 100e6;
-
 /// A flush in the segments also writes their last blocks again, and the file system's own records.
 const SEGMENT_COST: f64 = 1.125;
 
@@ -41,6 +28,9 @@ const TRIAL_NS: u64 = 4 * SECOND_NS;
 
 /// A good window is trusted for this long.
 const TRUST_NS: u64 = 2 * SECOND_NS;
+
+/// The disk is then measured again, because a trial may have begun while something else held the producers back.
+const MIXTURE_MAX_NS: u64 = 30 * SECOND_NS;
 
 /// The pause after a trial that brought nothing. It doubles with each one.
 const PAUSE_MIN_NS: u64 = 5 * SECOND_NS;
@@ -58,6 +48,8 @@ pub(super) struct Sample {
     pub(super) is_behind: bool,
     /// How long the flush took that has just ended, if it was one of the journal alone.
     pub(super) journal_flush_ns: Option<u64>,
+    /// If that flush has synced segments, what the disk must write for it to be worth its time.
+    pub(super) worthwhile_bytes: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -69,31 +61,32 @@ pub(super) struct Saturation {
     queued_ns: u64,
     /// Bytes a second in the last window.
     pub(super) append_rate: u64,
-    budget: Option<Budget>,
+    mixture: Option<Mixture>,
     /// The next trial begins no earlier.
     paused_until_ns: u64,
     pause_ns: u64,
 }
 
-/// Rates are in bytes a nanosecond.
+/// The state of a dir whose flushes take both ways.
 #[derive(Debug)]
-struct Budget {
-    rate: f64,
-    /// What the disk was seen to write.
-    seen_rate: f64,
-    saved_bytes: f64,
+struct Mixture {
+    /// What the disk wrote when this began, in bytes a nanosecond.
+    disk_rate: f64,
+    /// What the disk is to write before the next flush in the segments.
+    owed_bytes: f64,
+    begun_ns: u64,
     until_ns: u64,
     has_gained: bool,
 }
 
 impl Saturation {
     pub(super) fn is_saturated(&self) -> bool {
-        self.budget.is_some()
+        self.mixture.is_some()
     }
 
-    /// Whether the next flush can afford to write its bytes twice.
-    pub(super) fn affords_journal(&self) -> bool {
-        self.budget.as_ref().is_none_or(|it| it.saved_bytes > 0.0)
+    /// Whether the next flush should take the journal although the disk is saturated.
+    pub(super) fn is_turn_of_journal(&self) -> bool {
+        self.mixture.as_ref().is_some_and(|it| it.owed_bytes > 0.0)
     }
 
     pub(super) fn observe(&mut self, now: Sample) {
@@ -102,12 +95,10 @@ impl Saturation {
             self.fastest_flush_ns = Some(fastest_ns);
             *flush_ns >= QUEUED_MIN_NS.max(QUEUED_FACTOR * fastest_ns)
         };
-        let queued_ns = now.journal_flush_ns.filter(has_queued).unwrap_or(0);
-        self.queued_ns += queued_ns;
+        self.queued_ns += now.journal_flush_ns.filter(has_queued).unwrap_or(0);
         let step = now.since(std::mem::replace(&mut self.last, now));
-        if let Some(budget) = &mut self.budget {
-            // Waiting in the disk's queue earns nothing. Otherwise a budget that is a little too high would pay for every flush.
-            budget.spend(Sample { at_ns: step.at_ns.saturating_sub(queued_ns), ..step });
+        if let Some(mixture) = &mut self.mixture {
+            mixture.account(step);
         }
         if now.at_ns >= self.window_start.at_ns + WINDOW_NS {
             let start = std::mem::replace(&mut self.window_start, now);
@@ -117,41 +108,43 @@ impl Saturation {
 
     fn judge(&mut self, now_ns: u64, window: Sample) {
         let rate = |amount: u64| amount as f64 / window.at_ns as f64;
-        let written_rate = rate(window.journaled_bytes + window.written_behind_bytes);
         let queued_share = rate(std::mem::take(&mut self.queued_ns));
         self.append_rate = (rate(window.appended_bytes) * SECOND_NS as f64) as u64;
-        let Some(budget) = &mut self.budget else {
+        let Some(mixture) = &mut self.mixture else {
             let begins = window.is_behind
                 && queued_share >= QUEUED_SHARE_MIN
                 && now_ns >= self.paused_until_ns;
-            self.budget = begins.then_some(Budget {
-                rate: BUDGET_FIRST * written_rate,
-                seen_rate: written_rate,
-                saved_bytes: 0.0,
+            self.mixture = begins.then_some(Mixture {
+                disk_rate: rate(window.journaled_bytes + window.written_behind_bytes),
+                owed_bytes: 0.0,
+                begun_ns: now_ns,
                 until_ns: now_ns + TRIAL_NS,
                 has_gained: false,
             });
             return;
         };
-        let step = if queued_share < KEPT_UP_SHARE_MAX { BUDGET_STEP } else { BUDGET_STEP.recip() };
-        budget.rate = (budget.rate * step).max(BUDGET_MIN * budget.seen_rate);
-        if rate(window.appended_bytes) > GAIN_MIN * budget.rate.max(budget.seen_rate) / 2.0 {
-            (budget.until_ns, budget.has_gained) = (budget.until_ns.max(now_ns + TRUST_NS), true);
-        } else if now_ns >= budget.until_ns {
+        if rate(window.appended_bytes) > GAIN_MIN * mixture.disk_rate / 2.0 {
+            let trusted_ns = mixture.until_ns.max(now_ns + TRUST_NS);
+            mixture.until_ns = trusted_ns.min(mixture.begun_ns + MIXTURE_MAX_NS);
+            mixture.has_gained = true;
+        }
+        if now_ns >= mixture.until_ns {
             let longer_ns = (2 * self.pause_ns).clamp(PAUSE_MIN_NS, PAUSE_MAX_NS);
-            self.pause_ns = if budget.has_gained { 0 } else { longer_ns };
-            (self.paused_until_ns, self.budget) = (now_ns + self.pause_ns, None);
+            self.pause_ns = if mixture.has_gained { 0 } else { longer_ns };
+            (self.paused_until_ns, self.mixture) = (now_ns + self.pause_ns, None);
         }
     }
 }
 
-impl Budget {
-    /// A journaled byte is charged at once for its later write to a segment.
-    fn spend(&mut self, step: Sample) {
+impl Mixture {
+    /// A journaled byte counts at once for its later write to a segment.
+    fn account(&mut self, step: Sample) {
+        if let Some(worthwhile) = step.worthwhile_bytes.map(|it| it as f64) {
+            // Logs with large flushes sync their segments out of turn, which must pile up neither a debt nor a credit.
+            self.owed_bytes = self.owed_bytes.clamp(-worthwhile, 0.0) + worthwhile;
+        }
         let (appended, journaled) = (step.appended_bytes as f64, step.journaled_bytes as f64);
-        let spent = SEGMENT_COST * appended + (2.0 - SEGMENT_COST) * journaled;
-        self.saved_bytes = (self.saved_bytes + self.rate * step.at_ns as f64 - spent)
-            .clamp(-self.rate * DEBT_NS, self.rate * SAVING_NS);
+        self.owed_bytes -= SEGMENT_COST * appended + (2.0 - SEGMENT_COST) * journaled;
     }
 }
 
@@ -164,7 +157,7 @@ impl Sample {
             journaled_bytes: self.journaled_bytes - earlier.journaled_bytes,
             written_behind_bytes: self.written_behind_bytes - earlier.written_behind_bytes,
             is_behind: self.is_behind && earlier.is_behind,
-            journal_flush_ns: None,
+            ..self
         }
     }
 }
@@ -185,11 +178,15 @@ mod tests {
     }
 
     impl Volume {
+        fn takes_journal(&self) -> bool {
+            !self.saturation.is_saturated() || self.saturation.is_turn_of_journal()
+        }
+
         /// Returns MB/s, and the percentage of the bytes that were written twice.
         fn run(&mut self, seconds: u64, flush_bytes: u64, segment_flush_ms: u64) -> (u64, u64) {
             let start = self.now;
             while self.now.at_ns < start.at_ns + seconds * SECOND_NS {
-                let (now, is_journaled) = (&mut self.now, self.saturation.affords_journal());
+                let (is_journaled, now) = (self.takes_journal(), &mut self.now);
                 let twice = if is_journaled { flush_bytes } else { 0 };
                 let written = if is_journaled { 2 * flush_bytes } else { flush_bytes / 8 * 9 };
                 self.paid_ns =
@@ -203,6 +200,7 @@ mod tests {
                     written_behind_bytes: now.written_behind_bytes + twice,
                     is_behind: true,
                     journal_flush_ns: is_journaled.then_some(took_ns),
+                    worthwhile_bytes: (!is_journaled).then_some(12 * (192 << 10)),
                 };
                 self.saturation.observe(*now);
             }
@@ -224,7 +222,7 @@ mod tests {
     fn large_flushes_are_written_once_until_the_load_falls() {
         let (mut volume, (rate, twice)) = steady(3_000_000, 15);
         assert!(rate >= 100 && twice <= 10, "{rate} MB/s, {twice} % twice");
-        volume.run(3, 30_000, 15);
+        volume.run(5, 30_000, 15);
         assert_eq!(volume.run(60, 30_000, 15), (30, 100));
         assert!(!volume.saturation.is_saturated());
     }
@@ -237,9 +235,10 @@ mod tests {
     }
 
     #[test]
-    fn where_syncs_are_very_dear_it_is_hardly_slower_than_the_journal() {
-        let (_, (rate, twice)) = steady(660_000, 200);
-        assert!(rate >= 50, "{rate} MB/s, {twice} % twice");
+    fn where_syncs_are_very_dear_trials_become_rare() {
+        let (mut volume, (first_rate, _)) = steady(660_000, 200);
+        let (later_rate, _) = volume.run(600, 660_000, 200);
+        assert!(first_rate >= 45 && later_rate >= 60, "{first_rate} and {later_rate} MB/s");
     }
 
     #[test]

@@ -35,6 +35,7 @@ mod memory;
 mod namesakes;
 mod reads;
 mod reclaiming;
+mod saturation;
 mod scrubbing;
 mod starts;
 mod timestamps;

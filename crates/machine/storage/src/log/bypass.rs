@@ -148,13 +148,13 @@ impl Log {
 
 impl Log {
     /// Writes the deferred batches to their segment, or else journals them. Waits for nobody who may be waiting for the disk, because other
-    /// logs wait for this flush. With `affords_journal`, a small flush takes the journal because that is quicker.
+    /// logs wait for this flush. With `is_turn_of_journal`, a small flush takes the journal because that is quicker.
     pub(crate) fn begin_segment_flush(
         &self,
-        affords_journal: bool,
+        is_turn_of_journal: bool,
     ) -> Result<Begun<'_>, DirFailed> {
         if let Some(files) = self.files.try_lock()
-            && !(affords_journal && self.state.lock().bypass.needs_saturation)
+            && !(is_turn_of_journal && self.state.lock().bypass.needs_saturation)
             && let Some(write) = self.write_deferred(files)?
         {
             return Ok(Begun::Writing(write));

@@ -1,6 +1,6 @@
 //! Which logs bypass the journal, and what recovery makes of their segments. `crashes.rs` cuts the power under them.
 
-use thalweg_env::fs::{Fs as _, OpenMode};
+use thalweg_env::fs::{Fault, Fs as _, OpenMode};
 use thalweg_types::Durability;
 
 use super::*;
@@ -83,30 +83,27 @@ fn a_log_returns_to_the_journal_when_its_flushes_become_small() {
     assert!(produce(&dir, &logs, 1_000, 50) >= 100);
 }
 
+/// D1.
 #[test]
-fn on_a_saturated_disk_small_flushes_bypass_it_too_and_return_at_once() {
-    let (_bench, dir, logs) = opened(24);
-    let shared = &dir.inner.shared;
-    let journaled_in_a_round = |is_saturated| {
-        // A flush judges the disk anew, and no time passes here.
-        let judge = || shared.is_saturated.store(is_saturated, Ordering::Relaxed);
-        let before = shared.journal().position();
-        judge();
+fn a_flush_of_several_segments_acknowledges_nothing_if_any_of_its_syncs_fails() {
+    const LOG_COUNT: u64 = 4;
+    // Each segment is written, and then each is synced.
+    for failing in LOG_COUNT..2 * LOG_COUNT {
+        let (bench, dir, logs) = opened(LOG_COUNT as i32);
+        produce(&dir, &logs, 5_000, 30);
+        let flushed = || Vec::from_iter(logs.iter().map(|it| it.offsets().recovery_point()));
+        let before = flushed();
         for log in &logs {
-            append(log, batch(&[&[7; 2_000]], 1, None)).unwrap();
+            append(log, batch(&[&[7; 5_000]], 1, None)).unwrap();
         }
-        dir.step_flush().unwrap();
-        judge();
-        dir.step_write_behind().unwrap();
-        (shared.journal().position() - before) * 100 / (24 * 2_000)
-    };
-    let shares: Vec<_> = (0..30).map(|_| journaled_in_a_round(true)).collect();
-    assert!(shares[0] >= 100 && shares[15..].iter().all(|it| *it < 10), "{shares:?}");
-    assert!(journaled_in_a_round(false) >= 100);
+        bench.fs.inject(bench.fs.operations() + failing, Fault::Io);
+        let error = dir.inner.step_flush(true).unwrap_err().to_string();
+        assert!(error.contains("flush a segment") && flushed() == before, "{failing}: {error}");
+    }
 }
 
 #[test]
-fn what_threads_have_synced_side_by_side_survives_a_power_cut() {
+fn what_the_flushing_thread_has_synced_in_several_segments_survives_a_power_cut() {
     let (mut bench, dir, logs) = opened(4);
     drop((dir, logs));
     bench.options.threads = true;
