@@ -101,7 +101,7 @@ struct State {
     /// Base offset of a segment that became the active one with batches, but without an index of aborts.
     unindexed: Option<Offset>,
     /// It has led, or a consumer has read it, since the segment writer last came by. Other followers would waste the backlog cache.
-    has_consumers: bool,
+    fills_backlog_cache: bool,
 }
 
 /// What only the holder of the `files` lock changes: what is on disk, beside the segments themselves.
@@ -215,7 +215,7 @@ impl Log {
                 noted_log_start: None,
                 truncated_at: 0,
                 understated: None,
-                has_consumers: false,
+                fills_backlog_cache: false,
             }),
             files: Mutex::new(Files {
                 durable_active_base: match parts.is_checkpointed {
@@ -274,7 +274,7 @@ impl Log {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
-        state.has_consumers = true;
+        state.fills_backlog_cache = true;
         let header = header_to_store(produced);
         state.prepare_for(&header);
         let decision = state.core.decide_append(&header, origin, now)?;

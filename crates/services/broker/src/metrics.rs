@@ -43,6 +43,7 @@ pub struct Metrics {
     pub(crate) repaired_ranges: Counter,
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
+    pub(crate) backlog_cache_bytes: Gauge,
     pub(crate) archives: ArchiveMetrics,
     pub(crate) maintenance: MaintenanceMetrics,
     pub(crate) share: ShareMetrics,
@@ -86,6 +87,7 @@ impl Metrics {
             repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
+            backlog_cache_bytes: Gauge::default(),
             archives: ArchiveMetrics::default(),
             maintenance: MaintenanceMetrics::default(),
             share: ShareMetrics::default(),
@@ -177,6 +179,12 @@ impl Metrics {
             "Space kept in reserve on the log directory's file system",
             Unit::Bytes,
             metrics.disk_reserve_bytes.clone(),
+        );
+        registry.register_with_unit(
+            "backlog_cache",
+            "Free memory with recent records, including what the kernel has taken back unnoticed",
+            Unit::Bytes,
+            metrics.backlog_cache_bytes.clone(),
         );
         registry.register(
             "refused_batches",

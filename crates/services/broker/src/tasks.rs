@@ -348,6 +348,7 @@ async fn beat(
             () = session.beat_now.notified() => {}
         }
         metrics.disk(log_dir.disk_space());
+        metrics.backlog_cache_bytes.set(log_dir.backlog_cache_bytes().cast_signed());
         metrics.damaged_places.set(i64::try_from(log_dir.damages().len()).unwrap_or(i64::MAX));
         metrics.log_dir_failed.set(i64::from(log_dir.failure().is_some()));
         metrics.degraded(session.feed.with_image(|image| image.node(session.node_id)?.degraded));

@@ -103,7 +103,7 @@ impl Log {
         if from >= end {
             return Ok(ReadSlice::default());
         }
-        state.has_consumers |= audience == Audience::Consumer;
+        state.fills_backlog_cache |= audience == Audience::Consumer;
         if let Some(batches) = state.tail.from(from) {
             let mut slice = ReadSlice::default();
             let mut needs_one = at_least_one;

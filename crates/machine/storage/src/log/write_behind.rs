@@ -107,10 +107,10 @@ impl Log {
             state.segments.insert(segment.base_offset, segment);
         }
         let has_more = state.tail.unwritten().nth(work.batches.len()).is_some();
-        let has_consumers = state.has_consumers;
+        let fills_backlog_cache = state.fills_backlog_cache;
         // Batches that came meanwhile may be the last for a long time.
-        state.has_consumers &= has_more;
-        if has_consumers {
+        state.fills_backlog_cache &= has_more;
+        if fills_backlog_cache {
             for batches in by_segment(&work.batches) {
                 let segment =
                     state.segments.get(&batches[0].placement.segment_base_offset).cloned();
