@@ -2,10 +2,10 @@
 //!
 //! The socket may read those pages long after the call. That is safe only because such a region is never written again.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::io::Errno;
 use rustix::pipe::{self, IoSliceRaw, PipeFlags, SpliceFlags};
@@ -18,11 +18,10 @@ const BYTES_MIN: usize = 64 << 10;
 /// What a socket does not take is thrown away and offered again later, so a larger pipe would make a slow reader dear.
 const PIPE_BYTES: usize = 256 << 10;
 
-/// Some containers forbid these calls.
-static IS_FORBIDDEN: AtomicBool = AtomicBool::new(false);
-
 thread_local! {
-    static PIPE: std::cell::Cell<Option<Pipe>> = const { std::cell::Cell::new(None) };
+    static PIPE: Cell<Option<Pipe>> = const { Cell::new(None) };
+    /// Some containers forbid these calls.
+    static IS_FORBIDDEN: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Empty between two calls, so all sockets of a thread share it.
@@ -35,7 +34,7 @@ struct Pipe {
 /// Whether [`send`] saves a copy of these bytes.
 pub fn is_sendable(bytes: &[u8]) -> bool {
     bytes.len() >= BYTES_MIN
-        && !IS_FORBIDDEN.load(Ordering::Relaxed)
+        && !IS_FORBIDDEN.get()
         && HELD.read().contains(&(bytes.as_ptr().addr() / REGION_BYTES * REGION_BYTES))
 }
 
@@ -55,7 +54,7 @@ pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], has_more: bool) -> io::Result<
     let piped = match piped {
         Ok(piped) => piped,
         Err(errno) => {
-            IS_FORBIDDEN.fetch_or(is_forbidden(errno), Ordering::Relaxed);
+            IS_FORBIDDEN.set(is_forbidden(errno));
             return copy();
         }
     };
@@ -68,7 +67,7 @@ pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], has_more: bool) -> io::Result<
         PIPE.set(Some(pipe));
     }
     if sent.is_err_and(is_forbidden) {
-        IS_FORBIDDEN.store(true, Ordering::Relaxed);
+        IS_FORBIDDEN.set(true);
         return copy();
     }
     Ok(sent?)
@@ -94,11 +93,39 @@ mod tests {
     use std::os::fd::AsFd as _;
     use std::sync::Arc;
 
+    use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+
     use super::super::Region;
     use super::*;
 
     #[test]
     fn sockets_that_take_a_part_at_a_time_each_get_their_own_bytes_also_after_the_region_is_gone() {
+        send_a_region_to_two_slow_sockets();
+        assert!(!IS_FORBIDDEN.get());
+    }
+
+    #[test]
+    fn the_bytes_are_copied_where_a_container_forbids_either_call() {
+        for call in [libc::SYS_vmsplice, libc::SYS_splice] {
+            // A filter holds for its thread alone.
+            let filtered = std::thread::spawn(move || {
+                let refusal = SeccompAction::Errno(libc::EPERM.cast_unsigned());
+                let (calls, machine) = ([(call, Vec::new())], std::env::consts::ARCH.try_into());
+                let filter = SeccompFilter::new(
+                    calls.into(),
+                    SeccompAction::Allow,
+                    refusal,
+                    machine.unwrap(),
+                );
+                seccompiler::apply_filter(&BpfProgram::try_from(filter.unwrap()).unwrap()).unwrap();
+                send_a_region_to_two_slow_sockets();
+                assert!(IS_FORBIDDEN.get());
+            });
+            filtered.join().unwrap();
+        }
+    }
+
+    fn send_a_region_to_two_slow_sockets() {
         let bytes: Vec<u8> = (0..REGION_BYTES).map(|at| (at % 251) as u8).collect();
         let mut region = Region::new().unwrap();
         region.copy_from_slice(&bytes);

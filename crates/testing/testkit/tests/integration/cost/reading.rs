@@ -12,7 +12,7 @@ const BACKLOG_CACHE: &str = "broker.backlog_cache_bytes_max";
 /// Each batch has one record, and one more was sent before the warm-up.
 const END: i64 = WARM_UP_BATCHES as i64 + 1;
 
-fn ask(reader: &mut Connection, fetch_offset: i64) {
+pub(super) fn ask(reader: &mut Connection, fetch_offset: i64) {
     let partition =
         FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
     let topic =
@@ -27,13 +27,19 @@ fn ask(reader: &mut Connection, fetch_offset: i64) {
     reader.send(&frame(request, VERSION));
 }
 
-/// The number of batches in the next response.
-fn take(reader: &mut Connection) -> i64 {
+/// The batches in the next response.
+pub(super) fn records(reader: &mut Connection) -> Vec<u8> {
     let Arrival::Frame(answer) = reader.receive(PATIENCE) else { panic!("no response") };
     let answer: FetchResponse = decode(VERSION, answer);
-    let bytes: usize = answer.responses[0].partitions[0].records.iter().map(|it| it.len()).sum();
-    assert!(bytes > 0, "{answer:?}");
-    (bytes / BATCH_BYTES) as i64
+    let parts = answer.responses[0].partitions[0].records.iter();
+    let batches = parts.map(|it| &it[..]).collect::<Vec<_>>().concat();
+    assert!(!batches.is_empty(), "{answer:?}");
+    batches
+}
+
+/// The number of batches in the next response.
+fn take(reader: &mut Connection) -> i64 {
+    (records(reader).len() / BATCH_BYTES) as i64
 }
 
 #[test]
