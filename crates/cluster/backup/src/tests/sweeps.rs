@@ -178,6 +178,29 @@ async fn only_a_removal_deletes_in_another_folder_and_only_where_nobody_else_nee
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removal_is_planned_whenever_a_sweep_gives_up_the_backups_that_it_reads() {
+    const REQUEST_TIME: Duration = Duration::from_millis(10);
+    for head_start in 0..30 {
+        let world = World::new();
+        let (source, heir) = (world.source().await, world.site(2));
+        source.back_up().await;
+        heir.restore(&source).await.unwrap();
+        heir.tidy("orders", 10).await.unwrap();
+        for _ in 0..16 {
+            heir.back_up().await;
+        }
+        world.faults.set(Some(thalweg_bucket::Fault::Delay(REQUEST_TIME)));
+        let removal = async {
+            tokio::time::sleep(head_start * REQUEST_TIME).await;
+            heir.remove(source.id, false).await
+        };
+        let (plan, problems) = tokio::join!(removal, heir.backups.sweep(16));
+        assert!(plan.is_ok() && problems.is_empty(), "{head_start}: {plan:?}, {problems:?}");
+        assert_eq!(heir.shelved().await, [16]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_source_that_an_earlier_release_adopted_can_return_and_be_restored() {
     let world = World::new();
     let source = world.source().await;
