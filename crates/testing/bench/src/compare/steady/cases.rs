@@ -101,6 +101,7 @@ pub(super) fn all() -> Vec<Case> {
         case(slow, "slow disk, one kcat", |turn| kcats(turn, 1)),
         case(slow, "slow disk, four kcats", |turn| kcats(turn, 4)),
         case(slow, "slow disk, three producers", rented::three_producers),
+        case(slow, "slow disk, thin producers", rented::thin_producers),
         case(slow, "slow disk, large batches", rented::large_batches),
         // A group of its own, so that the other topics have left the disk.
         case(

@@ -8,48 +8,49 @@ use super::cases::{
     BACKLOG_RECORDS, DISK_READS, DISK_WRITES, LARGE_BATCHES, PARTITIONS, WRITE_RATE, beside,
     bytes_of,
 };
-use super::clients::{Payload, Sending, Sent};
+use super::clients::{Payload, RECORD_BYTES, Sending, Sent};
 use super::disk::{SLOW_BYTES_PER_SECOND, Traffic};
 use super::table::{Figure, Readings};
 use super::turn::Turn;
 use crate::error::Error;
+use crate::{Place, Produce, Protocol, produce};
 
 pub(super) fn one_producer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    sustained(turn, 1, PARTITIONS, &[])
+    java_producers(turn, 1, PARTITIONS, &[])
 }
 
 pub(super) fn three_producers(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    sustained(turn, 3, PARTITIONS, &[])
+    java_producers(turn, 3, PARTITIONS, &[])
 }
 
 pub(super) fn large_batches(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    sustained(turn, 1, 3, LARGE_BATCHES)
+    java_producers(turn, 1, 3, LARGE_BATCHES)
 }
 
-/// The rate that could go on for ever: its time includes what the disk still has to write when the producers end. The topic becomes the
-/// turn's backlog, if it has none.
-fn sustained(
+/// Our load generator has the batches in flight that three default producers may have. They would use up a small machine, and it does not.
+pub(super) fn thin_producers(turn: &mut Turn<'_>) -> Result<Readings, Error> {
+    let topic = turn.new_topic(PARTITIONS)?;
+    let place = turn.place(Protocol::Kafka, &topic, PARTITIONS);
+    let place = Place { connections: PARTITIONS.unsigned_abs(), ..place };
+    let bytes = turn.scaled(BACKLOG_RECORDS * RECORD_BYTES);
+    let load =
+        Produce { batch_bytes: 16 << 10, in_flight: 3 * 5, ..Produce::at_full_speed(place, bytes) };
+    sustained(turn, bytes as f64, || Ok((bytes as f64, produce::run(&load)?.elapsed.as_secs_f64())))
+}
+
+/// The topic becomes the turn's backlog, if it has none.
+fn java_producers(
     turn: &mut Turn<'_>,
     producers: u32,
     partitions: i32,
     settings: &[&str],
 ) -> Result<Readings, Error> {
-    const SYNC_PAUSE: Duration = Duration::from_millis(200);
     let topic = turn.new_topic(partitions)?;
     let records = turn.scaled(BACKLOG_RECORDS).div_ceil(producers.into());
     let sending = Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings };
-    let (site, is_ours) = (&turn.contender.site, turn.contender.is_ours);
     let (clients, address) = (turn.clients, turn.address());
-    // In a long run the kernel writes Kafka's pages while more arrive. In a short one it would leave the disk idle until the end.
-    let write_back = |is_over: &AtomicBool| {
-        while !is_ours && !is_over.load(Ordering::Relaxed) {
-            site.flush()?;
-            thread::sleep(SYNC_PAUSE);
-        }
-        Ok(())
-    };
-    let produce = || -> Result<(Vec<Sent>, Traffic), Error> {
-        let sent = thread::scope(|scope| {
+    let readings = sustained(turn, bytes_of(records * u64::from(producers)), || {
+        let sent: Vec<Sent> = thread::scope(|scope| {
             let sending = &sending;
             let start = |number| scope.spawn(move || clients.produce_as(number, address, sending));
             let running: Vec<_> = (0..producers).map(start).collect();
@@ -58,18 +59,37 @@ fn sustained(
                 .map(|it| it.join().expect("it returns its errors"))
                 .collect::<Result<_, _>>()
         })?;
-        Ok((sent, Traffic::so_far(site.volume())))
+        let seconds = sent.iter().map(Sent::seconds).fold(0.0, f64::max);
+        Ok((bytes_of(sent.iter().map(|it| it.records).sum()), seconds))
+    })?;
+    turn.backlog.get_or_insert(topic);
+    Ok(readings)
+}
+
+/// The rate that could go on for ever: its time includes what the disk still has to write when the producers end. `load` writes `bytes`,
+/// and returns the bytes and seconds of the part that it has timed.
+fn sustained(
+    turn: &Turn<'_>,
+    bytes: f64,
+    load: impl FnOnce() -> Result<(f64, f64), Error>,
+) -> Result<Readings, Error> {
+    const SYNC_PAUSE: Duration = Duration::from_millis(200);
+    let (site, is_ours) = (&turn.contender.site, turn.contender.is_ours);
+    // In a long run the kernel writes Kafka's pages while more arrive. In a short one it would leave the disk idle until the end.
+    let write_back = |is_over: &AtomicBool| {
+        while !is_ours && !is_over.load(Ordering::Relaxed) {
+            site.flush()?;
+            thread::sleep(SYNC_PAUSE);
+        }
+        Ok(())
     };
-    let ((sent, at_end), spent) = turn.writing(|| beside(write_back, produce))?;
+    let produce = || Ok((load()?, Traffic::so_far(site.volume())));
+    let (((timed_bytes, seconds), at_end), spent) = turn.writing(|| beside(write_back, produce))?;
     // By bytes and not by the clock, which would count a server's wait for more records.
     let left_bytes = Traffic::so_far(site.volume()).since(at_end).written_bytes;
-    let seconds = sent.iter().map(Sent::seconds).fold(0.0, f64::max)
-        + left_bytes / SLOW_BYTES_PER_SECOND as f64;
-    let steady_bytes = bytes_of(sent.iter().map(|it| it.records).sum());
-    let bytes = bytes_of(records * u64::from(producers));
-    turn.backlog.get_or_insert(topic);
+    let seconds = seconds + left_bytes / SLOW_BYTES_PER_SECOND as f64;
     Ok(vec![
-        (Figure { name: "sustained MB/s", ..WRITE_RATE }, steady_bytes / 1e6 / seconds),
+        (Figure { name: "sustained MB/s", ..WRITE_RATE }, timed_bytes / 1e6 / seconds),
         (Figure::new("CPU s/GB", 2), spent.cpu_seconds * 1e9 / bytes),
         (DISK_WRITES, spent.disk.written_bytes / bytes),
     ])
