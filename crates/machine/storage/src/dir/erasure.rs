@@ -19,8 +19,11 @@ use crate::layout::{DELETED_FILE_SUFFIX, DELETED_FOLDER_SUFFIX, STRAY_FOLDER_SUF
 /// How long a sweep waits. A busy dir reuses its files in this time, and so does not write their bytes a third time.
 const WAIT_NS: u64 = 15_000_000_000;
 
-/// A sweep of this age no longer gives way to flushes. That leaves it ten seconds of its half of the minute.
-const LATE_NS: u64 = 20_000_000_000;
+/// The zeros are then written at a rate that would fill the whole journal in this time. A burst would make a throttled volume stall flushes.
+const ZEROING_SECONDS: u64 = 7;
+
+/// A sweep of this age no longer gives way to flushes. That leaves it five seconds of its half of the minute.
+const LATE_NS: u64 = 25_000_000_000;
 
 /// How long a sweep works between two passes. A fixed amount of bytes would leave it no share of a busy segment writer.
 const TURN_NS: u64 = 250_000_000;
@@ -121,7 +124,9 @@ impl Inner {
     }
 
     fn erase_for_a_turn(&self) -> io::Result<Erasing> {
-        let (clock, mut next_piece) = (&self.shared.clock, self.next_piece());
+        let rate = self.shared.journal().total_bytes() / ZEROING_SECONDS;
+        let (clock, mut next_piece) =
+            (&self.shared.clock, self.next_piece(self.shared.pacer().at_least(rate)));
         let end_ns = clock.monotonic_ns() + TURN_NS;
         loop {
             let erasing = self.shared.journal().erase_stale(&mut next_piece)?;

@@ -33,6 +33,8 @@ pub(crate) struct Pacer<'a> {
     shared: &'a Shared,
     /// How the present piece is written, and since when on the monotonic clock.
     present: Option<(Pace, u64)>,
+    /// Bytes a second that work with a deadline must reach.
+    rate_min: Option<u64>,
 }
 
 /// How a piece is written.
@@ -55,13 +57,19 @@ pub(crate) struct Hurry<'a>(&'a Waiting);
 
 impl<'a> Pacer<'a> {
     pub(super) fn new(shared: &'a Shared) -> Self {
-        Self { shared, present: None }
+        Self { shared, present: None, rate_min: None }
+    }
+
+    /// Rests no longer than this many bytes a second allow.
+    pub(super) fn at_least(self, rate: u64) -> Self {
+        Self { rate_min: Some(rate), ..self }
     }
 
     /// Rests after the piece before, and says how much to write now.
     pub(crate) fn next_piece(&mut self) -> usize {
         self.rest();
         let pace = self.shared.pace();
+        let pace = self.rate_min.map_or(pace, |rate| pace.at_least(rate));
         self.present = Some((pace, self.shared.clock.monotonic_ns()));
         pace.piece_bytes
     }
@@ -99,6 +107,11 @@ impl Pace {
         let rate = RATE_MIN.max(append_rate) as f64 * (1.0 + 3.0 * urgency);
         let period = Duration::from_secs_f64(piece_bytes as f64 / rate);
         Self { piece_bytes, share: SHARE_MIN + (1.0 - SHARE_MIN) * urgency, period }
+    }
+
+    fn at_least(self, rate: u64) -> Self {
+        let period = Duration::from_secs_f64(self.piece_bytes as f64 / rate.max(1) as f64);
+        Self { share: 1.0, period: self.period.min(period), ..self }
     }
 
     /// Whether one thread should write alone. Several would fill each other's rests.
@@ -156,6 +169,16 @@ mod tests {
         assert_eq!(megabytes_a_second(0, 10_000_000), 32.0);
         assert_eq!(megabytes_a_second(250, 50_000_000), 50.0);
         assert_eq!(megabytes_a_second(500, 50_000_000), 100.0);
+    }
+
+    #[test]
+    fn work_with_a_deadline_keeps_its_rate_on_a_slow_disk_and_makes_no_burst_on_a_fast_one() {
+        let pace = Pace::of(0, 1_000, 0).at_least(64_000_000);
+        for took in [Duration::ZERO, Duration::from_millis(1), Duration::from_millis(2)] {
+            let rate = pace.piece_bytes as f64 / (took + pace.rest(took)).as_secs_f64();
+            assert_eq!((rate / 1e6).round(), 64.0);
+        }
+        assert_eq!(Pace::FULL.at_least(1), Pace::FULL);
     }
 
     #[test]

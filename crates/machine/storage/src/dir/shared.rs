@@ -242,9 +242,9 @@ impl Shared {
         self.tail_budget.unwritten_bytes() > self.tail_bytes_max / 2 || !self.journal().has_room()
     }
 
-    /// Whether the next pass of the segment writer is overdue.
+    /// Whether the segment writer is behind although it hardly rests. A smaller backlog is normal on a busy machine, because it is paced.
     pub(super) fn is_behind(&self) -> bool {
-        self.tail_budget.unwritten_bytes() > self.pass_bytes() / 4 * 5 || self.is_short()
+        self.tail_budget.unwritten_bytes() > 3 * self.pass_bytes() || self.is_short()
     }
 
     /// For whoever writes segments or journal files in advance.

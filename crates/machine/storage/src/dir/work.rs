@@ -12,6 +12,7 @@ use thalweg_types::TopicIdPartition;
 use super::Inner;
 use super::erasure::Sweep;
 use super::flush::{LAZY_FLUSH, NO_SPACE_PAUSE};
+use super::pace::Pacer;
 use super::presence::Presence;
 use crate::error::{StorageError, WriteError};
 use crate::journal::PREWRITE_BYTES;
@@ -73,11 +74,13 @@ impl Inner {
         };
         if passed.is_ok() && !self.shared.room.is_low() {
             self.shared.ballast.replenish();
-            done |= journal.prepare_ahead(self.next_piece()).unwrap_or_else(|error| {
-                // Not needed for anything acknowledged; appends create files or are throttled.
-                tracing::warn!(%error, "cannot preallocate a journal file");
-                false
-            });
+            done |= journal.prepare_ahead(self.next_piece(self.shared.pacer())).unwrap_or_else(
+                |error| {
+                    // Not needed for anything acknowledged; appends create files or are throttled.
+                    tracing::warn!(%error, "cannot preallocate a journal file");
+                    false
+                },
+            );
         }
         // Also after a pass that found no space: these need little or none.
         done |= self.step_high_watermarks(&mut writing)?;
@@ -209,7 +212,7 @@ impl Inner {
         let oldest_needed = logs.iter().map(|log| log.oldest_uncovered_settled()).min();
         let oldest_needed = oldest_needed.unwrap_or(u64::MAX).min(free_limit);
         journal
-            .free_below(oldest_needed, self.next_piece())
+            .free_below(oldest_needed, self.next_piece(self.shared.pacer()))
             .map_err(|error| self.shared.classify("free journal files", error))?;
         Ok(!written.is_empty() || has_doomed)
     }
@@ -267,8 +270,7 @@ impl Inner {
     }
 
     /// For the zeros that fill journal files.
-    pub(super) fn next_piece(&self) -> impl FnMut() -> usize {
-        let mut pacer = self.shared.pacer();
+    pub(super) fn next_piece(&self, mut pacer: Pacer<'_>) -> impl FnMut() -> usize {
         move || {
             let bytes = pacer.next_piece().min(PREWRITE_BYTES);
             self.shared.written_behind_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

@@ -32,6 +32,11 @@ impl Journal {
         self.limits.file_bytes
     }
 
+    /// Of all its files.
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.inner.lock().total_bytes()
+    }
+
     pub(crate) fn position(&self) -> u64 {
         self.inner.lock().position
     }
