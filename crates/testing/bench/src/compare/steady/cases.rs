@@ -96,7 +96,12 @@ pub(super) fn all() -> Vec<Case> {
         case(three, "queue, three replicas, 16 partitions, 8 workers", |turn| {
             queues::work_off(turn, 16, 8)
         }),
-        case(slow, "slow disk, 10 MB/s and a live reader", |turn| live(turn, 1)),
+        // A group of its own, because a virtual machine's disk stalls while the memory of large deleted topics goes back to the host.
+        case(
+            Group { title: "a live reader", ..slow },
+            "slow disk, 10 MB/s and a live reader",
+            |turn| live(turn, 1),
+        ),
         case(slow, "slow disk, defaults", rented::one_producer),
         case(slow, "slow disk, one kcat", |turn| kcats(turn, 1)),
         case(slow, "slow disk, four kcats", |turn| kcats(turn, 4)),
