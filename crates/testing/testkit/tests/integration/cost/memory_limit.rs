@@ -39,20 +39,20 @@ impl ControlGroup {
     }
 
     /// Writes a script that runs `program` in this group.
-    fn wrap(&self, program: &Path, script: &Path) {
+    fn wrap(&self, program: &Path, script: &Path) -> io::Result<()> {
         let (group, program) = (self.path.display(), program.display());
         let text =
             format!("#!/bin/sh\necho $$ >'{group}/cgroup.procs' && exec '{program}' \"$@\"\n");
-        fs::write(script, text).unwrap();
-        fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
+        fs::write(script, text)?;
+        fs::set_permissions(script, fs::Permissions::from_mode(0o755))
     }
 
     /// What `docker stats` shows, and what Kubernetes evicts pods by.
-    fn working_set_bytes(&self) -> u64 {
-        let read = |name| fs::read_to_string(self.path.join(name)).unwrap();
-        let (usage, counts) = (read(self.usage_file), read("memory.stat"));
-        let inactive = counts.lines().find_map(|line| line.strip_prefix("inactive_file ")).unwrap();
-        usage.trim().parse::<u64>().unwrap().saturating_sub(inactive.parse().unwrap())
+    fn working_set_bytes(&self) -> Option<u64> {
+        let read = |name| fs::read_to_string(self.path.join(name)).ok();
+        let (usage, counts) = (read(self.usage_file)?, read("memory.stat")?);
+        let inactive = counts.lines().find_map(|line| line.strip_prefix("inactive_file "))?;
+        Some(usage.trim().parse::<u64>().ok()?.saturating_sub(inactive.parse().ok()?))
     }
 }
 
@@ -74,13 +74,13 @@ fn the_kernel_takes_the_backlog_cache_back_and_readers_still_get_every_batch() {
     let settings = [("broker.backlog_cache_bytes_max", "8589934592")];
     let Some(mut server) = Server::prepare(TEST, &settings) else { return };
     let script = server.data_directory().with_file_name("limited");
-    group.wrap(server.program(), &script);
+    group.wrap(server.program(), &script).unwrap();
     server.set_program(script);
     server.restart();
     create_topic(&server);
     Producer::connect(server.kafka()).produce(BATCHES);
     assert!(server.discardable_bytes() > 0, "the cache is empty");
-    let working_set = group.working_set_bytes();
+    let working_set = group.working_set_bytes().unwrap();
     assert!(working_set < LIMIT_BYTES / 2, "the working set has {working_set} bytes");
 
     // The newest batches come first, because the cache still has some of them.
