@@ -1,4 +1,4 @@
-//! The rights that each public method needs (S2). `docs/guides/rights.md` has the same table for users.
+//! The rights that each public method needs (S2). `docs/guides/authorization.md` has the same table for users.
 
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_types::access::{Operation, Right};

@@ -127,7 +127,7 @@ fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
 fn the_guide_runs_as_written() {
     let Some(shell) = Shell::open("archives: guide") else { return };
     let steps =
-        ["start", "archive", "check"].map(|tag| script("docs/guides/object-storage.md", tag));
+        ["start", "archive", "check"].map(|tag| script("docs/guides/tiered-storage.md", tag));
     let said = shell.run(&steps.join("\n"), &[]);
     for expected in ["is complete.", "first\nsecond\n", "ok"] {
         assert!(said.contains(expected), "{expected:?} is not in {said}");

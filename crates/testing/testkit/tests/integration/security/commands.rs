@@ -60,7 +60,7 @@ fn the_walk_through_leads_from_nothing_to_rights_and_an_audit_log() {
     let token = Issuer(1).token("carol", &json!({ "groups": ["finance"] }));
     fs::write(shell.directory().join("keys.json"), Issuer(1).keys()).unwrap();
     fs::write(shell.directory().join("carol.token"), &token).unwrap();
-    let pages = ["security", "rights", "audit"]
+    let pages = ["security", "authorization", "audit"]
         .map(|page| script(&format!("docs/guides/{page}.md"), "secure"));
     // Failures are shown too, but not the shell's trace.
     let start =
