@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use bytes::BytesMut;
 use thalweg_kafka::{Request, Response};
 use thalweg_kafka_coordination::answer_group_call;
-use thalweg_share::{Host, Refusal, Sessions, View, Windows};
-use thalweg_share_core::{Hidden, Read, ShareConfig};
+use thalweg_share::{Host, Sessions, View, Windows};
+use thalweg_share_core::{Hidden, Read, Refusal, ShareConfig};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     ErrorCode, GroupId, IsolationLevel, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp,

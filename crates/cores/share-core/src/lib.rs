@@ -18,13 +18,18 @@
 //! | what if order by key is switched on later? | `window/keys.rs` |
 //! | which records does a fetch get? | `window/grant.rs` |
 //! | what ends a delivery? | `window/settle.rs` |
+//! | what do other nodes ask of a leader? | `call.rs` |
 //! | what is stored? | `window/store.rs`, `block.rs` |
 
 mod block;
+mod call;
 mod config;
 mod window;
 
 pub use block::{BLOCK_OFFSETS, Block, Holder, Run, Stored};
+pub use call::{
+    Described, Granted, Leaders, Refusal, Settlement, ShareAnswer, ShareCall, Take, Wanted,
+};
 pub use config::{DELAY_MS_MAX, DELIVER_AT_HEADER, DeadLetters, ShareConfig};
 pub use thalweg_client_core::Hidden;
 pub use window::{

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use thalweg_archive::Archives;
 use thalweg_bucket::{Bucket, BucketOptions, Credentials, OpenError};
 use thalweg_settings::{BucketCredentials, Service, Settings};
 use thalweg_telemetry::Registry;
+use thalweg_tiered_storage::Archives;
 
 /// Folder of a standalone node's bucket in its data directory, unless `bucket.url` names another.
 const BUCKET_DIR: &str = "bucket";

@@ -12,14 +12,14 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use thalweg_archive::Archives;
-use thalweg_archive_core::replica::LocalRetention;
 use thalweg_backup::Backups;
 use thalweg_controller_client::ControllerClient;
 use thalweg_env::Clock;
 use thalweg_log_core::ProducerStates;
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::Error;
+use thalweg_tiered_storage::Archives;
+use thalweg_tiered_storage_core::replica::LocalRetention;
 use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use thalweg_archive::Broken;
 use thalweg_backup::{Backups, Parts, Replica, Replicas, Routed};
 use thalweg_env::OsRandom;
 use thalweg_proto::admin::v1::DescribeBucketResponse;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::Error;
+use thalweg_tiered_storage::Broken;
 use thalweg_types::{ErrorCode, TopicIdPartition};
 use tokio::task::AbortHandle;
 use tonic::{Response, Status};

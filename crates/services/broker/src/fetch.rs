@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use thalweg_archive::Slice;
 use thalweg_record::{BatchHeader, HEADER_BYTES, surely_has_record_from, without_empty_batches};
 use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_storage::{Chunk, FileRange, Log, ReadError, ReadSlice};
+use thalweg_tiered_storage::Slice;
 use thalweg_types::{Archive, IsolationLevel, LeaderEpoch, NodeId, Offset};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -378,7 +378,7 @@ fn scan_archive(
     })
 }
 
-fn archives_of(partition: &Partition) -> Result<&thalweg_archive::Archives, FetchError> {
+fn archives_of(partition: &Partition) -> Result<&thalweg_tiered_storage::Archives, FetchError> {
     partition.archives().ok_or_else(|| FetchError::Archive(crate::archiving::NO_BUCKET.to_owned()))
 }
 

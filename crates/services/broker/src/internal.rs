@@ -27,7 +27,7 @@ use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_routes::wire;
 use thalweg_rpc::nodes::role_of;
 use thalweg_rpc::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, slices};
-use thalweg_share::Leaders as _;
+use thalweg_share_core::Leaders as _;
 use thalweg_types::LogIndex;
 use tokio::sync::watch;
 use tonic::body::Body;

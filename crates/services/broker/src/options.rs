@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use thalweg_archive::Archives;
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
+use thalweg_tiered_storage::Archives;
 use thalweg_types::IncarnationId;
 use tokio::sync::watch;
 

@@ -15,8 +15,8 @@ use thalweg_routes::wire::share::refusal_of;
 use thalweg_routes::{
     Bounds, BrokerPort, ClientRef, CoordinatorPort, OffsetQuery, ProduceCall, Wanted,
 };
-use thalweg_share::{Host, Refusal, View};
-use thalweg_share_core::{Hidden, Read, ShareConfig};
+use thalweg_share::{Host, View};
+use thalweg_share_core::{Hidden, Read, Refusal, ShareConfig};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     Acks, CoordinatorKey, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Moment, Offset,

@@ -14,7 +14,7 @@ use futures_util::stream::BoxStream;
 use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error, context_of};
-use thalweg_share::{Leaders as _, Refusal, ShareCall};
+use thalweg_share_core::{Leaders as _, Refusal, ShareCall};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, GroupId};
 use tokio::time::Instant;

@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use thalweg_archive::Archives;
 use thalweg_broker::{
     Broker, BrokerOptions, InternalService, InternalStreams, KafkaBackend, LogEvents, Metrics,
     Parts, StartError,
@@ -22,6 +21,7 @@ use thalweg_routes::{RoutedBrokers, RoutedCoordinators, RoutedOptions, RoutedVer
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_storage::{LogDir, OpenError};
 use thalweg_telemetry::Registry;
+use thalweg_tiered_storage::Archives;
 use thalweg_types::{IncarnationId, NodeId, Uuid};
 use tokio::time::sleep;
 

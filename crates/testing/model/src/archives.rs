@@ -2,7 +2,7 @@
 //!
 //! There are two models, because their product would be too large. `bucket` has the objects, backups, sweeps and a restore, and no records.
 //! `replicas` has the records and the local logs, and takes an upload as one step. Both call the rules of
-//! [`archive-core`](thalweg_archive_core) and the controller's checks.
+//! [`tiered-storage-core`](thalweg_tiered_storage_core) and the controller's checks.
 
 mod bucket;
 mod replicas;

@@ -14,7 +14,7 @@ use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1::QueueWindow;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share::{Leaders, Refusal, Settlement, ShareAnswer, ShareCall, Take};
+use thalweg_share_core::{Leaders, Refusal, Settlement, ShareAnswer, ShareCall, Take};
 use thalweg_types::{ErrorCode, GroupId, NodeId, TopicIdPartition, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 

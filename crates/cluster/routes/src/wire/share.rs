@@ -4,10 +4,10 @@ use thalweg_metadata_feed::codec::uuid_from_proto;
 use thalweg_proto::admin::v1::QueueWindow;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share::{
-    Described, Granted, Refusal, Settlement, ShareAnswer, ShareCall, Take, Wanted,
+use thalweg_share_core::{
+    Ack, AckKind, Acquired, Described, Grant, Granted, Holder, Parting, Refusal, Room, Settlement,
+    ShareAnswer, ShareCall, Take, Wanted,
 };
-use thalweg_share_core::{Ack, AckKind, Acquired, Grant, Holder, Parting, Room};
 use thalweg_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 use super::{decode_refusal, wrong_count};

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use thalweg_archive::{Compacted, Compaction, CompactionTerms};
-use thalweg_archive_core::compaction as rules;
-use thalweg_archive_core::manifest::Manifest;
 use thalweg_env::{OsRandom, Random as _};
 use thalweg_log_core::compaction::{self, Backlog, MapLimits, Mapping, Occasion, Plan, Wait};
 use thalweg_log_core::{CompactionConfig, PartitionLog};
 use thalweg_storage::{Activity, CompactionStatus, RoundReport};
+use thalweg_tiered_storage::{Compacted, Compaction, CompactionTerms};
+use thalweg_tiered_storage_core::compaction as rules;
+use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_types::Offset;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_archive::{Names, Pass, Retention, Tidying};
-use thalweg_archive_core::replica::upload_limit;
 use thalweg_log_core::compaction::Marks;
 use thalweg_log_core::{LogConfig, PartitionLog, retention};
 use thalweg_metadata_core::Image;
+use thalweg_tiered_storage::{Names, Pass, Retention, Tidying};
+use thalweg_tiered_storage_core::replica::upload_limit;
 use thalweg_types::{Archive, BackupStage, ClusterId, LeaderEpoch, Offset, Timestamp};
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_archive::{Merging, Salvage, Terms, Tidying};
+use thalweg_tiered_storage::{Merging, Salvage, Terms, Tidying};
 use thalweg_types::Archive;
 
 use super::leading::Leadership;

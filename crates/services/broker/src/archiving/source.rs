@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use thalweg_archive::{Local, Source, SourceRead};
 use thalweg_record::{Batches, start_hole_at};
 use thalweg_storage::{Log, ReadError};
+use thalweg_tiered_storage::{Local, Source, SourceRead};
 use thalweg_types::{LeaderEpoch, Offset};
 
 use crate::blocking::blocking;

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use thalweg_archive::Retention;
-use thalweg_archive_core::replica::LocalRetention;
 use thalweg_log_core::compaction::MapLimits;
 use thalweg_log_core::{CleanupPolicy, CompactionConfig, LogConfig, TimestampLimits};
 use thalweg_metadata_core::config::MaintenanceConfig;
@@ -11,6 +9,8 @@ use thalweg_metadata_core::{
     COMPACTION_LEVEL, Image, NodeRole, THALWEG_VERSION, Topic, TopicConfig,
 };
 use thalweg_storage::{CleanerConfig, CleanerScope, ScrubConfig};
+use thalweg_tiered_storage::Retention;
+use thalweg_tiered_storage_core::replica::LocalRetention;
 use thalweg_types::TimestampType;
 
 use crate::partition::{AppendRules, ArchivePolicy, Compression};

@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_archive::{Broken, Retention};
-use thalweg_archive_core::replica::{self as rules, LocalRetention};
 use thalweg_log_core::compaction::{Backlog, Wait};
 use thalweg_log_core::{CompactionConfig, ProducerStates};
 use thalweg_metadata_core::ArchiveProposal;
 use thalweg_replication_core::{self as replication, Fitness, Metadata, Peer, Role};
 use thalweg_rpc::Error;
 use thalweg_storage::{Activity, CompactionStatus, StorageError};
+use thalweg_tiered_storage::{Broken, Retention};
+use thalweg_tiered_storage_core::replica::{self as rules, LocalRetention};
 use thalweg_types::{Archive, ErrorCode, LeaderEpoch, LogIndex, Offset};
 use tokio::sync::oneshot;
 
@@ -55,7 +55,7 @@ pub(super) struct Archived {
 /// What somebody asks of an archive's leader, and waits for.
 #[derive(Debug)]
 pub(crate) enum Chore {
-    /// See [`thalweg_archive::Salvage`].
+    /// See [`thalweg_tiered_storage::Salvage`].
     Salvage { broken: Vec<Broken>, accepts_loss: bool },
     /// Leave nothing that is deleted where a sweep would keep it.
     Erase,
@@ -280,7 +280,7 @@ impl Partition {
         }))
     }
 
-    pub(crate) fn archives(&self) -> Option<&thalweg_archive::Archives> {
+    pub(crate) fn archives(&self) -> Option<&thalweg_tiered_storage::Archives> {
         self.hub.archives.as_ref()
     }
 

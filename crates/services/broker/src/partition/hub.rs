@@ -14,7 +14,6 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use thalweg_archive::Archives;
 use thalweg_backup::Backups;
 use thalweg_env::Clock;
 use thalweg_metadata_core::config::BrokerConfig;
@@ -22,6 +21,7 @@ use thalweg_metadata_core::{ArchiveProposal, Image, StaticConfigs};
 use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
 use thalweg_rpc::Error;
 use thalweg_storage::CleanerConfig;
+use thalweg_tiered_storage::Archives;
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
 use tokio::sync::{oneshot, watch};
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share::{Leaders as _, Settlement, ShareCall};
-use thalweg_share_core::{Ack, AckKind, Holder};
+use thalweg_share_core::{Ack, AckKind, Holder, Leaders as _, Settlement, ShareCall};
 use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
 use tokio::time::{Instant, sleep, timeout};
 

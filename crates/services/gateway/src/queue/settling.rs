@@ -3,8 +3,7 @@
 use thalweg_access::Rights;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share::{Refusal, Settlement};
-use thalweg_share_core::{Ack, AckKind, DELAY_MS_MAX};
+use thalweg_share_core::{Ack, AckKind, DELAY_MS_MAX, Refusal, Settlement};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Read;
 

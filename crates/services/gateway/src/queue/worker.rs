@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_share::{Leaders as _, Refusal, Settlement, ShareCall, Taker};
-use thalweg_share_core::{Ack, AckKind, Acquired, Grant, Holder, Parting, Room};
+use thalweg_share::Taker;
+use thalweg_share_core::{
+    Ack, AckKind, Acquired, Grant, Holder, Leaders as _, Parting, Refusal, Room, Settlement,
+    ShareCall,
+};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{GroupId, Offset, TopicIdPartition, TopicName};
 use tokio::time::Instant;

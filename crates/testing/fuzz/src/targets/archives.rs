@@ -1,12 +1,12 @@
 //! The objects that list an archive's records. An input is an object without its checksum, which a change would hardly ever get right.
 
 use bytes::Bytes;
-use thalweg_archive_core::entry::Entry;
-use thalweg_archive_core::footer::{Aborted, Block, Footer};
-use thalweg_archive_core::format::Address;
-use thalweg_archive_core::manifest::Manifest;
-use thalweg_archive_core::page::Page;
-use thalweg_archive_core::retention::{Expiry, Retention};
+use thalweg_tiered_storage_core::entry::Entry;
+use thalweg_tiered_storage_core::footer::{Aborted, Block, Footer};
+use thalweg_tiered_storage_core::format::Address;
+use thalweg_tiered_storage_core::manifest::Manifest;
+use thalweg_tiered_storage_core::page::Page;
+use thalweg_tiered_storage_core::retention::{Expiry, Retention};
 use thalweg_types::{
     AbortedRange, ClusterId, LeaderEpoch, ObjectId, ObjectName, Offset, PartitionIndex, ProducerId,
     Timestamp, TopicId, TopicIdPartition, Uuid,

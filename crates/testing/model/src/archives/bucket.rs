@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_archive_core::sweep;
 use thalweg_metadata_core::{ArchiveProposal, BackupChange, Record};
+use thalweg_tiered_storage_core::sweep;
 use thalweg_types::{
     Archive, Backup, BackupName, BackupStage, LeaderEpoch, ObjectId, ObjectName, Timestamp,
 };

@@ -4,11 +4,11 @@
 //! either replica may be elected, so an election is unclean whenever the winner lacks a committed record. Each broker's bucket has all
 //! of the archive or nothing.
 
-use thalweg_archive_core::replica as rules;
 use thalweg_log_core::{
     EpochIndex, LogConfig, PartitionLog, ProducerStates, RecoveredLog, SegmentFacts,
 };
 use thalweg_record::{Attributes, BatchHeader};
+use thalweg_tiered_storage_core::replica as rules;
 use thalweg_txn_core::Producer;
 use thalweg_types::{
     Archive, LeaderEpoch, ObjectId, ObjectName, Offset, ProducerEpoch, ProducerId, Sequence,

@@ -6,10 +6,12 @@ use Never::{Any, AnyAbove, AnyCoreBut, AnyWorkspaceCrate, Anything, Crate, Exter
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Floor {
     Words,
+    Content,
     Cores,
     Machine,
     Net,
     Cluster,
+    Features,
     Client,
     Services,
     Program,
@@ -33,10 +35,12 @@ impl Floor {
     pub(super) fn of_folder(name: &str) -> Option<Self> {
         Some(match name {
             "words" => Self::Words,
+            "content" => Self::Content,
             "cores" => Self::Cores,
             "machine" => Self::Machine,
             "net" => Self::Net,
             "cluster" => Self::Cluster,
+            "features" => Self::Features,
             "client" => Self::Client,
             "services" => Self::Services,
             "program" => Self::Program,
@@ -49,6 +53,7 @@ impl Floor {
     pub(super) fn never(self) -> &'static [Never] {
         match self {
             Self::Words => &[External(RUNTIMES)],
+            Self::Content => &[Crate("proto"), External(RUNTIMES), External(&["tokio", "tonic"])],
             Self::Cores => &[Crate("proto"), External(RUNTIMES), External(WORLD)],
             Self::Services => &[Any(Self::Services), Any(Self::Client)],
             _ => &[],
@@ -118,7 +123,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("types", &[AnyWorkspaceCrate, External(WIRES)]),
     ("record", &[Crate("proto"), External(WIRES), External(&["rustix", "memmap2"])]),
     ("kafka-codec", &[Crate("proto"), External(WIRES)]),
-    ("schema", &[AnyWorkspaceCrate, External(&["tokio", "tonic"])]),
+    ("schema", &[AnyWorkspaceCrate]),
     ("invariants", &[Anything]),
     ("base2histogram", &[Anything]),
     ("client-core", &[Any(Floor::Cores)]),
@@ -146,11 +151,10 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
         "kafka-cluster",
         &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft"), External(&["openraft"])],
     ),
-    ("kafka-coordination", &[Crate("proto"), Crate("env"), External(&["tokio"])]),
     ("share", &[Crate("proto"), Crate("group-core"), Crate("metadata-core"), Crate("storage")]),
     ("routes", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("registry-feed", &[Crate("schema"), Crate("storage"), Crate("raft")]),
-    ("archive", &[Crate("metadata-core"), Crate("proto"), Crate("storage")]),
+    ("tiered-storage", &[Crate("metadata-core"), Crate("proto"), Crate("storage")]),
     ("backup", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("audit", &[Crate("group-core"), Crate("txn-core"), Crate("storage"), Crate("raft")]),
     ("rpc", &[Any(Floor::Cores), Crate("storage"), Crate("raft"), External(&["openraft"])]),

@@ -1,0 +1,83 @@
+//! The keeper's part of `thalweg erase`: a new backup, a sweep that keeps no older one, and where records may still be.
+
+use std::collections::BTreeSet;
+
+use thalweg_proto::admin::v1 as proto;
+use thalweg_proto::internal::broker::v1::Remainders;
+use thalweg_tiered_storage_core::layout::topics_folder;
+use thalweg_types::ClusterId;
+
+use crate::keeper::newest_complete;
+use crate::{Backups, Error};
+
+impl Backups {
+    pub async fn erase_backups(&self) -> Result<Remainders, Error> {
+        let mut response = Remainders::default();
+        // Afterwards the folders may share no topic any more.
+        let relatives = self.relatives().await?;
+        let mut name = |place: String, reason: String, pending| {
+            response.remainders.push(proto::Remainder { place, reason, pending });
+        };
+        let own = || format!("the bucket, in {}", self.own_id());
+        let taken = self.create_backup(proto::CreateBackupRequest {}).await?;
+        let number = taken.backup.unwrap_or_default().number;
+        if newest_complete(&self.image()).is_none_or(|it| it.name.number < number) {
+            let gaps = taken.gaps.join("; ");
+            name(
+                own(),
+                format!("the older backups stay until a new one is complete. It lacks {gaps}"),
+                true,
+            );
+        } else {
+            self.sweep(number).await.into_iter().for_each(|problem| name(own(), problem, false));
+        }
+        for holder in self.own_holds().await? {
+            name(
+                own(),
+                format!("cluster {holder} has a hold, so nothing is deleted; see `thalweg doctor`"),
+                false,
+            );
+        }
+        let listed = self.bucket().folders(&topics_folder(self.own_id())).await?;
+        let known =
+            BTreeSet::from_iter(self.image().archives().map(|(id, _)| id.topic_id.to_string()));
+        for topic in listed.into_iter().filter(|topic| !known.contains(topic)) {
+            let place = format!("the bucket, in {}/{topic}", topics_folder(self.own_id()));
+            name(
+                place,
+                "this cluster does not know that topic, so it deletes nothing there".to_owned(),
+                false,
+            );
+        }
+        for cluster in relatives {
+            let reason = format!(
+                "a restore has given that cluster and this one the same records. Erase them there \
+                 too. If it is gone for good, `thalweg bucket remove {cluster}` lists what deleting \
+                 its folder would cost"
+            );
+            name(format!("the bucket, in {cluster}"), reason, false);
+        }
+        if self.bucket().keeps_versions() {
+            let reason = "it keeps deleted objects, until one of its own rules removes them";
+            name("the bucket's old versions".to_owned(), reason.to_owned(), false);
+        }
+        Ok(response)
+    }
+
+    /// The source, and the other clusters that have a topic in common with it or with this one. A restore keeps the topics' ids.
+    async fn relatives(&self) -> Result<Vec<ClusterId>, Error> {
+        let (image, own) = (self.image(), self.own_id());
+        let source = image.restoration().map(|it| it.source);
+        let mut ours = BTreeSet::from_iter(image.archives().map(|(id, _)| id.topic_id.to_string()));
+        let mut others = Vec::new();
+        for cluster in self.clusters().await? {
+            let topics = self.bucket().folders(&topics_folder(cluster)).await?;
+            if cluster == own || Some(cluster) == source {
+                ours.extend(topics.iter().cloned());
+            }
+            others.extend((cluster != own).then_some((cluster, topics)));
+        }
+        others.retain(|(_, topics)| topics.iter().any(|topic| ours.contains(topic)));
+        Ok(others.into_iter().map(|(cluster, _)| cluster).collect())
+    }
+}

@@ -1,0 +1,179 @@
+//! Backups, sweeps and restores. Every broker with a bucket runs this; the live one with the lowest id, the *keeper*, does the work.
+//!
+//! A backup is one small object: the metadata, the groups' offsets and the schemas. The records are in the archives that it leads to.
+//!
+//! ```text
+//!  Begin ─► groups' offsets ─► high watermarks ─► Upload ─► the archives reach them ─► metadata ─► schemas ─► put ─► Store
+//! ```
+//!
+//! Each is read after what can refer to it. So no offset points past the records, and no record names a schema that is missing (O9).
+//!
+//! | module | job |
+//! |---|---|
+//! | `keeper` | when to back up, to sweep and to verify |
+//! | `proof` | whether this broker has the cluster's bucket (O11) |
+//! | `take` | one backup |
+//! | `sweep` | deleting old backups and garbage (O6) |
+//! | `verify` | whether the backups would restore (O12) |
+//! | `marks` | what is known to be broken |
+//! | `mend` | having replicas upload it again |
+//! | `holds` | what stops a sweep (O7) |
+//! | `floors` | what stops the restore of a backup that was swept (O7) |
+//! | `clones` | two copies of one cluster that write to the same folder |
+//! | `restore` | filling a new cluster |
+//! | `removal` | deleting another cluster's folder |
+//! | `erase` | deleting at once what only older backups have |
+//! | `shelf` | listing and reading the backups in the bucket |
+//! | `format` | the bytes of a backup |
+//! | `check` | testing the bucket, and the state of the backups |
+//! | `cluster` | the calls to controllers, coordinators and leaders |
+
+mod check;
+mod clones;
+mod cluster;
+mod erase;
+mod error;
+mod floors;
+mod format;
+mod holds;
+mod keeper;
+mod marks;
+mod mend;
+mod metrics;
+mod proof;
+mod removal;
+mod restore;
+mod shelf;
+mod sweep;
+mod take;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use parking_lot::Mutex;
+use thalweg_bucket::Bucket;
+use thalweg_env::{Clock, Random};
+use thalweg_metadata_core::config::BackupConfig;
+use thalweg_metadata_core::{Image, StaticConfigs};
+use thalweg_metadata_feed::Feed;
+use thalweg_tiered_storage::Archives;
+use thalweg_types::{ClusterId, NodeId, Timestamp};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+pub use cluster::{Cluster, Group, GroupOffset, Routed, Schemas};
+pub use error::Error;
+pub use mend::{Replica, Replicas};
+pub use metrics::Metrics;
+
+/// Requests to the bucket that one job has under way.
+const REQUESTS_AT_ONCE: usize = 16;
+/// Gaps, problems and missing objects that are named. Others are only counted.
+const NAMED_MAX: usize = 20;
+
+/// One broker's part in backups, sweeps and restores.
+pub struct Backups {
+    parts: Parts,
+    /// Held during a backup. A second one would overtake it.
+    turn: tokio::sync::Mutex<()>,
+    /// An operator wants a backup, so the regular one gives way.
+    wanted: Notify,
+    /// Held while this broker deletes in its folder, or looks for what is missing there.
+    sweeping: tokio::sync::Mutex<()>,
+    sweep_wanted: Notify,
+    mend_wanted: Notify,
+    /// The last attempt to prove the bucket, and when it began.
+    proof: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
+    /// The last listing of this cluster's marks, and when it began.
+    marks: tokio::sync::Mutex<Option<(Instant, Arc<marks::Marks>)>>,
+    /// The paths of the objects that this broker has mended last.
+    mended: Mutex<VecDeque<(Timestamp, String)>>,
+    found: Mutex<Found>,
+    garbage_bytes: AtomicU64,
+}
+
+pub struct Parts {
+    pub node_id: NodeId,
+    pub feed: Feed,
+    pub settings: StaticConfigs,
+    pub archives: Archives,
+    pub cluster: Box<dyn Cluster>,
+    pub clock: Arc<dyn Clock>,
+    pub random: Arc<dyn Random>,
+}
+
+/// What this broker has seen since it became the keeper.
+#[derive(Default)]
+struct Found {
+    /// Why the last backup failed or is incomplete.
+    gaps: Vec<String>,
+    hold_count: usize,
+    /// Broken objects that the topics need.
+    broken_count: usize,
+    /// Of the last sweep and the last verification.
+    problems: Vec<String>,
+}
+
+impl Backups {
+    /// Nothing happens by itself unless [`keep`](Self::keep) runs.
+    pub fn new(parts: Parts) -> Self {
+        Self {
+            parts,
+            turn: tokio::sync::Mutex::default(),
+            wanted: Notify::new(),
+            sweeping: tokio::sync::Mutex::default(),
+            sweep_wanted: Notify::new(),
+            mend_wanted: Notify::new(),
+            proof: tokio::sync::Mutex::default(),
+            marks: tokio::sync::Mutex::default(),
+            mended: Mutex::default(),
+            found: Mutex::default(),
+            garbage_bytes: AtomicU64::new(0),
+        }
+    }
+
+    fn bucket(&self) -> &Bucket {
+        self.parts.archives.bucket()
+    }
+
+    fn image(&self) -> Arc<Image> {
+        self.parts.feed.image()
+    }
+
+    fn config(&self) -> BackupConfig {
+        BackupConfig::resolve(&self.image(), &self.parts.settings)
+    }
+
+    fn own_id(&self) -> ClusterId {
+        self.image().cluster_id().expect("a broker starts only in a cluster")
+    }
+
+    /// Such as "5 min ago".
+    fn ago(&self, time: Timestamp) -> String {
+        match self.parts.clock.now().ms_since(time).max(0) / 1_000 {
+            seconds @ ..120 => format!("{seconds} s ago"),
+            seconds @ ..7_200 => format!("{} min ago", seconds / 60),
+            seconds => format!("{} h ago", seconds / 3_600),
+        }
+    }
+
+    fn require_feature(&self) -> Result<(), Error> {
+        if self.image().has_archives() { Ok(()) } else { Err(Error::FeatureOff) }
+    }
+}
+
+fn parse_cluster_id(text: &str) -> Result<ClusterId, Error> {
+    text.parse().map_err(|_| Error::InvalidClusterId)
+}
+
+/// At most [`NAMED_MAX`] lines, and one that counts the others.
+fn shortened(mut lines: Vec<String>) -> Vec<String> {
+    let more = lines.len().saturating_sub(NAMED_MAX);
+    lines.truncate(NAMED_MAX);
+    lines.extend((more > 0).then(|| format!("and {more} more")));
+    lines
+}

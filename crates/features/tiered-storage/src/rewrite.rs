@@ -1,0 +1,171 @@
+//! A leader replaces objects by one with the same records, one group in each step. `tiered-storage-core` says which.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use thalweg_tiered_storage_core::compaction::Loaded;
+use thalweg_tiered_storage_core::entry::Entry;
+use thalweg_tiered_storage_core::format::Address;
+use thalweg_tiered_storage_core::manifest::Manifest;
+use thalweg_tiered_storage_core::merge::{self, Terms};
+use thalweg_tiered_storage_core::upload::Names;
+use thalweg_types::{Archive, Offset, TopicIdPartition};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use crate::cache::Need;
+use crate::compact::compute;
+use crate::upload::continued;
+use crate::{ArchiveError, Archives};
+
+/// Until a broken object that was passed over is tried again.
+const RETRY_PAUSE: Duration = Duration::from_secs(600);
+
+/// How far a leader has gone through its archive.
+#[derive(Debug, Default)]
+pub struct Tidying {
+    /// Nothing is to be done below this offset.
+    from: Offset,
+    /// Nor anywhere, as long as the archive has this revision.
+    done: Option<u64>,
+    retry_at: Option<Instant>,
+}
+
+/// Objects to replace, and the entries of their page unless the manifest itself lists them.
+struct Group<'a> {
+    id: TopicIdPartition,
+    archive: &'a Archive,
+    manifest: Arc<Manifest>,
+    entries: Vec<Entry>,
+    page: Option<Vec<Entry>>,
+}
+
+type Held = (Vec<Loaded>, OwnedSemaphorePermit);
+
+impl Tidying {
+    /// Whether [`Archives::tidy`] may find work.
+    pub fn is_due(&mut self, archive: &Archive) -> bool {
+        if self.retry_at.is_some_and(|at| at <= Instant::now()) {
+            *self = Self::default();
+        }
+        archive.manifest.is_some() && self.done != Some(archive.revision)
+    }
+}
+
+impl Archives {
+    /// Merges or copies the next group. Returns the fact to propose, if it has changed anything.
+    ///
+    /// `before_writing` is awaited only if there is work, and may forbid it.
+    pub async fn tidy<E: From<ArchiveError>>(
+        &self,
+        (id, archive): (TopicIdPartition, &Archive),
+        names: &mut Names,
+        terms: Terms,
+        tidying: &mut Tidying,
+        before_writing: impl Future<Output = Result<(), E>>,
+    ) -> Result<Option<Archive>, E> {
+        let manifest = self.manifest(id, archive, Need::Now).await?;
+        let group = self.next_to_tidy(id, archive, &manifest, terms, tidying).await?;
+        let is_foreign = archive.manifest.is_some_and(|it| terms.is_foreign(it.cluster));
+        if group.is_none() && !is_foreign {
+            tidying.done = Some(archive.revision);
+            return Ok(None);
+        }
+        before_writing.await?;
+        let Some(group) = group else {
+            let manifest = continued(manifest, archive, names);
+            return Ok(Some(self.write_manifest(id, *archive, names, manifest).await?));
+        };
+        let first_end = group.entries.first().map_or(archive.end, |first| first.end);
+        match self.load_group(&group).await {
+            Ok(loaded) => {
+                if let Some(next) = self.rewrite(group, loaded, names).await? {
+                    return Ok(Some(next));
+                }
+            }
+            Err(error) if error.is_broken() => {
+                tidying.retry_at.get_or_insert_with(|| Instant::now() + RETRY_PAUSE);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        tidying.from = first_end;
+        Ok(None)
+    }
+
+    /// Rewrites the object that the archive's start cuts through, without the deleted records. `None` if it has none.
+    pub async fn trim(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+        names: &mut Names,
+    ) -> Result<Option<Archive>, ArchiveError> {
+        let manifest = self.manifest(id, archive, Need::Now).await?;
+        let page = match Entry::holding(&manifest.pages, archive.start) {
+            Some(line) => Some(self.page(id, &line, Need::Now).await?),
+            None => None,
+        };
+        let cut = Entry::holding(page.as_ref().unwrap_or(&manifest.entries), archive.start);
+        let Some(cut) = cut.filter(|it| it.start < archive.start) else { return Ok(None) };
+        let group = Group { id, archive, manifest, entries: vec![cut], page };
+        let loaded = self.load_group(&group).await?;
+        self.rewrite(group, loaded, names).await
+    }
+
+    async fn next_to_tidy<'a>(
+        &self,
+        id: TopicIdPartition,
+        archive: &'a Archive,
+        manifest: &Arc<Manifest>,
+        terms: Terms,
+        tidying: &mut Tidying,
+    ) -> Result<Option<Group<'a>>, ArchiveError> {
+        let (sizes, left) = (self.0.sizes, tidying.from.max(archive.start)..Offset::MAX);
+        let find = |list: &[Entry], is_page: bool| {
+            let entries = terms.next_group(Entry::overlapping(list, &left), is_page, sizes)?;
+            let (manifest, page) = (Arc::clone(manifest), is_page.then(|| list.to_vec()));
+            Some(Group { id, archive, manifest, entries: entries.to_vec(), page })
+        };
+        for line in Entry::overlapping(&manifest.pages, &left) {
+            if terms.may_concern(line, sizes)
+                && let Some(group) = find(&self.page(id, line, Need::Aside).await?, true)
+            {
+                return Ok(Some(group));
+            }
+            tidying.from = line.end;
+        }
+        Ok(find(&manifest.entries, false))
+    }
+
+    /// The group's objects up to the first that is broken, and the memory for them. Fails if that is the very first.
+    async fn load_group(&self, group: &Group<'_>) -> Result<Held, ArchiveError> {
+        let memory = self.upload_memory(1).await;
+        let (mut loads, mut loaded) = (self.loads(group.id, &group.entries), Vec::new());
+        while let Some(next) = loads.next().await {
+            match next {
+                Ok(next) => loaded.push(next),
+                Err(error) if error.is_broken() && !loaded.is_empty() => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok((loaded, memory))
+    }
+
+    /// `None` if nothing would change.
+    async fn rewrite(
+        &self,
+        Group { id, archive, manifest, page, .. }: Group<'_>,
+        (loaded, memory): Held,
+        names: &mut Names,
+    ) -> Result<Option<Archive>, ArchiveError> {
+        let mut manifest = continued(manifest, archive, names);
+        let (start, sizes, address) =
+            (archive.start, self.0.sizes, Address { id, object: names.take() });
+        let joined = compute(id, move || merge::join(&loaded, start, sizes, address)).await?;
+        let Some(object) = joined else { return Ok(None) };
+        let entry = object.entry;
+        self.clone().put(id, object, memory).await?;
+        self.replace(id, entry, page, &mut manifest, names).await?;
+        Ok(Some(self.write_manifest(id, *archive, names, manifest).await?))
+    }
+}

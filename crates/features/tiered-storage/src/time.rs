@@ -1,0 +1,109 @@
+//! Offsets by time. Entries and blocks have their largest timestamps, so a search reads one page, one footer and one block. It reads
+//! another of each if the archive's start hides the record that it expected.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use thalweg_tiered_storage_core::entry::Entry;
+use thalweg_tiered_storage_core::footer::Block;
+use thalweg_tiered_storage_core::format::Address;
+use thalweg_tiered_storage_core::layout::Kind;
+use thalweg_tiered_storage_core::time::{self, Timed};
+use thalweg_types::{Archive, Offset, Timestamp, TopicIdPartition};
+
+use crate::cache::{Key, Need};
+use crate::{ArchiveError, Archives};
+
+impl Archives {
+    /// The first record from the archive's start on whose timestamp is `at` or later.
+    pub async fn offset_for_timestamp(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+        at: Timestamp,
+    ) -> Result<Option<Timed>, ArchiveError> {
+        if !archive.has_records() {
+            return Ok(None);
+        }
+        let manifest = self.manifest(id, archive, Need::Now).await?;
+        for line in manifest.pages.iter().filter(|line| may_hold(line, archive.start, at)) {
+            let entries = self.page(id, line, Need::Now).await?;
+            if let Some(found) = self.search(id, &entries, archive.start, at).await? {
+                return Ok(Some(found));
+            }
+        }
+        self.search(id, &manifest.entries, archive.start, at).await
+    }
+
+    /// The first record with the largest timestamp from the archive's start on. `None` if no record has one.
+    pub async fn max_timestamp(
+        &self,
+        id: TopicIdPartition,
+        archive: &Archive,
+    ) -> Result<Option<Timed>, ArchiveError> {
+        if !archive.has_records() {
+            return Ok(None);
+        }
+        let (manifest, start) = (self.manifest(id, archive, Need::Now).await?, archive.start);
+        let mut largest = Timestamp::NONE;
+        let line = split(&manifest.pages, start, &mut largest);
+        let mut entry = split(&manifest.entries, start, &mut largest);
+        // What the start cuts through is opened, if it could have a larger one.
+        if let Some(line) = line.filter(|line| line.max_timestamp > largest) {
+            entry = split(&self.page(id, &line, Need::Now).await?, start, &mut largest);
+        }
+        if let Some(entry) = entry.filter(|entry| entry.max_timestamp > largest) {
+            let located = self.footer(id, &entry, Need::Now).await?;
+            for block in located.footer.blocks_from(start).iter().rev() {
+                largest = largest.max(match block.start < start && block.max_timestamp > largest {
+                    true => time::largest_from(&self.block(located.address, block).await?, start),
+                    false => block.max_timestamp,
+                });
+            }
+        }
+        match largest {
+            Timestamp::NONE => Ok(None),
+            largest => self.offset_for_timestamp(id, archive, largest).await,
+        }
+    }
+
+    async fn search(
+        &self,
+        id: TopicIdPartition,
+        entries: &[Entry],
+        start: Offset,
+        at: Timestamp,
+    ) -> Result<Option<Timed>, ArchiveError> {
+        for entry in entries.iter().filter(|entry| may_hold(entry, start, at)) {
+            let located = self.footer(id, entry, Need::Now).await?;
+            let blocks = located.footer.blocks_from(start);
+            for block in blocks.iter().filter(|block| block.max_timestamp >= at) {
+                let bytes = self.block(located.address, block).await?;
+                if let Some(found) = time::first_from(&bytes, start, at) {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn block(&self, address: Address, block: &Block) -> Result<Arc<Bytes>, ArchiveError> {
+        let fetch = async {
+            let bytes = self.fetch_blocks(address, &[*block]).await?;
+            block.check(&bytes).map_err(ArchiveError::unusable(address, Kind::Records))?;
+            Ok((bytes, block.bytes))
+        };
+        self.0.cache.load(Key::Block(address, block.position), block.bytes, Need::Now, fetch).await
+    }
+}
+
+fn may_hold(entry: &Entry, start: Offset, at: Timestamp) -> bool {
+    entry.end > start && entry.max_timestamp >= at
+}
+
+/// Raises `largest` by the entries from `start` on, and returns the one that `start` cuts through.
+fn split(entries: &[Entry], start: Offset, largest: &mut Timestamp) -> Option<Entry> {
+    let whole = entries.iter().filter(|entry| entry.start >= start);
+    *largest = whole.fold(*largest, |largest, entry| largest.max(entry.max_timestamp));
+    Entry::holding(entries, start).filter(|entry| entry.start < start)
+}
