@@ -1,4 +1,4 @@
-# docs/guides/kubernetes.md explains these values and how to size them.
+# docs/guides/kubernetes.md explains these values, and docs/guides/sizing.md how to size them.
 
 image:
   # `make image` builds it. Push it to a registry that your nodes can pull from.

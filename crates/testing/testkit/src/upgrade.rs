@@ -1,4 +1,4 @@
-//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/guides/operations.md says: first to this build,
+//! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/guides/upgrading.md says: first to this build,
 //! then to one that supports one feature level more. The same two rounds of restarts secure it, as docs/guides/security.md says.
 
 mod securing;
