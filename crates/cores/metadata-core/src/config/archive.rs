@@ -1,4 +1,4 @@
-//! The configs of archives and backups, and Kafka's checks of them (KIP-405, KIP-950).
+//! The configs of tiered storage and backups, and Kafka's checks of them (KIP-405, KIP-950).
 
 use thalweg_types::TopicId;
 
@@ -26,7 +26,7 @@ pub struct ArchiveConfig {
     pub local_retention_bytes: Option<u64>,
 }
 
-/// When the keeper writes backups and sweeps.
+/// When the backup task takes backups and collects garbage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BackupConfig {
     pub interval_ms: i64,
@@ -88,7 +88,7 @@ pub(crate) fn check_archive(
     let is_stopped = config.map_or(was_archived, |config| !config.is_copying);
     if is_stopped && values.text("cleanup.policy").contains("compact") {
         return Err(refusal(
-            "a compacted topic is compacted in its archive, so neither that nor its copying can be switched off",
+            "a tiered topic is compacted in its remote log, so neither tiered storage nor its uploads can be switched off",
         ));
     }
     let Some(config) = config else {
@@ -104,7 +104,7 @@ pub(crate) fn check_archive(
         check_buckets(altered)?;
     }
     if is_internal(altered, topic) {
-        return Err(refusal("the system's own topics have no archive"));
+        return Err(refusal("internal topics cannot use tiered storage"));
     }
     RETENTIONS.into_iter().try_for_each(|[name, other]| {
         let (local, total) = (values.number(name), values.number(other));
@@ -123,7 +123,9 @@ pub(crate) fn check_archive(
 /// Any broker may come to lead or follow an archived partition.
 pub(crate) fn check_buckets(image: &Image) -> Result<(), InvalidConfig> {
     if !image.has_archives() {
-        return Err(refusal("archives are off until you run `thalweg cluster features --latest`"));
+        return Err(refusal(
+            "tiered storage is off until you run `thalweg cluster features --latest`",
+        ));
     }
     let mut brokers = image.nodes().filter(|node| node.role == NodeRole::Broker);
     match brokers.find(|broker| !broker.features.levels(HAS_BUCKET).contains(&1)) {

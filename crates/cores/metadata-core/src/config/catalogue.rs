@@ -1,6 +1,7 @@
 //! The catalogue: every config, with Kafka's names, types, defaults and ranges where Kafka has it; ours begin with `thalweg.`.
 //!
-//! The tables are in order of name: look-up is by binary search.
+//! The tables are in order of name: look-up is by binary search. DescribeConfigs returns the descriptions, and `tests/reference.rs`
+//! writes docs/reference/configs.md from them.
 
 use thalweg_types::{ShareStart, TopicName};
 
@@ -39,7 +40,7 @@ const BACKOFFS: Allowed = Allowed::Such(
 const ALWAYS_VERIFIED: &str =
     "without verification, a late batch opens a transaction that never ends";
 const UNCLEAN_BY_COMMAND: &str =
-    "an unclean leader election requires an explicit command for each partition";
+    "an unclean leader election requires the command `thalweg cluster elect --unclean`";
 
 // Documentation of configs that are accepted because tools set them and ignoring them does no harm.
 const ASSIGNED_AT_ONCE: &str = "No effect: assignments are computed immediately.";
@@ -53,7 +54,7 @@ const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are writte
 const OWN_EXPANSION_LIMIT: &str = "No effect: the decompressed size of a batch has a fixed limit.";
 const THROTTLED_UNLISTED: &str =
     "No effect: the throttled rates apply to every replica that is catching up.";
-const WITHOUT_LOGIN: &str = "No effect: a node logs in nowhere with SASL.";
+const NO_SASL_CLIENT: &str = "No effect: nodes never authenticate as SASL clients.";
 const UPLOADED_BY_SIZE: &str = "No effect: records are uploaded when an object is full, or a backup or local retention needs them.";
 
 macro_rules! configs {
@@ -72,119 +73,120 @@ macro_rules! configs {
 
 pub(super) const TOPIC: &[Definition] = configs! {
     "cleanup.policy" List Some("delete"), Allowed::Among(POLICIES), ["log.cleanup.policy"], Dynamic,
-        "How old records are removed: delete removes whole segments by age and size, compact \
-         keeps the last record of each key. Both may be set; empty keeps everything.";
+        "With delete, retention removes old segments; compact turns on log compaction. Empty \
+         keeps every record.";
     "compression.gzip.level" Int Some("-1"), Allowed::RangeOr(1, 9, -1), ["compression.gzip.level"], Dynamic,
-        "Level used when the broker compresses with gzip; -1 is the codec's default.";
+        "The broker's gzip level; -1 is gzip's default.";
     "compression.lz4.level" Int Some("9"), Allowed::Range(1, 17), ["compression.lz4.level"], Dynamic, FIXED_LZ4_LEVEL;
     "compression.type" String Some("producer"), Allowed::OneOf(CODECS), ["compression.type"], Dynamic,
-        "Codec of stored batches; producer keeps what the producer chose.";
+        "The broker recompresses batches with this codec; producer leaves them as sent.";
     "compression.zstd.level" Int Some("3"), Allowed::Range(-131_072, 22), ["compression.zstd.level"], Dynamic,
-        "Level used when the broker compresses with zstd.";
+        "The broker's zstd level.";
     "delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), ["log.cleaner.delete.retention.ms"], Dynamic,
-        "How long a compacted topic keeps tombstones, in milliseconds.";
+        "How long a compacted topic keeps tombstones.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Whether share groups may write their dead letters to this topic.";
+        "Whether share groups may write dead letters here.";
     "file.delete.delay.ms" Long Some("60000"), Allowed::Range(0, LONG_MAX), ["log.segment.delete.delay.ms"], Dynamic, DELETED_AT_ONCE;
     "flush.messages" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.flush.interval.messages"], Dynamic, FLUSHED_BY_DURABILITY;
     "flush.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), ["log.flush.interval.ms", "log.flush.scheduler.interval.ms"], Dynamic, FLUSHED_BY_DURABILITY;
     "follower.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic, THROTTLED_UNLISTED;
     "index.interval.bytes" Int Some("4096"), Allowed::Range(0, INT_MAX), ["log.index.interval.bytes"], Dynamic,
-        "Log bytes between two entries of the offset index.";
+        "Log bytes between two offset index entries.";
     "leader.replication.throttled.replicas" List Some(""), Allowed::Any, [], Dynamic, THROTTLED_UNLISTED;
     "local.retention.bytes" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.bytes"], Dynamic,
-        "With an archive: size per partition above which uploaded segments leave the disks, in bytes; -2 is retention.bytes.";
+        "Retention size on the brokers' disks for tiered topics; -2 means retention.bytes.";
     "local.retention.ms" Long Some("-2"), Allowed::Range(-2, LONG_MAX), ["log.local.retention.ms"], Dynamic,
-        "With an archive: age above which uploaded segments leave the disks, in milliseconds; -2 is retention.ms.";
+        "Retention time on the brokers' disks for tiered topics; -2 means retention.ms.";
     "max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.cleaner.max.compaction.lag.ms"], Dynamic,
-        "Maximum time a record in a compacted topic stays uncompacted, in milliseconds.";
+        "Maximum time that a record stays uncompacted.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Range(1, INT_MAX), ["max.decompressed.message.bytes"], Dynamic,
         OWN_EXPANSION_LIMIT;
     "max.message.bytes" Int Some("1048588"), Allowed::Range(0, INT_MAX), ["message.max.bytes"], Dynamic,
-        "Maximum size of a record batch as stored, in bytes. No batch above 32 MiB is accepted.";
+        "Maximum size of a record batch, capped at 32 MiB.";
     "message.timestamp.after.max.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), ["log.message.timestamp.after.max.ms"], Dynamic,
-        "How far a record's timestamp may be ahead of the broker's clock, in milliseconds.";
+        "How far timestamps may be ahead of the broker's clock.";
     "message.timestamp.before.max.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), ["log.message.timestamp.before.max.ms"], Dynamic,
-        "How far a record's timestamp may be behind the broker's clock, in milliseconds.";
+        "How far timestamps may be behind the broker's clock.";
     "message.timestamp.type" String Some("CreateTime"), Allowed::OneOf(TIMESTAMP_TYPES), ["log.message.timestamp.type"], Dynamic,
-        "Whether record timestamps are set by the producer (CreateTime) or the broker \
-         (LogAppendTime).";
+        "Whether the producer or the broker sets timestamps.";
     "min.cleanable.dirty.ratio" Double Some("0.5"), Allowed::Fraction(0.0, 1.0), ["log.cleaner.min.cleanable.ratio"], Dynamic,
-        "Share of a compacted log that must be uncompacted before it is compacted again.";
+        "A log is compacted when this fraction is dirty.";
     "min.compaction.lag.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), ["log.cleaner.min.compaction.lag.ms"], Dynamic,
-        "Minimum time a record in a compacted topic stays uncompacted, in milliseconds.";
+        "Minimum time that a record stays uncompacted; at most max.compaction.lag.ms.";
     "min.insync.replicas" Int Some("1"), Allowed::Range(1, INT_MAX), ["min.insync.replicas"], Dynamic,
-        "Minimum number of in-sync replicas for acks=all, capped at the replication factor. \
-         Defaults to 2 for topics with three or more replicas.";
+        "In-sync replicas required for acks=all, capped at the replication factor. From three \
+         replicas, the default is 2.";
     "preallocate" Boolean Some("false"), Allowed::Any, ["log.preallocate"], Dynamic, NOT_PREALLOCATED;
     "remote.copy.lag.bytes" Long Some("-1"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.bytes"], Dynamic, UPLOADED_BY_SIZE;
     "remote.copy.lag.ms" Long Some("0"), Allowed::Range(-1, LONG_MAX), ["log.remote.copy.lag.ms"], Dynamic, UPLOADED_BY_SIZE;
     "remote.log.copy.disable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Stops uploads to the archive, which stays readable.";
+        "Stops uploads. The remote log stays readable.";
     "remote.log.delete.on.disable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Allows switching the archive off, which deletes it.";
+        "Allows turning tiered storage off, which deletes the remote log.";
     "remote.storage.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Keeps the topic's records in an archive in the bucket. Every broker needs the setting bucket.url.";
+        "Turns on tiered storage. Every broker needs the setting bucket.url.";
     "retention.bytes" Long Some("-1"), Allowed::Any, ["log.retention.bytes"], Dynamic,
-        "Size per partition above which old segments are deleted, in bytes; -1 sets no limit.";
+        "Retention size per partition; -1 means no limit.";
     "retention.ms" Long Some("604800000"), Allowed::Range(-1, LONG_MAX),
         ["log.retention.ms", "log.retention.minutes" * MINUTE_MS, "log.retention.hours" * HOUR_MS], Dynamic,
-        "Age above which old segments are deleted, in milliseconds; -1 sets no limit.";
+        "Retention time, after which segments are deleted; -1 means no limit.";
     "segment.bytes" Int Some("1073741824"), Allowed::Range(1 << 20, INT_MAX), ["log.segment.bytes"], Dynamic,
-        "Maximum size of a segment file, in bytes.";
+        "Maximum segment file size.";
     "segment.index.bytes" Int Some("10485760"), Allowed::Range(4, INT_MAX), ["log.index.size.max.bytes"], Dynamic,
-        "Maximum size of an index file, in bytes.";
+        "Maximum index file size.";
     "segment.jitter.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), ["log.roll.jitter.ms", "log.roll.jitter.hours" * HOUR_MS], Dynamic,
-        "Maximum random jitter subtracted from segment.ms, in milliseconds.";
+        "Maximum random time subtracted from segment.ms.";
     "segment.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), ["log.roll.ms", "log.roll.hours" * HOUR_MS], Dynamic,
-        "Age at which the active segment is rolled, in milliseconds.";
+        "Age at which the active segment is rolled.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
-        "When a record counts as committed: once it is on disk (fsync) or in memory (replicated) \
-         on every in-sync replica.";
+        "A record is committed once all in-sync replicas have it on disk (fsync) or in memory \
+         (replicated).";
     "thalweg.schema.check" List Some(""), Allowed::Among(&["key", "value"]), [], Dynamic,
-        "Which parts of a record must carry the id of a schema in the subject TOPIC-key or TOPIC-value. Nulls pass.";
+        "Non-null keys or values must carry a schema id from the subject TOPIC-key or \
+         TOPIC-value.";
     "thalweg.schema.subjects" List Some(""), Allowed::Any, [], Dynamic,
-        "Further subjects whose schemas pass thalweg.schema.check. One that ends in * stands for all that begin so.";
+        "Further subjects that thalweg.schema.check accepts. A trailing * matches any suffix.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), ["unclean.leader.election.enable"], Dynamic,
-        "Always false: an unclean leader election requires an explicit command for each partition.";
+        "Only an operator's command starts an unclean leader election.";
 };
 
 pub(super) const GROUP: &[Definition] = configs! {
     "consumer.assignment.interval.ms" Int None, Allowed::Range(0, INT_MAX), ["group.consumer.assignment.interval.ms"], Dynamic, ASSIGNED_AT_ONCE;
     "consumer.assignor.offload.enable" Boolean None, Allowed::Any, ["group.consumer.assignor.offload.enable"], Dynamic, ASSIGNED_AT_ONCE;
     "consumer.heartbeat.interval.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.heartbeat.interval.ms"], Dynamic,
-        "Heartbeat interval of members that use the consumer protocol, in milliseconds.";
+        "Heartbeat interval of consumer-protocol members.";
     "consumer.session.timeout.ms" Int None, Allowed::Range(1, INT_MAX), ["group.consumer.session.timeout.ms"], Dynamic,
-        "Time without a heartbeat after which a member that uses the consumer protocol is removed \
-         from the group, in milliseconds.";
+        "Session timeout of consumer-protocol members.";
     "errors.deadletterqueue.copy.record.enable" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Whether a share group's dead letter carries the record's key, value and headers.";
+        "Whether dead letters carry the record's key, value and headers.";
     "errors.deadletterqueue.topic.name" String Some(""), DEAD_LETTER_TOPICS, [], Dynamic,
-        "The topic for the records that a share group gives up; empty drops them.";
+        "The dead-letter topic. Without one, failed records are dropped.";
     "share.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
     "share.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
     "share.auto.offset.reset" String Some("latest"), SHARE_STARTS, [], Dynamic,
-        "Where a share group begins in a topic that it has not read yet.";
+        "Where a share group starts in a topic. Partitions added later are read from their \
+         beginning.";
     "share.delivery.count.limit" Int Some("5"), Allowed::Range(2, 25), [], Dynamic,
-        "Deliveries after which a share group gives a record up.";
+        "Maximum delivery attempts for a record.";
     "share.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(500, HOUR_MS), [], Dynamic,
-        "Heartbeat interval of a share group's members, in milliseconds.";
+        "Heartbeat interval in a share group.";
     "share.isolation.level" String Some("read_uncommitted"), Allowed::OneOf(&["read_uncommitted", "read_committed"]), [], Dynamic,
-        "Whether a share group also gets the records of open and aborted transactions.";
+        "Whether records of open and aborted transactions are delivered.";
     "share.partition.max.record.locks" Int Some("2000"), Allowed::Range(100, 10_000), [], Dynamic,
-        "Most records of one partition that a share group's workers hold, or that wait for their dead letter.";
+        "Maximum records per share-partition that are acquired or await their dead letter.";
     "share.record.lock.duration.ms" Int Some("30000"), Allowed::Range(1_000, HOUR_MS), [], Dynamic,
-        "How long a worker of a share group holds a record, in milliseconds.";
+        "Duration of a record's acquisition lock.";
     "share.renew.acknowledge.enable" Boolean Some("true"), Allowed::Any, [], Dynamic,
-        "Whether a worker of a share group may renew its locks.";
+        "Whether members may renew acquisition locks.";
     "share.session.timeout.ms" Int Some("45000"), Allowed::Range(1_000, HOUR_MS), [], Dynamic,
-        "Time without a heartbeat after which a member is removed from a share group, in milliseconds.";
+        "Session timeout in a share group.";
     "thalweg.share.order" String Some("none"), Allowed::OneOf(&["none", "key"]), [], Dynamic,
-        "With key, a share group gets a record only when all earlier ones with its key are finished.";
+        "With key, a record waits until earlier records with its key are acknowledged or \
+         archived.";
     "thalweg.share.retry.backoff.ms" List Some(""), BACKOFFS, [], Dynamic,
-        "The waits before a share group's second and later deliveries of a record, in milliseconds; the last one repeats.";
+        "Delays before each redelivery of a record; the last delay repeats.";
     "thalweg.share.schedule" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Whether a share group gets a record only at the time in its header thalweg.deliver.at.";
+        "Whether records wait until the time in their header thalweg.deliver.at.";
 };
 
 pub(super) const BROKER: &[Definition] = configs! {
@@ -215,12 +217,12 @@ pub(super) const BROKER: &[Definition] = configs! {
     "connections.max.idle.ms" Long Some("600000"), Allowed::Range(1, LONG_MAX), [], ReadOnly,
         "Time after which an idle connection is closed, in milliseconds.";
     "connections.max.reauth.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), [], ReadOnly,
-        "Time after which a SASL connection must log in again, in milliseconds; 0 sets no limit. \
-         The setting sasl.session_ms changes it.";
+        "Time after which a SASL connection must re-authenticate, in milliseconds; 0 sets no \
+         limit. The setting sasl.session_ms changes it.";
     "controlled.shutdown.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether a broker transfers its partition leaderships before it shuts down.";
     "cordoned.log.dirs" List None, Allowed::Among(&["*"]), [], Dynamic,
-        "With *, the broker gets no new partitions but keeps its existing ones (KIP-1066).";
+        "With *, the broker gets no new partitions.";
     "default.replication.factor" Int Some("1"), Allowed::Range(1, 32_767), [], ReadOnly,
         "Default replication factor of new topics. Unless it is set, it depends on the number of brokers.";
     "delete.topic.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
@@ -228,8 +230,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "fetch.max.bytes" Int Some("57671680"), Allowed::Range(1024, INT_MAX), [], ReadOnly,
         "Maximum size of a fetch response, in bytes.";
     "follower.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Maximum rate at which each leader sends to this broker's out-of-sync replicas, in bytes \
-         per second; the throttled replicas need not be listed.";
+        "Bytes per second that each leader may send to this broker's out-of-sync replicas.";
     "group.consumer.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
@@ -261,28 +262,25 @@ pub(super) const BROKER: &[Definition] = configs! {
     "group.min.session.timeout.ms" Int Some("6000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Minimum session timeout that a classic group member may request, in milliseconds.";
     "leader.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Maximum total rate at which this broker sends to out-of-sync replicas, in bytes per \
-         second; the throttled replicas need not be listed.";
+        "Total bytes per second that this broker may send to out-of-sync replicas.";
     "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,
         "Security protocol of each listener.";
     "listeners" List None, Allowed::Any, [], ReadOnly,
         "The addresses that this node's Kafka listeners bind.";
     "log.cleaner.backoff.ms" Long Some("15000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "How long the cleaner pauses when no log is due, in milliseconds.";
+        "The cleaner's pause when no log needs compaction.";
     "log.cleaner.dedupe.buffer.size" Long Some("134217728"), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Most memory for the offset maps of all cleaner threads, in bytes; a key takes 24. Capped \
-         at the setting broker.tail_bytes_max.";
+        "Bytes for all offset maps, at 24 per key; capped at the setting broker.tail_bytes_max.";
     "log.cleaner.delete.retention.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config delete.retention.ms.";
     "log.cleaner.enable" Boolean Some("true"), Allowed::Any, [], ReadOnly,
         "Whether topics with cleanup.policy=compact are compacted.";
     "log.cleaner.io.buffer.load.factor" Double Some("0.9"), Allowed::Fraction(0.0, 1.0), [], Dynamic,
-        "How full an offset map may get; counts as at least 0.1 and at most 0.95.";
+        "How full an offset map may get (effectively 0.1 to 0.95).";
     "log.cleaner.io.buffer.size" Int Some("524288"), Allowed::Range(0, INT_MAX), [], Dynamic,
-        "Size of the cleaner's reads and writes, in bytes; counts as 4 KiB to 16 MiB.";
+        "Bytes per read or write (effectively 4 KiB to 16 MiB).";
     "log.cleaner.io.max.bytes.per.second" Double Some("1.7976931348623157E308"), Allowed::Any, [], Dynamic,
-        "Limit of the cleaner's reads and writes together, in bytes per second; 0 or less sets \
-         no limit.";
+        "Throttles the cleaner's reads and writes; 0 means no limit.";
     "log.cleaner.max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
         "Default of the topic config max.compaction.lag.ms.";
     "log.cleaner.min.cleanable.ratio" Double Some("0.5"), Allowed::Fraction(0.0, 1.0), [], Dynamic,
@@ -290,8 +288,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "log.cleaner.min.compaction.lag.ms" Long Some("0"), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Default of the topic config min.compaction.lag.ms.";
     "log.cleaner.threads" Int Some("1"), Allowed::Range(0, INT_MAX), [], Dynamic,
-        "Threads that compact topics, at most 16. Internal topics have one more. 0 stops all \
-         compaction.";
+        "Cleaner threads, capped at 16, plus one for internal topics; 0 stops all compaction.";
     "log.cleanup.policy" List Some("delete"), Allowed::Among(POLICIES), [], Dynamic,
         "Default of the topic config cleanup.policy.";
     "log.dirs" String None, Allowed::Any, [], ReadOnly,
@@ -370,13 +367,13 @@ pub(super) const BROKER: &[Definition] = configs! {
     "process.roles" List None, Allowed::Any, [], ReadOnly,
         "The role of this node: broker, coordinator or gateway. Only brokers store replicas.";
     "producer.id.expiration.ms" Int Some("86400000"), Allowed::Range(1, INT_MAX), [], Dynamic,
-        "Time after which the state of an inactive idempotent producer expires, in milliseconds.";
+        "Time until an inactive idempotent producer's state expires.";
     "remote.fetch.max.wait.ms" Int Some("500"), Allowed::Range(1, INT_MAX), [], Dynamic,
-        "Least time that a fetch with no other records waits for an archive, in milliseconds.";
+        "Minimum time that an otherwise empty fetch waits for remote records.";
     "remote.log.manager.copy.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
-        "Rate at which a broker uploads to archives, in bytes per second.";
+        "Throttles each broker's uploads to the bucket.";
     "remote.log.manager.fetch.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), [], Dynamic,
-        "Rate at which a broker reads archives, in bytes per second.";
+        "Throttles each broker's downloads from the bucket.";
     "replica.alter.log.dirs.io.max.bytes.per.second" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Accepted because Kafka's tools clear it after a reassignment; a broker has only one log \
          directory.";
@@ -384,41 +381,43 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Time after which a follower that has not caught up is removed from the in-sync replicas, \
          in milliseconds.";
     "replica.selector.class" String None, Allowed::OneOf(SELECTORS), [], Dynamic,
-        "With RackAwareReplicaSelector, consumers that set client.rack fetch from an in-sync \
-         replica in that rack; otherwise all consumers fetch from leaders.";
-    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
-    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
-    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
-    "sasl.login.refresh.buffer.seconds" Short Some("300"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
-    "sasl.login.refresh.min.period.seconds" Short Some("60"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
-    "sasl.login.refresh.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
-    "sasl.login.refresh.window.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, WITHOUT_LOGIN;
+        "With RackAwareReplicaSelector, consumers fetch from an in-sync replica in their \
+         client.rack.";
+    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
+    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
+    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
+    "sasl.login.refresh.buffer.seconds" Short Some("300"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
+    "sasl.login.refresh.min.period.seconds" Short Some("60"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
+    "sasl.login.refresh.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
+    "sasl.login.refresh.window.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
     "socket.request.max.bytes" Int Some("104857600"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum size of a request, in bytes.";
     "thalweg.backup.interval.ms" Long Some("300000"), Allowed::Range(100, LONG_MAX), [], AllBrokers,
-        "Time between two backups of a cluster with archives, in milliseconds.";
+        "Time between two backups.";
     "thalweg.backup.keep.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
-        "How long backups are kept, in milliseconds. The newest complete one is always kept.";
+        "How long backups are kept. The newest complete backup always stays.";
     "thalweg.delete.grace.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
-        "How long a deleted topic can be restored, in milliseconds. Needs the feature archive.version.";
+        "How long a deleted topic can be restored. Needs the feature archive.version.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,
         "Default of the topic config of the same name.";
     "thalweg.log.dir.lost" Boolean Some("false"), Allowed::Any, [], Dynamic,
-        "Set on one broker by thalweg cluster replace-broker: an empty log directory may join at its address, once.";
+        "Lets one empty log directory join at this broker's address. Set by thalweg cluster \
+         replace-broker.";
     "thalweg.remote.storage.default" Boolean Some("false"), Allowed::Any, [], AllBrokers,
-        "Writes remote.storage.enable=true into each new topic that can have an archive.";
+        "Whether new topics get remote.storage.enable=true.";
     "thalweg.scrub.bytes.per.second" Long Some("8388608"), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Rate at which the scrubber reads all segments, in bytes per second; 0 switches that off.";
+        "The scrubber's read rate; 0 turns its passes off.";
     "thalweg.scrub.interval.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), [], Dynamic,
-        "Time between the starts of two passes of the scrubber, in milliseconds.";
+        "How often a scrubber pass starts.";
     "thalweg.sweep.interval.ms" Long Some("21600000"), Allowed::Range(100, LONG_MAX), [], AllBrokers,
-        "Time between two sweeps of garbage from the bucket, in milliseconds.";
+        "How often the bucket is garbage-collected.";
     "thalweg.trace.slow.ms" Long Some("-1"), Allowed::Range(-1, LONG_MAX), [], Dynamic,
-        "Log the stages of acknowledgements and flushes that take at least this many milliseconds; -1 switches that off.";
+        "Logs the stages of acknowledgements and flushes that take this long; -1 turns tracing \
+         off.";
     "transaction.max.timeout.ms" Int Some("900000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum transaction timeout that a producer may request, in milliseconds.";
     "transaction.partition.verification.enable" Boolean Some("true"), Allowed::Only("true", ALWAYS_VERIFIED), [], Dynamic,
-        "Always true: a partition accepts a transaction's first batch only after its coordinator confirms it.";
+        "Partitions always verify new transactions with the coordinator.";
     "transaction.state.log.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
         "Partition count of __transaction_state, which is created on first use.";
     "transaction.state.log.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,
@@ -427,5 +426,5 @@ pub(super) const BROKER: &[Definition] = configs! {
     "transactional.id.expiration.ms" Int Some("604800000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Time after which a transactional id without a transaction expires, in milliseconds.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,
-        "Always false: an unclean leader election requires an explicit command for each partition.";
+        "Only an operator's command starts an unclean leader election.";
 };

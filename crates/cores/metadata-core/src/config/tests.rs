@@ -1,5 +1,7 @@
 //! The catalogue against itself, and values at the edges of their ranges.
 
+mod reference;
+
 use thalweg_types::{ClusterId, CompressionType, Durability, NodeId, TopicId, TopicName, Uuid};
 
 use super::*;
