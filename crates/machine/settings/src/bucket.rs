@@ -1,4 +1,4 @@
-//! The bucket for archives and backups. Text that is not set is empty.
+//! The bucket for tiered storage and backups. Text that is not set is empty.
 
 use serde::Deserialize;
 
@@ -13,7 +13,7 @@ pub struct Bucket {
     pub cache_bytes: usize,
 }
 
-/// Where a bucket's keys come from.
+/// Where a bucket's credentials come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum BucketCredentials {

@@ -7,6 +7,7 @@ mod keys;
 use std::fmt;
 
 pub use keys::KEYS;
+pub(crate) use keys::UNBOUNDED;
 
 /// A process that reads settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,9 +31,9 @@ pub struct Key {
     pub default: Default,
     /// One or two sentences for the reference.
     pub doc: &'static str,
-    /// The broker config of Kafka that this key sets: what admin clients are shown, and what topics take their defaults from.
+    /// The Kafka broker config that this key sets. Admin clients see it, and topics take their defaults from it.
     pub broker_config: Option<&'static str>,
-    /// Only for services that are processes of their own: in one process nobody asks.
+    /// Whether `standalone` ignores the key.
     pub in_cluster_only: bool,
 }
 

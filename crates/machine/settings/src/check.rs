@@ -124,14 +124,14 @@ pub(crate) fn allowed(kind: Kind) -> String {
         Kind::PemFile => "the path of a PEM file".to_owned(),
         Kind::Secret => "`file:PATH` or `env:NAME`, never the secret itself".to_owned(),
         Kind::Location => "a path, or an https address without a password".to_owned(),
-        Kind::Url => "an address without keys or parameters".to_owned(),
-        Kind::KeysFile => "the path of a file, never the keys themselves".to_owned(),
+        Kind::Url => "a URL without credentials or parameters".to_owned(),
+        Kind::KeysFile => "a path, never the credentials themselves".to_owned(),
         Kind::Networks => "IP addresses or networks, such as 10.0.0.7,172.18.0.0/16".to_owned(),
         Kind::Origins => {
             "origins without a path, such as https://shop.example,http://localhost:3000".to_owned()
         }
         Kind::Text => "one line of text".to_owned(),
-        Kind::Texts => "texts on one line".to_owned(),
+        Kind::Texts => "a comma-separated list on one line".to_owned(),
         Kind::Protocol => "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned(),
         Kind::Listeners => {
             "listeners such as `outside=SSL://0.0.0.0:9094@kafka.example.com:9094`".to_owned()
@@ -226,7 +226,7 @@ fn text_fits(kind: Kind, text: &str) -> bool {
     }
 }
 
-/// As a browser sends it, or as its address bar shows it. A wildcard would let every site use its visitors' logins.
+/// As a browser sends it, or as its address bar shows it. A wildcard would let every site use its visitors' credentials.
 fn is_origin(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));

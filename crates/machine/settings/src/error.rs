@@ -15,9 +15,9 @@ pub enum Problem {
     /// No key is called this.
     #[error("unknown key `{key}` ({origin}){}", nearest.map(|near| format!("; did you mean `{near}`?")).unwrap_or_default())]
     UnknownKey { key: String, origin: Source, nearest: Option<&'static str> },
-    /// Kafka reads this from each node's file. Here all nodes must decide alike.
+    /// Kafka reads this from each node's file. Here it is cluster metadata, so that all nodes decide alike.
     #[error(
-        "`allow.everyone.if.no.acl.found` ({0}) is not a setting of one node: remove it, and run \
+        "`allow.everyone.if.no.acl.found` ({0}) applies to the whole cluster: remove it, and run \
          `thalweg acl mode --allow-everyone-if-no-acl-found true`"
     )]
     AllowEveryone(Source),

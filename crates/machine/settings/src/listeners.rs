@@ -142,7 +142,7 @@ impl Settings {
         let mut problems = Vec::new();
         if self.tls.certificate_file.is_none() {
             let reason = format!(
-                "the listener `{name}` uses TLS; `thalweg security init` makes a certificate"
+                "the listener `{name}` uses TLS; `thalweg security init` creates a certificate"
             );
             problems.push(Problem::Needed { key: "tls.certificate_file", reason });
         }
@@ -182,7 +182,8 @@ impl FromStr for Protocol {
             "SSL" => Ok(Self::Ssl),
             "SASL_PLAINTEXT" => Ok(Self::SaslPlaintext),
             "SASL_SSL" => Ok(Self::SaslSsl),
-            _ => Err("the protocol is PLAINTEXT, SSL for TLS, or either after SASL_".to_owned()),
+            _ => Err("the protocol must be PLAINTEXT, SASL_PLAINTEXT, SASL_SSL, or SSL for TLS"
+                .to_owned()),
         }
     }
 }
@@ -224,7 +225,7 @@ fn listener(text: &str) -> Result<KafkaListener, String> {
     let name = name.trim().to_lowercase();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
-        return Err(format!("a name has 1 to {NAME_BYTES_MAX} letters, digits, '_' and '-'"));
+        return Err(format!("a name must have 1 to {NAME_BYTES_MAX} letters, digits, '_' or '-'"));
     }
     if RESERVED.contains(&name.as_str()) {
         return Err(format!("the name `{name}` is reserved"));

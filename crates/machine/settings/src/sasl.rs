@@ -57,7 +57,10 @@ impl Tokens {
             ("sasl.token.name_claim", self.name_claim.is_empty()),
         ];
         let missing = needed.into_iter().filter(|(_, is_empty)| *is_empty && self.keys.is_some());
-        missing.map(|(key, _)| Problem::Needed { key, reason: "`sasl.token.keys` is".to_owned() })
+        missing.map(|(key, _)| Problem::Needed {
+            key,
+            reason: "`sasl.token.keys` needs it".to_owned(),
+        })
     }
 }
 

@@ -93,19 +93,19 @@ impl Settings {
             Protocol::SaslSsl => None,
             Protocol::Ssl if self.tls.is_client_certificate_required => None,
             Protocol::Ssl | Protocol::Plaintext => {
-                Some("connect without logging in, and do everything unless rules forbid it")
+                Some("connect without authenticating, and do everything that ACLs do not forbid")
             }
             Protocol::SaslPlaintext => Some("read and alter the traffic of its clients"),
         }
     }
 
-    /// What keeps `service` from starting with these settings.
+    /// The problems that keep `service` from starting with these settings.
     pub(crate) fn security_problems(&self, service: Service) -> Vec<Problem> {
         let Security { internal, nodes_file, open, .. } = &self.security;
         let is_node = !matches!(service, Service::Standalone | Service::Edge);
         let mut problems = Vec::new();
         if is_node && *internal != InternalTls::Off && nodes_file.is_none() {
-            let reason = "`security.internal` is on; `thalweg security init` makes the file";
+            let reason = "`security.internal` is on; `thalweg security init` creates the file";
             problems
                 .push(Problem::Needed { key: "security.nodes_file", reason: reason.to_owned() });
         }

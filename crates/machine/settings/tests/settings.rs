@@ -349,7 +349,7 @@ fn every_default_lies_within_its_own_range() {
     }
 }
 
-/// Run with `UPDATE_DOCS=1` to write the reference anew.
+/// Run with `UPDATE_DOCS=1` to regenerate the reference.
 #[test]
 fn the_reference_in_the_documentation_is_the_catalogue() {
     const BEGIN: &str = "<!-- keys: begin -->\n";

@@ -16,10 +16,9 @@ const SEGMENT_BYTES_MAX: i64 = i32::MAX as i64;
 const BATCH_BYTES_MAX: i64 = thalweg_types::BATCH_BYTES_MAX as i64;
 
 /// Limits without a technical bound end here, so that sums of a few of them cannot overflow.
-const UNBOUNDED: i64 = i64::MAX / 16;
+pub(crate) const UNBOUNDED: i64 = i64::MAX / 16;
 
-const PROTOCOL: &str = "[Security](../guides/security.md) at `address`: SSL turns on TLS, and \
-                        SASL makes clients log in.";
+const PROTOCOL: &str = "The listener's [security protocol](../guides/security.md).";
 const LISTENERS: &str = "Further [listeners](../guides/security.md#several-listeners), comma-separated. The \
                          advertised address follows the `@` and is optional.";
 
@@ -43,15 +42,16 @@ pub const KEYS: &[Key] = &[
         "bucket.url",
         Kind::Url,
         Default::Text(""),
-        "Where archives and backups are kept: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, \
-         `az://CONTAINER/PREFIX` or a directory. All brokers must name the same one. Empty means \
-         none, or for `standalone` the folder `bucket` in its data directory.",
+        "The bucket for tiered storage and backups: `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX`, \
+         `az://CONTAINER/PREFIX` or a directory. All brokers must name the same bucket. Empty \
+         means none, but `standalone` then uses the folder `bucket` in its data directory.",
     ),
     Key::new(
         "bucket.endpoint",
         Kind::Url,
         Default::Text(""),
-        "The bucket's server, such as `https://s3.example.com:9000`. Empty means the cloud's own.",
+        "The object store's server, such as `https://s3.example.com:9000`. Empty means the cloud \
+         provider's default.",
     ),
     Key::new(
         "bucket.region",
@@ -63,8 +63,8 @@ pub const KEYS: &[Key] = &[
         "bucket.credentials",
         Kind::Choice(&["file", "environment", "instance"]),
         Default::Text("file"),
-        "Where the bucket's keys come from. No other place is tried. `instance` is the identity \
-         that the cloud gives the machine or pod, and only it asks the cloud's metadata address.",
+        "The only source of the bucket's credentials. `instance` is the cloud identity of the \
+         machine or pod; no other choice contacts the cloud's metadata address.",
     ),
     Key::new(
         "bucket.credentials_file",
@@ -78,14 +78,14 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         16 * MIB,
         UNBOUNDED,
-        "Memory for what a broker reads from the bucket, including what it reads ahead.",
+        "Memory for records that a broker reads from the bucket, including read-ahead.",
     )
     .within_memory(8),
     Key::new(
         "operations.address",
         Kind::Address,
         Default::Text("127.0.0.1:8080"),
-        "Address of the HTTP listener with `/metrics`, `/healthz` and `/readyz`.",
+        "Address of the HTTP listener, which serves `/metrics`, `/healthz` and `/readyz`.",
     ),
     Key::new("operations.protocol", Kind::Protocol, Default::Text("PLAINTEXT"), PROTOCOL),
     Key::new(
@@ -117,13 +117,15 @@ pub const KEYS: &[Key] = &[
         "tls.key_file",
         Kind::PemFile,
         Default::Text(""),
-        "Its private key, not encrypted. Empty means that the key is in the certificate's file.",
+        "The certificate's unencrypted private key. Empty means that the key is in the \
+         certificate's file.",
     ),
     Key::new(
         "tls.client_ca_file",
         Kind::PemFile,
         Default::Text(""),
-        "Roots that may sign client certificates. Empty means that clients are not asked for one.",
+        "CA bundle (Kafka: truststore) for client certificates. Empty means that clients are not \
+         asked for a certificate.",
     ),
     Key::new(
         "tls.client_certificate",
@@ -136,7 +138,7 @@ pub const KEYS: &[Key] = &[
         30 * SECOND_MS,
         100,
         HOUR_MS,
-        "How often the files are read again. Changes apply to new connections.",
+        "How often the TLS files are reloaded. Changes apply to new connections.",
     ),
     Key::new(
         "tls.principal_mapping_rules",
@@ -149,23 +151,24 @@ pub const KEYS: &[Key] = &[
         "sasl.mechanisms",
         Kind::Choices(&["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN", "OAUTHBEARER"]),
         Default::Text("SCRAM-SHA-256,SCRAM-SHA-512,PLAIN,OAUTHBEARER"),
-        "How clients may log in. PLAIN includes `Basic` over gRPC and HTTP. OAUTHBEARER includes \
-         `Bearer`, and needs `sasl.token.keys`.",
+        "How clients may authenticate. PLAIN includes `Basic` over gRPC and HTTP. OAUTHBEARER \
+         includes `Bearer`, and needs `sasl.token.keys`.",
     ),
     Key::integer(
         "sasl.session_ms",
         0,
         0,
         365 * DAY_MS,
-        "Time after which a Kafka connection must log in again. 0 means only when its token or \
-         certificate expires.",
+        "Time after which a Kafka connection must re-authenticate. With 0, it must do so only \
+         when its token or certificate expires.",
     )
     .sets("connections.max.reauth.ms"),
     Key::new(
         "sasl.allow_cleartext",
         Kind::Boolean,
         Default::Boolean(false),
-        "Accept passwords and tokens from other machines without TLS. SCRAM logins send neither.",
+        "Whether passwords and tokens are accepted from other machines without TLS. SCRAM sends \
+         neither.",
     ),
     Key::new(
         "sasl.token.keys",
@@ -178,15 +181,15 @@ pub const KEYS: &[Key] = &[
         "sasl.token.ca_file",
         Kind::PemFile,
         Default::Text(""),
-        "Roots that may sign the certificate of the keys' https server. Empty means the system's.",
+        "CA bundle for the HTTPS server of `sasl.token.keys`. Empty means the system's CAs.",
     ),
     Key::integer(
         "sasl.token.refresh_interval_ms",
         HOUR_MS,
         100,
         DAY_MS,
-        "How often the keys are read again. A token with an unknown key also causes a read, at \
-         most every 10 seconds.",
+        "How often the issuer's keys are reloaded. A token with an unknown key also causes a \
+         reload, at most once a second. A failed reload is retried after 10 seconds.",
     ),
     Key::new(
         "sasl.token.issuer",
@@ -198,13 +201,13 @@ pub const KEYS: &[Key] = &[
         "sasl.token.audience",
         Kind::Texts,
         Default::Text(""),
-        "Comma-separated names, of which a token's `aud` must have one.",
+        "Comma-separated audiences. A token's `aud` must contain one of them.",
     ),
     Key::new(
         "sasl.token.name_claim",
         Kind::Text,
         Default::Text("sub"),
-        "The claim that holds the user's name. Dots lead into nested objects.",
+        "The claim that holds the user's name. Dots select nested claims.",
     ),
     Key::new(
         "sasl.token.groups_claim",
@@ -224,45 +227,46 @@ pub const KEYS: &[Key] = &[
         "security.internal",
         Kind::Choice(&["off", "migrate", "require"]),
         Default::Text("off"),
-        "[Mutual TLS between nodes](../guides/security.md#secure-the-nodes). `migrate` also works with \
-         nodes that have none.",
+        "[Mutual TLS between nodes](../guides/security.md#secure-the-nodes). With `migrate`, a \
+         node also works with nodes that do not use TLS yet.",
     )
     .in_cluster_only(),
     Key::new(
         "security.nodes_file",
         Kind::PemFile,
         Default::Text(""),
-        "Roots of all roles, each after a line such as `role: broker`.",
+        "The CA certificates of all roles, each after a line such as `role: broker`.",
     )
     .in_cluster_only(),
     Key::new(
         "security.certificate_file",
         Kind::PemFile,
         Default::Text(""),
-        "The root of this node's role, or a certificate for this node alone. Empty means \
-         `ROLE.pem` beside `nodes_file`.",
+        "The CA certificate of this node's role, or a certificate for this node alone. Empty \
+         means `ROLE.pem` beside `nodes_file`.",
     )
     .in_cluster_only(),
     Key::new(
         "security.key_file",
         Kind::PemFile,
         Default::Text(""),
-        "Its private key, not encrypted. Empty means that the key is in the certificate's file.",
+        "The certificate's unencrypted private key. Empty means that the key is in the \
+         certificate's file.",
     )
     .in_cluster_only(),
     Key::new(
         "security.open",
         Kind::Choice(&["warn", "refuse", "accept"]),
         Default::Text("warn"),
-        "What the start does about a listener beyond loopback that \
-         [strangers can use](../guides/security.md#open-listeners).",
+        "What a node does at startup if [unauthenticated clients can \
+         use](../guides/security.md#open-listeners) a listener that is not on loopback.",
     ),
     Key::new(
         "security.first_user",
         Kind::Secret,
         Default::Text(""),
-        "Where a controller finds `NAME:PASSWORD` of an admin. It [adds that user](../guides/security.md#the-first-user) \
-         if none has this name.",
+        "Where a controller reads the `NAME:PASSWORD` of an admin. It [creates that \
+         user](../guides/security.md#the-first-user) if the name does not exist.",
     ),
     Key::new(
         "controller.node_id",
@@ -276,9 +280,9 @@ pub const KEYS: &[Key] = &[
         "controller.voters",
         Kind::Voters,
         Default::Required,
-        "Voting controllers as comma-separated `id@host:port`, with addresses that the others can \
-         reach. Use the same list on every controller. Once formed, the quorum stores its own \
-         membership and uses this list only to locate members.",
+        "The voting controllers, with addresses that the others can reach. Use the same list on \
+         every controller. Once formed, the quorum stores its own membership and uses this list \
+         only to locate members.",
     )
     .in_cluster_only(),
     Key::new(
@@ -307,26 +311,26 @@ pub const KEYS: &[Key] = &[
         "controller.balance.leaders",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether the active controller automatically moves leadership back to the preferred \
-         leaders, while all replicas are in sync. A cluster that was created by release 0.3.0 or \
-         earlier does so only if this is set.",
+        "Whether the active controller moves leadership back to the preferred leaders while all \
+         replicas are in sync. [Upgraded clusters](../guides/upgrading.md) may default to \
+         `false`.",
     )
     .sets("auto.leader.rebalance.enable"),
     Key::new(
         "controller.balance.replicas",
         Kind::Boolean,
         Default::Boolean(false),
-        "Whether the active controller automatically balances replicas across brokers, including \
-         new ones. The broker config `leader.replication.throttled.rate` throttles the moves. No \
-         move starts while a replica is out of sync or a partition has no leader.",
+        "Whether the active controller reassigns partitions to balance all brokers, including new \
+         ones. The broker config `leader.replication.throttled.rate` throttles the reassignments. \
+         None starts while a replica is out of sync or a partition has no leader.",
     ),
     Key::integer(
         "controller.balance.moves_max",
         10,
         1,
         10_000,
-        "`controller.balance.replicas` starts no more reassignments while this many are in \
-         progress, including manual ones.",
+        "Automatic balancing starts no reassignment while this many are in progress, including \
+         manual ones.",
     ),
     Key::integer(
         "controller.balance.interval_ms",
@@ -349,8 +353,8 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         30 * DAY_MS,
-        "After SIGTERM, how long the broker goes on serving while another broker stops or replicas \
-         of its partitions are out of sync. SIGINT or a second signal ends the wait.",
+        "How long the broker keeps serving after SIGTERM while another broker is stopping or \
+         replicas of its partitions are out of sync. SIGINT or a second signal ends the wait.",
     )
     .in_cluster_only(),
     Key::new(
@@ -358,9 +362,8 @@ pub const KEYS: &[Key] = &[
         Kind::Boolean,
         Default::Boolean(false),
         "Whether a broker with an empty data directory may join, as a new node, at the address of \
-         a broker that still has replicas. Set it for one start, only if the old disk is \
-         permanently lost. Otherwise the controller rejects the broker, because the disk may only \
-         be unmounted.",
+         a broker that still has replicas. Set it for one start, and only if the old disk is \
+         permanently lost rather than unmounted.",
     )
     .in_cluster_only(),
     Key::new(
@@ -419,8 +422,8 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         32_767,
-        "Default replication factor for new topics. With 0 it is 3, or the number of brokers if \
-         there are fewer; in a cluster that was created by release 0.3.0 or earlier it is 1.",
+        "Default replication factor for new topics. 0 means 3, or the number of brokers if there \
+         are fewer. In [upgraded clusters](../guides/upgrading.md) it may mean 1.",
     )
     .sets("default.replication.factor"),
     Key::integer(
@@ -428,8 +431,7 @@ pub const KEYS: &[Key] = &[
         50,
         1,
         10_000,
-        "Number of partitions of `__consumer_offsets`, which stores groups and their offsets and \
-         is created on first use. The partitions are divided among the coordinators.",
+        "Number of partitions of `__consumer_offsets`, which is created on first use.",
     )
     .sets("offsets.topic.num.partitions"),
     Key::integer(
@@ -446,8 +448,7 @@ pub const KEYS: &[Key] = &[
         50,
         1,
         10_000,
-        "Number of partitions of `__transaction_state`, which stores transactional ids and is \
-         created on first use. The partitions are divided among the coordinators.",
+        "Number of partitions of `__transaction_state`, which is created on first use.",
     )
     .sets("transaction.state.log.num.partitions"),
     Key::integer(
@@ -463,7 +464,7 @@ pub const KEYS: &[Key] = &[
         "broker.auto_create_topics",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether an unknown topic is created when a Kafka client requests it and allows automatic \
+        "Whether this node creates an unknown topic for a Kafka client that allows automatic \
          creation.",
     )
     .sets("auto.create.topics.enable"),
@@ -472,8 +473,8 @@ pub const KEYS: &[Key] = &[
         256 * MIB,
         4 * MIB,
         UNBOUNDED,
-        "Memory for the newest records of all partitions, until they are in segments. After that \
-         they use 1/16 of it.",
+        "Memory for the newest records of all partitions. Records that are already in segments \
+         use at most 1/16 of it.",
     )
     .within_memory(8),
     Key::integer(
@@ -481,8 +482,8 @@ pub const KEYS: &[Key] = &[
         512 * MIB,
         0,
         UNBOUNDED,
-        "Memory for records that were read from disk, for consumers of a backlog. It holds what is \
-         read ahead and what a slower consumer is about to reach, and is released when idle.",
+        "Memory for records that lagging consumers read from disk. It holds read-ahead and \
+         records that a slower consumer will soon reach, and is released when idle.",
     )
     .within_memory(16),
     Key::integer(
@@ -490,8 +491,8 @@ pub const KEYS: &[Key] = &[
         32 * 1024 * MIB,
         0,
         128 * 1024 * MIB,
-        "Free memory for the records that were written last, for consumers that fall behind. The \
-         kernel takes it back when it is needed elsewhere, as it does the page cache.",
+        "How much free memory may cache recent records for lagging consumers. The kernel reclaims \
+         it when needed, like the page cache.",
     )
     .within_memory(2),
     Key::integer(
@@ -499,8 +500,8 @@ pub const KEYS: &[Key] = &[
         -1,
         -1,
         UNBOUNDED,
-        "Log the stages of acknowledgements and flushes that take at least this long. -1 switches \
-         that off.",
+        "The broker logs the stages of acknowledgements and flushes that take at least this long. \
+         -1 turns tracing off.",
     )
     .sets("thalweg.trace.slow.ms"),
     Key::integer(
@@ -691,8 +692,7 @@ pub const KEYS: &[Key] = &[
         "broker.log.timestamp_type",
         Kind::Choice(&["CreateTime", "LogAppendTime"]),
         Default::Text("CreateTime"),
-        "Whether record timestamps are set by the producer (`CreateTime`) or the broker \
-         (`LogAppendTime`).",
+        "Whether the producer or the broker sets record timestamps.",
     )
     .sets("log.message.timestamp.type"),
     Key::integer(
@@ -707,7 +707,8 @@ pub const KEYS: &[Key] = &[
         "broker.cleaner.enable",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether this broker compacts logs. Without it, `__consumer_offsets` grows without limit.",
+        "Whether this broker compacts logs. Without compaction, `__consumer_offsets` grows \
+         without limit.",
     )
     .sets("log.cleaner.enable"),
     Key::integer(
@@ -715,7 +716,7 @@ pub const KEYS: &[Key] = &[
         1,
         0,
         16,
-        "Threads that compact topics. Internal topics have one more. 0 stops all compaction.",
+        "Number of log cleaner threads, plus one for internal topics. 0 stops all compaction.",
     )
     .sets("log.cleaner.threads"),
     Key::integer(
@@ -723,7 +724,7 @@ pub const KEYS: &[Key] = &[
         15 * SECOND_MS,
         0,
         DAY_MS,
-        "How long the cleaner pauses when no log is due.",
+        "How long the cleaner pauses when no log needs compaction.",
     )
     .sets("log.cleaner.backoff.ms"),
     Key::integer(
@@ -738,7 +739,7 @@ pub const KEYS: &[Key] = &[
         "broker.cleaner.map_load_factor",
         Kind::Fraction,
         Default::Text("0.9"),
-        "How full an offset map may get. Counts as at least 0.1 and at most 0.95.",
+        "How full an offset map may get. The value is clamped to 0.1 to 0.95.",
     )
     .sets("log.cleaner.io.buffer.load.factor"),
     Key::integer(
@@ -754,14 +755,14 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         UNBOUNDED,
-        "Limit of the cleaner's reads and writes together. 0 means no limit.",
+        "Throttles the cleaner's reads and writes together. 0 means no limit.",
     )
     .sets("log.cleaner.io.max.bytes.per.second"),
     Key::new(
         "broker.cleaner.dirty_ratio_min",
         Kind::Fraction,
         Default::Text("0.5"),
-        "Share of a log that must be uncompacted before it is compacted again.",
+        "A log is compacted when this fraction of it is dirty.",
     )
     .sets("log.cleaner.min.cleanable.ratio"),
     Key::integer(
@@ -801,7 +802,7 @@ pub const KEYS: &[Key] = &[
         8 * MIB,
         0,
         UNBOUNDED,
-        "Read rate of those passes. 0 switches them off; `thalweg topic scrub` still works.",
+        "The scrubber's read rate. 0 turns its passes off; `thalweg topic scrub` still works.",
     )
     .sets("thalweg.scrub.bytes.per.second"),
     Key::integer(
@@ -824,9 +825,9 @@ pub const KEYS: &[Key] = &[
         128 * KIB,
         -1,
         UNBOUNDED,
-        "A partition with 1/16 of the broker's bytes, and at least this many in an average flush, \
-         is flushed in its segment and so written only once. On a saturated disk, smaller ones are too. \
-         -1 sends everything through the journal.",
+        "A partition bypasses the journal, and so is written only once, if it receives 1/16 of \
+         the broker's bytes and its average flush is at least this large. On a saturated disk, \
+         smaller partitions bypass it too. -1 sends everything through the journal.",
     ),
     Key::new(
         "gateway.rack",
@@ -848,7 +849,7 @@ pub const KEYS: &[Key] = &[
         9 * SECOND_MS,
         1000,
         HOUR_MS,
-        "How long the gateway's session stays valid after its last acknowledged heartbeat. Keep it \
+        "How long this node's session stays valid after its last acknowledged heartbeat. Keep it \
          at or below the controllers' `broker.session_timeout_ms`.",
     )
     .in_cluster_only(),
@@ -856,8 +857,8 @@ pub const KEYS: &[Key] = &[
         "gateway.auto_create_topics",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether an unknown topic is created when a Kafka client requests it from this gateway and \
-         allows automatic creation.",
+        "Whether this node creates an unknown topic for a Kafka client that allows automatic \
+         creation.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -865,7 +866,7 @@ pub const KEYS: &[Key] = &[
         55 * MIB,
         KIB,
         i32::MAX as i64,
-        "Maximum size of a Kafka fetch response. The first batch is returned even if it is larger.",
+        "Maximum size of a fetch response. The first batch is returned even if it is larger.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -881,8 +882,8 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         HOUR_MS,
-        "After SIGTERM, how long the gateway goes on serving while it reports that it is not ready, \
-         so that a load balancer can drop it first. SIGINT or a second signal ends the wait.",
+        "How long the gateway keeps serving after SIGTERM while it reports that it is not ready, \
+         so that a load balancer can remove it first. SIGINT or a second signal ends the wait.",
     )
     .in_cluster_only(),
     Key::new(
@@ -907,15 +908,16 @@ pub const KEYS: &[Key] = &[
         "gateway.http.origins",
         Kind::Origins,
         Default::Text(""),
-        "Web sites whose pages may use the HTTP API (CORS), with all rights of their visitors.",
+        "Web sites whose pages may use the HTTP API (CORS), with all permissions of their \
+         visitors.",
     ),
     Key::integer(
         "gateway.http.requests_max",
         1024,
         1,
         1_000_000,
-        "Maximum concurrent requests of the HTTP API, and as many event streams again. Further \
-         ones get status 429. Each also counts against `gateway.grpc.calls_max`.",
+        "Maximum concurrent HTTP API requests and, separately, event streams. Further ones get \
+         status 429. Each also counts against `gateway.grpc.calls_max`.",
     ),
     Key::integer(
         "gateway.group_lag_interval_ms",
@@ -987,9 +989,7 @@ pub const KEYS: &[Key] = &[
         96 * MIB,
         64 * KIB,
         4 * GIB - 1,
-        "Memory for the requests of all connections, held until the brokers respond. At the limit, \
-         further requests wait in their sockets and are read in order. Usage can exceed the limit \
-         by one request of the maximum size.",
+        "Like `broker.kafka.request_bytes_max`. A request counts until the brokers respond.",
     )
     .within_memory(8)
     .in_cluster_only(),
@@ -1078,8 +1078,7 @@ pub const KEYS: &[Key] = &[
         "edge.kafka.gateways",
         Kind::Endpoints,
         Default::Text("gateway:9092"),
-        "Comma-separated addresses of the gateways' Kafka listeners. All addresses that a host \
-         name resolves to are used.",
+        "The gateways' Kafka listeners. All addresses that a host name resolves to are used.",
     )
     .in_cluster_only(),
     Key::new(
@@ -1093,23 +1092,21 @@ pub const KEYS: &[Key] = &[
         "edge.grpc.gateways",
         Kind::Endpoints,
         Default::Text("gateway:50051"),
-        "Comma-separated addresses of the gateways' gRPC listeners. All addresses that a host name \
-         resolves to are used.",
+        "The gateways' gRPC listeners, resolved like `edge.kafka.gateways`.",
     )
     .in_cluster_only(),
     Key::new(
         "edge.http.address",
         Kind::Address,
         Default::Text("127.0.0.1:8081"),
-        "Address at which the edge proxies the gateways' HTTP listeners (metrics and health).",
+        "Address at which the edge proxies the gateways' HTTP listeners.",
     )
     .in_cluster_only(),
     Key::new(
         "edge.http.gateways",
         Kind::Endpoints,
         Default::Text("gateway:8080"),
-        "Comma-separated addresses of the gateways' HTTP listeners (metrics and health). All \
-         addresses that a host name resolves to are used.",
+        "The gateways' HTTP listeners, resolved like `edge.kafka.gateways`.",
     )
     .in_cluster_only(),
     Key::integer(
@@ -1124,8 +1121,8 @@ pub const KEYS: &[Key] = &[
         "edge.proxy_header",
         Kind::Boolean,
         Default::Boolean(false),
-        "Send each client's address to the gateway in a PROXY v2 header. The \
-         gateways must list the edge in `gateway.proxy_from`.",
+        "Whether the edge sends each client's address in a PROXY v2 header. The gateways must \
+         list the edge in `gateway.proxy_from`.",
     )
     .in_cluster_only(),
     Key::new(
@@ -1147,15 +1144,15 @@ pub const KEYS: &[Key] = &[
         9 * SECOND_MS,
         1000,
         HOUR_MS,
-        "How long the coordinator's session stays valid after its last acknowledged heartbeat. \
-         Keep it at or below the controllers' `broker.session_timeout_ms`.",
+        "How long this node's session stays valid after its last acknowledged heartbeat. Keep it \
+         at or below the controllers' `broker.session_timeout_ms`.",
     ),
     Key::new(
         "coordinator.auto_create_topics",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether an unknown topic is created when a Kafka client requests it from this coordinator \
-         and allows automatic creation.",
+        "Whether this node creates an unknown topic for a Kafka client that allows automatic \
+         creation.",
     )
     .in_cluster_only(),
     Key::new(
@@ -1343,6 +1340,7 @@ pub const KEYS: &[Key] = &[
         1,
         10_000_000,
         "Maximum number of transactional ids in each partition of `__transaction_state`. At the \
-         limit, a new id replaces the one idle longest, if that is at least a minute.",
+         limit, a new id replaces the id that has been idle longest, provided that it has been \
+         idle for a minute.",
     ),
 ];
