@@ -1,4 +1,4 @@
-//! The client commands: what they share.
+//! The connection to a cluster, and the way from a command's outcome to an exit code.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -17,37 +17,16 @@ use tokio::runtime;
 use crate::arguments::values::Bootstrap;
 use crate::pipes;
 
-pub(crate) mod acl;
-pub(crate) mod audit;
-pub(crate) mod backup;
-pub(crate) mod cluster;
-pub(crate) mod config;
-pub(crate) mod consume;
-pub(crate) mod dlq;
-pub(crate) mod erase;
-pub(crate) mod group;
-pub(crate) mod health;
-pub(crate) mod manifest;
-pub(crate) mod output;
-pub(crate) mod produce;
-pub(crate) mod queue;
-pub(crate) mod quota;
-pub(crate) mod role;
-pub(crate) mod schema;
-pub(crate) mod topic;
-pub(crate) mod txn;
-pub(crate) mod user;
-
-mod authorization;
+mod credentials;
 mod failure;
-mod link;
+pub(crate) mod link;
 mod wrong_port;
 
-use authorization::Channel;
+pub(crate) use credentials::Channel;
 pub(crate) use failure::Failure;
 
 /// How long a topic just made may be without leaders before a command gives up on it.
-const LEADER_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(10);
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
 /// Runs a command to its end and turns the outcome into an exit code.
@@ -87,7 +66,7 @@ pub(crate) async fn while_read(
 }
 
 /// Names the coordinators whose `things` are missing from a list, and fails if there are any.
-fn all_coordinators_listed(
+pub(crate) fn all_coordinators_listed(
     things: &str,
     unreached: &[admin::UnreachedCoordinator],
 ) -> Result<(), Failure> {
@@ -105,7 +84,7 @@ fn all_coordinators_listed(
 /// The system as a client sees it.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
-    uri: String,
+    pub(crate) uri: String,
     channel: Channel,
     is_anonymous: bool,
 }

@@ -3,6 +3,7 @@
 use clap::CommandFactory as _;
 use thalweg_types::{Offset, Timestamp};
 
+use super::values::{Config, Delimiter, StartAt};
 use super::*;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
@@ -121,7 +122,7 @@ fn configs_take_times_and_sizes_with_units() {
 
 #[test]
 fn configs_belong_to_a_topic_a_broker_or_the_cluster() {
-    use super::config::{Config as Command, Resource};
+    use crate::commands::config::arguments::{Config as Command, Resource};
     let change = |line: &str| match parse(line).unwrap().command {
         super::Command::Config(Command::Set(change)) => change.settings(),
         other => panic!("{other:?}"),

@@ -6,7 +6,7 @@
 //! ```
 
 mod bridge;
-pub(super) mod direct;
+pub(crate) mod direct;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,9 +20,10 @@ use thalweg_types::access::{Operation, ResourceType};
 use thalweg_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
 pub(crate) use self::bridge::{Bridge, Writing};
+use super::{Failure, Server};
 use crate::arguments::Kafka;
 use crate::arguments::values::{Bootstrap, TopicPattern};
-use crate::client::{Failure, Server, topic};
+use crate::commands::topic;
 
 /// How many partitions each topic has.
 pub(crate) type PartitionCounts = BTreeMap<TopicName, usize>;

@@ -1,0 +1,197 @@
+//! `thalweg apply`, and the file of topics, configs, ACLs and quotas that it shares with `thalweg export`.
+//!
+//! ```text
+//!   gateway, kafka ──► Manifest ──► write ──► file ──► read ──► Manifest ─┐
+//!                          └─────────────────────────────────────────────┴─► plan ──► check ──► steps
+//! ```
+
+pub(crate) mod arguments;
+mod catalogue;
+mod check;
+mod defaults;
+pub(super) mod gateway;
+pub(super) mod kafka;
+mod loss;
+mod plan;
+mod read;
+mod rights;
+mod steps;
+pub(super) mod write;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+
+use serde_json::json;
+use thalweg_metadata_core::access::{Membership, QuotaEntity, QuotaKind, Rule};
+use thalweg_notation::hidden;
+use thalweg_types::{ErrorCode, TopicName};
+
+use self::plan::Step;
+use crate::arguments::OutputFormat;
+use crate::arguments::values::Bootstrap;
+use crate::client::{Failure, Server};
+use crate::output;
+use crate::pipes::Stdout;
+use arguments::{Apply, Section};
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// Values are spelled as the cluster stores them, so equal means unchanged.
+type Configs = BTreeMap<String, String>;
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Manifest {
+    /// For all brokers.
+    configs: Configs,
+    topics: BTreeMap<TopicName, Topic>,
+    /// Only those that have configs.
+    groups: BTreeMap<String, Configs>,
+    members: BTreeSet<Membership>,
+    rules: BTreeSet<Rule>,
+    pub(super) quotas: BTreeMap<(QuotaEntity, QuotaKind), f64>,
+    /// By subject; the global one has an empty name.
+    levels: BTreeMap<String, String>,
+}
+
+/// A count that a file leaves out is the cluster's default for a new topic, and stays as it is for others.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+struct Topic {
+    partitions: Option<u32>,
+    replication_factor: Option<u32>,
+    configs: Configs,
+}
+
+pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), Failure> {
+    let Apply { file, sections: only, dry_run, prune, accept_data_loss, output } = arguments;
+    let in_file = |reason| Failure::Usage(format!("{}: {reason}", file.display()));
+    let text = thalweg_settings::text::read(&file, FILE_BYTES_MAX)
+        .map_err(|error| in_file(error.to_string()))?;
+    let read::File { manifest: wanted, lines, warnings } = read::file(&text).map_err(in_file)?;
+    warnings.into_iter().for_each(|warning| warn(&in_file(warning).to_string()));
+    if prune && wanted == Manifest::default() {
+        return Err(in_file("it is empty, so --prune would remove everything".to_owned()));
+    }
+    // Reading a section takes a right, which the owner of a file without it need not have.
+    let mut sections = only.chosen();
+    // A file of release 0.3.0 has no groups, and must not take the queues' configs away.
+    let is_pruned = |section| section != Section::Groups || only.names(section);
+    sections.retain(|section| prune && is_pruned(*section) || wanted.has(*section));
+    let server = Server::at(bootstrap)?;
+    let present = gateway::manifest(&server, &sections).await?;
+    let of_topic = |name: &TopicName, reason: String| {
+        in_file(format!("line {}: topic {name}: {reason}; nothing was changed", lines[name]))
+    };
+    let archives = prune && archives_by_default(&server, &sections, &wanted).await?;
+    let mut steps = plan::steps(&present, &wanted, prune, archives)
+        .map_err(|(name, reason)| of_topic(&name, reason))?;
+    steps.retain(|step| sections.contains(&step.section()));
+    let check::Verdict { refused, mut forbidden } =
+        check::plan(&server, &present, &mut steps).await?;
+    // Whoever reviews a change needs its plan, and often may not carry it out.
+    if let Some((step, failure)) = forbidden.first().filter(|_| dry_run) {
+        let count = output::counted(forbidden.len(), "step");
+        warn(&format!(
+            "the plan is not fully checked: you may not take {count}, such as \"{step}\": {failure}"
+        ));
+        forbidden.clear();
+    }
+    if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {
+        return Err(match (failure, step.topic()) {
+            (Failure::Refused { error, .. }, Some(name)) => of_topic(name, error.to_string()),
+            (failure, _) => Failure::Incomplete(format!("{step}: {failure}; nothing was changed")),
+        });
+    }
+    let losing = steps.iter().filter(|step| step.may_lose_records());
+    let mut held = losing.filter(|_| !accept_data_loss);
+    let first_held = held.next();
+    run_steps(&server, &steps, dry_run || first_held.is_some(), output.format).await?;
+    let Some(step) = first_held else { return Ok(()) };
+    let count = output::counted(1 + held.count(), "step");
+    let reason = format!("{count} can delete records, such as \"{step}\"; add --accept-data-loss");
+    if dry_run {
+        warn(&reason);
+        return Ok(());
+    }
+    Err(Failure::Incomplete(format!("nothing was changed: {reason}")))
+}
+
+/// Whether new topics get an archive once `--prune` is done.
+async fn archives_by_default(
+    server: &Server,
+    sections: &[Section],
+    wanted: &Manifest,
+) -> Result<bool, Failure> {
+    let is_on = |manifest: &Manifest| {
+        manifest.configs.get(defaults::ARCHIVES).is_some_and(|it| it == "true")
+    };
+    if sections.contains(&Section::Configs) || !sections.contains(&Section::Topics) {
+        return Ok(is_on(wanted));
+    }
+    match gateway::manifest(server, &[Section::Configs]).await {
+        // In doubt, an archive stays.
+        Err(failure) if failure.is(ErrorCode::ClusterAuthorizationFailed) => Ok(true),
+        present => Ok(is_on(&present?)),
+    }
+}
+
+fn warn(text: &str) {
+    eprintln!("thalweg: {}", hidden::escaped(text, &[]));
+}
+
+/// Text names each step as it ends, so an interrupted run has told what it did.
+async fn run_steps(
+    server: &Server,
+    steps: &[Step],
+    is_plan: bool,
+    format: OutputFormat,
+) -> Result<(), Failure> {
+    let (mut facts, mut failure) = (Vec::new(), None);
+    for (done, step) in steps.iter().enumerate() {
+        let result = match (is_plan, &failure) {
+            (true, _) => "planned",
+            (false, Some(_)) => "skipped",
+            (false, None) => match steps::take(server, step).await {
+                Ok(()) => "done",
+                Err(cause) => {
+                    let progress = format!("{done} of {} steps are done", steps.len());
+                    failure = Some(Failure::Incomplete(format!("{step}: {cause}; {progress}")));
+                    "failed"
+                }
+            },
+        };
+        if format == OutputFormat::Table {
+            let line = hidden::escaped(&step.to_string(), &[]);
+            // A full disk under the output must not stop the run half way.
+            writeln!(Stdout, "{result:<8} {line}").ok();
+        }
+        facts.push(json!({ "step": step.to_string(), "result": result }));
+    }
+    let written = match format {
+        OutputFormat::Json => output::write_json(&facts),
+        OutputFormat::Table if steps.is_empty() => writeln!(Stdout, "nothing to change"),
+        OutputFormat::Table => Ok(()),
+    };
+    failure.map_or_else(|| Ok(written?), Err)
+}
+
+impl Manifest {
+    fn has(&self, section: Section) -> bool {
+        match section {
+            Section::Configs => !self.configs.is_empty(),
+            Section::Topics => !self.topics.is_empty(),
+            Section::Groups => !self.groups.is_empty(),
+            Section::Roles => !self.members.is_empty(),
+            Section::Rules => !self.rules.is_empty(),
+            Section::Quotas => !self.quotas.is_empty(),
+            Section::Compatibility => !self.levels.is_empty(),
+        }
+    }
+}
+
+/// In the order of the parts of a quota's entity on the wire. The inner `None` is the default.
+fn entity_of(names: [Option<Option<&str>>; 3]) -> Result<QuotaEntity, String> {
+    let parts = ENTITY_PARTS.into_iter().zip(names).filter_map(|(part, name)| Some((part, name?)));
+    QuotaEntity::from_parts(parts).map_err(|refusal| refusal.to_string())
+}
+
+const ENTITY_PARTS: [&str; 3] = [QuotaEntity::USER, QuotaEntity::CLIENT_ID, QuotaEntity::ADDRESS];

@@ -1,0 +1,64 @@
+//! The arguments of `thalweg apply`.
+
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+
+use crate::arguments::Output;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg apply cluster.toml --dry-run
+  thalweg apply cluster.toml --only rules --prune
+
+Nothing changes unless the whole file is valid. The steps then run in the order
+of the plan, and the first that fails ends the run.")]
+pub(crate) struct Apply {
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) sections: Sections,
+    /// Check the file and show the plan, but change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Also remove the topics, configs, members, rules, quotas and levels that the file lacks.
+    #[arg(long)]
+    pub(crate) prune: bool,
+    /// Let --prune delete topics and archives, and unset configs that keep records or backups. Records can be lost for good.
+    #[arg(long, requires = "prune")]
+    pub(crate) accept_data_loss: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Sections {
+    /// Only these sections, separated by commas [default: all].
+    #[arg(long, value_enum, value_delimiter = ',', ignore_case = true, value_name = "SECTIONS")]
+    only: Vec<Section>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Section {
+    /// The configs for all brokers.
+    Configs,
+    /// Topics, with their configs.
+    Topics,
+    /// The configs of groups, and so of queues.
+    Groups,
+    Roles,
+    Rules,
+    Quotas,
+    /// The compatibility levels of the schema registry.
+    Compatibility,
+}
+
+impl Sections {
+    pub(crate) fn names(&self, section: Section) -> bool {
+        self.only.contains(&section)
+    }
+
+    pub(crate) fn chosen(&self) -> Vec<Section> {
+        let all = Section::value_variants().iter().copied();
+        all.filter(|section| self.only.is_empty() || self.only.contains(section)).collect()
+    }
+}

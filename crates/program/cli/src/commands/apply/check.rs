@@ -1,0 +1,93 @@
+//! Whether a plan can be carried out, found before its first step.
+//!
+//! The cluster judges a call by its present state. What the earlier steps will have changed by then is added here.
+
+use std::collections::BTreeMap;
+
+use thalweg_metadata_core::ARCHIVE_VERSION;
+use thalweg_proto::admin::v1::DescribeFeaturesRequest;
+use thalweg_types::ErrorCode;
+
+use super::loss::ARCHIVE;
+use super::plan::{Difference, Step};
+use super::rights::Rehearsal;
+use super::{Configs, Manifest, defaults, steps};
+use crate::client::{Failure, Server};
+use crate::commands::config::arguments::Resource;
+
+#[derive(Default)]
+pub(super) struct Verdict {
+    /// The first step that cannot be taken by anybody, or not after the steps before it.
+    pub(super) refused: Option<(Step, Failure)>,
+    /// The steps for which the caller has no right, so that the cluster says nothing more about them.
+    pub(super) forbidden: Vec<(Step, Failure)>,
+}
+
+/// Also moves the steps that take the caller's own rights away to the end.
+pub(super) async fn plan(
+    server: &Server,
+    present: &Manifest,
+    plan: &mut Vec<Step>,
+) -> Result<Verdict, Failure> {
+    let mut verdict = Verdict::default();
+    if plan.is_empty() {
+        return Ok(verdict);
+    }
+    let features = server.admin().describe_features(DescribeFeaturesRequest {}).await;
+    let features = server.answer(features)?.features.into_iter();
+    let levels: BTreeMap<_, _> = features.map(|it| (it.name, it.level)).collect();
+    let mut inherited = Configs::new();
+    for step in plan.iter() {
+        match steps::check(server, &inheriting(step, present, &inherited)).await {
+            Ok(()) => {}
+            Err(failure) if is_forbidden(&failure) => {
+                verdict.forbidden.push((step.clone(), failure))
+            }
+            Err(failure) => {
+                return Ok(Verdict { refused: Some((step.clone(), failure)), ..verdict });
+            }
+        }
+        if let Step::AlterConfigs(Resource::AllBrokers, changes) = step {
+            inherited = defaults::inherited(changes);
+            if levels.get(ARCHIVE_VERSION).is_none_or(|level| *level == 0) {
+                inherited.remove(ARCHIVE);
+            }
+        }
+    }
+    if verdict.forbidden.is_empty() && plan.iter().any(Step::changes_rights) {
+        verdict.refused = Rehearsal::of(server, &levels).await?.run(plan).err().map(|it| *it);
+    }
+    Ok(verdict)
+}
+
+/// The step, with the defaults that will be new by then as the topic's own configs.
+fn inheriting(step: &Step, present: &Manifest, inherited: &Configs) -> Step {
+    let mut step = step.clone();
+    match &mut step {
+        Step::CreateTopic(_, topic) => {
+            topic.configs = inherited.clone().into_iter().chain(topic.configs.clone()).collect();
+        }
+        Step::AlterConfigs(Resource::Topic(name), changes) => {
+            let own = present.topics.get(name).map(|topic| &topic.configs);
+            for (key, value) in inherited.iter().filter(|(key, _)| *key != ARCHIVE) {
+                let to = Some(value.clone());
+                match changes.iter_mut().find(|change| change.key == *key) {
+                    Some(change) => change.to = change.to.take().or(to),
+                    None if own.is_some_and(|own| own.contains_key(key)) => {}
+                    None => changes.push(Difference { key: key.clone(), from: None, to }),
+                }
+            }
+        }
+        _ => {}
+    }
+    step
+}
+
+fn is_forbidden(failure: &Failure) -> bool {
+    use ErrorCode::{
+        ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+    };
+    [ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed]
+        .into_iter()
+        .any(|code| failure.is(code))
+}

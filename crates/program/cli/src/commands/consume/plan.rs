@@ -1,0 +1,184 @@
+//! Which partitions are read, from where, and up to where.
+//!
+//! A partition without a leader must not hold up the others, so it is planned when it has one.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use futures_util::stream::LocalBoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use thalweg_client::admin::OffsetSpec;
+use thalweg_notation::start_of_last;
+use thalweg_types::{IsolationLevel, Offset, PartitionIndex, TopicPartition};
+use tokio::time::{Instant, sleep};
+
+use super::arguments::Isolation;
+use super::reading::{Ranges, Reading, Source};
+use crate::arguments::values::StartAt;
+use crate::client::link::{Link, PartitionCounts, Partitions};
+use crate::client::{Failure, LEADER_WAIT};
+
+/// Partitions whose last records are looked for at the same time.
+const SEARCHES_IN_FLIGHT_MAX: usize = 16;
+
+const LEADER_POLL: Duration = Duration::from_millis(250);
+
+/// A topic that was just created has no leaders for a moment, which is no news.
+const UNTOLD_WAIT: Duration = Duration::from_secs(1);
+
+type Offsets = BTreeMap<TopicPartition, Offset>;
+
+/// The ranges of the partitions that had no leader, as they get one. Without `--follow`, it fails if some stay without.
+pub(super) type Late<'a> = LocalBoxStream<'a, Result<Ranges, Failure>>;
+
+pub(super) async fn make<'a>(
+    source: Source<'a>,
+    link: &'a Link,
+) -> Result<(Ranges, Late<'a>), Failure> {
+    let since = Instant::now();
+    let (waiting, led): (Partitions, Partitions) =
+        wanted(source, &link.topics)?.into_iter().partition(|at| link.leaderless.contains(at));
+    let late = stream::try_unfold(waiting, move |waiting| async move {
+        if waiting.is_empty() {
+            return Ok(None);
+        }
+        let rest = wait_for_a_leader(link, &waiting, since, source.arguments.follow).await?;
+        Ok(Some((ranges(source, &waiting - &rest).await?, rest)))
+    });
+    Ok((ranges(source, led).await?, late.fuse().boxed_local()))
+}
+
+/// Returns the partitions that still have none.
+async fn wait_for_a_leader(
+    link: &Link,
+    waiting: &Partitions,
+    since: Instant,
+    is_patient: bool,
+) -> Result<Partitions, Failure> {
+    let names = waiting.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let mut is_told = false;
+    loop {
+        let rest = link.still_leaderless(waiting).await?;
+        if rest.len() < waiting.len() {
+            return Ok(rest);
+        }
+        if !is_patient && since.elapsed() > LEADER_WAIT {
+            return Err(Failure::Incomplete(format!(
+                "no leader, so nothing was read from {names}"
+            )));
+        }
+        if since.elapsed() > UNTOLD_WAIT && !std::mem::replace(&mut is_told, true) {
+            eprintln!("thalweg: waiting for a leader of {names}");
+        }
+        sleep(LEADER_POLL).await;
+    }
+}
+
+fn wanted(source: Source<'_>, topics: &PartitionCounts) -> Result<Partitions, Failure> {
+    let arguments = source.arguments;
+    let mut wanted = Partitions::new();
+    for (topic, count) in topics {
+        let known: Vec<i32> = (0..).take(*count).collect();
+        if let Some(absent) = arguments.partitions.iter().find(|index| !known.contains(index)) {
+            return Err(Failure::Usage(format!("topic {topic} has no partition {absent}")));
+        }
+        let indexes = if arguments.partitions.is_empty() { &known } else { &arguments.partitions };
+        let at = |index: &i32| TopicPartition {
+            topic: topic.clone(),
+            partition: PartitionIndex(*index),
+        };
+        wanted.extend(indexes.iter().map(at));
+    }
+    Ok(wanted)
+}
+
+async fn ranges(source: Source<'_>, partitions: Partitions) -> Result<Ranges, Failure> {
+    let (arguments, wanted) = (source.arguments, Vec::from_iter(partitions));
+    if wanted.is_empty() {
+        return Ok(Ranges::new());
+    }
+    let starts = find(source, &wanted, arguments.from).await?;
+    let mut ends = Vec::new();
+    for end in (!arguments.follow).then_some(StartAt::Latest).into_iter().chain(arguments.until) {
+        ends.push(find(source, &wanted, end).await?);
+    }
+    let range = |(partition, start)| {
+        let end = ends.iter().filter_map(|ends| ends.get(&partition)).min();
+        (partition, start..end.copied().unwrap_or(Offset::MAX))
+    };
+    Ok(starts.into_iter().map(range).collect())
+}
+
+async fn find(
+    source: Source<'_>,
+    partitions: &[TopicPartition],
+    position: StartAt,
+) -> Result<Offsets, Failure> {
+    match position {
+        StartAt::Offset(offset) => {
+            Ok(partitions.iter().map(|partition| (partition.clone(), offset)).collect())
+        }
+        StartAt::Earliest => list_all(source, partitions, OffsetSpec::Earliest).await,
+        StartAt::Latest => list_all(source, partitions, OffsetSpec::Latest).await,
+        StartAt::Timestamp(time) => {
+            // Where no record is that young yet, whatever comes next is.
+            let mut starts = list_all(source, partitions, OffsetSpec::Latest).await?;
+            starts.extend(list(source, partitions, OffsetSpec::Time(time)).await?);
+            Ok(starts)
+        }
+        StartAt::BeforeEnd(count) => {
+            let starts = list_all(source, partitions, OffsetSpec::Earliest).await?;
+            let ends = list_all(source, partitions, OffsetSpec::Latest).await?;
+            let from = |((partition, start), end): ((TopicPartition, Offset), Offset)| async move {
+                let read = |window| record_offsets(source, &partition, window);
+                let start = start_of_last(start..end, count, read).await?;
+                Ok((partition, start))
+            };
+            let searches = stream::iter(starts.into_iter().zip(ends.into_values())).map(from);
+            searches.buffered(SEARCHES_IN_FLIGHT_MAX).try_collect().await
+        }
+    }
+}
+
+/// The offsets in `window` at which a reader gets a record.
+async fn record_offsets(
+    source: Source<'_>,
+    partition: &TopicPartition,
+    window: Range<i64>,
+) -> Result<Vec<i64>, Failure> {
+    let range = Offset(window.start)..Offset(window.end);
+    let mut reading = Reading::open(source, Ranges::from([(partition.clone(), range)])).await?;
+    let mut offsets = Vec::new();
+    while let Some(records) = reading.next().await? {
+        offsets.extend(records.iter().map(|record| record.offset.0));
+    }
+    Ok(offsets)
+}
+
+/// For an offset that every partition has.
+async fn list_all(
+    source: Source<'_>,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> Result<Offsets, Failure> {
+    let found = list(source, partitions, spec).await?;
+    match partitions.iter().find(|partition| !found.contains_key(partition)) {
+        Some(absent) => Err(Failure::Protocol(format!("no offset for {absent}"))),
+        None => Ok(found),
+    }
+}
+
+async fn list(
+    source: Source<'_>,
+    partitions: &[TopicPartition],
+    spec: OffsetSpec,
+) -> Result<Offsets, Failure> {
+    let isolation = match source.arguments.isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+    };
+    let wanted: Vec<_> = partitions.iter().map(|at| (at.clone(), spec)).collect();
+    let listed = source.client.admin().list_offsets(&wanted, isolation).await.all()?;
+    Ok(listed.into_iter().filter_map(|(at, found)| Some((at, found?.offset))).collect())
+}

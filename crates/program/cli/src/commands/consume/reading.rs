@@ -1,0 +1,106 @@
+//! Reads a range of offsets in each of some partitions, and notices when all are done.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use thalweg_client::{Client, Consumer, Position, Record};
+use thalweg_types::{Offset, TopicPartition};
+use tokio::time::timeout;
+
+use super::arguments::Consume;
+use crate::client::Failure;
+
+/// A range may end in markers or gaps, which no poll returns. After this long without records, the positions are checked.
+const QUIET: Duration = Duration::from_millis(20);
+
+/// A range that ends at [`Offset::MAX`] goes on for ever.
+pub(super) type Ranges = BTreeMap<TopicPartition, Range<Offset>>;
+
+/// The cluster, as the command's arguments want it read.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) client: &'a Client,
+    pub(super) arguments: &'a Consume,
+}
+
+pub(super) struct Reading {
+    consumer: Consumer,
+    /// What is left of the partitions that are not done.
+    ranges: Ranges,
+}
+
+pub(super) fn has_offsets(ranges: &Ranges) -> bool {
+    ranges.values().any(|range| !range.is_empty())
+}
+
+impl Reading {
+    /// At least one range must not be empty.
+    pub(super) async fn open(source: Source<'_>, mut ranges: Ranges) -> Result<Self, Failure> {
+        ranges.retain(|_, range| !range.is_empty());
+        let from: Vec<_> =
+            ranges.iter().map(|(at, range)| (at.clone(), Position::Offset(range.start))).collect();
+        let reader = super::configured(source.client.reader(), source.arguments)?;
+        let consumer = reader.set("auto.offset.reset", "none")?.partitions(&from).build().await?;
+        Ok(Self { consumer, ranges })
+    }
+
+    /// Goes on where it is, with these partitions too.
+    pub(super) async fn add(
+        &mut self,
+        source: Source<'_>,
+        mut ranges: Ranges,
+    ) -> Result<(), Failure> {
+        if has_offsets(&ranges) {
+            ranges.append(&mut self.ranges);
+            *self = Self::open(source, ranges).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.ranges.is_empty()
+    }
+
+    /// The next records within their ranges. `None` when every range is done.
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Record>>, Failure> {
+        while !self.is_done() {
+            if self.ranges.values().all(|range| range.end == Offset::MAX) {
+                let records = self.consumer.poll().await?;
+                return Ok(Some(self.within_ranges(records)));
+            }
+            match timeout(QUIET, self.consumer.poll()).await {
+                Ok(records) => return Ok(Some(self.within_ranges(records?))),
+                Err(_) => self.check_positions().await?,
+            }
+        }
+        Ok(None)
+    }
+
+    fn within_ranges(&mut self, records: impl IntoIterator<Item = Record>) -> Vec<Record> {
+        let wanted = records.into_iter().filter(|record| {
+            let Some(range) = self.ranges.get_mut(&record.partition) else { return false };
+            range.start = Offset(record.offset.0 + 1);
+            let end = range.end;
+            if range.is_empty() {
+                self.finish(&record.partition);
+            }
+            record.offset < end
+        });
+        wanted.collect()
+    }
+
+    async fn check_positions(&mut self) -> Result<(), Failure> {
+        for (partition, range) in self.ranges.clone() {
+            if self.consumer.control().position(&partition).await? >= range.end {
+                self.finish(&partition);
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self, partition: &TopicPartition) {
+        self.ranges.remove(partition);
+        self.consumer.control().pause(std::slice::from_ref(partition));
+    }
+}

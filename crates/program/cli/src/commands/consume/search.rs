@@ -1,0 +1,142 @@
+//! Reading with a filter: the gateway searches, and sends only what matches.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_rpc::CLIENT_ID_HEADER;
+use thalweg_types::ErrorCode;
+use tokio::time::{Instant, sleep};
+use tonic::metadata::MetadataValue;
+
+use super::arguments::{Consume, Filter, Isolation};
+use super::plan::Late;
+use super::printer::Printer;
+use super::reading::Ranges;
+use crate::client::{Failure, Server};
+use crate::output;
+
+const RECORDS_PER_CALL: u64 = 100_000;
+const BYTES_PER_CALL: u32 = 16 << 20;
+const WAIT_MS: u32 = 5000;
+
+/// How long a search goes on without progress while leaders or gateways change.
+const RETRY_TIME_MAX: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) fn filter(filter: &Filter) -> Option<proto::RecordFilter> {
+    let Filter { expression, contains, with_key } = filter;
+    (expression.is_some() || contains.is_some() || with_key.is_some()).then(|| {
+        proto::RecordFilter {
+            expression: expression.clone().unwrap_or_default(),
+            contains: contains.clone().unwrap_or_default(),
+            key: with_key.clone().map(|key| key.bytes.into()),
+            or_decoded_key: with_key.as_ref().is_some_and(|key| key.is_text),
+        }
+    })
+}
+
+pub(super) async fn run(
+    server: &Server,
+    arguments: &Consume,
+    filter: proto::RecordFilter,
+    plan: Ranges,
+    mut late: Late<'_>,
+) -> Result<(), Failure> {
+    let isolation = match arguments.isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+    };
+    let mut request = proto::SearchRequest {
+        ranges: on_the_wire(plan).collect(),
+        filter: Some(filter),
+        max_records: arguments.count.unwrap_or(u64::MAX).clamp(1, RECORDS_PER_CALL) as u32,
+        max_bytes: BYTES_PER_CALL,
+        max_wait_ms: WAIT_MS,
+        isolation_level: isolation.into(),
+        rack: arguments.rack.clone().unwrap_or_default(),
+        ..Default::default()
+    };
+    let (mut printer, mut undecided) = (Printer::begin(arguments, Some(server))?, 0);
+    while !printer.has_enough() {
+        let is_done = request.ranges.is_empty();
+        let page = tokio::select! {
+            biased;
+            Some(ranges) = late.next(), if arguments.follow || is_done => {
+                request.ranges.extend(on_the_wire(ranges?));
+                continue;
+            }
+            page = next_page(server, &request), if !is_done => page?,
+            else => break,
+        };
+        for found in &page.records {
+            if let Some(record) = found.record.as_ref().filter(|_| !printer.has_enough()) {
+                printer.print((&found.topic, found.partition), &record.into())?;
+            }
+        }
+        printer.flush()?;
+        if undecided == 0 && page.undecided_records > 0 {
+            let reason = thalweg_notation::hidden::escaped(&page.undecided_reason, &[]);
+            eprintln!(
+                "thalweg: a record does not match, because the expression has no result: {reason}"
+            );
+        }
+        undecided += page.undecided_records;
+        request.ranges = page.remaining;
+    }
+    if undecided > 1 {
+        eprintln!(
+            "thalweg: the expression had no result for {}",
+            output::counted(undecided, "record")
+        );
+    }
+    Ok(())
+}
+
+fn on_the_wire(ranges: Ranges) -> impl Iterator<Item = proto::SearchRange> {
+    ranges.into_iter().map(|(at, offsets)| proto::SearchRange {
+        topic: at.topic.to_string(),
+        partition: at.partition.0,
+        start_offset: offsets.start.0,
+        end_offset: Some(offsets.end.0),
+        error: None,
+    })
+}
+
+/// A partition that fails stays among the remaining ranges, so it is tried again with the next page.
+pub(crate) async fn next_page(
+    server: &Server,
+    request: &proto::SearchRequest,
+) -> Result<proto::SearchResponse, Failure> {
+    let mut client = server.consumer();
+    let until = Instant::now() + RETRY_TIME_MAX;
+    loop {
+        let mut call = tonic::Request::new(request.clone());
+        call.metadata_mut().insert(CLIENT_ID_HEADER, MetadataValue::from_static(super::CLIENT_ID));
+        let failure = match client.search(call).await.map(tonic::Response::into_inner) {
+            Ok(page) if page.searched_offsets > 0 => return Ok(page),
+            Ok(page) => match page.remaining.iter().find_map(|it| Some((it, it.error.clone()?))) {
+                Some((range, error)) => {
+                    Failure::refused(format!("{}-{}", range.topic, range.partition), error)
+                }
+                None => return Ok(page),
+            },
+            Err(status) => server.failed(status),
+        };
+        match &failure {
+            Failure::Refused { error, .. } if error.code == ErrorCode::InvalidRequest => {
+                return Err(Failure::Usage(error.message.clone()));
+            }
+            // However low the quota is, it ends.
+            _ if failure.is(ErrorCode::ThrottlingQuotaExceeded) => {}
+            _ if Instant::now() >= until || failure.is(ErrorCode::UnknownTopicOrPartition) => {
+                return Err(failure);
+            }
+            Failure::Refused { error, .. } if error.retriable => {}
+            Failure::Unreachable { .. } => {}
+            _ => return Err(failure),
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}

@@ -1,0 +1,103 @@
+//! Committed offsets as a file: `thalweg group offsets` writes one, and `thalweg group reset --to-file` reads it.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use thalweg_proto::consumer::v1::CommittedOffsetsRequest;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_types::TopicName;
+
+use super::names;
+use crate::client::{Failure, Server};
+use crate::pipes::Stdout;
+
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// By topic and partition.
+pub(super) type Offsets = BTreeMap<(String, i32), i64>;
+
+/// In the format of `kafka-consumer-groups --export`.
+pub(super) async fn print(server: &Server, group: &str) -> Result<(), Failure> {
+    let offsets = of_group(server, group).await?;
+    let mut out = io::BufWriter::new(Stdout);
+    for ((topic, partition), offset) in offsets {
+        writeln!(out, "{topic},{partition},{offset}")?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Fails if there are none: an empty file or copy would look like a saved position.
+pub(super) async fn of_group(server: &Server, group: &str) -> Result<Offsets, Failure> {
+    let group_id = group.to_owned();
+    let request =
+        CommittedOffsetsRequest { group_id, partitions: Vec::new(), require_stable: true };
+    let mut client =
+        ConsumerClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let (mut offsets, group) = (Offsets::new(), names::shown(group));
+    for one in server.answer(client.committed_offsets(request).await)?.offsets {
+        if let Some(error) = one.error {
+            return Err(Failure::refused(format!("group {group}"), error));
+        }
+        offsets.extend(one.offset.map(|offset| ((one.topic, one.partition), offset)));
+    }
+    match offsets.is_empty() {
+        true => Err(Failure::Incomplete(format!("group {group} has no committed offsets"))),
+        false => Ok(offsets),
+    }
+}
+
+pub(super) fn of_file(path: &Path) -> Result<Offsets, Failure> {
+    let text =
+        thalweg_settings::text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+    let offsets = text.and_then(|text| parse(&text));
+    offsets.map_err(|reason| Failure::Usage(format!("{}: {reason}", path.display())))
+}
+
+/// Commas are Kafka's separator, and spaces rpk's. A spreadsheet may save semicolons, tabs, quotes and a heading.
+fn parse(text: &str) -> Result<Offsets, String> {
+    let mut offsets = Offsets::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let fields = line.split(|c: char| c.is_whitespace() || matches!(c, ',' | ';' | '"'));
+        let fields: Vec<_> = fields.filter(|field| !field.is_empty()).collect();
+        if fields.is_empty() || fields.join(",").eq_ignore_ascii_case("topic,partition,offset") {
+            continue;
+        }
+        let (name, offset) = position(&fields)
+            .ok_or_else(|| format!("line {number}: expected TOPIC,PARTITION,OFFSET"))?;
+        if offsets.insert(name, offset).is_some_and(|earlier| earlier != offset) {
+            return Err(format!("line {number}: this partition has another offset further up"));
+        }
+    }
+    if offsets.is_empty() { Err("it has no offsets".to_owned()) } else { Ok(offsets) }
+}
+
+fn position(fields: &[&str]) -> Option<((String, i32), i64)> {
+    let [topic, partition, offset] = fields else { return None };
+    let (partition, offset) = (partition.parse().ok()?, offset.parse().ok()?);
+    let name = (TopicName::new(topic).ok()?.to_string(), partition);
+    (partition >= 0 && offset >= 0).then_some((name, offset))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_other_tools_give_the_same_offsets_and_mistakes_name_their_line() {
+        let clean = parse("a,0,5\nb.c,1,7\n").unwrap();
+        for saved in
+            ["a 0 5\r\n\r\nb.c\t1\t7", "Topic;Partition;Offset\n\"a\";0;5\n b.c ; 1 ; 7 \n;;\n"]
+        {
+            assert_eq!(parse(saved).unwrap(), clean, "{saved:?}");
+        }
+        for wrong in ["a,0", "a,0,5,6", "a,0,-1", "a,0,1.2E+12", "a/b,0,1", "a,0,6"] {
+            assert!(
+                parse(&format!("a,0,5\n{wrong}")).unwrap_err().starts_with("line 2"),
+                "{wrong}"
+            );
+        }
+        assert!(parse("\n").is_err());
+    }
+}

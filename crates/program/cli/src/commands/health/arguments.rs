@@ -1,0 +1,29 @@
+//! The arguments of `thalweg health`.
+
+use std::net::SocketAddr;
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg health
+  thalweg health --http-address 127.0.0.1:8281 --live")]
+pub(crate) struct Health {
+    /// Address of the process's HTTP listener.
+    #[arg(
+        long,
+        env = "THALWEG__OPERATIONS__ADDRESS",
+        value_name = "ADDRESS",
+        default_value = "127.0.0.1:8080"
+    )]
+    pub(crate) http_address: SocketAddr,
+    /// Check liveness instead of readiness.
+    #[arg(long)]
+    pub(crate) live: bool,
+    /// Once the process has been ready, ignore what other nodes can cause, such as a lost quorum.
+    #[arg(long, conflicts_with = "live")]
+    pub(crate) local: bool,
+    /// Seconds to wait for the response.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=60))]
+    pub(crate) timeout: u32,
+}

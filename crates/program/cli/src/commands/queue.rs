@@ -1,0 +1,173 @@
+//! `thalweg queue`: create, list, describe.
+
+pub(crate) mod arguments;
+mod create;
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+
+use serde::Serialize;
+use serde_json::json;
+use thalweg_proto::admin::v1 as proto;
+
+use crate::arguments::OutputFormat;
+use crate::arguments::values::Bootstrap;
+use crate::client::{Failure, Server, all_coordinators_listed};
+use crate::commands::config::arguments::Resource;
+use crate::commands::group::arguments::Type;
+use crate::commands::group::{lag, names};
+use crate::commands::{config, dlq, group};
+use crate::output;
+use crate::pipes::Stdout;
+use arguments::Queue;
+
+/// Counting dead letters means reading them, so it stops here.
+const LETTERS_COUNTED_MAX: u64 = 10_000;
+
+/// The configs that `describe` shows, by how their names begin.
+const CONFIG_PREFIXES: [&str; 3] = ["share.", "thalweg.share.", "errors.deadletterqueue."];
+
+/// Unfinished records, each in one state.
+#[derive(Default, Serialize)]
+struct Jobs {
+    waiting: i64,
+    held: i64,
+    delayed: i64,
+    /// Given up, and still without their letter.
+    dying: i64,
+}
+
+#[derive(Serialize)]
+struct Summary<'a> {
+    queue: &'a str,
+    topics: BTreeSet<&'a str>,
+    workers: usize,
+    #[serde(flatten)]
+    jobs: Jobs,
+    /// Letters that were neither sent back nor discarded. `None` without a dead-letter topic, or if it cannot be read.
+    dead: Option<u64>,
+}
+
+pub(crate) async fn run(bootstrap: &Bootstrap, command: Queue) -> Result<(), Failure> {
+    let server = Server::at(bootstrap)?;
+    match command {
+        Queue::Create(arguments) => create::run(&server, &arguments).await,
+        Queue::List(output) => list(&server, output.format).await,
+        Queue::Describe { name, output } => describe(&server, name, output.format).await,
+    }
+}
+
+async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
+    let listed = group::listed(server, &[], &[Type::Share]).await?;
+    let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
+    let lags = lag::of(server, &ids, false).await?;
+    let (mut summaries, mut failed) = (Vec::new(), 0);
+    for lag in &lags {
+        match Summary::of(server, lag).await {
+            Ok(summary) => summaries.push(summary),
+            Err(failure) => {
+                failed += 1;
+                eprintln!("thalweg: {failure}");
+            }
+        }
+    }
+    let rows = summaries.iter().map(Summary::row).collect();
+    output::write(format, &summaries, &Summary::HEADING, rows)?;
+    all_coordinators_listed("queues", &listed.unreached)?;
+    if failed == 0 { Ok(()) } else { Err(Failure::Partly { failed, asked: lags.len() }) }
+}
+
+async fn describe(server: &Server, name: String, format: OutputFormat) -> Result<(), Failure> {
+    let lag = lag::of(server, std::slice::from_ref(&name), false).await?.pop().unwrap_or_default();
+    let summary = Summary::of(server, &lag).await?;
+    let mut configs = configs(server, Resource::Group(name)).await?;
+    configs.retain(|it| CONFIG_PREFIXES.iter().any(|prefix| it.name.starts_with(prefix)));
+    let partitions = lag.partitions.iter().map(|row| (row, Jobs::of([row])));
+    if format == OutputFormat::Json {
+        let mut facts = json!(summary);
+        facts["configs"] = configs.iter().map(|it| (&it.name, it.value())).collect();
+        facts["partitions"] = partitions
+            .map(|(row, jobs)| {
+                let mut facts = json!(jobs);
+                (facts["topic"], facts["partition"]) = (json!(row.topic), json!(row.partition));
+                facts["oldest_ms"] = json!(row.lag_ms);
+                facts
+            })
+            .collect();
+        return Ok(output::write_json(&facts)?);
+    }
+    let partitions = partitions.map(|(row, Jobs { waiting, held, delayed, dying })| {
+        let counts = [row.partition.into(), waiting, held, delayed, dying].map(|it| it.to_string());
+        [std::slice::from_ref(&row.topic), &counts[..], &[output::age(row.lag_ms)]].concat()
+    });
+    let configs = configs.iter().map(|it| vec![it.name.clone(), names::shown(it.value())]);
+    let tables = [
+        output::table(&Summary::HEADING, vec![summary.row()]),
+        output::table(
+            &["topic", "partition", "waiting", "held", "delayed", "dying", "oldest"],
+            partitions.collect(),
+        ),
+        output::table(&["config", "value"], configs.collect()),
+    ];
+    Ok(writeln!(Stdout, "{}", tables.join("\n\n"))?)
+}
+
+async fn configs(server: &Server, of: Resource) -> Result<Vec<proto::DescribedConfig>, Failure> {
+    let described = config::described(server, std::slice::from_ref(&of)).await?.remove(0);
+    described.map_err(|error| Failure::Refused { what: of.to_string(), error })
+}
+
+impl Jobs {
+    /// A partition that no worker asks for has no live window, so all its unfinished records count as waiting.
+    fn of<'a>(partitions: impl IntoIterator<Item = &'a proto::PartitionLag>) -> Self {
+        let mut jobs = Self::default();
+        for row in partitions {
+            let window = row.queue.clone().unwrap_or_default();
+            let others = window.held_records + window.delayed_records + window.dying_records;
+            jobs.waiting += (row.lag_records() - others).max(0);
+            jobs.held += window.held_records;
+            jobs.delayed += window.delayed_records;
+            jobs.dying += window.dying_records;
+        }
+        jobs
+    }
+}
+
+impl<'a> Summary<'a> {
+    const HEADING: [&'static str; 8] =
+        ["queue", "topics", "workers", "waiting", "held", "delayed", "dying", "dead"];
+
+    async fn of(server: &Server, lag: &'a proto::GroupLag) -> Result<Self, Failure> {
+        let what = format!("queue {}", names::shown(&lag.group_id));
+        let mut errors = lag.error.iter().chain(lag.partitions.iter().flat_map(|row| &row.error));
+        if let Some(error) = errors.next().cloned() {
+            return Err(Failure::refused(what, error));
+        }
+        if lag.r#type() != proto::GroupType::Share {
+            return Err(Failure::Usage(format!("{what} is a consumer group")));
+        }
+        let mut dead = None;
+        if !lag.dead_letter_topic.is_empty() {
+            match dlq::count(server, &lag.group_id, LETTERS_COUNTED_MAX).await {
+                Ok(count) => dead = Some(count),
+                Err(failure) => eprintln!("thalweg: {what}: cannot count its dead jobs: {failure}"),
+            }
+        }
+        Ok(Self {
+            queue: &lag.group_id,
+            topics: lag.partitions.iter().map(|row| row.topic.as_str()).collect(),
+            workers: lag.members.len(),
+            jobs: Jobs::of(&lag.partitions),
+            dead,
+        })
+    }
+
+    fn row(&self) -> Vec<String> {
+        let Jobs { waiting, held, delayed, dying } = self.jobs;
+        let topics: Vec<_> = self.topics.iter().map(|topic| (*topic).to_owned()).collect();
+        let more = if self.dead == Some(LETTERS_COUNTED_MAX) { "+" } else { "" };
+        let names = [names::shown(self.queue), output::listed(&topics), self.workers.to_string()];
+        let counts = [waiting, held, delayed, dying].map(|count| count.to_string());
+        [&names[..], &counts, &[output::known(self.dead) + more]].concat()
+    }
+}

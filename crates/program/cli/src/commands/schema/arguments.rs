@@ -1,0 +1,206 @@
+//! `thalweg schema`: the schema registry.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand, value_parser};
+use thalweg_registry_core::{Level, Mode};
+use thalweg_schema::Format;
+
+use crate::arguments::Output;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Schema {
+    /// List the subjects, or the versions of one.
+    #[command(after_help = "Examples:
+  thalweg schema list
+  thalweg schema list orders-value --deleted")]
+    List {
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        subject: Option<String>,
+        /// Include what is soft-deleted.
+        #[arg(long)]
+        deleted: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Print a schema.
+    #[command(
+        disable_version_flag = true,
+        after_help = "Examples:
+  thalweg schema show orders-value --version 2
+  thalweg schema show --id 17 --output json"
+    )]
+    Show {
+        #[arg(required_unless_present = "id", value_parser = NonEmptyStringValueParser::new())]
+        subject: Option<String>,
+        /// Version of the subject [default: the latest].
+        #[arg(id = "number", long = "version", value_name = "NUMBER", value_parser = value_parser!(i32).range(1..))]
+        version: Option<i32>,
+        /// The id that records carry, instead of a subject.
+        #[arg(long, conflicts_with_all = ["subject", "number"])]
+        id: Option<i32>,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Register a schema as the next version of a subject, unless the subject has it.
+    #[command(after_help = "Examples:
+  thalweg schema add orders-value order.avsc
+  thalweg schema add orders-value order.proto --reference money.proto=money")]
+    Add {
+        #[command(flatten)]
+        candidate: Candidate,
+        /// An order without meaning, such as that of Protobuf's fields, makes no new version.
+        #[arg(long)]
+        normalize: bool,
+    },
+    /// Say whether a subject would accept a schema; exit with 1 if not.
+    #[command(after_help = "Example:
+  thalweg schema check orders-value order.avsc")]
+    Check(Candidate),
+    /// Delete a subject or one version. Records can still be decoded until that is permanent.
+    #[command(
+        disable_version_flag = true,
+        after_help = "Examples:
+  thalweg schema delete orders-value --version 1
+  thalweg schema delete orders-value --permanent"
+    )]
+    Delete {
+        subject: String,
+        /// Only this version [default: all].
+        #[arg(id = "number", long = "version", value_name = "NUMBER", value_parser = value_parser!(i32).range(1..))]
+        version: Option<i32>,
+        /// Remove what is soft-deleted for good.
+        #[arg(long)]
+        permanent: bool,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Show or set the compatibility level of a subject, or of all.
+    #[command(after_help = "Examples:
+  thalweg schema level
+  thalweg schema level orders-value --set full-transitive
+
+The levels are none, backward, forward and full. The last three compare with the
+latest version, and with -transitive behind them with every version.")]
+    Level(Setting<Level>),
+    /// Show or set whether a subject, or all, can change.
+    #[command(after_help = "Example:
+  thalweg schema mode --set readonly
+
+The modes are readwrite, readonly and import.")]
+    Mode(Setting<Mode>),
+    /// Show or set whether a subject, or all, ignore an order without meaning.
+    #[command(after_help = "Example:
+  thalweg schema normalize orders-value --set true")]
+    Normalize(Setting<bool>),
+    /// Keep new schemas from getting ids that records may carry already.
+    #[command(after_help = "Examples:
+  thalweg schema skip-ids
+  thalweg schema skip-ids --to 5000
+
+Run it after the registry has gone back in time unnoticed, as when old copies of
+all disks are put back. It cannot be undone.")]
+    SkipIds {
+        /// The last id to skip [default: one far beyond all that may have been lost].
+        #[arg(long, value_name = "ID", value_parser = value_parser!(i32).range(1..))]
+        to: Option<i32>,
+    },
+    /// Copy another registry, with its ids.
+    Import(Import),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Candidate {
+    pub(crate) subject: String,
+    /// The schema, or - for standard input.
+    pub(crate) file: PathBuf,
+    /// avro, protobuf or json [default: by the ending .avsc, .proto or .json].
+    #[arg(id = "type", long = "type", value_name = "TYPE", value_parser = format)]
+    pub(crate) format: Option<Format>,
+    /// A schema that this one calls NAME; may be repeated.
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
+    pub(crate) references: Vec<(String, Versioned)>,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Setting<T: FromStr<Err: Error + Send + Sync> + Clone + Send + Sync + 'static> {
+    /// Without one, it is what holds for subjects that have none of their own.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) subject: Option<String>,
+    /// The new value.
+    #[arg(long, value_name = "VALUE", value_parser = T::from_str)]
+    pub(crate) set: Option<T>,
+    /// Go back to the default.
+    #[arg(long, conflicts_with = "set")]
+    pub(crate) unset: bool,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  thalweg schema import --from http://old-registry:8081
+  thalweg schema import --from http://old-registry:8081 --finish
+
+It copies every version, soft-deleted ones too, with the configs and modes. Then
+it asks both registries the same questions, and lists what differs.
+Run it as often as you like. Until --finish, this registry takes no new schema,
+so that no id gets two meanings.")]
+pub(crate) struct Import {
+    /// Address of the other registry.
+    #[arg(long, value_name = "URL")]
+    pub(crate) from: String,
+    /// Log in there as this user.
+    #[arg(long, value_name = "NAME", requires = "from_password_file")]
+    pub(crate) from_user: Option<String>,
+    /// File with the password of --from-user.
+    #[arg(long, value_name = "FILE", requires = "from_user")]
+    pub(crate) from_password_file: Option<PathBuf>,
+    /// PEM file with the roots to trust there [default: the system's].
+    #[arg(long, value_name = "FILE")]
+    pub(crate) from_ca: Option<PathBuf>,
+    /// Afterwards, let this registry take new schemas. The other one must take none any more.
+    #[arg(long)]
+    pub(crate) finish: bool,
+    /// Import although this registry has schemas of its own. An id that is taken is refused.
+    #[arg(long)]
+    pub(crate) force: bool,
+    /// Copy schemas that have metadata without it, so that their records can be read.
+    #[arg(long)]
+    pub(crate) drop_metadata: bool,
+}
+
+/// A subject, and one of its versions or -1 for the latest.
+#[derive(Debug, Clone)]
+pub(crate) struct Versioned {
+    pub(crate) subject: String,
+    pub(crate) version: i32,
+}
+
+impl FromStr for Versioned {
+    type Err = Infallible;
+
+    fn from_str(text: &str) -> Result<Self, Infallible> {
+        let numbered = text
+            .rsplit_once(':')
+            .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
+        let (subject, version) = numbered.unwrap_or((text, -1));
+        Ok(Self { subject: subject.to_owned(), version })
+    }
+}
+
+fn format(text: &str) -> Result<Format, &'static str> {
+    Format::named(text.trim()).ok_or("expected avro, protobuf or json")
+}
+
+fn reference(text: &str) -> Result<(String, Versioned), &'static str> {
+    let (name, target) = text.split_once('=').ok_or("expected NAME=SUBJECT")?;
+    let Ok(target) = target.parse();
+    Ok((name.to_owned(), target))
+}

@@ -1,0 +1,219 @@
+//! `thalweg schema import`: copies another registry through its REST API, with its ids.
+//!
+//! ```text
+//!  read all ─► reserve its ids ─► versions ─► configs ─► compare both registries ─► modes
+//! ```
+
+mod compare;
+mod contents;
+mod foreign;
+
+use std::io::Write as _;
+
+use thalweg_notation::hidden;
+use thalweg_proto::registry::v1 as proto;
+use thalweg_registry_core::{Mode, check_subject};
+
+use super::arguments::Import;
+use crate::client::{Failure, Server};
+use crate::output;
+use crate::pipes::Stdout;
+use contents::{Contents, Version};
+use foreign::Foreign;
+
+/// Tells the user what did not arrive.
+#[derive(Default)]
+struct Report {
+    /// Of the things without which a program that worked there would not work here.
+    failure_count: usize,
+}
+
+pub(super) async fn run(server: &Server, arguments: Import) -> Result<(), Failure> {
+    let (foreign, mut report) = (&mut Foreign::new(&arguments)?, Report::default());
+    let contents = Contents::read(foreign).await.map_err(|failure| match failure {
+        Failure::Incomplete(why) => Failure::Incomplete(format!("{why}; nothing was changed")),
+        other => other,
+    })?;
+    let request = proto::DescribeSettingsRequest { subject: String::new(), with_all: true };
+    let present = server.answer(server.registry().describe_settings(request).await)?;
+    let is_repeated = present.effective.unwrap_or_default().mode != Mode::ReadWrite.to_string();
+    set_mode(server, "", Some(Mode::Import), arguments.force || is_repeated).await?;
+    // A subject's own mode would stand in the way.
+    for own in present.all.iter().filter(|it| !it.subject.is_empty() && !it.mode.is_empty()) {
+        if contents.settings.contains_key(&own.subject) {
+            set_mode(server, &own.subject, None, false).await?;
+        }
+    }
+    // Records also carry the ids of schemas that are left out, were deleted for good, or come after an interruption.
+    let mut reserved = Ok(());
+    if contents.id_max > 0 {
+        let request = proto::ReserveIdsRequest { max_id: contents.id_max };
+        reserved = refusal(server.answer(server.registry().reserve_ids(request).await).map(drop))?;
+    }
+
+    let (mut copied, mut added) = (Vec::new(), 0);
+    for version in &contents.versions {
+        let is_new = copy(server, version, arguments.drop_metadata).await;
+        if let Some(is_new) = report.check(&version.to_string(), is_new)? {
+            added += usize::from(is_new);
+            copied.push(version);
+        }
+    }
+    if let Err(why) = reserved
+        && copied.iter().map(|it| it.id).max().unwrap_or(0) < contents.id_max
+    {
+        report.fail(&format!("the ids up to {}", contents.id_max), &why);
+    }
+    copy_configs(server, &contents, &mut report).await?;
+    compare::run(server, foreign, &contents, &copied, &mut report).await?;
+
+    let is_finished = arguments.finish && report.failure_count == 0;
+    let failures_before_modes = report.failure_count;
+    copy_modes(server, &contents, is_finished, &mut report).await?;
+    let is_finished = is_finished && report.failure_count == failures_before_modes;
+    let mode = if is_finished { Mode::ReadWrite } else { Mode::ReadOnly };
+    set_mode(server, "", Some(mode), false).await?;
+    let total = output::counted(contents.versions.len() as u64, "version");
+    writeln!(Stdout, "{total} there, {added} copied now; this registry is {mode}")?;
+    match report.failure_count {
+        0 => Ok(()),
+        count => Err(Failure::Incomplete(format!(
+            "{count} could not be copied; to go on without them, run `thalweg schema mode --set readwrite`"
+        ))),
+    }
+}
+
+/// Whether it was new.
+async fn copy(server: &Server, found: &Version, drops_metadata: bool) -> Result<bool, Failure> {
+    let left_out =
+        Vec::from_iter(found.unsupported().filter(|name| !drops_metadata || *name != "metadata"));
+    if !left_out.is_empty() {
+        let cure =
+            if left_out == ["metadata"] { "; --drop-metadata copies it without" } else { "" };
+        let names = left_out.join(" and ");
+        return Err(Failure::Found(format!(
+            "it has {names}, which this registry does not support{cure}"
+        )));
+    }
+    let request = proto::RegisterSchemaRequest {
+        subject: found.subject.clone(),
+        schema: Some(found.schema()),
+        imported: Some(proto::SubjectVersion {
+            id: found.id,
+            version: found.version,
+            guid: found.guid.clone().unwrap_or_default(),
+            deleted: found.is_deleted,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    Ok(server.answer(server.registry().register_schema(request).await)?.added)
+}
+
+async fn copy_configs(
+    server: &Server,
+    contents: &Contents,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    for (subject, settings) in &contents.settings {
+        let what = format!("the config of {}", named(subject));
+        // Each has a call of its own, so that one that is refused does not take the other along.
+        let change = proto::AlterSettingsRequest { subject: subject.clone(), ..Default::default() };
+        let level = Some(settings.level.clone().unwrap_or_default());
+        let normalize = Some(settings.normalize.map(|it| it.to_string()).unwrap_or_default());
+        for (request, is_set) in [
+            (proto::AlterSettingsRequest { level, ..change.clone() }, settings.level.is_some()),
+            (proto::AlterSettingsRequest { normalize, ..change }, settings.normalize.is_some()),
+        ] {
+            // A subject that cannot exist here has nothing to unset.
+            if !is_set && !subject.is_empty() && check_subject(subject).is_err() {
+                continue;
+            }
+            if report
+                .check(&what, server.answer(server.registry().alter_settings(request).await))?
+                .is_none()
+            {
+                break;
+            }
+        }
+        if settings.normalize == Some(true) {
+            report.note(&what, "it has normalize, so schemas are normalized here too");
+        }
+        for name in settings.unsupported() {
+            report.fail(&what, &format!("it has {name}, which this registry does not support"));
+        }
+    }
+    for (alias, subject) in &contents.aliases {
+        report.fail(
+            alias,
+            &format!("it is an alias of {subject}, which this registry does not support"),
+        );
+    }
+    Ok(())
+}
+
+/// The global mode is not copied, because the other registry is usually read-only for the move.
+async fn copy_modes(
+    server: &Server,
+    contents: &Contents,
+    is_finished: bool,
+    report: &mut Report,
+) -> Result<(), Failure> {
+    for (subject, settings) in &contents.settings {
+        let Some(name) = &settings.mode else { continue };
+        let what = format!("the mode {name} of {}", named(subject));
+        match name.parse() {
+            Ok(Mode::ReadWrite) if subject.is_empty() || !is_finished => {}
+            _ if subject.is_empty() => report.note(&what, "it is not copied"),
+            // Any other would let the subject take a new schema too early.
+            Ok(mode) if is_finished || mode == Mode::ReadOnly => {
+                report.check(&what, set_mode(server, subject, Some(mode), true).await)?;
+            }
+            Ok(_) => report.note(&what, "only an import that finishes copies it"),
+            Err(_) => report.fail(&what, "this registry does not support it"),
+        }
+    }
+    Ok(())
+}
+
+async fn set_mode(
+    server: &Server,
+    subject: &str,
+    mode: Option<Mode>,
+    force: bool,
+) -> Result<(), Failure> {
+    let (subject, mode) =
+        (subject.to_owned(), Some(mode.map(|it| it.to_string()).unwrap_or_default()));
+    let request = proto::AlterSettingsRequest { subject, mode, force, ..Default::default() };
+    server.answer(server.registry().alter_settings(request).await).map(drop)
+}
+
+fn named(subject: &str) -> &str {
+    if subject.is_empty() { "all subjects" } else { subject }
+}
+
+/// The inner error is a refusal of one thing. Any other failure ends the import.
+fn refusal<T>(result: Result<T, Failure>) -> Result<Result<T, String>, Failure> {
+    match result {
+        Ok(it) => Ok(Ok(it)),
+        Err(Failure::Refused { error, .. }) if !error.retriable => Ok(Err(error.message)),
+        Err(Failure::Found(reason)) => Ok(Err(reason)),
+        Err(other) => Err(other),
+    }
+}
+
+impl Report {
+    fn note(&self, what: &str, reason: &str) {
+        eprintln!("thalweg: {}", hidden::escaped(&format!("{what}: {reason}"), &[]));
+    }
+
+    fn fail(&mut self, what: &str, reason: &str) {
+        self.note(what, reason);
+        self.failure_count += 1;
+    }
+
+    /// `None` if it was refused.
+    fn check<T>(&mut self, what: &str, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+        Ok(refusal(result)?.inspect_err(|reason| self.fail(what, reason)).ok())
+    }
+}

@@ -1,0 +1,69 @@
+//! `thalweg topic list --deleted` and `thalweg topic restore`.
+
+use serde_json::json;
+use thalweg_env::{Clock as _, SystemClock};
+use thalweg_proto::admin::v1 as proto;
+use thalweg_types::{Timestamp, TopicName};
+
+use super::PAGE;
+use crate::arguments::OutputFormat;
+use crate::client::{Failure, Server};
+use crate::output;
+
+/// All pages as one: by name, and the last deleted first.
+pub(crate) async fn listed(server: &Server) -> Result<Vec<proto::RestorableTopic>, Failure> {
+    let (mut topics, mut page_token) = (Vec::new(), String::new());
+    loop {
+        let request =
+            proto::ListDeletedTopicsRequest { page_size: PAGE, page_token: page_token.clone() };
+        let page = server.answer(server.admin().list_deleted_topics(request).await)?;
+        topics.extend(page.topics);
+        if page.next_page_token <= page_token {
+            break;
+        }
+        page_token = page.next_page_token;
+    }
+    topics.sort_by(|one, other| {
+        one.name.cmp(&other.name).then(other.deleted_at_ms.cmp(&one.deleted_at_ms))
+    });
+    Ok(topics)
+}
+
+pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
+    let (topics, now) = (listed(server).await?, SystemClock::new().now());
+    let fact = |topic: &proto::RestorableTopic| {
+        json!({
+            "name": topic.name,
+            "topic_id": topic.topic_id,
+            "partitions": topic.partition_count,
+            "replication_factor": topic.replication_factor,
+            "deleted_at_ms": topic.deleted_at_ms,
+        })
+    };
+    let facts: Vec<_> = topics.iter().map(fact).collect();
+    let row = |topic: proto::RestorableTopic| {
+        let age = output::age(Some(now.ms_since(Timestamp(topic.deleted_at_ms)).max(0)));
+        vec![topic.name, topic.partition_count.to_string(), format!("{age} ago"), topic.topic_id]
+    };
+    let heading = ["name", "partitions", "deleted", "topic id"];
+    Ok(output::write(format, &facts, &heading, topics.into_iter().map(row).collect())?)
+}
+
+pub(super) async fn restore(
+    server: &Server,
+    request: proto::RestoreTopicRequest,
+    format: OutputFormat,
+) -> Result<(), Failure> {
+    let proto::RestoreTopicResponse { name, topic_id } =
+        server.answer(server.admin().restore_topic(request).await)?;
+    let facts = json!({ "name": name, "topic_id": topic_id });
+    let row = vec![name, topic_id, "restored".to_owned()];
+    Ok(output::write(format, &facts, &["name", "topic id", "result"], vec![row])?)
+}
+
+/// The names of those topics that are not deleted.
+pub(super) async fn names_of(server: &Server, ids: &[String]) -> Result<Vec<TopicName>, Failure> {
+    let request = proto::DescribeTopicsRequest { names: Vec::new(), topic_ids: ids.to_vec() };
+    let topics = server.answer(server.admin().describe_topics(request).await)?.topics;
+    Ok(topics.iter().filter_map(|topic| topic.name.parse().ok()).collect())
+}

@@ -1,0 +1,63 @@
+//! `thalweg txn abort`: shows what would be lost, or aborts.
+
+use serde_json::{Value, json};
+use thalweg_proto::admin::v1 as proto;
+
+use super::arguments::Abort;
+use super::blocking;
+use crate::client::{Failure, Server};
+use crate::output;
+
+pub(super) async fn run(server: &Server, arguments: Abort) -> Result<(), Failure> {
+    let Abort { id, topic, partition, producer, accept_data_loss, output } = arguments;
+    let validate_only = !accept_data_loss;
+    let facts =
+        |transaction: Value| json!({ "aborted": accept_data_loss, "transaction": transaction });
+    let (name, loss) = match (id, topic, partition, producer) {
+        (Some(transactional_id), ..) => {
+            let request = proto::AbortTransactionRequest {
+                transactional_id,
+                validate_only,
+                accept_data_loss,
+            };
+            let response = server.admin().abort_transaction(request).await;
+            let response = response.map_err(|status| server.failed(status))?.into_inner();
+            let one = response.transaction.unwrap_or_default();
+            let facts = facts(super::facts(&one));
+            output::write(output.format, &facts, &super::HEADING, super::rows(&one))?;
+            let name = format!("transaction {:?}", one.transactional_id);
+            let partitions = output::counted(one.partitions.len(), "partition");
+            (name, format!("its producer is fenced, and all that it wrote to {partitions} is lost"))
+        }
+        (None, Some(topic), Some(partition), Some(producer_id)) => {
+            let request = proto::AbortHangingTransactionRequest {
+                partition: Some(proto::TopicPartition { topic: topic.to_string(), partition }),
+                producer_id,
+                validate_only,
+                accept_data_loss,
+            };
+            let response = server.admin().abort_hanging_transaction(request).await;
+            let response = response.map_err(|status| server.failed(status))?.into_inner();
+            let one = response.transaction.unwrap_or_default();
+            let facts = facts(blocking::facts(&one));
+            output::write(output.format, &facts, &blocking::HEADING, vec![blocking::row(&one)])?;
+            let loss = format!(
+                "its records in {topic}-{partition} from offset {} on are lost, even if it has \
+                 committed in other partitions",
+                one.first_offset
+            );
+            (format!("the transaction of producer {producer_id}"), loss)
+        }
+        _ => {
+            let message = "specify a transactional id, or --topic, --partition and --producer";
+            return Err(Failure::Usage(message.to_owned()));
+        }
+    };
+    if !accept_data_loss {
+        let message =
+            format!("nothing was changed: add --accept-data-loss to abort {name}; then {loss}");
+        return Err(Failure::Usage(message));
+    }
+    eprintln!("aborted {name}: {loss}");
+    Ok(())
+}
