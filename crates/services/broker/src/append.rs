@@ -1,4 +1,4 @@
-//! The produce path: from a client's bytes to a pending acknowledgement.
+//! Appending a batch: from a client's bytes to a pending acknowledgement.
 //!
 //! Both protocols take the same steps: check the batch, wait for room, let the partition stamp and journal it, and wait for the position
 //! that `acks` requires. The first poll fixes a batch's place, so calls append in the order in which they were made, even if their
@@ -7,25 +7,22 @@
 //! A batch is recompressed only if its topic sets a codec (`compression.type` other than `producer`) and the batch uses a different one.
 //! All other batches are stored as they came.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use thalweg_record::{
     BatchHeader, DecompressLimits, ProduceLimits, Produced, check_produced, records,
 };
-use thalweg_routes::Transaction;
 use thalweg_storage::Appended;
 use thalweg_types::{Acks, ErrorCode};
-use tokio::time::timeout;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
 use crate::admission::Admission;
 use crate::broker::Broker;
-use crate::error::{AckError, AppendError, ProduceError};
-use crate::partition::{AppendRules, Compression, Condition, Partition, Pending};
+use crate::error::{AckError, AppendError, NotLeading, ProduceError};
+use crate::partition::{AppendRules, Checked, Compression, Condition, Partition, Pending};
 use crate::record_errors;
-use crate::trace::{Stage, Timeline};
-use crate::transactions::Waiting;
 
 /// Limit on a batch's decompressed size during recompression, as a multiple of the largest batch allowed. The thread holds that much memory
 /// meanwhile.
@@ -41,76 +38,7 @@ pub enum Submitted {
     Waiting(Waiting),
 }
 
-/// A validated batch as it will be stored, except for the fields that the log assigns.
-#[derive(Debug)]
-pub(crate) struct Checked {
-    pub(crate) batch: BytesMut,
-    pub(crate) produced: Produced,
-    /// The uncompressed size of the records, if the batch was recompressed.
-    pub(crate) recompressed_bytes: Option<usize>,
-    pub(crate) timeline: Option<Arc<Timeline>>,
-}
-
 impl Broker {
-    /// The entry of every batch that a listener receives. A plain batch goes to [`Broker::append_if`]. A transactional one, whose request
-    /// must name a `transaction`, may have to wait for its coordinator.
-    ///
-    /// # Errors
-    ///
-    /// Nothing was appended.
-    pub async fn submit(
-        &self,
-        partition: &Partition,
-        batch: BytesMut,
-        acks: Acks,
-        condition: Option<&Condition>,
-        transaction: Option<&Transaction>,
-    ) -> Result<Submitted, AppendError> {
-        let _turn = match partition.rules().checks_schemas {
-            [false, false] => None,
-            parts => Some(Box::pin(self.check_schemas(partition, &batch, parts)).await?),
-        };
-        let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
-            return self
-                .append_if(partition, batch, acks, condition)
-                .await
-                .map(Submitted::Appended);
-        };
-        let bytes = batch.len();
-        // Boxed, so that the future of every other append stays small.
-        let submitted =
-            Box::pin(self.submit_transactional(partition, batch, acks, condition, transaction))
-                .await;
-        match &submitted {
-            Ok(Submitted::Appended(pending)) => {
-                self.metrics.count_append(partition, Ok(pending), bytes)
-            }
-            Ok(Submitted::Waiting(_)) => {}
-            Err(error) => self.metrics.count_append(partition, Err(error), bytes),
-        }
-        submitted
-    }
-
-    /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.
-    ///
-    /// # Errors
-    ///
-    /// [`ProduceError::outcome`] tells whether it may have been appended.
-    pub async fn completed(
-        &self,
-        submitted: Submitted,
-        wait: Duration,
-    ) -> Result<Appended, ProduceError> {
-        let (pending, wait) = match submitted {
-            Submitted::Appended(pending) => (pending, wait),
-            Submitted::Waiting(waiting) => {
-                let (pending, left) = Box::pin(waiting.appended(wait)).await;
-                (pending?, left)
-            }
-        };
-        self.acknowledged(pending, wait).await
-    }
-
     /// Appends one batch. The first poll fixes its place, so calls made in order append in order. A transactional batch needs
     /// [`Broker::submit`].
     ///
@@ -189,16 +117,6 @@ impl Broker {
     }
 }
 
-impl Checked {
-    pub(crate) fn header(&self) -> &BatchHeader {
-        &self.produced.header
-    }
-
-    pub(crate) fn traced(self, timeline: Option<Arc<Timeline>>) -> Self {
-        Self { timeline: timeline.inspect(|timeline| timeline.reach(Stage::Checked)), ..self }
-    }
-}
-
 /// Validates a batch by the topic's config, and recompresses it if the topic requires another codec. This runs inline on the thread of the
 /// producer's connection, so that the producer's next batch cannot overtake this one.
 ///
@@ -244,10 +162,6 @@ pub(crate) async fn acknowledged(
     }
 }
 
-fn is_transactional(batch: &[u8]) -> bool {
-    BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
-}
-
 fn recompress(
     rules: AppendRules,
     target: Compression,
@@ -278,17 +192,37 @@ impl Compression {
     }
 }
 
+/// A batch in its producer's line. Dropping this only stops waiting; the batch may still be appended.
+#[derive(Debug)]
+pub struct Waiting(pub(crate) oneshot::Receiver<Result<Pending, AppendError>>);
+
+impl Waiting {
+    /// Waits at most `wait` for the append. Also returns how much of that time is left.
+    pub(crate) async fn appended(
+        self,
+        wait: Duration,
+    ) -> (Result<Pending, ProduceError>, Duration) {
+        let began = Instant::now();
+        let result = match timeout(wait, self.0).await {
+            Ok(Ok(result)) => result.map_err(ProduceError::from),
+            Ok(Err(_line_dropped)) => Err(AppendError::from(NotLeading::ShuttingDown).into()),
+            Err(_elapsed) => Err(AckError::StillWaiting.into()),
+        };
+        (result, wait.saturating_sub(began.elapsed()))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use thalweg_record::BatchBuilder;
     use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
     use super::*;
-    use crate::bench::Bench;
+    use crate::fixture::Fixture;
 
     fn rules(codec: Option<CompressionType>) -> AppendRules {
         let compression = codec.map(|codec| Compression { codec, level: None });
-        AppendRules { compression, ..crate::bench::RULES }
+        AppendRules { compression, ..crate::fixture::RULES }
     }
 
     /// A batch with `value` split over three records.
@@ -369,10 +303,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_sent_again_is_still_a_duplicate() {
-        let bench = Bench::running();
-        let partition = bench.leading();
+        let fixture = Fixture::running();
+        let partition = fixture.leading();
         let (log_dir, events) =
-            (std::sync::Arc::clone(&bench.log_dir), std::sync::Arc::clone(&bench.events));
+            (std::sync::Arc::clone(&fixture.log_dir), std::sync::Arc::clone(&fixture.events));
         let admission = Admission::new(log_dir, events, Duration::from_secs(5));
         let send = async |codec, sequence| {
             let sent = batch(codec, sequence, b"value");

@@ -6,7 +6,6 @@ mod compacting;
 mod leading;
 mod rewriting;
 mod source;
-mod stall;
 
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -26,15 +25,14 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::blocking::blocking;
-use crate::kafka::log_dirs::room;
+use crate::disk_usage::room;
+use crate::error::NO_BUCKET;
 use crate::metrics::ArchiveMetrics;
+use crate::metrics::stall::Stall;
 use crate::partition::{ArchiveView, Partition, PartitionHub};
 use compacting::ROUNDS_MAX;
 use leading::Leadership;
 pub(crate) use source::local;
-pub(crate) use stall::{Stall, Stalls};
-
-pub(crate) const NO_BUCKET: &str = "this broker has no bucket: set bucket.url";
 
 /// Time between two looks at a partition whose archive has not changed.
 const STEP_INTERVAL: Duration = Duration::from_secs(1);

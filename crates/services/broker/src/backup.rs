@@ -1,7 +1,6 @@
-//! The broker's part in backups: it runs the keeper, and answers the calls about the bucket that gateways pass on.
+//! The broker's part in backups: it starts the backup task, and answers the calls about the bucket that gateways pass on.
 
-use std::fmt;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use thalweg_backup::{Backups, Parts, Replica, Replicas, Routed};
 use thalweg_env::OsRandom;
@@ -10,16 +9,11 @@ use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::Error;
 use thalweg_tiered_storage::Broken;
 use thalweg_types::{ErrorCode, TopicIdPartition};
-use tokio::task::AbortHandle;
 use tonic::{Response, Status};
 
 use crate::archiving::{local, usable_bytes};
 use crate::broker::Broker;
 use crate::partition::Chore;
-
-/// Empty until the broker has its peers, and for ever without a bucket.
-#[derive(Default)]
-pub(crate) struct Keeper(OnceLock<(Arc<Backups>, AbortHandle)>);
 
 impl Broker {
     pub(crate) fn connect_backups(
@@ -28,7 +22,7 @@ impl Broker {
         brokers: Arc<dyn BrokerPort>,
     ) {
         let Some(archives) = self.options.archives.clone() else { return };
-        self.keeper.0.get_or_init(|| {
+        self.backup_task.0.get_or_init(|| {
             let (feed, controller) = (self.feed.clone(), self.controller.clone());
             let clock = Arc::clone(&self.clock);
             let backups = Arc::new(Backups::new(Parts {
@@ -61,7 +55,7 @@ impl Broker {
     }
 
     pub(crate) fn backups(&self) -> Result<&Backups, Error> {
-        let (code, why) = match (self.keeper.0.get(), &self.options.archives) {
+        let (code, why) = match (self.backup_task.0.get(), &self.options.archives) {
             (Some((backups, _)), _) => return Ok(backups),
             (None, Some(_)) => (ErrorCode::BrokerNotAvailable, "is still starting"),
             (None, None) => (ErrorCode::PolicyViolation, "has no bucket: set bucket.url"),
@@ -86,24 +80,6 @@ impl Replicas for Broker {
     ) -> Result<(), String> {
         let partition = self.hosted.get(id).ok_or("its replica has moved")?;
         partition.request_chore(Chore::Salvage { broken, accepts_loss }).await
-    }
-}
-
-impl Keeper {
-    pub(crate) fn stop(&self) {
-        self.0.get().inspect(|(_, task)| task.abort());
-    }
-}
-
-impl Drop for Keeper {
-    fn drop(&mut self) {
-        self.stop();
-    }
-}
-
-impl fmt::Debug for Keeper {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keeper").finish_non_exhaustive()
     }
 }
 

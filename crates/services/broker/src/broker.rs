@@ -8,13 +8,14 @@
 //! ```
 
 use std::cmp::Ordering;
+use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use thalweg_env::Clock;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
-use thalweg_routes::{Fetched, Verifier};
+use thalweg_routes::{BrokerPort, CoordinatorPort, Fetched, Verifier};
 use thalweg_rpc::Error;
 use thalweg_share::Windows;
 use thalweg_storage::{DirFailed, LogDir};
@@ -24,7 +25,6 @@ use thalweg_types::{
 };
 
 use crate::admission::Admission;
-use crate::backup::Keeper;
 use crate::error::{AppendError, ConditionError, FetchError, Unknown};
 use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
@@ -34,9 +34,9 @@ use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, P
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
-use crate::share::Peers;
-use crate::tasks::{ControllerSession, Tasks};
+use crate::tasks::{BackupTask, ControllerSession, Tasks};
 use thalweg_controller_client::ControllerClient;
+use tokio::task::JoinHandle;
 
 /// A registered broker. Cheap to share behind an [`Arc`]; all methods take `&self`.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub struct Broker {
     pub(crate) tasks: Tasks,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) windows: Windows,
-    pub(crate) keeper: Keeper,
+    pub(crate) backup_task: BackupTask,
     pub(crate) peers: OnceLock<Peers>,
     pub(crate) schemas: Schemas,
 }
@@ -305,5 +305,24 @@ impl Broker {
     /// The metadata index that this broker's partitions have applied.
     pub(crate) fn served_index(&self) -> LogIndex {
         *self.tasks.reconciled().borrow()
+    }
+}
+
+/// How a broker reaches the other nodes that its windows need.
+pub(crate) struct Peers {
+    pub(crate) coordinators: Arc<dyn CoordinatorPort>,
+    pub(crate) brokers: Arc<dyn BrokerPort>,
+    pub(crate) resuming: JoinHandle<()>,
+}
+
+impl Drop for Peers {
+    fn drop(&mut self) {
+        self.resuming.abort();
+    }
+}
+
+impl fmt::Debug for Peers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Peers").finish_non_exhaustive()
     }
 }

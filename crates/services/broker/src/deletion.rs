@@ -104,64 +104,64 @@ mod tests {
     use thalweg_types::{Acks, ErrorCode, NodeId, Outcome};
 
     use super::*;
-    use crate::bench::{Bench, batch, follow, led_by, take_over};
+    use crate::fixture::{Fixture, batch, follow, led_by, take_over};
 
     /// Five records, four of them committed.
-    fn filled(bench: &Bench) -> Arc<Partition> {
-        let partition = bench.leading();
+    fn filled(fixture: &Fixture) -> Arc<Partition> {
+        let partition = fixture.leading();
         for records in [4, 1] {
             let batch = batch(records);
-            let produced = crate::bench::checked(&batch);
+            let produced = crate::fixture::checked(&batch);
             partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
             if records == 4 {
-                bench.log_dir.step_flush().unwrap();
+                fixture.log_dir.step_flush().unwrap();
             }
         }
         partition
     }
 
     async fn delete(
-        bench: &Bench,
+        fixture: &Fixture,
         partition: &Arc<Partition>,
         to: i64,
     ) -> Result<Offset, ErrorCode> {
         let wanted = vec![(Offset(to), Ok(Arc::clone(partition)))];
-        let deleted = delete_records(&bench.log_dir, wanted, Duration::ZERO).await.remove(0);
+        let deleted = delete_records(&fixture.log_dir, wanted, Duration::ZERO).await.remove(0);
         deleted.map_err(|error| error.code())
     }
 
     #[tokio::test]
     async fn the_log_begins_where_it_was_asked_to_and_never_moves_back() {
-        let bench = Bench::stepped();
-        let partition = filled(&bench);
+        let fixture = Fixture::stepped();
+        let partition = filled(&fixture);
 
-        assert_eq!(delete(&bench, &partition, 2).await, Ok(Offset(2)));
-        assert_eq!(delete(&bench, &partition, 1).await, Ok(Offset(2)), "they are gone");
+        assert_eq!(delete(&fixture, &partition, 2).await, Ok(Offset(2)));
+        assert_eq!(delete(&fixture, &partition, 1).await, Ok(Offset(2)), "they are gone");
         assert_eq!(partition.log().offsets().log_start(), Offset(2));
         let committed = partition.log().offsets().high_watermark();
-        assert_eq!(delete(&bench, &partition, -1).await, Ok(committed), "everything committed");
+        assert_eq!(delete(&fixture, &partition, -1).await, Ok(committed), "everything committed");
         assert_eq!(partition.log().offsets().log_start(), committed);
     }
 
     #[tokio::test]
     async fn an_answer_is_given_when_it_is_durable() {
-        let bench = Bench::stepped();
-        let partition = filled(&bench);
+        let fixture = Fixture::stepped();
+        let partition = filled(&fixture);
 
-        assert_eq!(delete(&bench, &partition, 2).await, Ok(Offset(2)));
+        assert_eq!(delete(&fixture, &partition, 2).await, Ok(Offset(2)));
 
         // Only the journal's own record of the flush is still unflushed.
-        assert!(bench.log_dir.step_flush().unwrap());
-        assert!(!bench.log_dir.step_flush().unwrap());
+        assert!(fixture.log_dir.step_flush().unwrap());
+        assert!(!fixture.log_dir.step_flush().unwrap());
     }
 
     #[tokio::test]
     async fn what_is_not_committed_cannot_be_deleted() {
-        let bench = Bench::stepped();
-        let partition = filled(&bench);
+        let fixture = Fixture::stepped();
+        let partition = filled(&fixture);
 
         for offset in [5, i64::MAX, -2, i64::MIN] {
-            let deleted = delete(&bench, &partition, offset).await;
+            let deleted = delete(&fixture, &partition, offset).await;
             assert_eq!(deleted, Err(ErrorCode::OffsetOutOfRange), "{offset}");
         }
         assert_eq!(partition.log().offsets().log_start(), Offset(0));
@@ -169,30 +169,30 @@ mod tests {
 
     #[tokio::test]
     async fn who_does_not_lead_and_who_keeps_a_record_of_every_key_deletes_nothing() {
-        let bench = Bench::stepped();
-        let partition = filled(&bench);
+        let fixture = Fixture::stepped();
+        let partition = filled(&fixture);
         let cleanup_policy = CleanupPolicy { delete: false, compact: true };
         partition.log().configure(LogConfig { cleanup_policy, ..LogConfig::default() });
-        assert_eq!(delete(&bench, &partition, 1).await, Err(ErrorCode::PolicyViolation));
+        assert_eq!(delete(&fixture, &partition, 1).await, Err(ErrorCode::PolicyViolation));
 
         partition.log().configure(LogConfig::default());
         follow(&partition, 2, 2);
-        assert_eq!(delete(&bench, &partition, 1).await, Err(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(delete(&fixture, &partition, 1).await, Err(ErrorCode::NotLeaderOrFollower));
         assert_eq!(partition.log().offsets().log_start(), Offset(0));
     }
 
     /// The leader may be replaced by a replica that still has the records.
     #[tokio::test]
     async fn a_deletion_that_not_everybody_has_made_is_in_doubt() {
-        let bench = Bench::stepped();
-        let partition = filled(&bench);
-        bench.log_dir.step_flush().unwrap();
+        let fixture = Fixture::stepped();
+        let partition = filled(&fixture);
+        fixture.log_dir.step_flush().unwrap();
         let both = vec![NodeId(1), NodeId(2)];
         let with_another = Registration { replicas: both.clone(), isr: both, ..led_by(1, 2) };
         take_over(&partition, &with_another);
         let wait = |wait| {
             let wanted = vec![(Offset(2), Ok(Arc::clone(&partition)))];
-            let log_dir = Arc::clone(&bench.log_dir);
+            let log_dir = Arc::clone(&fixture.log_dir);
             async move { delete_records(&log_dir, wanted, wait).await.remove(0).unwrap_err() }
         };
 

@@ -9,8 +9,6 @@ use thalweg_replication_core::{AckFailure, AppendRefusal};
 use thalweg_rpc::{Error, RecordError};
 use thalweg_types::{CoordinatorEpoch, ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
 
-use crate::record_errors::InvalidRecords;
-
 /// This broker cannot serve the partition as its leader in the caller's epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotLeading {
@@ -417,6 +415,17 @@ impl DeleteRecordsError {
         }
     }
 }
+
+/// Some records of a batch break a rule of the topic.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{} (record {})", .records[0].message, .records[0].index)]
+pub struct InvalidRecords {
+    pub code: ErrorCode,
+    /// In the order of the batch; at least one.
+    pub records: Box<[RecordError]>,
+}
+
+pub(crate) const NO_BUCKET: &str = "this broker has no bucket: set bucket.url";
 
 #[cfg(test)]
 mod tests {

@@ -379,7 +379,7 @@ fn scan_archive(
 }
 
 fn archives_of(partition: &Partition) -> Result<&thalweg_tiered_storage::Archives, FetchError> {
-    partition.archives().ok_or_else(|| FetchError::Archive(crate::archiving::NO_BUCKET.to_owned()))
+    partition.archives().ok_or_else(|| FetchError::Archive(crate::error::NO_BUCKET.to_owned()))
 }
 
 /// Takes the batches of the partition at `at` that are in memory or cached, and adds the other ranges to `on_disk`.

@@ -5,7 +5,7 @@ mod fetch;
 mod hints;
 mod leader_epochs;
 mod list_offsets;
-pub(crate) mod log_dirs;
+mod log_dirs;
 mod member;
 mod produce;
 mod producers;

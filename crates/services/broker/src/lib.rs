@@ -1,35 +1,26 @@
 //! The broker service: stores partitions, serves produce and fetch.
 //!
-//! | read | for |
-//! |---|---|
-//! | [`broker`] | what the protocols call |
-//! | `start` | how a broker registers and comes up |
-//! | `shutdown` | how it hands over its leaderships and stops |
-//! | `append` | the produce path, from a client's bytes to the acknowledgement |
-//! | `partition` | the critical section: append, positions, waiters |
-//! | `transactions` | verifying transactional batches, writing markers, describing producers |
-//! | [`fetch`] | long poll and offset look-up |
-//! | `share` | what the windows of share groups need from a leader |
-//! | `archiving` | uploads to the bucket, and what replicas then drop |
-//! | `deletion` | deleting records on every replica |
-//! | `maintenance` | operators' requests to compact and scrub |
-//! | `backup` | the keeper of backups, and calls about the bucket |
-//! | `trace` | the stages of slow acknowledgements |
-//! | `health` | what heartbeats report of the disk and of the other brokers |
-//! | `hosting` | applying the metadata image |
-//! | `replication` | the streams and tasks between replicas |
-//! | `kafka` | the Kafka protocol |
-//! | `internal` | the gRPC service for other nodes |
+//! The modules lie in layers. A module imports only from its own layer and the layers below, and `cargo xtask layers` refuses a cycle.
 //!
-//! Imports point one way: `kafka` and `internal`, `transactions`, `broker`, `tasks`, `replication`, `hosting`, `partition`, `error`.
-//! `append` is the exception: it holds both the entry of the produce path and the checked batch that a partition takes.
+//! | layer | modules |
+//! |---|---|
+//! | starting and stopping | `start`, `shutdown` |
+//! | protocols | `kafka`; `internal`, the gRPC service for other nodes, with `grpc_errors` |
+//! | features | `share` (share groups), `backup` |
+//! | administration | `configs`, `deletion`, `erasure`, `maintenance`, `storage_report` |
+//! | writes | `produce`, then `transactions`, then `append` |
+//! | the running broker | [`broker`], which holds all that is below |
+//! | background work | `tasks`, `replication`, `archiving`, `metadata_copy` |
+//! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission`, `producer_ids` |
+//! | observing | `metrics`, `log_events`, `health`, `compaction_report` |
+//! | partitions | `hosting` applies the metadata; `partition` is the critical section of one replica |
+//! | basics | [`error`], `options`, `trace`, `topic_metrics`, `disk_usage`, `blocking` |
 //!
 //! `log-core` has the rules of a log, `storage` its files, and `kafka` the wire protocol. This crate ties them together and decides when a
 //! request may be answered.
 //!
 //! | topic | modules |
 //! |---|---|
-//! | naming refused records | `record_errors` |
 //! | acknowledging producers | `partition::waiters` |
 //! | conditional appends | `partition::condition` |
 //! | driving `replication-core` | `partition::settle` |
@@ -45,16 +36,18 @@ mod admission;
 mod append;
 mod archiving;
 mod backup;
-#[cfg(test)]
-mod bench;
 mod blocking;
 pub mod broker;
 mod compaction_report;
 mod configs;
 mod deletion;
+mod disk_usage;
 mod erasure;
 pub mod error;
 pub mod fetch;
+#[cfg(test)]
+mod fixture;
+mod grpc_errors;
 mod health;
 mod hosting;
 mod internal;
@@ -65,9 +58,9 @@ mod metadata_copy;
 mod metrics;
 mod options;
 mod partition;
+mod produce;
 mod producer_ids;
 mod record_errors;
-mod refusal;
 mod replication;
 mod schema_check;
 mod share;
@@ -75,13 +68,14 @@ mod shutdown;
 mod start;
 mod storage_report;
 mod tasks;
+mod topic_metrics;
 mod trace;
 mod transactions;
 
-pub use append::Submitted;
+pub use append::{Submitted, Waiting};
 pub use broker::{Awaited, Broker, TopicRef};
 pub use configs::DescribeConfigsError;
-pub use error::{AckError, ConditionError};
+pub use error::{AckError, ConditionError, InvalidRecords};
 pub use health::DiskWait;
 pub use internal::{InternalService, InternalStreams};
 pub use kafka::KafkaBackend;
@@ -89,8 +83,6 @@ pub use log_events::LogEvents;
 pub use metrics::Metrics;
 pub use options::BrokerOptions;
 pub use partition::{Condition, CoordinatorCondition, Partition, Pending};
-pub use record_errors::InvalidRecords;
 pub use replication::ReplicationService;
 pub use start::{Parts, StartError};
 pub use tasks::remembered_voters;
-pub use transactions::Waiting;

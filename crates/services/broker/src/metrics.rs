@@ -3,7 +3,7 @@
 mod archives;
 mod maintenance;
 mod share;
-mod topics;
+pub(crate) mod stall;
 mod transactions;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -18,10 +18,10 @@ use thalweg_types::ErrorCode;
 
 use crate::error::AppendError;
 use crate::partition::{Partition, Pending};
+use crate::topic_metrics::TopicMetrics;
 pub(crate) use archives::{ArchiveMetrics, Waiting};
 use maintenance::MaintenanceMetrics;
 use share::ShareMetrics;
-pub(crate) use topics::{TopicCounters, TopicMetrics};
 use transactions::TransactionMetrics;
 
 /// Cheap to clone: all clones count into the same cells.

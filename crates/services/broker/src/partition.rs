@@ -12,6 +12,7 @@
 //! replica. It lives under the same lock, and [`settle`] executes its actions.
 
 mod archived;
+mod checked;
 mod condition;
 mod deleting;
 mod downstream;
@@ -42,10 +43,11 @@ use thalweg_types::{
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::error::{AckError, AppendError, NotLeading};
-use crate::metrics::TopicCounters;
+use crate::topic_metrics::TopicCounters;
 use crate::trace::{Stage, Timeline};
 use archived::Archived;
 pub(crate) use archived::{ArchiveCompaction, ArchivePolicy, ArchiveView, Chore};
+pub(crate) use checked::Checked;
 pub(crate) use condition::LogStanding;
 pub use condition::{Condition, CoordinatorCondition};
 use deleting::DeletionWaiters;

@@ -5,24 +5,14 @@ use thalweg_record::{BatchError, BatchHeader, visit_records};
 use thalweg_rpc::{RECORD_MESSAGES_MAX, RecordError};
 use thalweg_types::{ErrorCode, Timestamp};
 
-use crate::append::Checked;
-use crate::error::AppendError;
-use crate::partition::{AppendRules, Partition};
+use crate::error::{AppendError, InvalidRecords};
+use crate::partition::{AppendRules, Checked, Partition};
 
 /// Most records that one refusal names.
 const NAMED_MAX: usize = 10_000;
 
 /// Compaction keeps the last record of each key.
 const NO_KEY: &str = "a record of a compacted topic needs a key";
-
-/// Some records of a batch break a rule of the topic.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{} (record {})", .records[0].message, .records[0].index)]
-pub struct InvalidRecords {
-    pub code: ErrorCode,
-    /// In the order of the batch; at least one.
-    pub records: Box<[RecordError]>,
-}
 
 /// A duplicate batch passes: its original was stored, whatever the time and the rules are now.
 pub(crate) fn check(
@@ -91,7 +81,7 @@ mod tests {
 
     use super::*;
     use crate::append;
-    use crate::bench::{Bench, idempotent_batch};
+    use crate::fixture::{Fixture, idempotent_batch};
 
     const NOW: Timestamp = Timestamp(100_000);
 
@@ -145,8 +135,8 @@ mod tests {
 
     #[test]
     fn a_stored_batch_that_is_sent_again_too_late_is_not_refused() {
-        let bench = Bench::stepped();
-        let partition = bench.leading();
+        let fixture = Fixture::stepped();
+        let partition = fixture.leading();
         let batch = || append::check(STRICT, idempotent_batch(1, 0, 3)).unwrap();
         assert!(check(&partition, STRICT, &batch(), NOW).is_err());
         let stored = batch();

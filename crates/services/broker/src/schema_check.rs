@@ -6,8 +6,10 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
+use thalweg_controller_client::ControllerClient;
 use thalweg_metadata_core::ConfigResource;
 use thalweg_metadata_core::config::SCHEMA_SUBJECTS_CONFIG;
+use thalweg_metadata_feed::Feed;
 use thalweg_record::{BatchError, DecompressLimits, ProduceLimits, check_produced, records};
 use thalweg_registry_core::State;
 use thalweg_registry_feed::{Parts, RegistryFeed};
@@ -19,10 +21,9 @@ use tokio::runtime::Handle;
 use tokio::sync::MutexGuard;
 use tokio::task::{AbortHandle, unconstrained};
 
-use crate::broker::Broker;
-use crate::error::AppendError;
+use crate::error::{AppendError, InvalidRecords};
 use crate::partition::Partition;
-use crate::record_errors::{self, InvalidRecords};
+use crate::record_errors;
 
 /// The registry is followed only from the first checked batch on.
 #[derive(Default)]
@@ -46,36 +47,40 @@ struct Faults {
     has_unknown_id: bool,
 }
 
-impl Broker {
-    pub(crate) fn connect_schemas(&self, brokers: Arc<dyn BrokerPort>) {
-        let (feed, controller) = (self.feed.clone(), self.controller.clone());
+impl Schemas {
+    pub(crate) fn connect(
+        &self,
+        feed: Feed,
+        controller: ControllerClient,
+        brokers: Arc<dyn BrokerPort>,
+    ) {
         let registry = RegistryFeed::new(Parts { feed, controller, brokers, keeps_texts: false });
-        self.schemas.connected.get_or_init(|| (Arc::new(registry), Handle::current()));
+        self.connected.get_or_init(|| (Arc::new(registry), Handle::current()));
     }
 
     /// Hold the result until the batch has its place.
-    pub(crate) async fn check_schemas<'a>(
+    pub(crate) async fn check<'a>(
         &self,
+        feed: &Feed,
         partition: &'a Partition,
         batch: &[u8],
         parts: [bool; 2],
     ) -> Result<MutexGuard<'a, ()>, AppendError> {
         // The mutex is fair. A busy task must not yield before it has its place in the queue.
         let turn = unconstrained(partition.schema_turn.lock()).await;
-        let verdict = self.judge(partition, batch, parts).await;
-        verdict
-            .inspect_err(|error| self.metrics.count_append(partition, Err(error), batch.len()))?;
+        self.check_records(feed, partition, batch, parts).await?;
         Ok(turn)
     }
 
-    async fn judge(
+    async fn check_records(
         &self,
+        feed: &Feed,
         partition: &Partition,
         batch: &[u8],
         parts: [bool; 2],
     ) -> Result<(), AppendError> {
-        let registry = self.schemas.followed().ok_or(AppendError::SchemasUnavailable)?;
-        let (image, topic) = (self.feed.image(), ConfigResource::Topic(partition.id().topic_id));
+        let registry = self.followed().ok_or(AppendError::SchemasUnavailable)?;
+        let (image, topic) = (feed.image(), ConfigResource::Topic(partition.id().topic_id));
         let further = image.config(&topic, SCHEMA_SUBJECTS_CONFIG).unwrap_or_default();
         let name = partition.name();
         let subjects = Subjects { topic: name.topic.as_str(), further };
@@ -103,9 +108,7 @@ impl Broker {
             .into()),
         }
     }
-}
 
-impl Schemas {
     fn followed(&self) -> Option<&RegistryFeed> {
         let (registry, runtime) = self.connected.get()?;
         self.following.get_or_init(|| {

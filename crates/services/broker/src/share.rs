@@ -2,7 +2,6 @@
 
 mod takeover;
 
-use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -22,9 +21,8 @@ use thalweg_types::{
     Acks, CoordinatorKey, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Moment, Offset,
     PartitionIndex, Timestamp, TopicIdPartition, TopicName,
 };
-use tokio::task::JoinHandle;
 
-use crate::broker::{Broker, TopicRef};
+use crate::broker::{Broker, Peers, TopicRef};
 use crate::error::{FetchError, NotCurrent, NotLeading};
 use crate::fetch::{FetchCall, FetchPartition, Replicas, await_records, list_offset, readable_end};
 use crate::partition::Partition;
@@ -36,13 +34,6 @@ const LETTER_TIME_MAX: Duration = Duration::from_secs(300);
 /// Each waits for `remote.fetch.max.wait.ms`.
 const ARCHIVE_READS_MAX: usize = 10;
 
-/// How a broker reaches the other nodes that its windows need.
-pub(crate) struct Peers {
-    coordinators: Arc<dyn CoordinatorPort>,
-    brokers: Arc<dyn BrokerPort>,
-    resuming: JoinHandle<()>,
-}
-
 pub(crate) struct BrokerHost {
     /// Weak, because the broker owns its windows.
     pub(crate) broker: Weak<Broker>,
@@ -51,11 +42,11 @@ pub(crate) struct BrokerHost {
 }
 
 impl Broker {
-    /// Share groups are served, schemas are checked and backups are taken from now on. In one process the other services need the broker first,
-    /// so this is not a part of its start.
-    pub fn connect(&self, coordinators: Arc<dyn CoordinatorPort>, brokers: Arc<dyn BrokerPort>) {
-        self.connect_schemas(Arc::clone(&brokers));
-        self.connect_backups(Arc::clone(&coordinators), Arc::clone(&brokers));
+    pub(crate) fn connect_share_groups(
+        &self,
+        coordinators: Arc<dyn CoordinatorPort>,
+        brokers: Arc<dyn BrokerPort>,
+    ) {
         self.peers.get_or_init(|| {
             let resuming = takeover::resume(self.node_id, self.feed.clone(), self.windows.clone());
             Peers { coordinators, brokers, resuming: tokio::spawn(resuming) }
@@ -212,16 +203,4 @@ impl Host for BrokerHost {
 fn refused(error: impl Into<FetchError>) -> Refusal {
     let error = error.into();
     Refusal::new(error.code(), error.to_string())
-}
-
-impl Drop for Peers {
-    fn drop(&mut self) {
-        self.resuming.abort();
-    }
-}
-
-impl fmt::Debug for Peers {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Peers").finish_non_exhaustive()
-    }
 }

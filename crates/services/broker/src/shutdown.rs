@@ -92,7 +92,7 @@ impl Broker {
 
     /// Fails all waiters with an unknown outcome, and closes the logs cleanly. The listeners must be shut down first.
     pub async fn shutdown(&self) {
-        self.keeper.stop();
+        self.backup_task.stop();
         self.schemas.stop();
         self.tasks.stop().await;
         for partition in self.hosted.all() {

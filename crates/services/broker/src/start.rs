@@ -17,7 +17,7 @@ use thalweg_env::Clock;
 use thalweg_metadata_core::{Descent, Image};
 use thalweg_metadata_feed::Feed;
 use thalweg_replication_core::{Identity, Timing};
-use thalweg_routes::Verifier;
+use thalweg_routes::{BrokerPort, CoordinatorPort, Verifier};
 use thalweg_rpc::Error;
 use thalweg_share::Windows;
 use thalweg_storage::{LogDir, StorageError, StorageMeta};
@@ -100,6 +100,14 @@ impl Broker {
         Box::pin(Self::register_and_host(parts))
     }
 
+    /// Share groups are served, schemas are checked and backups are taken from now on. In one process the other services need the broker first,
+    /// so this is not a part of its start.
+    pub fn connect(&self, coordinators: Arc<dyn CoordinatorPort>, brokers: Arc<dyn BrokerPort>) {
+        self.schemas.connect(self.feed.clone(), self.controller.clone(), Arc::clone(&brokers));
+        self.connect_backups(Arc::clone(&coordinators), Arc::clone(&brokers));
+        self.connect_share_groups(coordinators, brokers);
+    }
+
     async fn register_and_host(parts: Parts) -> Result<Arc<Self>, StartError> {
         let Parts { mut options, log_dir, events, feed, controller, verifier, metrics, clock } =
             parts;
@@ -160,7 +168,7 @@ impl Broker {
                 feed: feed.clone(),
                 clock: Arc::clone(&clock),
             }),
-            keeper: Default::default(),
+            backup_task: Default::default(),
             peers: OnceLock::new(),
             schemas: Schemas::default(),
             node_id: registered.node_id,
@@ -180,7 +188,8 @@ impl Broker {
             session,
             clock,
         });
-        broker.metrics.share.observe(&broker);
+        let observed = Arc::downgrade(&broker);
+        broker.metrics.share.observe(move || Some(observed.upgrade()?.windows.totals()));
         Ok(broker)
     }
 }

@@ -7,7 +7,7 @@ use thalweg_routes::BrokerStorage;
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
-use crate::kafka::log_dirs;
+use crate::disk_usage;
 
 /// Most entries in a list of problems. Topics that cannot be hosted usually share one reason.
 const PROBLEMS_MAX: usize = 20;
@@ -21,7 +21,7 @@ impl Broker {
         // Asking the file system may block.
         let look = move || {
             let failed = log_dir.failure().is_some();
-            let (total_bytes, usable_bytes) = match log_dirs::room(log_dir.path()) {
+            let (total_bytes, usable_bytes) = match disk_usage::room(log_dir.path()) {
                 Some((total, usable)) if !failed => (known(total), known(usable)),
                 _ => (None, None),
             };
@@ -32,7 +32,7 @@ impl Broker {
                 replicas.extend(
                     served.map(|partition| (partition.name(), partition.log().size_bytes())),
                 );
-                replicas.extend(log_dirs::set_aside(&log_dir));
+                replicas.extend(disk_usage::set_aside(&log_dir));
                 replicas.sort_unstable();
             }
             let unhosted = hosted.unhosted_topics().into_values().take(PROBLEMS_MAX);
@@ -44,7 +44,7 @@ impl Broker {
             let halted = halted.map(|it| format!("{}:{}", it.name().topic, it.name().partition));
             let (troubled_replicas, troubled_replicas_left_out) = maintained.troubled();
             BrokerStorage {
-                log_dir: log_dirs::absolute(log_dir.path()),
+                log_dir: disk_usage::absolute(log_dir.path()),
                 failed,
                 problems,
                 halted: halted.take(PROBLEMS_MAX).collect(),

@@ -1,6 +1,8 @@
 //! The broker's background tasks: applying metadata, heartbeats, retention, replication and repairs.
 
-mod hold;
+mod abandoned_transactions;
+mod backups;
+mod session_stream;
 mod voters;
 
 use std::sync::Arc;
@@ -29,7 +31,8 @@ use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::PartitionHub;
 use crate::replication::{self, Repairs};
-use crate::transactions::abort_abandoned;
+use abandoned_transactions::abort_abandoned;
+pub(crate) use backups::BackupTask;
 pub use voters::remembered_voters;
 
 /// Wait before a failed heartbeat is retried.
@@ -175,7 +178,7 @@ impl Tasks {
         let mut running = replicate(session, &hosted, admission, metrics);
         let events = Arc::clone(&session.events);
         let retaining = retain(events, Arc::clone(clock), options.retention_check_interval);
-        let holding = hold::hold_session(session.clone(), registered);
+        let holding = session_stream::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
         let tending = archiving::tend_all(Archiving {

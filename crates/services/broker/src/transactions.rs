@@ -12,32 +12,22 @@
 //! line up behind it, and all others pass. [`Broker::submit`] returns as soon as a batch has its place, so callers never hold anything that
 //! others need while a coordinator is slow.
 
-mod abandoned;
 mod markers;
 mod producers;
 mod verification;
-
-use std::time::Duration;
 
 use bytes::BytesMut;
 use thalweg_metadata_core::Image;
 use thalweg_routes::Transaction;
 use thalweg_types::{Acks, TopicName};
-use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout};
 
-use crate::append::Submitted;
+use crate::append::{Submitted, Waiting};
 use crate::broker::Broker;
-use crate::error::{AckError, AppendError, NotLeading, ProduceError, TransactionError};
-use crate::partition::{Condition, Offered, Partition, Pending, TransactionalBatch};
-pub(crate) use abandoned::abort_abandoned;
+use crate::error::{AppendError, TransactionError};
+use crate::partition::{Condition, Offered, Partition, TransactionalBatch};
 
 /// The longest string in Kafka's protocol. A longer id could not be sent to its coordinator.
 const ID_BYTES_MAX: usize = i16::MAX as usize;
-
-/// A batch in its producer's line. Dropping this only stops waiting; the batch may still be appended.
-#[derive(Debug)]
-pub struct Waiting(oneshot::Receiver<Result<Pending, AppendError>>);
 
 impl Broker {
     /// Appends a transactional batch, or puts it in its producer's line.
@@ -70,22 +60,6 @@ impl Broker {
     }
 }
 
-impl Waiting {
-    /// Waits at most `wait` for the append. Also returns how much of that time is left.
-    pub(crate) async fn appended(
-        self,
-        wait: Duration,
-    ) -> (Result<Pending, ProduceError>, Duration) {
-        let began = Instant::now();
-        let result = match timeout(wait, self.0).await {
-            Ok(Ok(result)) => result.map_err(ProduceError::from),
-            Ok(Err(_line_dropped)) => Err(AppendError::from(NotLeading::ShuttingDown).into()),
-            Err(_elapsed) => Err(AckError::StillWaiting.into()),
-        };
-        (result, wait.saturating_sub(began.elapsed()))
-    }
-}
-
 /// Whether the topic may hold transactions. Coordinators keep theirs as ordinary records, so internal topics have none.
 fn check_transactions(image: &Image, topic: &TopicName) -> Result<(), AppendError> {
     if topic.is_internal() {
@@ -113,7 +87,7 @@ mod tests {
     /// A follower of release 0.1.0 would stop at a transactional batch or a marker.
     #[test]
     fn at_level_0_no_topic_holds_transactions() {
-        let image = crate::bench::image(&[("orders", 1)]);
+        let image = crate::fixture::image(&[("orders", 1)]);
         let error = check_transactions(&image, &TopicName::new("orders").unwrap()).unwrap_err();
         assert!(error.to_string().contains("transaction.version=0"), "{error}");
         assert!(!error.code().is_retriable());

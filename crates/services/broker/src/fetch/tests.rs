@@ -8,13 +8,12 @@ use thalweg_record::{BatchBuilder, Batches, ProduceLimits, check_produced};
 use thalweg_storage::{CleanerConfig, CleanerScope};
 use thalweg_types::{
     Acks, CompressionType, CoordinatorEpoch, Marker, PartitionIndex, ProducerEpoch, ProducerId,
-    Sequence, TransactionProtocol, TransactionResult,
+    Sequence, Timestamp, TransactionProtocol, TransactionResult,
 };
 
 use super::*;
-use crate::bench::{Bench, batch, checked};
+use crate::fixture::{Fixture, batch, checked};
 use thalweg_routes::OffsetQuery;
-use thalweg_types::Timestamp;
 
 fn produce(partition: &Partition, records: usize) {
     let batch = batch(records);
@@ -54,12 +53,12 @@ async fn only(call: FetchCall) -> Result<Fetched, FetchError> {
 
 #[tokio::test]
 async fn a_fetch_gets_whole_batches_from_the_one_that_holds_its_offset() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     for _ in 0..3 {
         produce(&partition, 2);
     }
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
 
     let fetched = only(call(&partition, 3)).await.unwrap();
 
@@ -69,10 +68,10 @@ async fn a_fetch_gets_whole_batches_from_the_one_that_holds_its_offset() {
 
 #[tokio::test]
 async fn what_is_not_committed_is_not_readable() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     produce(&partition, 1);
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     produce(&partition, 1);
 
     let fetched = only(call(&partition, 0)).await.unwrap();
@@ -82,8 +81,8 @@ async fn what_is_not_committed_is_not_readable() {
 
 #[tokio::test]
 async fn a_long_poll_ends_when_something_is_committed() {
-    let bench = Bench::running();
-    let partition = bench.leading();
+    let fixture = Fixture::running();
+    let partition = fixture.leading();
     let waiting = tokio::spawn(only(call(&partition, 0)));
     tokio::time::sleep(Duration::from_millis(20)).await;
     assert!(!waiting.is_finished());
@@ -96,8 +95,8 @@ async fn a_long_poll_ends_when_something_is_committed() {
 
 #[tokio::test]
 async fn a_long_poll_without_news_ends_at_its_time_and_leaves_no_reader_behind() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let asked = Instant::now();
 
     let wait = Duration::from_millis(30);
@@ -112,8 +111,8 @@ async fn a_long_poll_without_news_ends_at_its_time_and_leaves_no_reader_behind()
 
 #[tokio::test]
 async fn an_offset_outside_the_log_is_told_at_once() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
 
     for offset in [-1, 1, i64::MAX] {
         let error = only(call(&partition, offset)).await.unwrap_err();
@@ -123,12 +122,12 @@ async fn an_offset_outside_the_log_is_told_at_once() {
 
 #[tokio::test]
 async fn a_batch_larger_than_the_limit_is_sent_when_it_is_the_first() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     for _ in 0..2 {
         produce(&partition, 50);
     }
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
 
     let mut request = call(&partition, 0);
     request.bounds.max_bytes = 1;
@@ -139,15 +138,15 @@ async fn a_batch_larger_than_the_limit_is_sent_when_it_is_the_first() {
 
 #[tokio::test]
 async fn written_behind_and_forgotten_in_memory_the_same_bytes_come_from_the_segment() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     for _ in 0..3 {
         produce(&partition, 2);
     }
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     let from_memory = only(call(&partition, 0)).await.unwrap();
-    bench.log_dir.shutdown().unwrap();
-    let reopened = bench.reopen();
+    fixture.log_dir.shutdown().unwrap();
+    let reopened = fixture.reopen();
     let partition = reopened.leading_again();
 
     let from_disk = only(call(&partition, 0)).await.unwrap();
@@ -157,13 +156,13 @@ async fn written_behind_and_forgotten_in_memory_the_same_bytes_come_from_the_seg
 
 #[tokio::test]
 async fn what_is_read_from_the_disk_at_once_comes_back_in_the_order_asked() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let asked: Vec<i64> = (0..3 * READS_MAX as i64).rev().collect();
     asked.iter().for_each(|_| produce(&partition, 1));
-    bench.log_dir.step_flush().unwrap();
-    bench.log_dir.shutdown().unwrap();
-    let reopened = bench.reopen();
+    fixture.log_dir.step_flush().unwrap();
+    fixture.log_dir.shutdown().unwrap();
+    let reopened = fixture.reopen();
     let partition = reopened.leading_again();
     let mut call = call(&partition, 0);
     call.bounds.max_bytes = 50 << 20;
@@ -178,10 +177,10 @@ async fn what_is_read_from_the_disk_at_once_comes_back_in_the_order_asked() {
 
 #[tokio::test]
 async fn the_ends_of_the_log_and_a_time_in_it_are_found() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     produce(&partition, 4);
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     let list = async |query| {
         let isolation = IsolationLevel::ReadUncommitted;
         let found = list_offset(&partition, query, isolation, LeaderEpoch::NONE).await.unwrap();
@@ -197,8 +196,8 @@ async fn the_ends_of_the_log_and_a_time_in_it_are_found() {
 
 #[tokio::test]
 async fn an_unknown_partition_does_not_keep_the_others_waiting() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let mut call = call(&partition, 0);
     call.partitions.push(FetchPartition {
         target: Err(Unknown::TopicOrPartition),
@@ -214,10 +213,10 @@ async fn an_unknown_partition_does_not_keep_the_others_waiting() {
 
 #[tokio::test]
 async fn what_is_looked_at_first_gets_the_room_and_answers_keep_the_order_asked() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     produce(&partition, 50);
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     let mut call = call(&partition, 0);
     call.bounds.max_bytes = 1;
     for _ in 0..2 {
@@ -243,12 +242,12 @@ async fn what_is_looked_at_first_gets_the_room_and_answers_keep_the_order_asked(
 
 #[tokio::test]
 async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_is_gone() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     for _ in 0..50 {
         produce(&partition, 1000);
     }
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     let all: usize = only(call(&partition, 0)).await.unwrap().batches.iter().map(Bytes::len).sum();
     assert!(all > 300_000, "{all}");
     // The smallest budget, which allows 64 KiB for one response.
@@ -275,13 +274,13 @@ async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_
 
 #[tokio::test]
 async fn a_committed_read_that_compaction_overtakes_is_made_again() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let (log, protocol) = (partition.log(), TransactionProtocol::V1);
     let cleanup_policy = CleanupPolicy { delete: false, compact: true };
     log.configure(LogConfig { cleanup_policy, ..log.config() });
     let cleaner = CleanerConfig { scope: CleanerScope::Everything, ..CleanerConfig::default() };
-    bench.log_dir.configure_cleaner(cleaner);
+    fixture.log_dir.configure_cleaner(cleaner);
     let (producer_id, producer_epoch) = (ProducerId(1), ProducerEpoch(0));
     let builder = BatchBuilder::new(CompressionType::None);
     let mut builder = builder.producer(producer_id, producer_epoch, Sequence(0)).transactional();
@@ -293,16 +292,16 @@ async fn a_committed_read_that_compaction_overtakes_is_made_again() {
     let marker = Marker { producer_id, producer_epoch, coordinator_epoch, result, protocol };
     partition.append_marker(marker).unwrap();
     produce(&partition, 1);
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     let mut call = call(&partition, 0);
     call.bounds.isolation = IsolationLevel::ReadCommitted;
     let [found, found_too] = [(); 2].map(|()| scan(&call, call.bounds.max_bytes, None));
 
     log.request_compaction();
     for _ in 0..5 {
-        bench.log_dir.step_flush().unwrap();
-        bench.log_dir.step_write_behind().unwrap();
-        bench.log_dir.step_clean();
+        fixture.log_dir.step_flush().unwrap();
+        fixture.log_dir.step_write_behind().unwrap();
+        fixture.log_dir.step_clean();
     }
 
     let overtaken = load_all(&call, None, found_too).await.remove(0);

@@ -9,47 +9,47 @@ use thalweg_types::{Acks, ErrorCode, TopicName};
 use super::*;
 use crate::admission::Admission;
 use crate::append;
-use crate::bench::Bench;
+use crate::fixture::Fixture;
 
-fn reconciler(bench: &Bench) -> Reconciler {
-    let (log_dir, hosted) = (Arc::clone(&bench.log_dir), Arc::clone(&bench.events.hosted));
-    Reconciler::new(Arc::clone(&bench.hub), log_dir, hosted, StaticConfigs::default())
+fn reconciler(fixture: &Fixture) -> Reconciler {
+    let (log_dir, hosted) = (Arc::clone(&fixture.log_dir), Arc::clone(&fixture.events.hosted));
+    Reconciler::new(Arc::clone(&fixture.hub), log_dir, hosted, StaticConfigs::default())
 }
 
 #[test]
 fn a_partition_unknown_to_the_cluster_is_set_aside_and_its_name_is_free_again() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
-    let batch = crate::bench::batch(3);
-    let produced = crate::bench::checked(&batch);
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
+    let batch = crate::fixture::batch(3);
+    let produced = crate::fixture::checked(&batch);
     partition.append(batch, &produced, thalweg_types::Acks::Leader, None, None).unwrap();
     let id = partition.id();
 
-    reconciler(&bench).set_strays_aside(&Image::default());
+    reconciler(&fixture).set_strays_aside(&Image::default());
 
-    assert!(bench.log_dir.log(&id).is_none());
-    let folder = bench.log_dir.path().join(format!("orders-0.{}-stray", id.topic_id));
+    assert!(fixture.log_dir.log(&id).is_none());
+    let folder = fixture.log_dir.path().join(format!("orders-0.{}-stray", id.topic_id));
     let segment = folder.join("00000000000000000000.log");
     assert!(std::fs::metadata(segment).unwrap().len() > 0, "nothing was lost");
     let other = TopicId(thalweg_types::Uuid::from_bytes([8; 16]));
     let name = partition.name();
-    bench.log_dir.create(name, other, LogConfig::default()).unwrap();
+    fixture.log_dir.create(name, other, LogConfig::default()).unwrap();
 }
 
 #[tokio::test]
 async fn a_changed_config_measures_the_next_batch() {
-    let bench = Bench::stepped();
-    let reconciler = reconciler(&bench);
-    let mut image = crate::bench::image(&[("orders", 1)]);
+    let fixture = Fixture::stepped();
+    let reconciler = reconciler(&fixture);
+    let mut image = crate::fixture::image(&[("orders", 1)]);
     reconciler.follow(&image);
     reconciler.create_next(&image);
     let topic_id = image.topic("orders").unwrap().id;
     let id = TopicIdPartition { topic_id, partition: PartitionIndex(0) };
-    let partition = bench.events.hosted.get(id).unwrap();
-    let (log_dir, events) = (Arc::clone(&bench.log_dir), Arc::clone(&bench.events));
+    let partition = fixture.events.hosted.get(id).unwrap();
+    let (log_dir, events) = (Arc::clone(&fixture.log_dir), Arc::clone(&fixture.events));
     let admission = Admission::new(log_dir, events, Duration::from_secs(1));
     let produce = async || {
-        let checked = match append::check(partition.rules(), crate::bench::batch(3)) {
+        let checked = match append::check(partition.rules(), crate::fixture::batch(3)) {
             Ok(checked) => checked,
             Err(error) => return Some(error.code()),
         };
@@ -85,9 +85,9 @@ fn limit(resource: ConfigResource, name: &str) -> Record {
 
 #[test]
 fn facts_move_the_topics_they_name_and_those_about_all_brokers_every_topic() {
-    let bench = Bench::stepped();
-    let reconciler = reconciler(&bench);
-    let mut image = crate::bench::image(&[("named", 1), ("other", 1)]);
+    let fixture = Fixture::stepped();
+    let reconciler = reconciler(&fixture);
+    let mut image = crate::fixture::image(&[("named", 1), ("other", 1)]);
     reconciler.follow(&image);
     reconciler.create_next(&image);
     let by_default = limit_of(&reconciler, &image, "other");
@@ -111,11 +111,11 @@ fn facts_move_the_topics_they_name_and_those_about_all_brokers_every_topic() {
 
 #[test]
 fn what_could_not_be_hosted_is_tried_again_with_any_next_change() {
-    let bench = Bench::stepped();
-    let reconciler = reconciler(&bench);
-    let image = crate::bench::image(&[("orders", 1)]);
+    let fixture = Fixture::stepped();
+    let reconciler = reconciler(&fixture);
+    let image = crate::fixture::image(&[("orders", 1)]);
     let topic_id = image.topic("orders").unwrap().id;
-    let in_the_way = bench.log_dir.path().join("orders-0");
+    let in_the_way = fixture.log_dir.path().join("orders-0");
     std::fs::write(&in_the_way, "a file where a folder belongs").unwrap();
 
     let name = TopicName::new("orders").unwrap();
@@ -133,9 +133,9 @@ fn what_could_not_be_hosted_is_tried_again_with_any_next_change() {
 
 #[test]
 fn awaited_partitions_and_small_topics_do_not_wait_for_a_large_one() {
-    let bench = Bench::stepped();
-    let reconciler = reconciler(&bench);
-    let image = crate::bench::image(&[("large", 600), ("small", 1)]);
+    let fixture = Fixture::stepped();
+    let reconciler = reconciler(&fixture);
+    let image = crate::fixture::image(&[("large", 600), ("small", 1)]);
     let topic_id = image.topic("large").unwrap().id;
     let awaited = TopicIdPartition { topic_id, partition: PartitionIndex(599) };
     let backlog = &reconciler.hosted.backlog;
@@ -150,7 +150,7 @@ fn awaited_partitions_and_small_topics_do_not_wait_for_a_large_one() {
     drop(place);
     reconciler.delete_topic(topic_id);
     assert!(!backlog.has_uncreated() && !backlog.has_line(awaited));
-    assert_eq!(bench.log_dir.logs().len(), 1);
+    assert_eq!(fixture.log_dir.logs().len(), 1);
 }
 
 #[test]
@@ -161,9 +161,9 @@ fn a_topic_in_the_trash_keeps_its_log_beside_a_namesake_and_loses_only_its_open_
         TransactionProtocol, Uuid,
     };
 
-    let bench = Bench::stepped();
-    let reconciler = reconciler(&bench);
-    let mut image = crate::bench::image(&[("orders", 1)]);
+    let fixture = Fixture::stepped();
+    let reconciler = reconciler(&fixture);
+    let mut image = crate::fixture::image(&[("orders", 1)]);
     let (name, index) = (TopicName::new("orders").unwrap(), PartitionIndex(0));
     let (old, new) = (image.topic("orders").unwrap().id, TopicId(Uuid::from_bytes([8; 16])));
     // A marker needs enough replicas in sync.
@@ -180,7 +180,7 @@ fn a_topic_in_the_trash_keeps_its_log_beside_a_namesake_and_loses_only_its_open_
         let mut builder = builder.producer(ProducerId(producer), ProducerEpoch(0), Sequence(0));
         builder.push(Timestamp(1_000), None, Some(b"value"), &[]).unwrap();
         let (batch, protocol) = (builder.finish().unwrap(), TransactionProtocol::V2);
-        let produced = crate::bench::checked(&batch);
+        let produced = crate::fixture::checked(&batch);
         partition.log().append_in_transaction(batch, &produced, epoch, protocol, true).unwrap();
     };
     open(1, state.leader_epoch);
@@ -201,7 +201,7 @@ fn a_topic_in_the_trash_keeps_its_log_beside_a_namesake_and_loses_only_its_open_
     });
     assert_eq!(partition.name().to_string(), format!("__deleted-{old}-0"));
     assert!(hosted(new).is_some());
-    assert!(bench.log_dir.path().join(format!("orders-0.{new}-apart")).is_dir());
+    assert!(fixture.log_dir.path().join(format!("orders-0.{new}-apart")).is_dir());
 
     commit(&|image| image.decide_restore_topic(old, "old").unwrap().records);
     assert_eq!(partition.name().to_string(), "old-0");

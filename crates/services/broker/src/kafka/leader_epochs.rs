@@ -52,11 +52,11 @@ mod tests {
     use thalweg_types::Acks;
 
     use super::*;
-    use crate::bench::{Bench, batch, follow, lead};
+    use crate::fixture::{Fixture, batch, follow, lead};
 
     fn append(partition: &Partition, records: usize) {
         let batch = batch(records);
-        let produced = crate::bench::checked(&batch);
+        let produced = crate::fixture::checked(&batch);
         partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
     }
 
@@ -70,8 +70,8 @@ mod tests {
 
     #[test]
     fn an_epoch_ends_where_the_next_one_begins_and_the_current_one_at_the_log_end() {
-        let bench = Bench::stepped();
-        let partition = bench.leading();
+        let fixture = Fixture::stepped();
+        let partition = fixture.leading();
         append(&partition, 3);
         lead(&partition, 4);
         append(&partition, 2);
@@ -84,8 +84,8 @@ mod tests {
 
     #[test]
     fn an_epoch_that_the_log_does_not_know_has_no_end() {
-        let bench = Bench::stepped();
-        let partition = bench.leading();
+        let fixture = Fixture::stepped();
+        let partition = fixture.leading();
         append(&partition, 1);
 
         for unknown in [2, i32::MAX, -1, i32::MIN] {
@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn a_reader_of_another_epoch_and_one_that_asks_another_node_are_told_so() {
-        let bench = Bench::stepped();
-        let partition = bench.leading_again();
+        let fixture = Fixture::stepped();
+        let partition = fixture.leading_again();
 
         assert_eq!(ask(&partition, 1, 1), (ErrorCode::FencedLeaderEpoch.code(), -1, -1));
         assert_eq!(ask(&partition, 3, 1), (ErrorCode::UnknownLeaderEpoch.code(), -1, -1));

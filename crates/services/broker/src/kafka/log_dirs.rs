@@ -3,7 +3,6 @@
 //! Damaged partitions that are not served are listed too, because they still take up space.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -13,11 +12,11 @@ use thalweg_kafka::messages::describe_log_dirs::{
 };
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use thalweg_metadata_core::aliased_topic;
-use thalweg_storage::LogDir;
 use thalweg_types::{ErrorCode, TopicName, TopicPartition};
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
+use crate::disk_usage::{absolute, room, set_aside};
 use crate::partition::Partition;
 
 /// Reported if the file system does not give its size.
@@ -69,32 +68,6 @@ fn describe(
     }
 }
 
-/// A relative path would mean nothing to a client.
-pub(crate) fn absolute(path: &Path) -> String {
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    absolute.to_string_lossy().into_owned()
-}
-
-/// Partitions that were found damaged, with the bytes of their segments.
-pub(crate) fn set_aside(log_dir: &LogDir) -> Vec<(TopicPartition, u64)> {
-    let folders = log_dir.suspects().iter().map(|suspect| {
-        // A folder that was removed by hand in the meantime has size 0.
-        (suspect.name.clone(), segment_bytes(&suspect.folder).unwrap_or(0))
-    });
-    folders.collect()
-}
-
-fn segment_bytes(folder: &Path) -> io::Result<u64> {
-    let mut bytes = 0_u64;
-    for entry in std::fs::read_dir(folder)? {
-        let entry = entry?;
-        if Path::new(&entry.file_name()).extension().is_some_and(|extension| extension == "log") {
-            bytes = bytes.saturating_add(entry.metadata()?.len());
-        }
-    }
-    Ok(bytes)
-}
-
 /// The requested partitions, sorted, with their sizes.
 fn sizes(
     hosted: &[Arc<Partition>],
@@ -123,14 +96,6 @@ fn sizes(
     topics.into_iter().map(topic).collect()
 }
 
-/// The size of the file system that holds `path`, and the bytes that this process may still write to it.
-pub(crate) fn room(path: &Path) -> Option<(i64, i64)> {
-    let system = rustix::fs::statvfs(path).ok()?;
-    let bytes =
-        |blocks: u64| i64::try_from(blocks.saturating_mul(system.f_frsize)).unwrap_or(i64::MAX);
-    Some((bytes(system.f_blocks), bytes(system.f_bavail)))
-}
-
 fn by_topic(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
     let mut wanted: HashMap<String, HashSet<i32>> = HashMap::with_capacity(topics.len());
     for topic in topics {
@@ -142,28 +107,29 @@ fn by_topic(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>
 #[cfg(test)]
 mod tests {
     use thalweg_kafka::Writer;
+    use thalweg_storage::LogDir;
     use thalweg_types::{Acks, PartitionIndex};
 
     use super::*;
-    use crate::bench::{Bench, batch};
+    use crate::fixture::{Fixture, batch};
 
-    fn described(bench: &Bench, failed: bool, wanted: &Wanted) -> DescribeLogDirsResult {
-        describe(bench.log_dir.path(), failed, &bench.events.hosted.all(), &[], wanted)
+    fn described(fixture: &Fixture, failed: bool, wanted: &Wanted) -> DescribeLogDirsResult {
+        describe(fixture.log_dir.path(), failed, &fixture.events.hosted.all(), &[], wanted)
     }
 
     #[test]
     fn a_partition_takes_what_was_appended_to_it_of_a_disk_with_room() {
-        let bench = Bench::stepped();
-        let partition = bench.leading();
+        let fixture = Fixture::stepped();
+        let partition = fixture.leading();
         let batch = batch(3);
         let size = i64::try_from(batch.len()).unwrap();
-        let produced = crate::bench::checked(&batch);
+        let produced = crate::fixture::checked(&batch);
         partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
 
-        let result = described(&bench, false, &None);
+        let result = described(&fixture, false, &None);
 
         assert_eq!(result.error_code, 0);
-        assert_eq!(Path::new(&*result.log_dir), bench.log_dir.path());
+        assert_eq!(Path::new(&*result.log_dir), fixture.log_dir.path());
         let topic = &result.topics[0];
         assert_eq!((&*topic.name, topic.partitions[0].partition_index), ("orders", 0));
         assert_eq!(topic.partitions[0].partition_size, size);
@@ -172,19 +138,19 @@ mod tests {
 
     #[test]
     fn only_the_partitions_asked_for_are_described() {
-        let bench = Bench::stepped();
-        bench.leading();
+        let fixture = Fixture::stepped();
+        fixture.leading();
         let asked = |topic: &str, partitions: &[i32]| {
             let topic = topic.into();
             let wanted =
                 by_topic(vec![DescribableLogDirTopic { topic, partitions: partitions.into() }]);
-            described(&bench, false, &Some(wanted)).topics.len()
+            described(&fixture, false, &Some(wanted)).topics.len()
         };
         assert_eq!(asked("orders", &[3, 0]), 1);
         assert_eq!(asked("orders", &[1]), 0);
         assert_eq!(asked("orders", &[]), 0);
         assert_eq!(asked("others", &[0]), 0);
-        assert_eq!(described(&bench, false, &Some(by_topic(Vec::new()))).topics.len(), 0);
+        assert_eq!(described(&fixture, false, &Some(by_topic(Vec::new()))).topics.len(), 0);
     }
 
     #[test]
@@ -231,9 +197,9 @@ mod tests {
 
     #[test]
     fn every_version_can_carry_the_answer() {
-        let bench = Bench::stepped();
-        bench.leading();
-        let results = vec![described(&bench, false, &None)];
+        let fixture = Fixture::stepped();
+        fixture.leading();
+        let results = vec![described(&fixture, false, &None)];
         let response = DescribeLogDirsResponse { results, ..Default::default() };
         let versions = DescribeLogDirsResponse::VERSIONS;
         for version in versions.min..=versions.max {
@@ -249,9 +215,9 @@ mod tests {
 
     #[test]
     fn a_directory_that_failed_says_so_and_nothing_else() {
-        let bench = Bench::stepped();
-        bench.leading();
-        let result = described(&bench, true, &None);
+        let fixture = Fixture::stepped();
+        fixture.leading();
+        let result = described(&fixture, true, &None);
         assert_eq!(result.error_code, ErrorCode::KafkaStorageError.code());
         assert_eq!((result.topics.len(), result.total_bytes, result.usable_bytes), (0, -1, -1));
     }

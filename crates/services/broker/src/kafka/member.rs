@@ -10,8 +10,8 @@ use thalweg_metadata_core::{ConfigTarget, Image};
 use thalweg_rpc::Error;
 use thalweg_types::{LogIndex, NodeId, ProducerId};
 
-use super::log_dirs::absolute;
 use crate::broker::Broker;
+use crate::disk_usage::absolute;
 
 #[async_trait]
 impl Member for Broker {

@@ -11,7 +11,7 @@ use prometheus_client::metrics::MetricType::Gauge;
 use thalweg_env::{Clock, SystemClock};
 use thalweg_types::{Timestamp, TopicIdPartition};
 
-use crate::archiving::{Stall, Stalls};
+use super::stall::{Stall, Stalls};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ArchiveMetrics(Arc<Mutex<HashMap<TopicIdPartition, Standing>>>);

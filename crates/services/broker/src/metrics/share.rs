@@ -1,7 +1,7 @@
 //! Metrics of share groups, read from the broker's windows at each scrape.
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -9,23 +9,30 @@ use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use thalweg_share::Totals;
 
-use crate::broker::Broker;
+type ReadTotals = Box<dyn Fn() -> Option<Totals> + Send>;
 
-/// Exports nothing until it observes a broker. The registry outlives the broker, and must not keep its logs open.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct ShareMetrics(Arc<Mutex<Weak<Broker>>>);
+/// Exports nothing until it observes a broker.
+#[derive(Clone, Default)]
+pub(crate) struct ShareMetrics(Arc<Mutex<Option<ReadTotals>>>);
 
 impl ShareMetrics {
-    pub(crate) fn observe(&self, broker: &Arc<Broker>) {
-        *self.0.lock() = Arc::downgrade(broker);
+    /// The registry outlives the broker, so `totals` must not keep the broker's logs open.
+    pub(crate) fn observe(&self, totals: impl Fn() -> Option<Totals> + Send + 'static) {
+        *self.0.lock() = Some(Box::new(totals));
+    }
+}
+
+impl fmt::Debug for ShareMetrics {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ShareMetrics").finish_non_exhaustive()
     }
 }
 
 impl Collector for ShareMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Some(broker) = self.0.lock().upgrade() else { return Ok(()) };
+        let Some(totals) = self.0.lock().as_ref().and_then(|read| read()) else { return Ok(()) };
         let Totals { tally, stores, store_time, windows, held, delayed, dying, stuck_windows } =
-            broker.windows.totals();
+            totals;
         let mut deliveries = encoder.encode_descriptor(
             "deliveries",
             "Deliveries of share groups that have ended, by result",

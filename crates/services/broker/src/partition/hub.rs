@@ -26,7 +26,7 @@ use thalweg_types::{Moment, NodeId, TopicIdPartition};
 use tokio::sync::{oneshot, watch};
 
 use super::Partition;
-use crate::metrics::TopicMetrics;
+use crate::topic_metrics::TopicMetrics;
 use crate::trace::SlowTrace;
 use deadlines::Deadlines;
 pub(crate) use lease::Lease;

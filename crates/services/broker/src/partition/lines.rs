@@ -11,8 +11,7 @@ use thalweg_routes::Transaction;
 use thalweg_types::ProducerId;
 use tokio::sync::oneshot;
 
-use super::{Condition, Pending};
-use crate::append::Checked;
+use super::{Checked, Condition, Pending};
 use crate::error::{AppendError, TransactionError};
 
 /// Limit for all lines of a broker. It is half of what a gateway buffers for one broker, which leaves the other half for other batches.

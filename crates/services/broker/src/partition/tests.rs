@@ -7,7 +7,7 @@ use thalweg_replication_core::Partition as Registration;
 use thalweg_types::{Acks, LeaderEpoch, NodeId, Offset};
 
 use super::*;
-use crate::bench::{Bench, batch, checked, follow, lead, led_by, take_over};
+use crate::fixture::{Fixture, batch, checked, follow, lead, led_by, take_over};
 
 fn append(partition: &Partition, records: usize, acks: Acks) -> Result<Pending, AppendError> {
     let batch = batch(records);
@@ -17,8 +17,8 @@ fn append(partition: &Partition, records: usize, acks: Acks) -> Result<Pending, 
 
 #[tokio::test]
 async fn an_append_is_acknowledged_when_its_flush_is_done() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
 
     let pending = append(&partition, 3, Acks::All).unwrap();
     assert_eq!(partition.log().offsets().high_watermark(), Offset(0), "nothing is flushed yet");
@@ -26,7 +26,7 @@ async fn an_append_is_acknowledged_when_its_flush_is_done() {
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
 
-    assert!(bench.log_dir.step_flush().unwrap());
+    assert!(fixture.log_dir.step_flush().unwrap());
 
     let appended = waiting.await.unwrap().unwrap();
     assert_eq!((appended.base_offset, appended.last_offset), (Offset(0), Offset(2)));
@@ -35,26 +35,26 @@ async fn an_append_is_acknowledged_when_its_flush_is_done() {
 
 #[tokio::test]
 async fn acks_of_the_leader_alone_wait_for_its_flush_too() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
 
     let waiting = tokio::spawn(append(&partition, 1, Acks::Leader).unwrap().acknowledged());
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
 
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     assert!(waiting.await.unwrap().is_ok());
 }
 
 /// R11: another replica may lead by now, and lack the records.
 #[tokio::test]
 async fn a_leader_in_doubt_does_not_acknowledge_alone_until_its_lease_is_renewed() {
-    let bench = Bench::stepped().in_doubt();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped().in_doubt();
+    let partition = fixture.partition();
     let both = vec![NodeId(1), NodeId(9)];
     take_over(&partition, &Registration { replicas: both.clone(), isr: both, ..led_by(1, 1) });
     let waiting = tokio::spawn(append(&partition, 1, Acks::Leader).unwrap().acknowledged());
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
     assert!(!partition.view(LeaderEpoch::NONE).unwrap().is_current);
@@ -68,8 +68,8 @@ async fn a_leader_in_doubt_does_not_acknowledge_alone_until_its_lease_is_renewed
 /// ADR 9: committed records stay committed under any leader.
 #[tokio::test]
 async fn a_leader_in_doubt_acknowledges_what_is_committed_to_those_who_wait_for_it_alone() {
-    let bench = Bench::stepped().in_doubt();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped().in_doubt();
+    let partition = fixture.partition();
     let both = vec![NodeId(1), NodeId(9)];
     let registration = Registration { replicas: both, isr: vec![NodeId(1)], ..led_by(1, 1) };
     take_over(&partition, &registration);
@@ -77,15 +77,15 @@ async fn a_leader_in_doubt_acknowledges_what_is_committed_to_those_who_wait_for_
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
 
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     assert_eq!(partition.log().offsets().high_watermark(), Offset(1));
     assert!(waiting.await.unwrap().is_ok());
 }
 
 #[tokio::test]
 async fn losing_in_sync_replicas_fails_only_those_who_wait_for_them() {
-    let bench = Bench::stepped();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped();
+    let partition = fixture.partition();
     let both = vec![NodeId(1), NodeId(9)];
     let registration =
         Registration { replicas: both.clone(), isr: both, min_isr: 2, ..led_by(1, 1) };
@@ -99,14 +99,14 @@ async fn losing_in_sync_replicas_fails_only_those_who_wait_for_them() {
     tokio::task::yield_now().await;
     assert!(!alone.is_finished());
 
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     assert!(alone.await.unwrap().is_ok());
 }
 
 #[tokio::test]
 async fn losing_the_leadership_leaves_waiting_producers_an_unknown_outcome() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let pending = append(&partition, 1, Acks::All).unwrap();
 
     follow(&partition, 9, 7);
@@ -121,8 +121,8 @@ async fn losing_the_leadership_leaves_waiting_producers_an_unknown_outcome() {
 
 #[tokio::test]
 async fn too_few_in_sync_replicas_refuse_acks_of_all_and_append_nothing() {
-    let bench = Bench::stepped();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped();
+    let partition = fixture.partition();
     take_over(&partition, &replication::Partition { min_isr: 2, ..led_by(1, 1) });
 
     let refused = append(&partition, 1, Acks::All).unwrap_err();
@@ -133,20 +133,20 @@ async fn too_few_in_sync_replicas_refuse_acks_of_all_and_append_nothing() {
 
 #[tokio::test]
 async fn with_too_few_in_sync_replicas_nothing_is_committed() {
-    let bench = Bench::stepped();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped();
+    let partition = fixture.partition();
     take_over(&partition, &replication::Partition { min_isr: 2, ..led_by(1, 1) });
 
     append(&partition, 1, Acks::Leader).unwrap();
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
 
     assert_eq!(partition.log().offsets().high_watermark(), Offset(0));
 }
 
 #[tokio::test]
 async fn an_older_leadership_changes_nothing() {
-    let bench = Bench::stepped();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped();
+    let partition = fixture.partition();
     lead(&partition, 5);
 
     lead(&partition, 4);
@@ -157,8 +157,8 @@ async fn an_older_leadership_changes_nothing() {
 
 #[tokio::test]
 async fn readers_of_other_epochs_are_told_which_way_they_are_wrong() {
-    let bench = Bench::stepped();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped();
+    let partition = fixture.partition();
     lead(&partition, 5);
 
     let wrong = |epoch| partition.view(LeaderEpoch(epoch)).unwrap_err().code();
@@ -169,9 +169,9 @@ async fn readers_of_other_epochs_are_told_which_way_they_are_wrong() {
 
 #[tokio::test]
 async fn a_retried_batch_is_acknowledged_with_the_original_offsets_and_not_before_it() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
-    let batch = crate::bench::idempotent_batch(7, 0, 2);
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
+    let batch = crate::fixture::idempotent_batch(7, 0, 2);
     let produced = checked(&batch);
     partition.append(batch.clone(), &produced, Acks::All, None, None).unwrap();
 
@@ -181,7 +181,7 @@ async fn a_retried_batch_is_acknowledged_with_the_original_offsets_and_not_befor
     tokio::time::sleep(Duration::from_millis(5)).await;
     assert!(!waiting.is_finished(), "the original is not flushed yet");
 
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     let appended = waiting.await.unwrap().unwrap();
     assert_eq!(appended.base_offset, Offset(0));
     assert_eq!(partition.log().offsets().log_end(), Offset(2));
@@ -189,8 +189,8 @@ async fn a_retried_batch_is_acknowledged_with_the_original_offsets_and_not_befor
 
 #[tokio::test]
 async fn a_reader_is_told_of_what_is_committed_and_not_of_what_is_only_appended() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let reader = Arc::new(Notify::new());
     partition.notify_on_change(Arc::clone(&reader));
     let told = |wait| {
@@ -201,6 +201,6 @@ async fn a_reader_is_told_of_what_is_committed_and_not_of_what_is_only_appended(
     append(&partition, 1, Acks::All).unwrap();
     assert!(!told(Duration::from_millis(5)).await);
 
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     assert!(told(Duration::from_secs(5)).await);
 }

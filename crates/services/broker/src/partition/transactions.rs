@@ -11,8 +11,7 @@ use tokio::sync::oneshot;
 use super::lines::{Line, LineBudget, Ticket, TransactionalBatch};
 use super::settle::Entered;
 use super::waiters::AckPosition;
-use super::{Partition, PartitionInner, Pending};
-use crate::append::Checked;
+use super::{Checked, Partition, PartitionInner, Pending};
 use crate::error::{AppendError, TransactionError};
 use crate::trace::Stage;
 

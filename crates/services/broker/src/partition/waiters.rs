@@ -238,8 +238,8 @@ mod tests {
     }
 
     fn wake(due: Wakeups) {
-        let bench = crate::bench::Bench::stepped();
-        due.wake(&bench.partition());
+        let fixture = crate::fixture::Fixture::stepped();
+        due.wake(&fixture.partition());
     }
 
     #[test]

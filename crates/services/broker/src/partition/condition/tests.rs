@@ -7,7 +7,7 @@ use thalweg_replication_core::Partition as Registration;
 use thalweg_types::{Acks, ErrorCode, Moment, NodeId};
 
 use super::*;
-use crate::bench::{Bench, batch, follow, idempotent_batch, lead, led_by, take_over};
+use crate::fixture::{Fixture, batch, follow, idempotent_batch, lead, led_by, take_over};
 
 fn append(
     partition: &Partition,
@@ -44,8 +44,8 @@ fn write(
 #[test]
 fn of_two_writers_who_expect_the_same_end_exactly_one_appends_at_every_step() {
     const STEPS: usize = 200;
-    let bench = Bench::running();
-    let partition = bench.leading();
+    let fixture = Fixture::running();
+    let partition = fixture.leading();
     let step = Barrier::new(2);
     let won: Vec<Vec<bool>> = std::thread::scope(|scope| {
         let writers: Vec<_> = [1, 2]
@@ -73,8 +73,8 @@ fn of_two_writers_who_expect_the_same_end_exactly_one_appends_at_every_step() {
 
 #[test]
 fn a_delayed_append_is_refused_after_a_change_of_leader_although_the_log_ends_there() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     write(&partition, 1, opening(0, 5)).unwrap();
     let delayed = coordinator(1, 5);
     follow(&partition, 9, 2);
@@ -92,8 +92,8 @@ fn a_delayed_append_is_refused_after_a_change_of_leader_although_the_log_ends_th
 
 #[test]
 fn an_append_whose_end_is_right_only_by_chance_is_refused() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     write(&partition, 1, opening(0, 1)).unwrap();
     // The first writer's append at offset 1 is lost, and its next one is in flight. Meanwhile another writer appends as many records.
     write(&partition, 1, opening(1, 2)).unwrap();
@@ -107,8 +107,8 @@ fn an_append_whose_end_is_right_only_by_chance_is_refused() {
 
 #[tokio::test]
 async fn a_check_is_answered_when_everything_below_its_end_is_committed() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let appended = write(&partition, 2, opening(0, 1)).unwrap();
     assert!(partition.check(&coordinator(0, 1)).is_err());
     assert!(partition.check(&coordinator(2, 7)).is_err());
@@ -119,7 +119,7 @@ async fn a_check_is_answered_when_everything_below_its_end_is_committed() {
     assert!(checks.iter().all(|check| !check.is_finished()), "nothing is flushed");
     assert_eq!(partition.standing().unwrap().offsets.log_end(), Offset(2), "nothing was appended");
 
-    assert!(bench.log_dir.step_flush().unwrap());
+    assert!(fixture.log_dir.step_flush().unwrap());
     assert!(appended.acknowledged().await.is_ok());
     for check in checks {
         assert_eq!(check.await.unwrap().unwrap().base_offset, Offset(2));
@@ -131,12 +131,12 @@ async fn a_check_is_answered_when_everything_below_its_end_is_committed() {
 /// R11: another replica may lead by now, and another coordinator may have written there.
 #[tokio::test]
 async fn a_leader_in_doubt_answers_no_check_until_its_lease_is_renewed() {
-    let bench = Bench::stepped().in_doubt();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped().in_doubt();
+    let partition = fixture.partition();
     let replicas = vec![NodeId(1), NodeId(9)];
     take_over(&partition, &Registration { replicas, ..led_by(1, 1) });
     let appended = write(&partition, 1, opening(0, 1)).unwrap();
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     assert!(appended.acknowledged().await.is_ok(), "it is committed");
     let check = tokio::spawn(partition.check(&coordinator(1, 1)).unwrap().acknowledged());
     tokio::task::yield_now().await;
@@ -150,8 +150,8 @@ async fn a_leader_in_doubt_answers_no_check_until_its_lease_is_renewed() {
 
 #[tokio::test]
 async fn a_check_whose_leader_goes_is_not_answered_with_success() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     write(&partition, 1, opening(0, 1)).unwrap();
     let check = partition.check(&coordinator(1, 1)).unwrap();
     follow(&partition, 9, 2);
@@ -162,8 +162,8 @@ async fn a_check_whose_leader_goes_is_not_answered_with_success() {
 
 #[test]
 fn an_expected_offset_is_met_or_nothing_is_appended() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let at = |offset| Condition::Offset(Offset(offset));
     append(&partition, batch(3), &at(0)).unwrap();
     for wrong in [0, 2, 4, i64::MAX] {
@@ -176,8 +176,8 @@ fn an_expected_offset_is_met_or_nothing_is_appended() {
 
 #[test]
 fn what_an_idempotent_producer_repeats_is_answered_as_the_first_time() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     let at = |offset| Condition::Offset(Offset(offset));
     append(&partition, idempotent_batch(7, 0, 2), &at(0)).unwrap();
     let again = append(&partition, idempotent_batch(7, 0, 2), &at(0)).unwrap().appended;

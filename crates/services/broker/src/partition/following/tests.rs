@@ -10,8 +10,8 @@ use thalweg_replication_core::{Timing, Verdict};
 use thalweg_types::Acks;
 
 use super::*;
-use crate::bench::{Bench, batch, follow, lead};
 use crate::error::{AppendError, NotLeading};
+use crate::fixture::{Fixture, batch, follow, lead};
 use crate::replication::log_starts;
 
 const LEADER: NodeId = NodeId(9);
@@ -25,15 +25,15 @@ fn answer(partition: &Partition, verdict: Verdict) {
 
 fn append(partition: &Partition) -> Result<(), AppendError> {
     let batch = batch(3);
-    let produced = crate::bench::checked(&batch);
+    let produced = crate::fixture::checked(&batch);
     partition.append(batch, &produced, Acks::None, None, None).map(drop)
 }
 
 /// I17: the batch that holds the leader's log start is pushed whole.
 #[test]
 fn a_new_replica_keeps_no_records_that_the_leader_has_deleted() {
-    let bench = Bench::stepped();
-    let partition = bench.partition();
+    let fixture = Fixture::stepped();
+    let partition = fixture.partition();
     follow(&partition, LEADER.0, 1);
     let log_start = Offset(7);
     answer(&partition, Verdict::OutOfRange { log_start });
@@ -53,8 +53,8 @@ fn a_new_replica_keeps_no_records_that_the_leader_has_deleted() {
 /// Clients with stale metadata keep producing to it, and must not block threads that others need.
 #[test]
 fn a_former_leader_refuses_producers_while_its_log_is_being_cut() {
-    let bench = Bench::stepped();
-    let partition = bench.leading();
+    let fixture = Fixture::stepped();
+    let partition = fixture.leading();
     append(&partition).unwrap();
     follow(&partition, LEADER.0, 2);
     let end = EpochEnd { epoch: LeaderEpoch(0), end_offset: Offset(0) };
@@ -82,8 +82,8 @@ fn a_former_leader_refuses_producers_while_its_log_is_being_cut() {
 }
 
 /// A follower with five committed records, and a push that deletes three of them.
-fn told_to_delete(bench: &Bench) -> (Arc<Partition>, ReceivedPush) {
-    let partition = bench.partition();
+fn told_to_delete(fixture: &Fixture) -> (Arc<Partition>, ReceivedPush) {
+    let partition = fixture.partition();
     follow(&partition, LEADER.0, 1);
     let none = Offset(0);
     answer(&partition, Verdict::Accepted { session: 1, high_watermark: none, log_start: none });
@@ -100,37 +100,37 @@ fn told_to_delete(bench: &Bench) -> (Arc<Partition>, ReceivedPush) {
 /// Without the flush, a crash would bring the records back, and the replica might lead with them.
 #[test]
 fn a_deletion_is_told_to_the_leader_once_it_is_flushed() {
-    let bench = Bench::stepped();
-    let (partition, deletion) = told_to_delete(&bench);
+    let fixture = Fixture::stepped();
+    let (partition, deletion) = told_to_delete(&fixture);
     partition.handle_push(&deletion).unwrap();
     let reported = || partition.take_for_leader(LEADER).1.map(|report| report.log_start);
     assert_eq!(reported(), Some(Offset(0)), "with the records that were appended");
 
-    let moved = bench.hub.log_starts.take_now();
+    let moved = fixture.hub.log_starts.take_now();
     assert_eq!(moved.len(), 1);
-    log_starts::flush(&moved, &bench.log_dir).unwrap();
+    log_starts::flush(&moved, &fixture.log_dir).unwrap();
 
     assert_eq!(reported(), Some(Offset(3)));
-    assert!(bench.hub.log_starts.take_now().is_empty());
+    assert!(fixture.hub.log_starts.take_now().is_empty());
 }
 
 #[test]
 fn a_deletion_that_finds_the_journal_full_is_made_when_there_is_room() {
-    let bench = Bench::stepped();
-    let (partition, deletion) = told_to_delete(&bench);
-    let other = bench.partition_at(1);
+    let fixture = Fixture::stepped();
+    let (partition, deletion) = told_to_delete(&fixture);
+    let other = fixture.partition_at(1);
     lead(&other, 1);
     let large = batch(20_000);
-    let produced = crate::bench::checked(&large);
+    let produced = crate::fixture::checked(&large);
     while other.append(large.clone(), &produced, Acks::None, None, None).is_ok() {}
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     // Fill the room that batches leave in the journal with deletions.
     assert!((1..20_000).any(|to| other.log().delete_records(Offset(to)).is_err()));
 
     partition.handle_push(&deletion).unwrap();
     assert_eq!(partition.log().offsets().log_start(), Offset(0));
 
-    while bench.log_dir.step_write_behind().unwrap() {}
+    while fixture.log_dir.step_write_behind().unwrap() {}
     thread::sleep(Duration::from_millis(Timing::DEFAULT.retry_ms));
     let deadline = partition.inner.lock().wake_at.expect("it tries again");
     partition.handle_deadline(deadline);

@@ -13,7 +13,8 @@ use thalweg_replication_core::{Fitness, Handshake, Partition as Registration};
 use thalweg_types::{Acks, CompressionType, DirId, LeaderEpoch, Offset, Timestamp, Uuid};
 
 use super::*;
-use crate::bench::{self, Bench};
+use crate::fixture;
+use crate::fixture::Fixture;
 
 const FOLLOWER: NodeId = NodeId(2);
 
@@ -21,20 +22,20 @@ const FOLLOWER: NodeId = NodeId(2);
 const HANDSHAKES: u32 = 10_000;
 
 /// A partition with a batch that the follower lacks, led in epoch 1.
-fn partition(bench: &Bench, index: i32) -> Arc<Partition> {
-    partition_with(bench, index, bench::batch(3))
+fn partition(fixture: &Fixture, index: i32) -> Arc<Partition> {
+    partition_with(fixture, index, fixture::batch(3))
 }
 
-fn partition_with(bench: &Bench, index: i32, batch: BytesMut) -> Arc<Partition> {
-    let partition = bench.partition_at(index);
+fn partition_with(fixture: &Fixture, index: i32, batch: BytesMut) -> Arc<Partition> {
+    let partition = fixture.partition_at(index);
     let replicas = vec![NodeId(1), FOLLOWER];
-    bench::take_over(&partition, &Registration { replicas, ..bench::led_by(1, 1) });
-    let produced = crate::bench::checked(&batch);
+    fixture::take_over(&partition, &Registration { replicas, ..fixture::led_by(1, 1) });
+    let produced = crate::fixture::checked(&batch);
     partition.append(batch, &produced, Acks::Leader, None, None).unwrap();
     partition
 }
 
-fn stream(bench: &Bench) -> Arc<FollowerStream> {
+fn stream(fixture: &Fixture) -> Arc<FollowerStream> {
     let window = 1 << 30;
     let hello =
         proto::Hello { window_bytes: window, partition_window_bytes: window, ..Default::default() };
@@ -42,7 +43,7 @@ fn stream(bench: &Bench) -> Arc<FollowerStream> {
         FOLLOWER,
         (BrokerEpoch(1), 1),
         &hello,
-        &bench.hub,
+        &fixture.hub,
         &Arc::default(),
     ))
 }
@@ -73,8 +74,8 @@ fn sessions_begun_by(message: &proto::ReplicateResponse) -> impl Iterator<Item =
 /// The follower ignores an early push, and it is never resent: the replica would stay behind until the stream breaks.
 #[test]
 fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
-    let bench = Bench::stepped();
-    let (partition, stream) = (partition(&bench, 0), stream(&bench));
+    let fixture = Fixture::stepped();
+    let (partition, stream) = (partition(&fixture, 0), stream(&fixture));
     let (is_done, started) = (AtomicBool::new(false), Barrier::new(2));
     thread::scope(|scope| {
         let sending = scope.spawn(|| {
@@ -111,9 +112,9 @@ fn no_push_is_ahead_of_the_answer_that_begins_its_session() {
 /// The order also holds for an answer that is queued while the response is being built.
 #[test]
 fn answers_given_while_a_response_is_made_go_with_its_pushes() {
-    let bench = Bench::stepped();
-    let (first, second) = (partition(&bench, 0), partition(&bench, 1));
-    let stream = stream(&bench);
+    let fixture = Fixture::stepped();
+    let (first, second) = (partition(&fixture, 0), partition(&fixture, 1));
+    let stream = stream(&fixture);
     first.handle_handshake(&handshake(1), &stream).unwrap();
     let response = thread::scope(|scope| {
         let composing = first.log().inspect(|_| {
@@ -147,13 +148,13 @@ fn read(partition: &Arc<Partition>, stream: &Arc<FollowerStream>) -> FinishedRea
 /// A follower that has just started asks again when the leader epoch rises, so the partition is on the list twice.
 #[test]
 fn what_is_being_read_is_not_pushed_twice() {
-    let bench = Bench::stepped();
-    drop(partition(&bench, 0));
-    bench.log_dir.shutdown().unwrap();
-    let bench = bench.reopen();
-    let (partition, stream) = (bench.partition(), stream(&bench));
+    let fixture = Fixture::stepped();
+    drop(partition(&fixture, 0));
+    fixture.log_dir.shutdown().unwrap();
+    let fixture = fixture.reopen();
+    let (partition, stream) = (fixture.partition(), stream(&fixture));
     let replicas = vec![NodeId(1), FOLLOWER];
-    bench::take_over(&partition, &Registration { replicas, ..bench::led_by(1, 1) });
+    fixture::take_over(&partition, &Registration { replicas, ..fixture::led_by(1, 1) });
     for attempt in [1, 2] {
         partition.handle_handshake(&handshake(attempt), &stream).unwrap();
     }
@@ -166,18 +167,18 @@ fn what_is_being_read_is_not_pushed_twice() {
     let (push, _) = partition.finish_push(&stream, cursor, slice.load().unwrap()).unwrap();
     assert!(push.bytes > 0);
 
-    let batch = bench::batch(1);
-    partition.append(batch.clone(), &bench::checked(&batch), Acks::Leader, None, None).unwrap();
+    let batch = fixture::batch(1);
+    partition.append(batch.clone(), &fixture::checked(&batch), Acks::Leader, None, None).unwrap();
     assert!(matches!(partition.next_push(&stream, PUSH_BYTES), NextPush::Ready { .. }));
 }
 
 #[test]
 fn what_is_read_for_a_replica_far_behind_holds_up_no_other() {
-    let bench = Bench::stepped();
+    let fixture = Fixture::stepped();
     let mut large = BatchBuilder::new(CompressionType::None);
     large.push(Timestamp(1_000), None, Some(&[0; RESPONSE_BYTES]), &[]).unwrap();
-    let behind = partition_with(&bench, 0, large.finish().unwrap());
-    let (in_sync, stream) = (partition(&bench, 1), stream(&bench));
+    let behind = partition_with(&fixture, 0, large.finish().unwrap());
+    let (in_sync, stream) = (partition(&fixture, 1), stream(&fixture));
     let loaded = read(&behind, &stream);
     stream.state.lock().loaded.push_back(loaded);
     in_sync.handle_handshake(&handshake(1), &stream).unwrap();
@@ -188,8 +189,8 @@ fn what_is_read_for_a_replica_far_behind_holds_up_no_other() {
 /// A finished read is sent at once, so reads would use up all the room that the follower frees.
 #[tokio::test]
 async fn nothing_is_read_while_there_is_no_room_on_the_wire() {
-    let bench = Bench::stepped();
-    let (partition, stream) = (partition(&bench, 0), stream(&bench));
+    let fixture = Fixture::stepped();
+    let (partition, stream) = (partition(&fixture, 0), stream(&fixture));
     let FinishedRead { cursor, .. } = read(&partition, &stream);
     let id = partition.id();
     {
@@ -207,12 +208,12 @@ async fn nothing_is_read_while_there_is_no_room_on_the_wire() {
 }
 
 /// A partition whose follower has flushed the three records that it was sent. They are committed now, which the follower does not know.
-fn committed(bench: &Bench, stream: &Arc<FollowerStream>) -> Arc<Partition> {
-    let partition = bench.partition();
+fn committed(fixture: &Fixture, stream: &Arc<FollowerStream>) -> Arc<Partition> {
+    let partition = fixture.partition();
     let replicas = vec![NodeId(1), FOLLOWER];
-    bench::take_over(
+    fixture::take_over(
         &partition,
-        &Registration { isr: replicas.clone(), replicas, ..bench::led_by(1, 1) },
+        &Registration { isr: replicas.clone(), replicas, ..fixture::led_by(1, 1) },
     );
     append(&partition);
     let has_all = Handshake {
@@ -223,13 +224,13 @@ fn committed(bench: &Bench, stream: &Arc<FollowerStream>) -> Arc<Partition> {
     };
     partition.handle_handshake(&has_all, stream).unwrap();
     assert_eq!(pushes(stream), []);
-    bench.log_dir.step_flush().unwrap();
+    fixture.log_dir.step_flush().unwrap();
     partition
 }
 
 fn append(partition: &Partition) {
-    let batch = bench::batch(3);
-    let produced = bench::checked(&batch);
+    let batch = fixture::batch(3);
+    let produced = fixture::checked(&batch);
     partition.append(batch, &produced, Acks::All, None, None).unwrap();
 }
 
@@ -244,26 +245,26 @@ fn pushes(stream: &Arc<FollowerStream>) -> Vec<(usize, i64)> {
         .collect()
 }
 
-fn deferring() -> (Bench, Arc<SimClock>, Arc<FollowerStream>) {
+fn deferring() -> (Fixture, Arc<SimClock>, Arc<FollowerStream>) {
     let clock = Arc::new(SimClock::new(Timestamp(0)));
-    let bench = Bench::stepped().with_clock(Arc::clone(&clock) as _);
-    let stream = stream(&bench);
+    let fixture = Fixture::stepped().with_clock(Arc::clone(&clock) as _);
+    let stream = stream(&fixture);
     stream.set_defers_commits(true);
-    (bench, clock, stream)
+    (fixture, clock, stream)
 }
 
 #[test]
 fn a_commit_is_sent_at_once_unless_the_follower_can_wait() {
-    let bench = Bench::stepped();
-    let stream = stream(&bench);
-    committed(&bench, &stream);
+    let fixture = Fixture::stepped();
+    let stream = stream(&fixture);
+    committed(&fixture, &stream);
     assert_eq!(pushes(&stream), [(0, 3)]);
 }
 
 #[test]
 fn a_deferred_commit_is_sent_alone_at_its_deadline() {
-    let (bench, clock, stream) = deferring();
-    committed(&bench, &stream);
+    let (fixture, clock, stream) = deferring();
+    committed(&fixture, &stream);
     clock.advance_ms(49);
     assert_eq!((pushes(&stream), stream.wait_ms()), (vec![], Some(1)));
     clock.advance_ms(1);
@@ -272,8 +273,8 @@ fn a_deferred_commit_is_sent_alone_at_its_deadline() {
 
 #[test]
 fn a_deferred_commit_travels_with_the_next_batch_and_only_there() {
-    let (bench, clock, stream) = deferring();
-    append(&committed(&bench, &stream));
+    let (fixture, clock, stream) = deferring();
+    append(&committed(&fixture, &stream));
     assert_eq!(pushes(&stream), [(1, 3)]);
     clock.advance_ms(50);
     assert_eq!(pushes(&stream), []);
@@ -281,9 +282,9 @@ fn a_deferred_commit_travels_with_the_next_batch_and_only_there() {
 
 #[test]
 fn a_deferred_commit_joins_the_push_of_another_partition() {
-    let (bench, clock, stream) = deferring();
-    committed(&bench, &stream);
+    let (fixture, clock, stream) = deferring();
+    committed(&fixture, &stream);
     clock.advance_ms(20);
-    partition(&bench, 1).handle_handshake(&handshake(1), &stream).unwrap();
+    partition(&fixture, 1).handle_handshake(&handshake(1), &stream).unwrap();
     assert_eq!(pushes(&stream), [(1, 0), (0, 3)]);
 }

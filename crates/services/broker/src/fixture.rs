@@ -32,14 +32,14 @@ pub(crate) const RULES: AppendRules = AppendRules {
     compression: None,
 };
 
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     pub(crate) hub: Arc<PartitionHub>,
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) events: Arc<LogEvents>,
     place: TempDir,
 }
 
-impl Bench {
+impl Fixture {
     /// Without background threads: the test itself flushes and writes the segments.
     pub(crate) fn stepped() -> Self {
         Self::open(false)

@@ -80,7 +80,7 @@ impl TopicMetrics {
 }
 
 impl TopicCounters {
-    pub(super) fn count_in(&self, bytes: u64, records: u64) {
+    pub(crate) fn count_in(&self, bytes: u64, records: u64) {
         self.bytes_in.fetch_add(bytes, Relaxed);
         self.records_in.fetch_add(records, Relaxed);
     }

@@ -1,0 +1,84 @@
+//! The entry of the produce path: checks schemas, and sends a batch to `append` or to `transactions`.
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use thalweg_record::BatchHeader;
+use thalweg_routes::Transaction;
+use thalweg_storage::Appended;
+use thalweg_types::Acks;
+
+use crate::append::Submitted;
+use crate::broker::Broker;
+use crate::error::{AppendError, ProduceError};
+use crate::partition::{Condition, Partition};
+
+impl Broker {
+    /// The entry of every batch that a listener receives. A plain batch goes to [`Broker::append_if`]. A transactional one, whose request
+    /// must name a `transaction`, may have to wait for its coordinator.
+    ///
+    /// # Errors
+    ///
+    /// Nothing was appended.
+    pub async fn submit(
+        &self,
+        partition: &Partition,
+        batch: BytesMut,
+        acks: Acks,
+        condition: Option<&Condition>,
+        transaction: Option<&Transaction>,
+    ) -> Result<Submitted, AppendError> {
+        let _turn = match partition.rules().checks_schemas {
+            [false, false] => None,
+            parts => {
+                let turn = Box::pin(self.schemas.check(&self.feed, partition, &batch, parts)).await;
+                let refused =
+                    |error: &_| self.metrics.count_append(partition, Err(error), batch.len());
+                Some(turn.inspect_err(refused)?)
+            }
+        };
+        let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
+            return self
+                .append_if(partition, batch, acks, condition)
+                .await
+                .map(Submitted::Appended);
+        };
+        let bytes = batch.len();
+        // Boxed, so that the future of every other append stays small.
+        let submitted =
+            Box::pin(self.submit_transactional(partition, batch, acks, condition, transaction))
+                .await;
+        match &submitted {
+            Ok(Submitted::Appended(pending)) => {
+                self.metrics.count_append(partition, Ok(pending), bytes)
+            }
+            Ok(Submitted::Waiting(_)) => {}
+            Err(error) => self.metrics.count_append(partition, Err(error), bytes),
+        }
+        submitted
+    }
+
+    /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.
+    ///
+    /// # Errors
+    ///
+    /// [`ProduceError::outcome`] tells whether it may have been appended.
+    pub async fn completed(
+        &self,
+        submitted: Submitted,
+        wait: Duration,
+    ) -> Result<Appended, ProduceError> {
+        let (pending, wait) = match submitted {
+            Submitted::Appended(pending) => (pending, wait),
+            Submitted::Waiting(waiting) => {
+                let (pending, left) = Box::pin(waiting.appended(wait)).await;
+                (pending?, left)
+            }
+        };
+        self.acknowledged(pending, wait).await
+    }
+}
+
+fn is_transactional(batch: &[u8]) -> bool {
+    BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
+}
