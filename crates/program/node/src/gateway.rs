@@ -17,7 +17,7 @@ use thalweg_console::Console;
 use thalweg_controller_client::{NodeSession, SessionOptions};
 use thalweg_gateway::{
     Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
-    Parts, register_cluster_figures,
+    Parts, register_cluster_metrics,
 };
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
@@ -239,7 +239,7 @@ pub(super) async fn serve(
         request_bytes_max: grpc.request_bytes_max,
         ..ServerOptions::default()
     };
-    register_cluster_figures(&machine.registry, feed.clone());
+    register_cluster_metrics(&machine.registry, feed.clone());
     let parts = Parts {
         broker,
         coordinators,

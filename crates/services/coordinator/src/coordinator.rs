@@ -1,12 +1,13 @@
 //! The coordinator as a whole: started, asked, stopped.
 
+mod calls;
+mod cores;
 mod transactions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use thalweg_controller_client::{ControllerClient, NewTopic, NodeSession, Standing};
 use thalweg_coordinator_runtime::Lease;
 use thalweg_env::{Clock, Random};
@@ -25,9 +26,9 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::groups::{Ask, GroupTenant};
-use crate::kafka::refusal_of;
 use crate::shards::{LOAD_CHECK_INTERVAL, Resources, Shards, Unserved};
 use crate::transactions::{Outside, Totals, TransactionTenant};
+use calls::refusal_of;
 
 /// How often the session is looked at while there is none.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -152,7 +153,7 @@ impl Coordinator {
         version: i16,
         request: thalweg_kafka::Request,
     ) -> BoxFuture<'a, Option<thalweg_kafka::Response>> {
-        Box::pin(crate::kafka::answer(self, client, version, request))
+        Box::pin(calls::answer(self, client, version, request))
     }
 
     /// For the only coordinator of a process: waits, within bounds, until it serves the key. The first time, its topic is made.

@@ -17,7 +17,7 @@
 //! | which cores are hosted, on which topics? | `tenant.rs`; they are `groups.rs` and `transactions.rs` |
 //! | where do markers go? | `transactions/orders.rs`; for pending offsets `group_markers.rs` |
 //! | how is the log reached? | `log_port.rs`, then `routes` |
-//! | which Kafka calls are served, and how? | `kafka.rs`; the crate `kafka-coordination` translates them |
+//! | which Kafka calls are served, and how? | `kafka.rs`, then `coordinator/calls.rs`; the crate `kafka-coordination` translates them |
 //! | what do gateways, brokers and other coordinators ask? | `internal.rs` |
 
 mod coordinator;

@@ -3,9 +3,9 @@
 mod commit;
 mod credit;
 mod fetch;
+mod fetched;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
-mod in_hand;
 mod offsets;
 mod reading;
 mod search;
@@ -21,6 +21,7 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::registry::Registry;
 use crate::shared::Shared;
 
 pub(crate) use commit::check_commit;
@@ -29,7 +30,7 @@ pub(crate) use stream::unreadable;
 pub(crate) use subscribe::too_late;
 
 /// Implements `thalweg.consumer.v1.Consumer`.
-pub(crate) struct ConsumerService(pub(crate) Arc<Shared>);
+pub(crate) struct ConsumerService(pub(crate) Arc<Shared>, pub(crate) Arc<Registry>);
 
 #[tonic::async_trait]
 impl proto::consumer_server::Consumer for ConsumerService {
@@ -57,7 +58,7 @@ impl proto::consumer_server::Consumer for ConsumerService {
         request: Request<proto::SearchRequest>,
     ) -> Result<Response<proto::SearchResponse>, Status> {
         let context = context_of(&request);
-        Ok(Response::new(search::search(&self.0, request.into_inner(), &context).await?))
+        Ok(Response::new(search::search(&self.0, &self.1, request.into_inner(), &context).await?))
     }
 
     async fn list_offsets(

@@ -13,8 +13,8 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{CoordinatorKey, ErrorCode, NodeId, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// How long another coordinator is waited for: a failed one is replaced when its session has ended, and the next one loads.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(20);
@@ -226,7 +226,7 @@ pub(crate) fn unreached(errors: Vec<(NodeId, Error)>) -> Vec<proto::UnreachedCoo
 
 /// `group "name"` or `transactional id "name"`, with the beginning of a long name.
 pub(crate) fn shown(key: CoordinatorKey<'_>) -> String {
-    let id = words::shown(key.id());
+    let id = convert::shown(key.id());
     match key {
         CoordinatorKey::Group(_) => CoordinatorKey::Group(&id).to_string(),
         CoordinatorKey::Transaction(_) => CoordinatorKey::Transaction(&id).to_string(),

@@ -10,7 +10,7 @@ use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record,
 use thalweg_rpc::Error;
 use thalweg_types::{CompressionType, Offset};
 
-use crate::words;
+use crate::convert;
 
 pub(crate) use thalweg_client_core::Hidden;
 
@@ -165,7 +165,7 @@ fn take_batch(
         Some(CompressionType::None) => Payloads::Slices(batch),
         _ => Payloads::Copies(BytesMut::with_capacity(records.size_bytes())),
     };
-    let timestamp_type = words::timestamp_type(records.header().attributes.timestamp_type());
+    let timestamp_type = convert::timestamp_type(records.header().attributes.timestamp_type());
     let leader_epoch = records.header().leader_epoch.0;
     for record in &records {
         let record = record?;
@@ -191,7 +191,7 @@ pub(crate) fn copied(header: &BatchHeader, record: &Record<'_>) -> proto::Record
     let header_values = record.headers.clone().map(|header| header.value);
     let fields = [record.key, record.value].into_iter().chain(header_values).flatten();
     let mut payloads = Payloads::Copies(BytesMut::with_capacity(fields.map(<[u8]>::len).sum()));
-    let timestamp_type = words::timestamp_type(header.attributes.timestamp_type());
+    let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type());
     payloads.record(record, timestamp_type.into(), header.leader_epoch.0)
 }
 

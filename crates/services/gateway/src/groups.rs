@@ -2,8 +2,8 @@
 
 pub(crate) mod describe;
 pub(crate) mod diagnose;
-pub(crate) mod figures;
 pub(crate) mod lag;
+pub(crate) mod lag_monitor;
 pub(crate) mod offsets;
 pub(crate) mod reset;
 pub(crate) mod share;

@@ -11,13 +11,13 @@
 //! told what a Kafka broker would tell it, and does what it does with Kafka. Nothing a client sends is bound to this gateway: another
 //! one goes on where this one ended, but for fetch and share sessions, which clients begin anew.
 
+mod errors;
 mod fetch;
 mod log_dirs;
 mod member;
 mod offsets;
 mod produce;
 mod producers;
-mod words;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};

@@ -21,15 +21,16 @@
 //! | gRPC clients in groups | `consumer::subscribe` |
 //! | how much a worker holds, and for how long | `pace`, `queue::holds` |
 //! | group lag and its diagnosis | `groups::lag`, `groups::diagnose::rules` |
-//! | transactions over gRPC | `transactions` |
+//! | transactions over gRPC | `producer::transactions`; for operators `transactions` |
 //! | the rights that each method needs | `rights::table` |
 //! | quotas | `throttle` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
 
 mod admin;
-mod cluster_figures;
+mod cluster_metrics;
 mod consumer;
+mod convert;
 mod coordinators;
 mod decode;
 #[cfg(feature = "fuzzing")]
@@ -38,7 +39,6 @@ mod groups;
 mod kafka;
 mod metrics;
 mod pace;
-mod peek;
 mod producer;
 mod queue;
 mod registry;
@@ -46,12 +46,12 @@ mod rights;
 mod security;
 mod service;
 mod shared;
+mod short_reads;
 mod throttle;
 mod transactions;
 mod turns;
-mod words;
 
-pub use cluster_figures::register_cluster_figures;
+pub use cluster_metrics::register_cluster_metrics;
 pub use kafka::{Advertised, KafkaBackend, KafkaOptions, KafkaParts};
 pub use metrics::Metrics;
 pub use service::{Gateway, GatewayHandle, GatewayOptions, StartError};

@@ -1,4 +1,6 @@
-//! The gateway's figures.
+//! The gateway's metrics.
+
+pub(crate) mod group_lag;
 
 use std::time::Duration;
 
@@ -12,7 +14,7 @@ use thalweg_rpc::CallObserver;
 use thalweg_telemetry::Registry;
 use tonic::Code;
 
-use crate::groups::figures::Figures;
+use group_lag::LagMetrics;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Ended {
@@ -35,7 +37,7 @@ pub struct Metrics {
     pub(crate) produced_bytes: Counter,
     pub(crate) fetched_bytes: Counter,
     pub(crate) searched_bytes: Counter,
-    pub(crate) lag: Figures,
+    pub(crate) lag: LagMetrics,
 }
 
 impl Metrics {
@@ -103,7 +105,7 @@ impl Default for Metrics {
             produced_bytes: Counter::default(),
             fetched_bytes: Counter::default(),
             searched_bytes: Counter::default(),
-            lag: Figures::default(),
+            lag: LagMetrics::default(),
         }
     }
 }

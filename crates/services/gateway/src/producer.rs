@@ -14,6 +14,8 @@ mod plan;
 mod stream;
 pub(crate) mod token;
 mod topics;
+mod transaction_errors;
+mod transactions;
 
 use std::sync::Arc;
 
@@ -23,7 +25,6 @@ use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
-use crate::transactions::calls;
 use token::Ahead;
 
 /// Implements `thalweg.producer.v1.Producer`.
@@ -65,7 +66,7 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<proto::AddOffsetsRequest>,
     ) -> Result<Response<proto::AddOffsetsResponse>, Status> {
         let context = context_of(&request);
-        calls::add_offsets(&self.0, request.into_inner(), &context).await?;
+        transactions::add_offsets(&self.0, request.into_inner(), &context).await?;
         Ok(Response::new(proto::AddOffsetsResponse {}))
     }
 
@@ -74,6 +75,6 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<proto::EndTransactionRequest>,
     ) -> Result<Response<proto::EndTransactionResponse>, Status> {
         let context = context_of(&request);
-        Ok(Response::new(calls::end(&self.0, request.into_inner(), &context).await?))
+        Ok(Response::new(transactions::end(&self.0, request.into_inner(), &context).await?))
     }
 }

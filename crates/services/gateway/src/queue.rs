@@ -20,9 +20,9 @@ use thalweg_types::{ErrorCode, GroupId};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::convert;
 use crate::groups::group_id;
 use crate::shared::Shared;
-use crate::words;
 use settling::Settling;
 use worker::Worker;
 
@@ -71,13 +71,13 @@ async fn take(
     request: proto::TakeRequest,
     context: &CallContext,
 ) -> Result<proto::TakeResponse, Error> {
-    let records_max = words::at_most("max_records", request.max_records, RECORDS_MAX)?.max(1);
-    let bytes_max = match words::at_most("max_bytes", request.max_bytes, BYTES_MAX)? {
+    let records_max = convert::at_most("max_records", request.max_records, RECORDS_MAX)?.max(1);
+    let bytes_max = match convert::at_most("max_bytes", request.max_bytes, BYTES_MAX)? {
         0 => BYTES_DEFAULT,
         bytes => bytes as usize,
     };
     let wait = Duration::from_millis(
-        words::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?.into(),
+        convert::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?.into(),
     );
     let until =
         Instant::now() + wait.min(context.deadline.remaining().saturating_sub(DEADLINE_MARGIN));
@@ -107,7 +107,7 @@ async fn settle(
     request: proto::SettleRequest,
     context: &CallContext,
 ) -> Result<proto::SettleResponse, Error> {
-    words::some_but_at_most("settlements", request.settlements.len(), RECORDS_MAX as usize)?;
+    convert::some_but_at_most("settlements", request.settlements.len(), RECORDS_MAX as usize)?;
     let group = allowed_group(shared, context, &request.group_id)?;
     let mut settling = Settling::new(shared, shared.rights(context)?, request.settlements);
     let call = ShareCall { group, settlements: settling.take_valid(), take: None };

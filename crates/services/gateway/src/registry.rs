@@ -19,7 +19,6 @@ mod rights;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_audit::Recorder;
 use thalweg_controller_client::ControllerClient;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::Refusal;
@@ -28,7 +27,7 @@ use thalweg_rpc::{CallContext, Error, REGISTRY_CODE_HEADER, context_of};
 use thalweg_types::ErrorCode;
 use tonic::{Request, Response, Status};
 
-use crate::shared::{Parts, Shared};
+use crate::shared::{Shared, processors};
 use crate::turns::{Abandoned, Turns};
 pub(crate) use records::{decoders, on_the_wire};
 
@@ -36,8 +35,8 @@ pub(crate) use records::{decoders, on_the_wire};
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Registry {
+    shared: Arc<Shared>,
     feed: RegistryFeed,
-    audit: Recorder,
     cache: parsing::Cache,
     likenesses: matching::Likenesses,
     /// One append is in flight, so that this gateway's own changes do not outdate each other.
@@ -46,7 +45,7 @@ pub(crate) struct Registry {
 }
 
 /// Implements `thalweg.registry.v1.Registry`.
-pub(crate) struct RegistryService(pub(crate) Arc<Shared>);
+pub(crate) struct RegistryService(pub(crate) Arc<Registry>);
 
 #[derive(Debug)]
 enum Failure {
@@ -65,7 +64,7 @@ macro_rules! methods {
                 request: Request<proto::$request>,
             ) -> Result<Response<proto::$response>, Status> {
                 let context = context_of(&request);
-                self.0.registry.check_enabled()?;
+                self.0.check_enabled()?;
                 Ok(Response::new($answer(&self.0, request.into_inner(), &context).await?))
             })*
         }
@@ -88,28 +87,29 @@ methods! {
 }
 
 /// Keeps the copy current until the gateway stops.
-pub(crate) async fn follow(shared: Arc<Shared>) {
+pub(crate) async fn follow(registry: Arc<Registry>) {
     tokio::select! {
-        never = shared.registry.feed.follow() => match never {},
-        () = shared.stopped() => {}
+        never = registry.feed.follow() => match never {},
+        () = registry.shared.stopped() => {}
     }
 }
 
 impl Registry {
-    pub(crate) fn new(parts: &Parts, processors: usize) -> Self {
+    /// `controller` does not report to the audit log: the registry's topic is not a change that a client made.
+    pub(crate) fn new(shared: Arc<Shared>, controller: ControllerClient) -> Self {
         let feed = RegistryFeed::new(thalweg_registry_feed::Parts {
-            feed: parts.feed.clone(),
-            controller: ControllerClient::new(parts.controller.clone()),
-            brokers: Arc::clone(&parts.broker),
+            feed: shared.feed.clone(),
+            controller,
+            brokers: Arc::clone(&shared.broker),
             keeps_texts: true,
         });
         Self {
             feed,
-            audit: parts.audit.clone(),
+            shared,
             cache: parsing::Cache::default(),
             likenesses: matching::Likenesses::default(),
             writing: Turns::one_at_a_time(),
-            threads: Turns::with_spare((processors / 2).max(2)),
+            threads: Turns::with_spare((processors() / 2).max(2)),
         }
     }
 

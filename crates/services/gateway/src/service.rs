@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_access::Authorizer;
+use thalweg_controller_client::ControllerClient;
 use thalweg_login::Authenticator;
 use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
@@ -26,9 +27,10 @@ use tonic_health::server::HealthReporter;
 
 use crate::admin::AdminService;
 use crate::consumer::{ConsumerService, Sliced};
-use crate::groups::figures;
+use crate::groups::lag_monitor;
 use crate::producer::ProducerService;
 use crate::queue::QueueService;
+use crate::registry::Registry;
 use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
 use crate::security::SecurityService;
@@ -45,7 +47,7 @@ pub struct GatewayOptions {
     pub server: ServerOptions,
     /// How long a stream of records waits for a partition's next leader before it reports the error and follows the partition no longer.
     pub leader_wait_max: Duration,
-    /// How often the lag of groups is looked up for the figures; zero: never.
+    /// How often the lag of groups is looked up for the metrics; zero: never.
     pub lag_interval: Duration,
 }
 
@@ -109,13 +111,18 @@ impl Gateway {
         let local_addr = listener.local_addr()?;
         let (stopping, stopped) = watch::channel(false);
         let metrics = Arc::clone(&parts.metrics);
+        let controller = ControllerClient::new(parts.controller.clone());
         let shared = Arc::new(Shared::new(parts, options.leader_wait_max, stopped));
-        tokio::spawn(registry::follow(Arc::clone(&shared)));
+        let registry = Arc::new(Registry::new(Arc::clone(&shared), controller));
+        tokio::spawn(registry::follow(Arc::clone(&registry)));
         if !options.lag_interval.is_zero() {
-            tokio::spawn(figures::keep(Arc::clone(&shared), options.lag_interval));
+            tokio::spawn(lag_monitor::run(Arc::clone(&shared), options.lag_interval));
         }
-        let routes =
-            services(&shared, options.server.policy.as_ref().map(|it| it.authenticator().clone()));
+        let routes = services(
+            &shared,
+            registry,
+            options.server.policy.as_ref().map(|it| it.authenticator().clone()),
+        );
         let (services, service_names) = (routes.clone(), routes.names());
         let (health, health_service) = tonic_health::server::health_reporter();
         let routes = with_reflection(routes.with(health_service), &shared.authorizer)?;
@@ -156,7 +163,11 @@ impl GatewayHandle {
 }
 
 /// The public services, each with the limits and compressions of the edge.
-fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Routes {
+fn services(
+    shared: &Arc<Shared>,
+    registry: Arc<Registry>,
+    authenticator: Option<Authenticator>,
+) -> Routes {
     let producer = ProducerServer::new(ProducerService(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
@@ -164,7 +175,7 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
-    let consumer = ConsumerServer::new(ConsumerService(Arc::clone(shared)))
+    let consumer = ConsumerServer::new(ConsumerService(Arc::clone(shared), Arc::clone(&registry)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)
@@ -176,7 +187,7 @@ fn services(shared: &Arc<Shared>, authenticator: Option<Authenticator>) -> Route
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
-    let registry = RegistryServer::new(RegistryService(Arc::clone(shared)))
+    let registry = RegistryServer::new(RegistryService(registry))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)

@@ -16,7 +16,6 @@ use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
 use crate::metrics::Metrics;
-use crate::registry::Registry;
 use crate::turns::Turns;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
@@ -55,7 +54,6 @@ pub(crate) struct Shared {
     pub(crate) leader_wait_max: Duration,
     /// Partitions for records without a key.
     pub(crate) rotation: Rotation,
-    pub(crate) registry: Arc<Registry>,
     /// A user's filters run on at most half of the processors, so that producers keep the others.
     pub(crate) search_threads: Turns,
     /// True once streams shall come to an end.
@@ -68,9 +66,7 @@ impl Shared {
         leader_wait_max: Duration,
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            registry: Arc::new(Registry::new(&parts, processors)),
             broker: parts.broker,
             coordinators: parts.coordinators,
             feed: parts.feed,
@@ -82,7 +78,7 @@ impl Shared {
             metrics: parts.metrics,
             leader_wait_max,
             rotation: Rotation::default(),
-            search_threads: Turns::with_spare((processors / 2).max(1)),
+            search_threads: Turns::with_spare((processors() / 2).max(1)),
             stopping,
         }
     }
@@ -132,6 +128,10 @@ impl Shared {
         // A gateway that is gone stops its streams, too.
         let _ = self.stopping.clone().wait_for(|stopping| *stopping).await;
     }
+}
+
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 pub(crate) fn unknown_topic(topic: &TopicName) -> Error {

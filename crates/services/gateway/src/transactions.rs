@@ -1,32 +1,32 @@
-//! Transactions over gRPC, for producers and for operators.
+//! Transactions as operators see them. A producer's calls are in `producer::transactions`.
 //!
 //! | question | file |
 //! |---|---|
-//! | how does a producer start, add offsets and end? | `calls.rs` |
-//! | must it abort, or stop? | `errors.rs` |
 //! | what do the coordinators know? | `describe.rs` |
 //! | who holds back readers? | `blocking.rs` |
 //! | what may an operator abort? | `abort.rs` |
 
 pub(crate) mod abort;
 pub(crate) mod blocking;
-pub(crate) mod calls;
 pub(crate) mod describe;
-pub(crate) mod errors;
 
 use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 use thalweg_rpc::Error;
 use thalweg_types::TRANSACTIONAL_ID_BYTES_MAX;
 
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// `id`, if it can be one.
 pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
     if id.is_empty() {
         return Err(Error::invalid_request("transactional_id must not be empty"));
     }
-    words::at_most("the size of transactional_id in bytes", id.len(), TRANSACTIONAL_ID_BYTES_MAX)?;
+    convert::at_most(
+        "the size of transactional_id in bytes",
+        id.len(),
+        TRANSACTIONAL_ID_BYTES_MAX,
+    )?;
     Ok(id)
 }
 

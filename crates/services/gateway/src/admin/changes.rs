@@ -11,10 +11,10 @@ use thalweg_types::access::Operation::{Alter, Delete};
 use thalweg_types::{NodeId, PartitionIndex, TopicId};
 
 use super::{TOPICS_MAX, trash};
+use crate::convert;
 use crate::rights::Refused;
 use crate::shared::Shared;
 use crate::throttle::Changing;
-use crate::words;
 
 /// Longest time a change may take.
 pub(super) const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ pub(super) async fn create_topics(
     request: proto::CreateTopicsRequest,
     context: &CallContext,
 ) -> Result<proto::CreateTopicsResponse, Error> {
-    words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
+    convert::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
     let mut topics = request.topics.into_iter().map(new_topic).collect::<Result<Vec<_>, _>>()?;
     let rights = shared.rights(context)?;
     let refused = Refused::take(
@@ -82,8 +82,8 @@ pub(super) async fn delete_topics(
     context: &CallContext,
 ) -> Result<proto::DeleteTopicsResponse, Error> {
     let count = request.names.len() + request.topic_ids.len();
-    words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
-    let ids = request.topic_ids.iter().map(|text| words::topic_id(text));
+    convert::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
+    let ids = request.topic_ids.iter().map(|text| convert::topic_id(text));
     let (mut names, mut ids) = (request.names, ids.collect::<Result<Vec<_>, _>>()?);
     let refused =
         take_undeletable(&shared.feed.image(), shared.rights(context)?, &mut names, &mut ids);
@@ -105,7 +105,7 @@ pub(super) async fn delete_topics(
             (Err(_), TopicSelector::Name(name)) => (name, TopicId::ZERO),
             (Err(_), TopicSelector::Id(id)) => (String::new(), id),
         };
-        proto::DeletedTopic { name, topic_id: topic_id_text(id), error: words::detail(result) }
+        proto::DeletedTopic { name, topic_id: topic_id_text(id), error: convert::detail(result) }
     });
     Ok(proto::DeleteTopicsResponse { topics: refused.among(topics) })
 }
@@ -138,7 +138,7 @@ pub(super) async fn create_partitions(
     request: proto::CreatePartitionsRequest,
     context: &CallContext,
 ) -> Result<proto::CreatePartitionsResponse, Error> {
-    words::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
+    convert::some_but_at_most("topics", request.topics.len(), TOPICS_MAX)?;
     let mut topics = request.topics.into_iter().map(growth).collect::<Result<Vec<_>, _>>()?;
     let rights = shared.rights(context)?;
     let refused = Refused::take(
@@ -159,7 +159,8 @@ pub(super) async fn create_partitions(
     let answer = controller.create_partitions(topics, request.validate_only).await?;
     shared.see(answer.index, context.deadline).await;
     changing.finish();
-    let grown = |(topic, result)| proto::CreatedPartitions { topic, error: words::detail(result) };
+    let grown =
+        |(topic, result)| proto::CreatedPartitions { topic, error: convert::detail(result) };
     let topics = names.into_iter().zip(answer.items).map(grown);
     Ok(proto::CreatePartitionsResponse { topics: refused.among(topics) })
 }
@@ -176,8 +177,9 @@ pub(super) async fn active_controller(shared: &Shared, context: &CallContext) ->
 }
 
 fn new_topic(topic: proto::NewTopic) -> Result<NewTopic, Error> {
-    let partitions = words::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
-    let replicas = words::at_most("replication_factor", topic.replication_factor, i16::MAX as u32)?;
+    let partitions = convert::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
+    let replicas =
+        convert::at_most("replication_factor", topic.replication_factor, i16::MAX as u32)?;
     check_assignments(&topic, partitions, replicas)?;
     let mut new = NewTopic::with_defaults(&topic.name);
     if topic.assignments.is_empty() && partitions > 0 {
@@ -220,7 +222,7 @@ fn check_assignments(topic: &proto::NewTopic, partitions: u32, replicas: u32) ->
 }
 
 fn growth(topic: proto::NewPartitions) -> Result<NewPartitions, Error> {
-    let count = words::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
+    let count = convert::at_most("partition_count", topic.partition_count, PARTITIONS_MAX)?;
     let assignments: Vec<_> = topic.assignments.into_iter().map(nodes).collect();
     let assignments = (!assignments.is_empty()).then_some(assignments);
     Ok(NewPartitions { topic: topic.topic, count: count.cast_signed(), assignments })

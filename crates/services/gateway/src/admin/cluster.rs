@@ -10,8 +10,8 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LogIndex, NodeId, PartitionIndex, Uuid};
 
 use super::changes::CHANGE_TIME_MAX;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 10_000;
@@ -83,7 +83,7 @@ pub(super) async fn reassign(
     request: proto::ReassignRequest,
     context: &CallContext,
 ) -> Result<proto::ReassignResponse, Error> {
-    words::some_but_at_most("reassignments", request.reassignments.len(), PARTITIONS_MAX)?;
+    convert::some_but_at_most("reassignments", request.reassignments.len(), PARTITIONS_MAX)?;
     let mut partitions = Vec::with_capacity(request.reassignments.len());
     let mut moves = Vec::with_capacity(request.reassignments.len());
     for reassignment in request.reassignments {
@@ -100,7 +100,7 @@ pub(super) async fn reassign(
     shared.see(answer.index, context.deadline).await;
     let result = |(partition, result)| proto::PartitionResult {
         partition: Some(partition),
-        error: words::detail(result),
+        error: convert::detail(result),
     };
     let results = partitions.into_iter().zip(answer.items).map(result).collect();
     Ok(proto::ReassignResponse { results })
@@ -112,7 +112,7 @@ pub(super) async fn list_reassignments(
     _: &CallContext,
 ) -> Result<proto::ListReassignmentsResponse, Error> {
     let image = shared.feed.image();
-    words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
+    convert::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
     let wanted = request.partitions.into_iter().map(|partition| {
         named(Some(partition))
             .map(|partition| (partition.topic, PartitionIndex(partition.partition)))
@@ -144,8 +144,8 @@ pub(super) async fn plan_reassignment(
     request: proto::PlanReassignmentRequest,
     context: &CallContext,
 ) -> Result<proto::PlanReassignmentResponse, Error> {
-    words::at_most("the number of leaving brokers", request.leaving.len(), BROKERS_MAX)?;
-    let moves_max = words::at_most("moves_max", request.moves_max, MOVES_MAX)?;
+    convert::at_most("the number of leaving brokers", request.leaving.len(), BROKERS_MAX)?;
+    let moves_max = convert::at_most("moves_max", request.moves_max, MOVES_MAX)?;
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
     let answer = controller.plan_moves(request.leaving.into_iter().map(NodeId), moves_max).await?;
     let planned = |step: controller::Move| proto::Reassignment {
@@ -167,7 +167,7 @@ pub(super) async fn elect_preferred_leaders(
     request: proto::ElectPreferredLeadersRequest,
     context: &CallContext,
 ) -> Result<proto::ElectPreferredLeadersResponse, Error> {
-    words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
+    convert::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
     let partitions = references(request.partitions)?;
     let wanted = (!partitions.is_empty()).then_some(&partitions[..]);
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
@@ -199,8 +199,8 @@ pub(super) fn public_name(name: controller::PartitionName) -> proto::TopicPartit
 fn named(partition: Option<proto::TopicPartition>) -> Result<proto::TopicPartition, Error> {
     let partition =
         partition.ok_or_else(|| Error::invalid_request("partition is required").not_applied())?;
-    words::topic_name(&partition.topic)?;
-    words::partition(partition.partition)?;
+    convert::topic_name(&partition.topic)?;
+    convert::partition(partition.partition)?;
     Ok(partition)
 }
 

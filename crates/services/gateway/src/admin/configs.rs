@@ -10,8 +10,8 @@ use thalweg_types::NodeId;
 use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
 
 use super::changes::CHANGE_TIME_MAX;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Resources in one call, and changes of each.
 const ITEMS_MAX: usize = 1_000;
@@ -21,7 +21,7 @@ pub(super) async fn describe(
     request: proto::DescribeConfigsRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeConfigsResponse, Error> {
-    words::some_but_at_most("resources", request.resources.len(), ITEMS_MAX)?;
+    convert::some_but_at_most("resources", request.resources.len(), ITEMS_MAX)?;
     let rights = shared.rights(context)?;
     let mut resources = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
@@ -43,7 +43,7 @@ pub(super) async fn alter(
     request: proto::AlterConfigsRequest,
     context: &CallContext,
 ) -> Result<proto::AlterConfigsResponse, Error> {
-    words::some_but_at_most("alterations", request.alterations.len(), ITEMS_MAX)?;
+    convert::some_but_at_most("alterations", request.alterations.len(), ITEMS_MAX)?;
     let rights = shared.rights(context)?;
     let wanted: Vec<_> = request
         .alterations
@@ -62,7 +62,7 @@ pub(super) async fn alter(
         .map(|(resource, one)| proto::AlteredResource {
             resource,
             error: match one {
-                Ok(_) => answers.next().and_then(words::detail),
+                Ok(_) => answers.next().and_then(convert::detail),
                 Err(error) => Some(error.to_detail()),
             },
         })
@@ -89,7 +89,7 @@ fn alteration(
     alteration: proto::ConfigAlteration,
 ) -> Result<Alteration, Error> {
     let owner = allowed_target(rights, AlterConfigs, alteration.resource.as_ref())?;
-    words::some_but_at_most("changes", alteration.changes.len(), ITEMS_MAX)?;
+    convert::some_but_at_most("changes", alteration.changes.len(), ITEMS_MAX)?;
     let edits: Vec<_> = alteration.changes.into_iter().map(edit).collect::<Result<_, _>>()?;
     if let ConfigTarget::Group(group) = &owner {
         let settings = edits.iter().filter_map(|(name, edit)| match edit {
@@ -119,7 +119,7 @@ fn target(resource: Option<&proto::ConfigResource>) -> Result<ConfigTarget, Erro
     use proto::config_resource::Resource;
     match resource.and_then(|resource| resource.resource.as_ref()) {
         Some(Resource::Topic(name)) => {
-            Ok(ConfigTarget::Topic(words::topic_name(name)?.to_string()))
+            Ok(ConfigTarget::Topic(convert::topic_name(name)?.to_string()))
         }
         Some(Resource::Broker(id)) => Ok(ConfigTarget::Broker(NodeId(*id))),
         Some(Resource::AllBrokers(_)) => Ok(ConfigTarget::Cluster),
@@ -141,7 +141,7 @@ fn edit(change: proto::ConfigChange) -> Result<(String, ConfigEdit), Error> {
         None => {
             let message = format!(
                 "the change to config {:?} needs one of set, unset, append or subtract",
-                words::shown(&name)
+                convert::shown(&name)
             );
             return Err(Error::invalid_request(message));
         }

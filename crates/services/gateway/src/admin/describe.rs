@@ -12,8 +12,8 @@ use thalweg_types::{Archive, ErrorCode, NodeId, PartitionIndex, TopicIdPartition
 
 use super::TOPICS_MAX;
 use super::changes::active_controller;
+use crate::convert;
 use crate::shared::{Shared, unknown_topic};
-use crate::words;
 
 const PAGE_SIZE_DEFAULT: u32 = 1_000;
 const PAGE_SIZE_MAX: u32 = 10_000;
@@ -33,7 +33,7 @@ pub(super) async fn list_topics(
     context: &CallContext,
 ) -> Result<proto::ListTopicsResponse, Error> {
     let (image, rights) = (&shared.feed.image(), shared.rights(context)?);
-    let page_size = match words::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
+    let page_size = match convert::at_most("page_size", request.page_size, PAGE_SIZE_MAX)? {
         0 => PAGE_SIZE_DEFAULT,
         size => size,
     };
@@ -58,7 +58,7 @@ pub(super) async fn describe_topics(
 ) -> Result<proto::DescribeTopicsResponse, Error> {
     let (image, rights) = (&shared.feed.image(), shared.rights(context)?);
     let count = request.names.len() + request.topic_ids.len();
-    words::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
+    convert::some_but_at_most("names and topic_ids", count, TOPICS_MAX)?;
     let by_name = request.names.iter().map(|name| match topic_by_name(image, rights, name) {
         Ok(topic) => description(image, rights, topic),
         Err(error) => proto::TopicDescription {
@@ -135,7 +135,7 @@ fn topic_by_name<'a>(
     name: &str,
 ) -> Result<&'a Arc<Topic>, Error> {
     rights.check(Describe.on_topic(name))?;
-    let name = words::topic_name(name)?;
+    let name = convert::topic_name(name)?;
     image.topic(name.as_str()).ok_or_else(|| unknown_topic(&name))
 }
 
@@ -144,7 +144,7 @@ fn topic_by_id<'a>(
     rights: Rights<'_>,
     text: &str,
 ) -> Result<&'a Arc<Topic>, Error> {
-    let id = words::topic_id(text)?;
+    let id = convert::topic_id(text)?;
     rights.check_topic_id(Describe, id)?;
     image
         .topic_by_id(id)

@@ -9,8 +9,8 @@ use thalweg_proto::internal::controller::v1 as controller;
 use thalweg_rpc::{CallContext, Error};
 
 use super::changes::CHANGE_TIME_MAX;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Features of one call.
 const UPDATES_MAX: usize = 1_000;
@@ -43,7 +43,7 @@ pub(super) async fn update(
     request: proto::UpdateFeaturesRequest,
     context: &CallContext,
 ) -> Result<proto::UpdateFeaturesResponse, Error> {
-    words::some_but_at_most("updates", request.updates.len(), UPDATES_MAX)?;
+    convert::some_but_at_most("updates", request.updates.len(), UPDATES_MAX)?;
     let update = |update: proto::FeatureUpdate| controller::FeatureUpdate {
         name: update.name,
         level: update.level,

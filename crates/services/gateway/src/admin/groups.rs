@@ -11,13 +11,13 @@ use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{self, Delete, Describe, DescribeConfigs, Read};
 
 use super::page::Page;
+use crate::convert;
 use crate::coordinators::unreached;
 use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, offsets, reset as resets,
     share,
 };
 use crate::shared::Shared;
-use crate::words;
 use proto::reset_group_offsets_request::To;
 
 /// Groups in one call.
@@ -86,7 +86,7 @@ pub(super) async fn describe(
     request: proto::DescribeGroupsRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeGroupsResponse, Error> {
-    words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
+    convert::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let answers = request.group_ids.into_iter().map(|id| async move {
         let described = describe_one(shared, &id, context).await;
         described.unwrap_or_else(|error| proto::GroupDescription {
@@ -135,7 +135,7 @@ pub(super) async fn lag(
     request: proto::GroupLagRequest,
     context: &CallContext,
 ) -> Result<proto::GroupLagResponse, Error> {
-    words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
+    convert::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let with_time = !request.records_only;
     let answers = request.group_ids.into_iter().map(|id| async move {
         let lag = match allowed_group(shared, context, Describe, &id) {
@@ -159,7 +159,7 @@ pub(super) async fn diagnose(
     context: &CallContext,
 ) -> Result<proto::DiagnoseGroupResponse, Error> {
     let group = allowed_group(shared, context, Describe, &request.group_id)?;
-    let watch_ms = match words::at_most("watch_ms", request.watch_ms, WATCH_MS_MAX)? {
+    let watch_ms = match convert::at_most("watch_ms", request.watch_ms, WATCH_MS_MAX)? {
         0 => WATCH_MS_DEFAULT,
         ms => ms,
     };
@@ -172,9 +172,9 @@ pub(super) async fn reset(
     context: &CallContext,
 ) -> Result<proto::ResetGroupOffsetsResponse, Error> {
     allowed_group(shared, context, Read, &request.group_id)?;
-    words::at_most("the number of scopes", request.scopes.len(), SCOPES_MAX)?;
+    convert::at_most("the number of scopes", request.scopes.len(), SCOPES_MAX)?;
     let named = request.scopes.iter().map(|scope| scope.partitions.len()).sum::<usize>();
-    words::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
+    convert::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
     let to = checked_target(request.to)?;
     let partitions = resets::reset(shared, request, to, context).await?;
     Ok(proto::ResetGroupOffsetsResponse { partitions })
@@ -200,7 +200,7 @@ pub(super) async fn delete(
     request: proto::DeleteGroupsRequest,
     context: &CallContext,
 ) -> Result<proto::DeleteGroupsResponse, Error> {
-    words::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
+    convert::some_but_at_most("group_ids", request.group_ids.len(), GROUPS_MAX)?;
     let mut answers = Vec::with_capacity(request.group_ids.len());
     for id in request.group_ids {
         let deleted = match allowed_group(shared, context, Delete, &id) {
@@ -220,8 +220,8 @@ pub(super) async fn delete_offsets(
 ) -> Result<proto::DeleteGroupOffsetsResponse, Error> {
     let group = allowed_group(shared, context, Delete, &request.group_id)?;
     shared.require(context, Read.on_topic(&request.topic))?;
-    let topic = words::topic_name(&request.topic)?;
-    words::at_most("the number of partitions", request.partitions.len(), SCOPE_PARTITIONS_MAX)?;
+    let topic = convert::topic_name(&request.topic)?;
+    convert::at_most("the number of partitions", request.partitions.len(), SCOPE_PARTITIONS_MAX)?;
     let partitions: BTreeSet<i32> = match request.partitions.is_empty() {
         true => (0..shared.partition_count(&topic)?.cast_signed()).collect(),
         false => request.partitions.into_iter().collect(),
@@ -233,6 +233,6 @@ pub(super) async fn delete_offsets(
         _ => offsets::delete(shared, group, &topic, partitions, context).await?,
     };
     let answer =
-        |(partition, result)| proto::DeletedOffset { partition, error: words::detail(result) };
+        |(partition, result)| proto::DeletedOffset { partition, error: convert::detail(result) };
     Ok(proto::DeleteGroupOffsetsResponse { partitions: deleted.into_iter().map(answer).collect() })
 }

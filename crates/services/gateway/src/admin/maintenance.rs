@@ -10,8 +10,8 @@ use thalweg_types::access::Operation::{Alter, Delete, Describe};
 use thalweg_types::{ErrorCode, NodeId, PartitionIndex};
 
 use super::storage::ASKED_AT_ONCE;
+use crate::convert;
 use crate::shared::{Shared, unknown_topic};
-use crate::words;
 
 pub(super) async fn describe(
     shared: &Shared,
@@ -102,7 +102,8 @@ fn calls(
     partition: Option<i32>,
     maintenance: Maintenance,
 ) -> Result<BTreeMap<NodeId, MaintenanceCall>, Error> {
-    let (name, only) = (words::topic_name(topic)?, partition.map(words::partition).transpose()?);
+    let (name, only) =
+        (convert::topic_name(topic)?, partition.map(convert::partition).transpose()?);
     let image = shared.feed.image();
     let topic = image.topic(topic).ok_or_else(|| unknown_topic(&name))?;
     if let Some(index) = only.filter(|index| !topic.partitions.contains_key(index)) {

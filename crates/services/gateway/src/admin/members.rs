@@ -8,9 +8,9 @@ use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode};
 
 use super::groups::allowed_group;
+use crate::convert;
 use crate::coordinators::{ask, error_of, shown, unexpected};
 use crate::shared::Shared;
-use crate::words;
 
 const LEAVE_VERSION: i16 = 5;
 const MEMBERS_MAX: usize = 1_000;
@@ -24,9 +24,9 @@ pub(super) async fn remove(
     let group = allowed_group(shared, context, Read, &request.group_id)?;
     let statics = request.instance_ids.iter().map(|id| ("", Some(id.as_str())));
     let named: Vec<_> = statics.chain(request.member_ids.iter().map(|id| (&**id, None))).collect();
-    words::some_but_at_most("instance_ids and member_ids", named.len(), MEMBERS_MAX)?;
+    convert::some_but_at_most("instance_ids and member_ids", named.len(), MEMBERS_MAX)?;
     let longest = named.iter().map(|(member, instance)| instance.unwrap_or(member).len()).max();
-    words::at_most("the size of an id in bytes", longest.unwrap_or(0), ID_BYTES_MAX)?;
+    convert::at_most("the size of an id in bytes", longest.unwrap_or(0), ID_BYTES_MAX)?;
     let members = named.iter().map(|&(member, instance)| MemberIdentity {
         member_id: member.into(),
         group_instance_id: instance.map(Into::into),

@@ -2,7 +2,7 @@
 
 use thalweg_rpc::Error;
 
-use crate::words;
+use crate::convert;
 
 const SIZE_DEFAULT: u32 = 1_000;
 const SIZE_MAX: u32 = 10_000;
@@ -14,7 +14,7 @@ pub(super) struct Page {
 
 impl Page {
     pub(super) fn new(page_size: u32, page_token: String) -> Result<Self, Error> {
-        let size = match words::at_most("page_size", page_size, SIZE_MAX)? {
+        let size = match convert::at_most("page_size", page_size, SIZE_MAX)? {
             0 => SIZE_DEFAULT,
             size => size,
         };

@@ -6,9 +6,9 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::TopicPartition;
 use thalweg_types::access::Operation::Read;
 
+use crate::convert;
 use crate::coordinators::unexpected;
 use crate::shared::Shared;
-use crate::words;
 
 pub(super) async fn describe(
     shared: &Shared,
@@ -16,8 +16,8 @@ pub(super) async fn describe(
     context: &CallContext,
 ) -> Result<proto::DescribeProducersResponse, Error> {
     shared.require(context, Read.on_topic(&request.topic))?;
-    let topic = words::topic_name(&request.topic)?;
-    let at = TopicPartition { topic, partition: words::partition(request.partition)? };
+    let topic = convert::topic_name(&request.topic)?;
+    let at = TopicPartition { topic, partition: convert::partition(request.partition)? };
     let mut answers = shared.broker.describe_producers(vec![at], ProducerFilter::All).await;
     let found = answers.pop().ok_or_else(unexpected)??;
     let producers = found.producers.into_iter().map(|producer| proto::ActiveProducer {

@@ -10,8 +10,8 @@ use thalweg_types::access::Operation::Delete;
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicPartition};
 
 use super::storage::ASKED_AT_ONCE;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// How long a leader waits for open transactions and for its followers.
 const WAIT_MAX: Duration = Duration::from_secs(20);
@@ -22,9 +22,9 @@ pub(super) async fn delete(
     context: &CallContext,
 ) -> Result<proto::DeleteRecordsResponse, Error> {
     shared.require(context, Delete.on_topic(&request.topic))?;
-    let (topic, before) = (&words::topic_name(&request.topic)?, first_kept(&request)?);
+    let (topic, before) = (&convert::topic_name(&request.topic)?, first_kept(&request)?);
     let count = shared.partition_count(topic)?.cast_signed();
-    let partitions = match request.partition.map(words::partition).transpose()? {
+    let partitions = match request.partition.map(convert::partition).transpose()? {
         None => 0..count,
         Some(PartitionIndex(index)) if index < count => index..index + 1,
         Some(index) => {
@@ -39,7 +39,7 @@ pub(super) async fn delete(
         let at = TopicPartition { topic: topic.clone(), partition: PartitionIndex(partition) };
         let result = shared.broker.routed().delete_records(at, before, wait).await;
         let log_start_offset = result.as_ref().ok().map(|offset| offset.0);
-        proto::DeletedRecords { partition, log_start_offset, error: words::detail(result) }
+        proto::DeletedRecords { partition, log_start_offset, error: convert::detail(result) }
     });
     let partitions = stream::iter(deleted).buffered(ASKED_AT_ONCE).collect().await;
     Ok(proto::DeleteRecordsResponse { partitions })

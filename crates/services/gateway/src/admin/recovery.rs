@@ -7,8 +7,8 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::LogIndex;
 
 use super::cluster::BROKERS_MAX;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Every partition changes.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);
@@ -18,7 +18,7 @@ pub(super) async fn recover(
     request: proto::RecoverRequest,
     context: &CallContext,
 ) -> Result<proto::RecoverResponse, Error> {
-    words::at_most("the number of brokers in without", request.without.len(), BROKERS_MAX)?;
+    convert::at_most("the number of brokers in without", request.without.len(), BROKERS_MAX)?;
     if request.execute {
         // It replaces the users and the members of `admin` too.
         shared.rights(context)?.check_admin("recover the metadata")?;

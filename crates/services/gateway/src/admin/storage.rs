@@ -7,8 +7,8 @@ use thalweg_routes::BrokerStorage;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{NodeId, TopicPartition};
 
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Brokers of one call.
 const BROKERS_MAX: usize = 1_000;
@@ -21,7 +21,7 @@ pub(super) async fn describe(
     request: proto::DescribeStorageRequest,
     _: &CallContext,
 ) -> Result<proto::DescribeStorageResponse, Error> {
-    words::at_most("the number of node_ids", request.node_ids.len(), BROKERS_MAX)?;
+    convert::at_most("the number of node_ids", request.node_ids.len(), BROKERS_MAX)?;
     let wanted = wanted(&shared.feed.image(), &request.node_ids);
     let asked = wanted.into_iter().map(|(id, is_broker)| async move {
         if is_broker {

@@ -13,10 +13,10 @@ use thalweg_types::{ProducerId, TopicName, TopicPartition};
 
 use super::TOPICS_MAX;
 use super::page::Page;
+use crate::convert;
 use crate::coordinators::unreached;
 use crate::shared::{Shared, unknown_topic};
 use crate::transactions::{abort, blocking, describe, transactional_id};
-use crate::words;
 
 /// Transactional ids in one call.
 const IDS_MAX: usize = 100;
@@ -53,7 +53,7 @@ pub(super) async fn describe(
     request: proto::DescribeTransactionsRequest,
     context: &CallContext,
 ) -> Result<proto::DescribeTransactionsResponse, Error> {
-    words::some_but_at_most("transactional_ids", request.transactional_ids.len(), IDS_MAX)?;
+    convert::some_but_at_most("transactional_ids", request.transactional_ids.len(), IDS_MAX)?;
     let answers = request.transactional_ids.into_iter().map(|id| async move {
         let described = describe_one(shared, &id, context).await;
         described.unwrap_or_else(|error| proto::TransactionDescription {
@@ -91,7 +91,7 @@ pub(super) async fn list_blocking(
     request: proto::ListBlockingTransactionsRequest,
     context: &CallContext,
 ) -> Result<proto::ListBlockingTransactionsResponse, Error> {
-    words::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
+    convert::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
     let partitions = partitions_of(&shared.feed.image(), shared.rights(context)?, &request.topics)?;
     let blocking::Open { mut transactions, unreached } = blocking::open(shared, partitions).await;
     transactions.sort_by_key(|one| Reverse(one.held_records));
@@ -121,7 +121,7 @@ fn partitions_of(
     named: &[String],
 ) -> Result<Vec<TopicPartition>, Error> {
     let known = |name: &String| {
-        let name = words::topic_name(name)?;
+        let name = convert::topic_name(name)?;
         rights.check(Read.on_topic(name.as_str()))?;
         image.topic(name.as_str()).ok_or_else(|| unknown_topic(&name))?;
         Ok(name)
@@ -166,7 +166,7 @@ pub(super) async fn abort_hanging(
     context: &CallContext,
 ) -> Result<proto::AbortHangingTransactionResponse, Error> {
     let at = request.partition.ok_or_else(|| Error::invalid_request("partition is required"))?;
-    let (topic, partition) = (words::topic_name(&at.topic)?, words::partition(at.partition)?);
+    let (topic, partition) = (convert::topic_name(&at.topic)?, convert::partition(at.partition)?);
     let at = TopicPartition { topic, partition };
     check_consent(request.validate_only, request.accept_data_loss)?;
     let found = abort::find_hanging(shared, &at, ProducerId(request.producer_id), context).await;

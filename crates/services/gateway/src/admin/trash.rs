@@ -9,9 +9,9 @@ use thalweg_types::{ErrorCode, TopicId};
 
 use super::changes::CHANGE_TIME_MAX;
 use super::page::Page;
+use crate::convert;
 use crate::shared::Shared;
 use crate::throttle::Changing;
-use crate::words;
 
 pub(super) async fn list(
     shared: &Shared,
@@ -46,9 +46,9 @@ pub(super) async fn restore(
 ) -> Result<proto::RestoreTopicResponse, Error> {
     let proto::RestoreTopicRequest { name: old, topic_id, new_name } = request;
     let name = if new_name.is_empty() { old.clone() } else { new_name };
-    words::topic_name(&old)?;
-    words::topic_name(&name)?;
-    let wanted = (!topic_id.is_empty()).then(|| words::topic_id(&topic_id)).transpose()?;
+    convert::topic_name(&old)?;
+    convert::topic_name(&name)?;
+    let wanted = (!topic_id.is_empty()).then(|| convert::topic_id(&topic_id)).transpose()?;
     let rights = shared.rights(context)?;
     // Under a new name, other rules apply to its records. So the caller must have been able to read them.
     rights.check(Read.on_topic(&old))?;

@@ -9,8 +9,8 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LogIndex, PartitionIndex, TopicIdPartition};
 
 use super::cluster::{public_name, references};
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 1_000;
@@ -24,7 +24,7 @@ pub(super) async fn elect(
     context: &CallContext,
 ) -> Result<proto::ElectUncleanLeadersResponse, Error> {
     let proto::ElectUncleanLeadersRequest { partitions, validate_only, accept_data_loss } = request;
-    words::some_but_at_most("partitions", partitions.len(), PARTITIONS_MAX)?;
+    convert::some_but_at_most("partitions", partitions.len(), PARTITIONS_MAX)?;
     if !validate_only && !accept_data_loss {
         let message = "an unclean election can lose records permanently: preview the loss with \
              validate_only, then set accept_data_loss";

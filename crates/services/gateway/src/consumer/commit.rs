@@ -8,12 +8,13 @@ use thalweg_types::Offset;
 use thalweg_types::access::Operation::Describe;
 
 use super::fetch::PARTITIONS_MAX;
+use crate::convert;
+use crate::convert::Name;
 use crate::coordinators::non_member;
-use crate::groups::group_id;
-use crate::groups::offsets::{self, Member, Name, Position};
+use crate::groups::offsets::{Member, Position};
+use crate::groups::{group_id, offsets};
 use crate::rights::Refused;
 use crate::shared::Shared;
-use crate::words;
 
 /// Longest text kept with an offset that is passed on; the cluster's own limit is usually lower, and answered per partition.
 const METADATA_BYTES_MAX: usize = i16::MAX as usize;
@@ -43,7 +44,7 @@ pub(crate) fn check_commit(
     committer: Option<proto::GroupMembership>,
     offsets: Vec<proto::OffsetToCommit>,
 ) -> Result<(Member, BTreeMap<Name, Position>), Error> {
-    words::some_but_at_most("offsets", offsets.len(), PARTITIONS_MAX)?;
+    convert::some_but_at_most("offsets", offsets.len(), PARTITIONS_MAX)?;
     let member = committer.map(member).transpose()?.unwrap_or_default();
     let mut positions = BTreeMap::new();
     for one in offsets {
@@ -62,7 +63,7 @@ pub(super) async fn committed(
     context: &CallContext,
 ) -> Result<proto::CommittedOffsetsResponse, Error> {
     let group = group_id(&request.group_id)?;
-    words::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
+    convert::at_most("the number of partitions", request.partitions.len(), PARTITIONS_MAX)?;
     let mut names = Vec::with_capacity(request.partitions.len());
     for one in request.partitions {
         names.push(name(one.topic, one.partition)?);
@@ -135,7 +136,7 @@ fn position(given: proto::OffsetToCommit) -> Result<(Name, Position), Error> {
     if given.leader_epoch.is_some_and(|epoch| epoch < 0) {
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
-    words::at_most("the size of metadata in bytes", given.metadata.len(), METADATA_BYTES_MAX)?;
+    convert::at_most("the size of metadata in bytes", given.metadata.len(), METADATA_BYTES_MAX)?;
     let position = Position {
         offset: given.offset,
         leader_epoch: given.leader_epoch.unwrap_or(-1),
@@ -145,8 +146,8 @@ fn position(given: proto::OffsetToCommit) -> Result<(Name, Position), Error> {
 }
 
 fn name(topic: String, partition: i32) -> Result<Name, Error> {
-    words::topic_name(&topic)?;
-    words::partition(partition)?;
+    convert::topic_name(&topic)?;
+    convert::partition(partition)?;
     Ok((topic, partition))
 }
 

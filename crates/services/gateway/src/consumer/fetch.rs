@@ -10,9 +10,9 @@ use thalweg_types::{LeaderEpoch, Offset};
 
 use super::reading::read;
 use super::starts::{self, Start};
+use crate::convert;
 use crate::decode::{self, Form, Hidden};
 use crate::shared::Shared;
-use crate::words;
 
 pub(super) const PARTITIONS_MAX: usize = 10_000;
 pub(super) const PARTITION_BYTES_DEFAULT: u32 = 1024 * 1024;
@@ -32,11 +32,11 @@ pub(super) async fn fetch(
     context: &CallContext,
 ) -> Result<proto::FetchResponse, Error> {
     let form = Form::from_wire(request.format)?;
-    let isolation = words::isolation_level(request.isolation_level)?;
+    let isolation = convert::isolation_level(request.isolation_level)?;
     let max_bytes = bytes_or("max_bytes", request.max_bytes, ANSWER_BYTES_DEFAULT)?;
-    let min_bytes = words::at_most("min_bytes", request.min_bytes, BYTES_MAX)?;
-    let max_wait_ms = words::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
-    let (rack, starts) = (words::rack(request.rack)?, partitions(request.partitions)?);
+    let min_bytes = convert::at_most("min_bytes", request.min_bytes, BYTES_MAX)?;
+    let max_wait_ms = convert::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
+    let (rack, starts) = (convert::rack(request.rack)?, partitions(request.partitions)?);
     let starts = starts::resolve(shared, &context.caller, starts, isolation).await?;
     let (mut partitions, mut failed) = (Vec::new(), Vec::new());
     for (place, (partition, found)) in starts.into_iter().enumerate() {
@@ -166,13 +166,13 @@ pub(super) fn size_bytes(fetched: &FetchedPartition) -> usize {
 pub(super) fn bytes_or(field: &str, given: u32, default: u32) -> Result<u32, Error> {
     match given {
         0 => Ok(default),
-        _ => words::at_most(field, given, BYTES_MAX),
+        _ => convert::at_most(field, given, BYTES_MAX),
     }
 }
 
 /// The positions to read from, checked: each partition once.
 pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<Start>, Error> {
-    words::some_but_at_most("partitions", given.len(), PARTITIONS_MAX)?;
+    convert::some_but_at_most("partitions", given.len(), PARTITIONS_MAX)?;
     let mut seen = HashSet::with_capacity(given.len());
     let mut partitions = Vec::with_capacity(given.len());
     for given in given {
@@ -200,8 +200,8 @@ fn check(given: proto::FetchPartition) -> Result<FetchPartition, Error> {
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
     Ok(FetchPartition {
-        topic: words::topic_name(&given.topic)?,
-        partition: words::partition(given.partition)?,
+        topic: convert::topic_name(&given.topic)?,
+        partition: convert::partition(given.partition)?,
         wanted: Wanted {
             offset: Offset(given.offset),
             max_bytes: bytes_or("max_bytes", given.max_bytes, PARTITION_BYTES_DEFAULT)? as usize,

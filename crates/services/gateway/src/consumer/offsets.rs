@@ -9,8 +9,8 @@ use thalweg_types::access::Operation::Describe;
 use thalweg_types::{IsolationLevel, LeaderEpoch, Timestamp, TopicPartition};
 
 use super::fetch::PARTITIONS_MAX;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 /// Partitions asked for at the same time.
 pub(super) const QUERIES_IN_FLIGHT_MAX: usize = 64;
@@ -20,8 +20,8 @@ pub(super) async fn list(
     request: proto::ListOffsetsRequest,
     context: &CallContext,
 ) -> Result<proto::ListOffsetsResponse, Error> {
-    words::some_but_at_most("queries", request.queries.len(), PARTITIONS_MAX)?;
-    let isolation = words::isolation_level(request.isolation_level)?;
+    convert::some_but_at_most("queries", request.queries.len(), PARTITIONS_MAX)?;
+    let isolation = convert::isolation_level(request.isolation_level)?;
     let rights = shared.rights(context)?;
     let answers: Vec<_> =
         request.queries.into_iter().map(|query| answer(shared, rights, query, isolation)).collect();
@@ -67,7 +67,8 @@ async fn find(
     query: &proto::OffsetQuery,
     isolation: IsolationLevel,
 ) -> Result<Option<ListedOffset>, Error> {
-    let (topic, partition) = (words::topic_name(&query.topic)?, words::partition(query.partition)?);
+    let (topic, partition) =
+        (convert::topic_name(&query.topic)?, convert::partition(query.partition)?);
     if query.spec() != proto::OffsetSpec::EpochEnd {
         let at = offset_query("spec", query.spec, query.timestamp_ms)?;
         return shared.broker.list_offset(topic, partition, at, isolation).await;

@@ -13,6 +13,7 @@ mod request;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -26,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::offsets::QUERIES_IN_FLIGHT_MAX;
 use super::{fetch, reading};
+use crate::registry::Registry;
 use crate::shared::Shared;
 use lane::Lane;
 use page::Page;
@@ -50,13 +52,14 @@ struct Search<'a> {
 
 pub(super) async fn search(
     shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::SearchRequest,
     context: &CallContext,
 ) -> Result<proto::SearchResponse, Error> {
     let decodes = request.decode || request.filter.is_some();
-    let (options, page) = request::check(shared, request, context)?;
+    let (options, page) = request::check(shared, registry, request, context)?;
     if decodes {
-        shared.registry.prepare_to_decode().await;
+        registry.prepare_to_decode().await;
     }
     let account = shared.authorizer.meters().account(&context.caller, context.client_id.as_str());
     Search { shared, context, options, account, read_bytes: 0 }.run(page).await

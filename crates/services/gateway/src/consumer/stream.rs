@@ -26,11 +26,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::credit::Credit;
-use super::in_hand::{InHand, Piece};
+use super::fetched::{InHand, Piece};
 use super::{fetch, reading, starts};
+use crate::convert;
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
 use crate::shared::{Shared, stopping_error};
-use crate::words;
 use proto::fetch_stream_request::Message;
 
 const WAIT_MS_DEFAULT: u32 = 500;
@@ -178,17 +178,17 @@ impl Reader {
         caller: &Caller,
         start: proto::FetchStreamStart,
     ) -> Result<Self, Error> {
-        let min_bytes = words::at_most("min_bytes", start.min_bytes, fetch::BYTES_MAX)?.max(1);
+        let min_bytes = convert::at_most("min_bytes", start.min_bytes, fetch::BYTES_MAX)?.max(1);
         let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
         let max_wait_ms =
-            match words::at_most("max_wait_ms", start.max_wait_ms, fetch::WAIT_MS_MAX)? {
+            match convert::at_most("max_wait_ms", start.max_wait_ms, fetch::WAIT_MS_MAX)? {
                 0 => WAIT_MS_DEFAULT,
                 ms => ms,
             };
         let mut reader = Self {
             form: Form::from_wire(start.format)?,
-            isolation: words::isolation_level(start.isolation_level)?,
-            rack: words::rack(start.rack)?,
+            isolation: convert::isolation_level(start.isolation_level)?,
+            rack: convert::rack(start.rack)?,
             min_bytes: min_bytes.min(max_bytes) as usize,
             max_bytes: max_bytes as usize,
             max_wait: Duration::from_millis(max_wait_ms.into()),

@@ -1,11 +1,9 @@
 //! Groups as their coordinators know them, of all types in one shape.
 
 use thalweg_kafka::consumer_protocol::{PROTOCOL_TYPE, Subscription, decode_assignment};
-use thalweg_kafka::messages::consumer_group_describe as consumer;
-use thalweg_kafka::messages::describe_groups as classic;
 use thalweg_kafka::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest,
-    Response,
+    Response, consumer_group_describe as consumer, describe_groups as classic,
 };
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
@@ -112,7 +110,7 @@ pub(crate) async fn delete(
 }
 
 pub(super) fn what(group: &str) -> String {
-    format!("group {:?}", crate::words::shown(group))
+    format!("group {:?}", crate::convert::shown(group))
 }
 
 // ------------------------------------------------------------------- Consumer groups

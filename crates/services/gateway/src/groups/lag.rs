@@ -20,10 +20,11 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, PartitionIndex, TopicName};
 
-use super::offsets::{Kept, Name};
+use super::offsets::Kept;
 use super::{describe, offsets, share};
-use crate::peek;
+use crate::convert::Name;
 use crate::shared::Shared;
+use crate::short_reads;
 use crate::transactions::blocking;
 
 /// Partitions whose positions are asked for in one call.
@@ -198,7 +199,7 @@ pub(crate) async fn ends(
     let mut found = BTreeMap::new();
     let mut wanted = Vec::new();
     for (name, near) in names {
-        match peek::at(&name, Offset(near), 1) {
+        match short_reads::at(&name, Offset(near), 1) {
             Ok(position) => wanted.push((name, position)),
             Err(error) => {
                 found.insert(name, Err(error));
@@ -207,7 +208,7 @@ pub(crate) async fn ends(
     }
     for chunk in wanted.chunks(POSITIONS_PER_CALL) {
         let positions = chunk.iter().map(|(_, position)| position.clone());
-        let call = peek::call(positions.collect(), 0, IsolationLevel::ReadUncommitted);
+        let call = short_reads::call(positions.collect(), 0, IsolationLevel::ReadUncommitted);
         match shared.broker.fetch(call).await {
             Ok(answers) => {
                 for ((name, _), answer) in chunk.iter().zip(answers) {
@@ -277,9 +278,9 @@ async fn add_times(
             let (isolation, end) = view(committed, ends);
             let from = Offset(committed).max(ends.start);
             let first = if from < end {
-                peek::first_record(shared, name, from, isolation).await
+                short_reads::first_record(shared, name, from, isolation).await
             } else {
-                Ok(peek::First { offset: from, age_ms: None })
+                Ok(short_reads::First { offset: from, age_ms: None })
             };
             match first {
                 Ok(first) if first.offset >= end => {

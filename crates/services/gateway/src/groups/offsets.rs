@@ -17,6 +17,7 @@ use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{CoordinatorKey, ErrorCode, TopicName};
 
+use crate::convert::Name;
 use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask, ask_as, error_of, shown, unexpected};
 use crate::shared::Shared;
 
@@ -24,9 +25,6 @@ use crate::shared::Shared;
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
 const DELETE_VERSION: i16 = 0;
-
-/// A partition, by the names callers use.
-pub(crate) type Name = (String, i32);
 
 /// In whose name offsets are committed. The default: nobody's, in a group without members.
 #[derive(Debug, Clone)]

@@ -14,11 +14,12 @@ use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
-use super::offsets::{self, Member, Name, Position};
-use super::{describe, share};
+use super::offsets::{Member, Position};
+use super::{describe, offsets, share};
+use crate::convert;
+use crate::convert::Name;
 use crate::coordinators::{non_member, unexpected};
 use crate::shared::{Shared, unknown_topic};
-use crate::words;
 use proto::reset_group_offsets_request::To;
 
 const LOOKUPS_IN_FLIGHT_MAX: usize = 16;
@@ -103,13 +104,13 @@ async fn check_empty(
     let named = members
         .iter()
         .take(NAMED_MEMBERS_MAX)
-        .map(|member| format!("{} at {}", words::shown(&member.client_id), member.client_host));
+        .map(|member| format!("{} at {}", convert::shown(&member.client_id), member.client_host));
     let named: Vec<_> = named.collect();
     let more = members.len() - named.len();
     let and_more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let message = format!(
         "group {:?} has {} members ({}{and_more}): stop them first",
-        words::shown(group),
+        convert::shown(group),
         members.len(),
         named.join(", "),
     );
@@ -120,7 +121,7 @@ fn in_scope(shared: &Shared, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<
     let mut names = BTreeSet::new();
     let mut topics = BTreeSet::new();
     for scope in scopes {
-        let topic = words::topic_name(&scope.topic)?;
+        let topic = convert::topic_name(&scope.topic)?;
         if !topics.insert(topic.clone()) {
             return Err(Error::invalid_request(format!("topic {topic} is listed twice")));
         }
@@ -163,7 +164,7 @@ async fn target(
             }
         },
         To::TimestampMs(timestamp_ms) => {
-            let (topic, partition) = (words::topic_name(topic)?, words::partition(*partition)?);
+            let (topic, partition) = (convert::topic_name(topic)?, convert::partition(*partition)?);
             let at = OffsetQuery::Timestamp(Timestamp(timestamp_ms));
             let isolation = IsolationLevel::ReadUncommitted;
             let found = shared.broker.list_offset(topic, partition, at, isolation).await?;

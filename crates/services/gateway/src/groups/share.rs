@@ -22,7 +22,8 @@ use thalweg_types::{
 
 use super::by_topic;
 use super::describe::{state, what};
-use super::offsets::{Kept, Name, Position};
+use super::offsets::{Kept, Position};
+use crate::convert::Name;
 use crate::coordinators::{ask, error_of, unexpected};
 use crate::shared::Shared;
 

@@ -13,7 +13,7 @@ use thalweg_routes::{FetchCall, FetchPartition, Target};
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use super::KafkaBackend;
-use super::words::{TopicRef, read_code};
+use super::errors::{TopicRef, read_code};
 
 /// What a client reads.
 #[derive(Debug)]

@@ -26,7 +26,7 @@ use thalweg_types::{
 use tokio::time::{Instant, timeout_at};
 
 use super::KafkaBackend;
-use super::words::{TopicRef, read_code, write_code};
+use super::errors::{TopicRef, read_code, write_code};
 
 /// Partitions of one request that are asked for at a time. If so many are led by brokers that do not answer, the others have to wait.
 const ASKED_AT_ONCE: usize = 1_000;

@@ -15,7 +15,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{Acks, CompressionType, ErrorCode, Offset, PartitionIndex, TopicName};
 
 use super::KafkaBackend;
-use super::words::{TopicRef, write_code};
+use super::errors::{TopicRef, write_code};
 
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;

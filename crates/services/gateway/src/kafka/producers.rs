@@ -5,7 +5,7 @@ use thalweg_routes::{BrokerPort as _, ProducerFilter, kafka};
 use thalweg_rpc::Error;
 
 use super::KafkaBackend;
-use super::words::read_code;
+use super::errors::read_code;
 
 pub(super) async fn describe_producers(
     backend: &KafkaBackend,

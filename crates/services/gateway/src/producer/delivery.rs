@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::batches::Part;
 use super::plan::Plan;
+use super::{transaction_errors, transactions};
 use crate::shared::Shared;
-use crate::transactions::{calls, errors};
 
 /// Pause before a partition that is just being set up is tried again.
 const NEW_TOPIC_RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -138,8 +138,8 @@ impl Delivery {
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
         match (result, producer) {
             (Err(error), Some((id, producer))) => {
-                let is_fenced = calls::is_fenced(&self.shared, id, producer, &self.context);
-                Err(errors::of_write(error, Box::pin(is_fenced)).await)
+                let is_fenced = transactions::is_fenced(&self.shared, id, producer, &self.context);
+                Err(transaction_errors::of_write(error, Box::pin(is_fenced)).await)
             }
             (result, _) => result,
         }

@@ -7,9 +7,9 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Write;
 
 use super::token::Token;
+use super::transactions;
+use crate::convert;
 use crate::shared::{Shared, unknown_topic};
-use crate::transactions::calls;
-use crate::words;
 
 const TOPICS_MAX: usize = 1_000;
 
@@ -18,13 +18,13 @@ pub(super) async fn init(
     mut request: proto::InitProducerRequest,
     context: &CallContext,
 ) -> Result<proto::InitProducerResponse, Error> {
-    words::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
+    convert::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
     let (rights, image) = (shared.rights(context)?, shared.feed.image());
     // Before the coordinator is asked: a call that fails must not fence the running producer.
     let names = BTreeSet::from_iter(std::mem::take(&mut request.topics));
     let topics = names.iter().map(|name| {
         rights.check(Write.on_topic(name))?;
-        let checked = words::topic_name(name)?;
+        let checked = convert::topic_name(name)?;
         image.topic(name).map(|topic| &**topic).ok_or_else(|| unknown_topic(&checked))
     });
     let topics = topics.collect::<Result<Vec<_>, Error>>()?;
@@ -33,7 +33,7 @@ pub(super) async fn init(
         rights.check_idempotence()?;
         shared.broker.init_producer().await?
     } else {
-        calls::init(shared, request, context).await?
+        transactions::init(shared, request, context).await?
     };
     Ok(proto::InitProducerResponse {
         producer_id: producer.0.0,

@@ -13,8 +13,8 @@ use thalweg_types::{
 };
 
 use super::token::Token;
+use crate::convert;
 use crate::transactions::transactional_id;
-use crate::words;
 use proto::produce_request::Payload;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
@@ -46,22 +46,22 @@ pub(super) enum Load {
 }
 
 pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Error> {
-    let partition = request.partition.map(words::partition).transpose()?;
-    words::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
+    let partition = request.partition.map(convert::partition).transpose()?;
+    convert::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
     let numbered = check_numbered(&request)?;
     let transactional_id = match &numbered {
         Some((token, _)) => Some(token.transactional_id.as_str()),
         None => request.producer.as_ref().map(|given| given.transactional_id.as_str()),
     };
     let order = Order {
-        topic: words::topic_name(&request.topic)?,
+        topic: convert::topic_name(&request.topic)?,
         partition,
-        acks: words::acks(request.acks)?,
+        acks: convert::acks(request.acks)?,
         timeout: match request.timeout_ms {
             0 => TIMEOUT_DEFAULT,
             ms => Duration::from_millis(ms.into()),
         },
-        compression: words::compression(request.compression)?,
+        compression: convert::compression(request.compression)?,
         create_topic: request.create_topic,
         producer: request.producer.as_ref().map(check_producer).transpose()?,
         transaction: transactional_id
@@ -117,7 +117,7 @@ fn check_numbered(request: &proto::ProduceRequest) -> Result<Option<(Token, u64)
 }
 
 fn check_records(order: &Order, records: Vec<proto::Record>) -> Result<Load, Error> {
-    words::some_but_at_most("records", records.len(), RECORDS_MAX)?;
+    convert::some_but_at_most("records", records.len(), RECORDS_MAX)?;
     if order.producer.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
             "partition is required with producer: sequence numbers are per partition; to write by \
@@ -181,7 +181,7 @@ fn check_offset(given: i64) -> Result<Offset, Error> {
 fn check_producer(
     given: &proto::ProducerSequence,
 ) -> Result<(ProducerId, ProducerEpoch, Sequence), Error> {
-    let (id, epoch) = words::producer(given.producer_id, given.producer_epoch)?;
+    let (id, epoch) = convert::producer(given.producer_id, given.producer_epoch)?;
     match given.base_sequence {
         sequence @ 0.. => Ok((id, epoch, Sequence(sequence))),
         sequence => {

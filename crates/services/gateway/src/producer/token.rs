@@ -10,7 +10,7 @@ use thalweg_metadata_core::{Image, Topic};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence};
 
-use crate::words;
+use crate::convert;
 
 /// Requests that may lack an answer: a leader recognises the repetition of no more batches.
 pub(super) const UNANSWERED_MAX: u64 = 5;
@@ -133,7 +133,7 @@ impl Token {
                 && topic.growth.is_none_or(|growth| is_count(growth.partition_count))
                 && topic.sequences.iter().all(|sequence| i32::try_from(*sequence).is_ok())
         };
-        words::producer(self.producer_id, self.producer_epoch).is_ok()
+        convert::producer(self.producer_id, self.producer_epoch).is_ok()
             && self.last_number < u64::MAX / 2
             && self.topics.iter().all(is_possible)
     }

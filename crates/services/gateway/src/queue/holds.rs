@@ -12,10 +12,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::RECORDS_MAX;
 use super::token::Token;
+use crate::convert;
 use crate::groups::share::config;
 use crate::pace::Pace;
 use crate::shared::Shared;
-use crate::words;
 
 const PACED_UNSETTLED_DEFAULT: u32 = 1_000;
 /// With the default lock, this is as long as a Kafka consumer may take between two polls.
@@ -75,12 +75,13 @@ pub(super) async fn keep_locks(shared: &Shared, group: &GroupId, holds: &Mutex<H
 
 impl Holds {
     pub(super) fn new(start: &proto::ReceiveStart) -> Result<Self, Error> {
-        let unsettled_max = match words::at_most("max_unsettled", start.max_unsettled, RECORDS_MAX)?
-        {
-            0 if start.paced => PACED_UNSETTLED_DEFAULT,
-            count => count.max(1),
-        };
-        let work_ms = words::at_most("work_time_max_ms", start.work_time_max_ms, WORK_TIME_MS_MAX)?;
+        let unsettled_max =
+            match convert::at_most("max_unsettled", start.max_unsettled, RECORDS_MAX)? {
+                0 if start.paced => PACED_UNSETTLED_DEFAULT,
+                count => count.max(1),
+            };
+        let work_ms =
+            convert::at_most("work_time_max_ms", start.work_time_max_ms, WORK_TIME_MS_MAX)?;
         Ok(Self {
             unsettled_max,
             pace: start.paced.then(Pace::default),

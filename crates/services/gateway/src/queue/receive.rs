@@ -22,9 +22,9 @@ use super::settling::Settling;
 use super::worker::Worker;
 use super::{BYTES_DEFAULT, RECORDS_MAX};
 use crate::consumer::{too_late, unreadable};
+use crate::convert;
 use crate::groups::share::config;
 use crate::shared::{Shared, stopping_error};
-use crate::words;
 use proto::receive_request::Message;
 
 type Responses = mpsc::Sender<Result<proto::ReceiveResponse, Status>>;
@@ -139,7 +139,7 @@ impl Inbox {
         match request.map_err(unreadable)?.map(|request| request.message) {
             None => self.is_closed = true,
             Some(Some(Message::Settle(mut settle))) => {
-                words::at_most(
+                convert::at_most(
                     "the number of settlements",
                     settle.settlements.len(),
                     RECORDS_MAX as usize,

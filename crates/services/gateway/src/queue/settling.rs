@@ -9,8 +9,8 @@ use thalweg_types::access::Operation::Read;
 
 use super::error_of;
 use super::token::Token;
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 #[derive(Default)]
 pub(super) struct Settling {
@@ -64,7 +64,7 @@ impl Settling {
 
 fn kind_of(settlement: &proto::Settlement) -> Result<AckKind, Error> {
     let (delay_ms, cause) = (settlement.delay_ms.map(u64::from), settlement.cause.as_str());
-    words::at_most("delay_ms", delay_ms.unwrap_or(0), DELAY_MS_MAX)?;
+    convert::at_most("delay_ms", delay_ms.unwrap_or(0), DELAY_MS_MAX)?;
     match settlement.verdict() {
         proto::Verdict::Unspecified => Err(Error::invalid_request(
             "verdict must be VERDICT_ACCEPT, VERDICT_RELEASE, VERDICT_REJECT or VERDICT_RENEW",

@@ -13,7 +13,7 @@ use thalweg_rpc::Error;
 use thalweg_share_core::Holder;
 use thalweg_types::{Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
 
-use crate::words;
+use crate::convert;
 
 const BYTES: usize = 16 + 4 + 8 + 8;
 
@@ -45,7 +45,7 @@ impl FromStr for Token {
         let bytes = bytes.ok_or_else(|| {
             Error::invalid_request(format!(
                 "{:?} is not the token of a delivery",
-                words::shown(text)
+                convert::shown(text)
             ))
         })?;
         let mut rest = &bytes[..];

@@ -18,9 +18,9 @@ use tokio::time::Instant;
 use super::settling::Settling;
 use super::token::Token;
 use super::{allowed_group, error_of};
+use crate::convert;
 use crate::decode::{Form, Hidden, decode};
 use crate::shared::{Shared, unknown_topic};
-use crate::words;
 
 const TOPICS_MAX: usize = 100;
 /// A wait ends after this time, so that new partitions and lost rights are noticed.
@@ -51,9 +51,10 @@ impl<'a> Worker<'a> {
         group: &str,
         topics: &[String],
     ) -> Result<Self, Error> {
-        words::some_but_at_most("topics", topics.len(), TOPICS_MAX)?;
+        convert::some_but_at_most("topics", topics.len(), TOPICS_MAX)?;
         let group = allowed_group(shared, context, group)?;
-        let topics = topics.iter().map(|name| words::topic_name(name)).collect::<Result<_, _>>()?;
+        let topics =
+            topics.iter().map(|name| convert::topic_name(name)).collect::<Result<_, _>>()?;
         let holder = Holder(RandomState::new().hash_one(&group));
         let mut worker = Self {
             shared,

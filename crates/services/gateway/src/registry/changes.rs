@@ -19,8 +19,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::parsing::{self, Candidate, Purpose, Reading};
 use super::questions::{self, settings_on_the_wire};
-use super::{Answer, patience, rights};
-use crate::shared::Shared;
+use super::{Answer, Registry, patience, rights};
 
 /// A log that has moved without new committed entries has an append under way.
 const UNCOMMITTED_PAUSE: Duration = Duration::from_millis(2);
@@ -35,12 +34,12 @@ struct Change<'a, T> {
 }
 
 pub(super) async fn register(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::RegisterSchemaRequest,
     context: &CallContext,
 ) -> Answer<proto::RegisterSchemaResponse> {
     let proto::RegisterSchemaRequest { subject, schema, normalize, imported, version } = request;
-    let (registry, rights) = (&shared.registry, shared.rights(context)?);
+    let rights = registry.shared.rights(context)?;
     check_subject(&subject)?;
     if !rights::allows(rights, Describe, &subject) {
         rights::check(rights, Write, &subject)?;
@@ -56,13 +55,13 @@ pub(super) async fn register(
         normalize || imported.is_none() && registry.feed.copy().state.normalizes(&subject);
     let purpose = if imported.is_some() { Purpose::Import } else { Purpose::Registration };
     let reading = Reading { subject: subject.clone(), purpose, normalizes: normalize };
-    let candidate = parsing::candidate(shared, context, schema, reading).await?;
+    let candidate = parsing::candidate(registry, context, schema, reading).await?;
     let registration = registration(subject, &candidate, normalize, version, imported)?;
     let subject = &registration.subject;
     // Registering what the subject has counts as a read (E3).
     let known = registry.feed.copy().state.registered(&registration);
     if let Some(found) = known {
-        let version = questions::described(shared, context, subject, found, false).await?;
+        let version = questions::described(registry, context, subject, found, false).await?;
         return Ok(proto::RegisterSchemaResponse { version: Some(version), added: false });
     }
     rights::check(rights, Write, subject)?;
@@ -75,17 +74,17 @@ pub(super) async fn register(
             state.decide_register(
                 &registration,
                 registry.feed.loss().as_ref(),
-                unix_seconds(shared),
+                unix_seconds(registry),
             )
         },
         candidate: Some((&candidate, subject)),
     };
-    let (found, added) = commit(shared, context, change).await?;
+    let (found, added) = commit(registry, context, change).await?;
     // The copy may not have the new schema yet.
     let stored =
         registry.feed.copy().state.schema(found.1.id).filter(|it| !it.text.is_empty()).cloned();
     let version = questions::described_with(
-        shared,
+        registry,
         context,
         subject,
         found,
@@ -120,13 +119,13 @@ fn registration(
 }
 
 pub(super) async fn delete(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::DeleteVersionsRequest,
     context: &CallContext,
 ) -> Answer<proto::DeleteVersionsResponse> {
     let proto::DeleteVersionsRequest { subject, version, permanent } = request;
     check_subject(&subject)?;
-    rights::check(shared.rights(context)?, Delete, &subject)?;
+    rights::check(registry.shared.rights(context)?, Delete, &subject)?;
     let deletion = Deletion { subject, which: questions::which(version)?, is_permanent: permanent };
     let change = Change {
         action: if permanent { "delete-schema-permanently" } else { "delete-schema" },
@@ -134,11 +133,11 @@ pub(super) async fn delete(
         decide: &|state| state.decide_delete(&deletion),
         candidate: None,
     };
-    Ok(proto::DeleteVersionsResponse { versions: commit(shared, context, change).await?.0 })
+    Ok(proto::DeleteVersionsResponse { versions: commit(registry, context, change).await?.0 })
 }
 
 pub(super) async fn alter_settings(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::AlterSettingsRequest,
     context: &CallContext,
 ) -> Answer<proto::AlterSettingsResponse> {
@@ -146,7 +145,7 @@ pub(super) async fn alter_settings(
         given.map(|text| (!text.is_empty()).then(|| text.parse()).transpose()).transpose()
     }
     let proto::AlterSettingsRequest { subject, level, mode, normalize, force } = request;
-    rights::check(shared.rights(context)?, AlterConfigs, &subject)?;
+    rights::check(registry.shared.rights(context)?, AlterConfigs, &subject)?;
     let wanted = SettingsChange {
         subject,
         level: parsed(level.as_deref())?,
@@ -159,7 +158,7 @@ pub(super) async fn alter_settings(
         is_forced: force,
     };
     if wanted.normalize == Some(Some(true)) {
-        check_level(shared, "the setting normalize")?;
+        check_level(registry, "the setting normalize")?;
     }
     let describe = |_: &_| {
         let given = [("level", &level), ("mode", &mode), ("normalize", &normalize)].into_iter();
@@ -178,33 +177,33 @@ pub(super) async fn alter_settings(
         decide: &decide,
         candidate: None,
     };
-    let (previous, _) = commit(shared, context, change).await?;
+    let (previous, _) = commit(registry, context, change).await?;
     Ok(proto::AlterSettingsResponse {
         previous: Some(settings_on_the_wire(&wanted.subject, previous)),
     })
 }
 
 pub(super) async fn reserve_ids(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::ReserveIdsRequest,
     context: &CallContext,
 ) -> Answer<proto::ReserveIdsResponse> {
     // All subjects share the ids.
-    rights::check(shared.rights(context)?, AlterConfigs, "")?;
-    check_level(shared, "reserving ids")?;
+    rights::check(registry.shared.rights(context)?, AlterConfigs, "")?;
+    check_level(registry, "reserving ids")?;
     let id_max = (request.max_id != 0).then_some(request.max_id);
     let change = Change {
         action: "reserve-schema-ids",
         describe: &|id_max| format!("up to {id_max}"),
-        decide: &|state| state.decide_reserve(id_max, unix_seconds(shared)),
+        decide: &|state| state.decide_reserve(id_max, unix_seconds(registry)),
         candidate: None,
     };
-    Ok(proto::ReserveIdsResponse { max_id: commit(shared, context, change).await?.0 })
+    Ok(proto::ReserveIdsResponse { max_id: commit(registry, context, change).await?.0 })
 }
 
 /// For changes that a gateway of release 0.3.0 would ignore.
-fn check_level(shared: &Shared, what: &str) -> Result<(), Refusal> {
-    match shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
+fn check_level(registry: &Arc<Registry>, what: &str) -> Result<(), Refusal> {
+    match registry.shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
         2.. => Ok(()),
         _ => Err(Refusal::NotPermitted(format!(
             "{what} needs a higher feature level: run `thalweg cluster features {REGISTRY_VERSION}=2`"
@@ -212,17 +211,17 @@ fn check_level(shared: &Shared, what: &str) -> Result<(), Refusal> {
     }
 }
 
-fn unix_seconds(shared: &Shared) -> i64 {
-    shared.clock.now().0 / 1000
+fn unix_seconds(registry: &Arc<Registry>) -> i64 {
+    registry.shared.clock.now().0 / 1000
 }
 
 /// The decision's result, and whether it has appended anything.
 async fn commit<T>(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     context: &CallContext,
     change: Change<'_, T>,
 ) -> Answer<(T, bool)> {
-    let (registry, until) = (&shared.registry, Instant::now() + patience(context));
+    let until = Instant::now() + patience(context);
     let left = || until.saturating_duration_since(Instant::now());
     let _turn =
         timeout_at(until, registry.writing.take(&context.caller)).await.map_err(|_| busy())?;
@@ -233,20 +232,21 @@ async fn commit<T>(
             let copy = registry.feed.copy();
             ((change.decide)(&copy.state), copy.end)
         };
-        match checked(shared, context, decided, change.candidate).await? {
+        match checked(registry, context, decided, change.candidate).await? {
             Ok(Decision { entries, result, .. }) if !entries.is_empty() => {
                 let record = |doubt: &str| {
                     let has_rules =
-                        shared.feed.with_image(|image| image.access().mode() != Mode::Off);
+                        registry.shared.feed.with_image(|image| image.access().mode() != Mode::Off);
                     let detail = format!("{doubt}{}", (change.describe)(&result));
-                    registry.audit.record_change_if_secured(
+                    registry.shared.audit.record_change_if_secured(
                         &context.caller,
                         has_rules,
                         change.action,
                         &detail,
                     );
                 };
-                match registry.feed.append(&entries, end, shared.clock.now(), left()).await {
+                match registry.feed.append(&entries, end, registry.shared.clock.now(), left()).await
+                {
                     Ok(()) => {
                         record("");
                         return Ok((result, true));
@@ -276,7 +276,7 @@ async fn commit<T>(
 
 /// The decision, unless one of its checks fails.
 async fn checked<T>(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     context: &CallContext,
     decided: Result<Decision<T>, Refusal>,
     candidate: Option<(&Candidate, &str)>,
@@ -286,7 +286,7 @@ async fn checked<T>(
     else {
         return Ok(decided);
     };
-    let faults = shared.registry.incompatibilities(context, candidate, checks).await?;
+    let faults = registry.incompatibilities(context, candidate, checks).await?;
     let faults: Vec<_> = faults.into_iter().map(|fault| fault.message).collect();
     Ok(match faults.is_empty() {
         true => decided,

@@ -18,7 +18,6 @@ use thalweg_types::access::Operation::Describe;
 
 use super::matching::Sent;
 use super::{Answer, Registry, rights};
-use crate::shared::Shared;
 use crate::turns::Abandoned;
 
 /// Of the texts of the cached schemas. Parsed, they take some ten times as much.
@@ -55,7 +54,7 @@ pub(super) enum Purpose {
 
 /// The caller has brought the copy to the log's end.
 pub(super) async fn candidate(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     context: &CallContext,
     schema: Option<proto::Schema>,
     reading: Reading,
@@ -70,9 +69,9 @@ pub(super) async fn candidate(
     if references.len() > REFERENCES_MAX {
         return Err(InvalidSchema(format!("it has more than {REFERENCES_MAX} references")).into());
     }
-    let rights = shared.rights(context)?;
+    let rights = registry.shared.rights(context)?;
     references.iter().try_for_each(|it| rights::check(rights, Describe, &it.subject))?;
-    let (authorizer, caller) = (shared.authorizer.clone(), Arc::clone(&context.caller));
+    let (authorizer, caller) = (registry.shared.authorizer.clone(), Arc::clone(&context.caller));
     let work = move |registry: &Registry, abandoned: &Abandoned| {
         let rights = authorizer.rights_of_admitted(&caller);
         let (references, linked) = {
@@ -102,7 +101,7 @@ pub(super) async fn candidate(
             _ => Ok(Candidate { stored: known.unwrap_or(stored), parsed: Arc::new(parsed) }),
         }
     };
-    shared.registry.off_thread(context, work).await
+    registry.off_thread(context, work).await
 }
 
 /// Soft-deleted versions are found here. A decision to register refuses them.

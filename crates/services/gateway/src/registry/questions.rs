@@ -14,69 +14,67 @@ use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Describe;
 
 use super::parsing::{self, Purpose, Reading};
-use super::{Answer, rights};
-use crate::shared::Shared;
+use super::{Answer, Registry, rights};
 
 const RESPONSE_BYTES_MAX: usize = 32_000_000;
 
 pub(super) async fn look_up(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::LookUpSchemaRequest,
     context: &CallContext,
 ) -> Answer<proto::LookUpSchemaResponse> {
     let proto::LookUpSchemaRequest { subject, schema, normalize, include_deleted, serialized } =
         request;
     let deleted = Deleted::shown_if(include_deleted);
-    begin(shared, context, &subject).await?;
-    shared.registry.feed.copy().state.version(&subject, Which::Latest, deleted)?;
-    let normalize = normalize || shared.registry.feed.copy().state.normalizes(&subject);
+    begin(registry, context, &subject).await?;
+    registry.feed.copy().state.version(&subject, Which::Latest, deleted)?;
+    let normalize = normalize || registry.feed.copy().state.normalizes(&subject);
     let reading = Reading {
         subject: subject.clone(),
         purpose: Purpose::LookUp(deleted),
         normalizes: normalize,
     };
-    let candidate = parsing::candidate(shared, context, schema, reading).await?;
-    let found =
-        shared.registry.feed.copy().state.find(&subject, &candidate.stored, normalize, deleted);
+    let candidate = parsing::candidate(registry, context, schema, reading).await?;
+    let found = registry.feed.copy().state.find(&subject, &candidate.stored, normalize, deleted);
     let found =
         found.ok_or_else(|| Refusal::NoSchema(format!("of this text in subject '{subject}'")))?;
     Ok(proto::LookUpSchemaResponse {
-        version: Some(described(shared, context, &subject, found, serialized).await?),
+        version: Some(described(registry, context, &subject, found, serialized).await?),
     })
 }
 
 pub(super) async fn check(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::CheckSchemaRequest,
     context: &CallContext,
 ) -> Answer<proto::CheckSchemaResponse> {
     let proto::CheckSchemaRequest { subject, schema, version, normalize } = request;
     let which = which(version)?;
-    begin(shared, context, &subject).await?;
-    let normalizes = normalize || shared.registry.feed.copy().state.normalizes(&subject);
+    begin(registry, context, &subject).await?;
+    let normalizes = normalize || registry.feed.copy().state.normalizes(&subject);
     let reading = Reading { subject: subject.clone(), purpose: Purpose::Registration, normalizes };
-    let candidate = parsing::candidate(shared, context, schema, reading).await?;
+    let candidate = parsing::candidate(registry, context, schema, reading).await?;
     let (level, checks) = {
-        let state = &shared.registry.feed.copy().state;
+        let state = &registry.feed.copy().state;
         // A registration would succeed without a check.
         let is_known = which.is_none()
             && state.find(&subject, &candidate.stored, normalizes, Deleted::Hidden).is_some();
         (state.level(&subject), if is_known { Vec::new() } else { state.checks(&subject, which)? })
     };
-    let rights = shared.rights(context)?;
+    let rights = registry.shared.rights(context)?;
     for Check { id, .. } in &checks {
-        rights::check_references(rights, &shared.registry.feed.copy().state, *id)?;
+        rights::check_references(rights, &registry.feed.copy().state, *id)?;
     }
-    let incompatibilities = shared.registry.incompatibilities(context, &candidate, checks).await?;
+    let incompatibilities = registry.incompatibilities(context, &candidate, checks).await?;
     Ok(proto::CheckSchemaResponse { level: level.to_string(), incompatibilities })
 }
 
 pub(super) async fn get(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::GetSchemaRequest,
     context: &CallContext,
 ) -> Answer<proto::GetSchemaResponse> {
-    let (registry, rights) = (&shared.registry, shared.rights(context)?);
+    let rights = registry.shared.rights(context)?;
     if !request.subject.is_empty() {
         check_subject(&request.subject)?;
     }
@@ -134,13 +132,14 @@ pub(super) fn readable(
 }
 
 pub(super) async fn subjects(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::ListSubjectsRequest,
     context: &CallContext,
 ) -> Answer<proto::ListSubjectsResponse> {
-    let (rights, deleted) = (shared.rights(context)?, Deleted::shown_if(request.include_deleted));
-    shared.registry.catch_up(context).await?;
-    let state = &shared.registry.feed.copy().state;
+    let (rights, deleted) =
+        (registry.shared.rights(context)?, Deleted::shown_if(request.include_deleted));
+    registry.catch_up(context).await?;
+    let state = &registry.feed.copy().state;
     let names = state
         .subjects(&request.prefix, deleted)
         .filter(|name| rights::allows(rights, Describe, name));
@@ -163,19 +162,18 @@ pub(super) async fn subjects(
 }
 
 pub(super) async fn versions(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::ListVersionsRequest,
     context: &CallContext,
 ) -> Answer<proto::ListVersionsResponse> {
-    let (rights, which) = (shared.rights(context)?, which(request.version)?);
+    let (rights, which) = (registry.shared.rights(context)?, which(request.version)?);
     match request.subject.as_str() {
-        "" => shared.registry.catch_up(context).await?,
-        subject => begin(shared, context, subject).await?,
+        "" => registry.catch_up(context).await?,
+        subject => begin(registry, context, subject).await?,
     }
-    let (mut versions, stored) =
-        listed(&shared.registry.feed.copy().state, rights, &request, which)?;
+    let (mut versions, stored) = listed(&registry.feed.copy().state, rights, &request, which)?;
     if request.with_schemas {
-        let schemas = shared.registry.shown(context, stored, request.serialized).await?;
+        let schemas = registry.shown(context, stored, request.serialized).await?;
         versions
             .iter_mut()
             .zip(schemas)
@@ -228,14 +226,14 @@ fn listed(
 }
 
 pub(super) async fn settings(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::DescribeSettingsRequest,
     context: &CallContext,
 ) -> Answer<proto::DescribeSettingsResponse> {
-    let (rights, subject) = (shared.rights(context)?, request.subject.as_str());
+    let (rights, subject) = (registry.shared.rights(context)?, request.subject.as_str());
     rights::check(rights, Describe, subject)?;
-    shared.registry.catch_up(context).await?;
-    let state = &shared.registry.feed.copy().state;
+    registry.catch_up(context).await?;
+    let state = &registry.feed.copy().state;
     let effective = Settings {
         level: Some(state.level(subject)),
         mode: Some(state.mode(subject)),
@@ -254,10 +252,14 @@ pub(super) async fn settings(
 }
 
 /// What comes before every question about one subject.
-pub(super) async fn begin(shared: &Shared, context: &CallContext, subject: &str) -> Answer<()> {
+pub(super) async fn begin(
+    registry: &Arc<Registry>,
+    context: &CallContext,
+    subject: &str,
+) -> Answer<()> {
     check_subject(subject)?;
-    rights::check(shared.rights(context)?, Describe, subject)?;
-    Ok(shared.registry.catch_up(context).await?)
+    rights::check(registry.shared.rights(context)?, Describe, subject)?;
+    Ok(registry.catch_up(context).await?)
 }
 
 /// 0 names none.
@@ -267,18 +269,18 @@ pub(super) fn which(version: i32) -> Result<Option<Which>, Refusal> {
 
 /// The version with its schema.
 pub(super) async fn described(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     context: &CallContext,
     subject: &str,
     found: (i32, Version),
     is_serialized: bool,
 ) -> Answer<proto::SubjectVersion> {
-    let stored = shared.registry.feed.copy().state.schema(found.1.id).cloned().unwrap_or_default();
-    described_with(shared, context, subject, found, stored, is_serialized).await
+    let stored = registry.feed.copy().state.schema(found.1.id).cloned().unwrap_or_default();
+    described_with(registry, context, subject, found, stored, is_serialized).await
 }
 
 pub(super) async fn described_with(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     context: &CallContext,
     subject: &str,
     found: (i32, Version),
@@ -287,7 +289,7 @@ pub(super) async fn described_with(
 ) -> Answer<proto::SubjectVersion> {
     let version = on_the_wire(subject, found, &stored.guid);
     Ok(proto::SubjectVersion {
-        schema: shared.registry.shown(context, vec![stored], is_serialized).await?.pop(),
+        schema: registry.shown(context, vec![stored], is_serialized).await?.pop(),
         ..version
     })
 }

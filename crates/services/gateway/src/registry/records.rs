@@ -16,9 +16,8 @@ use thalweg_schema::{Format, Mismatch, Schema};
 use thalweg_types::Caller;
 
 use super::{Answer, Registry, questions, rights};
-use crate::shared::Shared;
+use crate::convert;
 use crate::turns::Abandoned;
-use crate::words;
 
 const RECORDS_MAX: usize = 200_000;
 /// Of the JSON or the data in one response.
@@ -42,9 +41,9 @@ struct Readable {
 type Found = Result<(Arc<Schema>, String), String>;
 
 /// For a search.
-pub(crate) fn decoders(shared: &Shared, context: &CallContext) -> Decoders {
-    match shared.registry.feed.has_topic() {
-        true => Decoders::new(Arc::new(Readable::new(shared, context))),
+pub(crate) fn decoders(registry: &Arc<Registry>, context: &CallContext) -> Decoders {
+    match registry.feed.has_topic() {
+        true => Decoders::new(Arc::new(Readable::new(registry, context))),
         false => Decoders::default(),
     }
 }
@@ -57,13 +56,13 @@ pub(crate) fn on_the_wire(decoded: Result<Decoded, String>) -> consumer::Decoded
 }
 
 pub(super) async fn decode(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::DecodeRecordsRequest,
     context: &CallContext,
 ) -> Answer<proto::DecodeRecordsResponse> {
-    words::at_most("the number of records", request.records.len(), RECORDS_MAX)?;
-    shared.registry.prepare_to_decode().await;
-    let schemas = Readable::new(shared, context);
+    convert::at_most("the number of records", request.records.len(), RECORDS_MAX)?;
+    registry.prepare_to_decode().await;
+    let schemas = Readable::new(registry, context);
     let work = move |_: &Registry, abandoned: &Abandoned| {
         let (mut bytes, until) = (0, Instant::now() + WORK_TIME_MAX);
         let mut decode = |part, data: Option<&[u8]>, record: &consumer::Record| {
@@ -89,23 +88,22 @@ pub(super) async fn decode(
         });
         Ok(proto::DecodeRecordsResponse { records: records.collect() })
     };
-    shared.registry.off_thread(context, work).await
+    registry.off_thread(context, work).await
 }
 
 pub(super) async fn encode(
-    shared: &Shared,
+    registry: &Arc<Registry>,
     request: proto::EncodeJsonRequest,
     context: &CallContext,
 ) -> Answer<proto::EncodeJsonResponse> {
     let proto::EncodeJsonRequest { subject, version, message, json } = request;
-    words::at_most("the number of json", json.len(), RECORDS_MAX)?;
+    convert::at_most("the number of json", json.len(), RECORDS_MAX)?;
     let which = questions::which(version)?.unwrap_or(Which::Latest);
-    questions::begin(shared, context, &subject).await?;
-    let (version, found) =
-        shared.registry.feed.copy().state.version(&subject, which, Deleted::Hidden)?;
+    questions::begin(registry, context, &subject).await?;
+    let (version, found) = registry.feed.copy().state.version(&subject, which, Deleted::Hidden)?;
     rights::check_references(
-        shared.rights(context)?,
-        &shared.registry.feed.copy().state,
+        registry.shared.rights(context)?,
+        &registry.feed.copy().state,
         found.id,
     )?;
     let work = move |registry: &Registry, abandoned: &Abandoned| {
@@ -132,7 +130,7 @@ pub(super) async fn encode(
         }
         Ok(response)
     };
-    shared.registry.off_thread(context, work).await
+    registry.off_thread(context, work).await
 }
 
 /// People write a key that is a string without its quotes.
@@ -148,10 +146,10 @@ fn encode_text(schema: &Schema, text: &str, message: Option<&str>) -> Result<Vec
 }
 
 impl Readable {
-    fn new(shared: &Shared, context: &CallContext) -> Self {
+    fn new(registry: &Arc<Registry>, context: &CallContext) -> Self {
         Self {
-            registry: Arc::clone(&shared.registry),
-            authorizer: shared.authorizer.clone(),
+            registry: Arc::clone(registry),
+            authorizer: registry.shared.authorizer.clone(),
             caller: Arc::clone(&context.caller),
             recent: Mutex::default(),
         }

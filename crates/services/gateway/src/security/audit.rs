@@ -13,7 +13,7 @@ use thalweg_types::{ErrorCode, Offset, PartitionIndex, Timestamp};
 use super::wire;
 use crate::decode::{Form, Hidden, decode};
 use crate::shared::Shared;
-use crate::{peek, words};
+use crate::{convert, short_reads};
 
 const READ_BYTES: usize = 256 * 1024;
 
@@ -42,11 +42,11 @@ pub(super) async fn list(
 ) -> Result<proto::ListAuditEventsResponse, Error> {
     let proto::ListAuditEventsRequest { since_ms, principal, kinds, page_size, page_token } =
         request;
-    let page_size = match words::at_most("page_size", page_size, PAGE_SIZE_MAX)? {
+    let page_size = match convert::at_most("page_size", page_size, PAGE_SIZE_MAX)? {
         0 => PAGE_SIZE_DEFAULT as usize,
         size => size as usize,
     };
-    words::at_most("the number of kinds", kinds.len(), 100)?;
+    convert::at_most("the number of kinds", kinds.len(), 100)?;
     let mut scan = Scan::since(shared, since_ms).await?;
     if !page_token.is_empty() {
         let invalid = |_| Error::invalid_request("page_token is not from an earlier response");
@@ -153,7 +153,7 @@ impl<'a> Scan<'a> {
             return Ok(Self { shared, next: Offset(0), end: Offset(0) });
         }
         let find = async |query| {
-            let topic = words::topic_name(AUDIT_TOPIC)?;
+            let topic = convert::topic_name(AUDIT_TOPIC)?;
             let found = shared.broker.list_offset(topic, PartitionIndex(0), query, ReadUncommitted);
             Ok::<_, Error>(found.await?.map(|listed| listed.offset))
         };
@@ -170,8 +170,8 @@ impl<'a> Scan<'a> {
         if self.next >= self.end {
             return Ok(None);
         }
-        let at = peek::at(&(AUDIT_TOPIC.to_owned(), 0), self.next, READ_BYTES)?;
-        let call = peek::call(vec![at], READ_BYTES, ReadUncommitted);
+        let at = short_reads::at(&(AUDIT_TOPIC.to_owned(), 0), self.next, READ_BYTES)?;
+        let call = short_reads::call(vec![at], READ_BYTES, ReadUncommitted);
         let fetched =
             self.shared.broker.fetch(call).await?.pop().map(|it| it.result).transpose()?;
         let batches = fetched.map(|fetched| fetched.batches).unwrap_or_default();

@@ -5,7 +5,7 @@ use thalweg_metadata_core::access::{QuotaEntity, QuotaKind, SecurityChange, Secu
 use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::Error;
 
-use crate::words;
+use crate::convert;
 
 pub(super) fn describe(image: &Image) -> proto::DescribeQuotasResponse {
     let quotas = image.quotas().by_entity().into_iter().map(|(entity, rates)| {
@@ -27,7 +27,7 @@ pub(super) fn describe(image: &Image) -> proto::DescribeQuotasResponse {
 
 pub(super) fn change(request: proto::AlterQuotasRequest) -> Result<SecurityChange, Error> {
     let proto::AlterQuotasRequest { entity, set, remove, validate_only } = request;
-    words::some_but_at_most("set and remove", set.len() + remove.len(), QuotaKind::ALL.len())?;
+    convert::some_but_at_most("set and remove", set.len() + remove.len(), QuotaKind::ALL.len())?;
     let invalid = |refusal: SecurityRefusal| Error::invalid_request(refusal.to_string());
     let proto::QuotaEntity { user, client_id, ip } = entity.unwrap_or_default();
     let parts = [

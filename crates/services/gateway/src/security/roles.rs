@@ -8,8 +8,8 @@ use thalweg_proto::security::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 
 use super::{CHANGES_MAX, wire};
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 pub(super) fn list(image: &Image) -> proto::ListRolesResponse {
     let mut roles: BTreeMap<&str, Vec<String>> = BTreeMap::new();
@@ -26,9 +26,9 @@ pub(super) async fn alter(
     context: &CallContext,
 ) -> Result<proto::AlterRoleResponse, Error> {
     let proto::AlterRoleRequest { name, add, remove } = request;
-    words::some_but_at_most("members", add.len() + remove.len(), CHANGES_MAX)?;
+    convert::some_but_at_most("members", add.len() + remove.len(), CHANGES_MAX)?;
     // The name is copied for each member.
-    words::at_most("the length of name", name.len(), NAME_BYTES_MAX)?;
+    convert::at_most("the length of name", name.len(), NAME_BYTES_MAX)?;
     let membership = |member: &String| Membership { member: member.clone(), role: name.clone() };
     let added = add.iter().map(membership).map(SecurityChange::AddMember);
     let removed = remove.iter().map(membership).map(SecurityChange::RemoveMember);

@@ -13,8 +13,8 @@ use thalweg_types::access::Operation;
 use thalweg_types::{Caller, Identity};
 
 use super::{CHANGES_MAX, alter, wire};
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 const GROUPS_MAX: usize = 100;
 
@@ -41,7 +41,7 @@ pub(super) async fn change(
     change: fn(Rule) -> SecurityChange,
     context: &CallContext,
 ) -> Result<Vec<proto::RuleResult>, Error> {
-    words::some_but_at_most("rules", rules.len(), CHANGES_MAX)?;
+    convert::some_but_at_most("rules", rules.len(), CHANGES_MAX)?;
     let rules: Vec<_> = rules.into_iter().map(wire::rule).collect::<Result<_, _>>()?;
     let results = alter(shared, rules.iter().cloned().map(change).collect(), context).await?;
     let results = rules.iter().zip(results).map(|(rule, result)| {
@@ -60,7 +60,7 @@ pub(super) fn explain(
     if right.operation == Operation::All {
         return Err(Error::invalid_request("no request needs All; ask about one operation"));
     }
-    words::at_most("the length of name", right.name.len(), NAME_BYTES_MAX)?;
+    convert::at_most("the length of name", right.name.len(), NAME_BYTES_MAX)?;
     let (identity, host) = subject(request, caller)?;
     // The answer shows rules, so it needs the right to list them unless they are the caller's own.
     let is_own = identity.principal == caller.identity.principal
@@ -88,10 +88,10 @@ fn subject(
     caller: &Caller,
 ) -> Result<(Identity, Option<IpAddr>), Error> {
     let proto::ExplainRequest { principal, groups, host, .. } = request;
-    words::at_most("the length of principal", principal.len(), NAME_BYTES_MAX)?;
-    words::at_most("the number of groups", groups.len(), GROUPS_MAX)?;
+    convert::at_most("the length of principal", principal.len(), NAME_BYTES_MAX)?;
+    convert::at_most("the number of groups", groups.len(), GROUPS_MAX)?;
     let invalid =
-        |_| Error::invalid_request(format!("host {:?} is not an IP address", words::shown(host)));
+        |_| Error::invalid_request(format!("host {:?} is not an IP address", convert::shown(host)));
     let host = (!host.is_empty()).then(|| host.parse().map_err(invalid)).transpose()?;
     let (mut identity, host) = if principal.is_empty() {
         (caller.identity.clone(), host.or_else(|| Some(caller.peer?.ip())))

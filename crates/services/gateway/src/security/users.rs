@@ -11,8 +11,8 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, Identity, Proof, SCRAM_ITERATIONS, ScramMechanism};
 
 use super::{alter_one, wire};
+use crate::convert;
 use crate::shared::Shared;
-use crate::words;
 
 const PASSWORD_BYTES_MAX: usize = 1024;
 
@@ -134,7 +134,7 @@ fn check_password(password: &str) -> Result<(), Error> {
 
 fn check_expectation(image: &Image, user: &str, expect: i32) -> Result<(), Error> {
     let expect = proto::Expect::try_from(expect).map_err(|_| wire::invalid("expect", expect))?;
-    let name = words::shown(user);
+    let name = convert::shown(user);
     let error = match (expect, image.has_user(user)) {
         (proto::Expect::New, true) => Error::new(
             ErrorCode::DuplicateResource,

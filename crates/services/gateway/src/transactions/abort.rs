@@ -17,9 +17,9 @@ use thalweg_types::{
 use tokio::time::timeout;
 
 use super::{blocking, check_enabled, describe};
+use crate::convert;
 use crate::coordinators::{non_member, shown, wait_max};
 use crate::shared::Shared;
-use crate::words;
 use proto::{TransactionOwner as Owner, TransactionState as State};
 
 /// Partitions of `__transaction_state` asked at the same time.
@@ -52,7 +52,7 @@ pub(crate) async fn abort_ongoing(
     context: &CallContext,
 ) -> Result<(), Error> {
     let id = &transaction.transactional_id;
-    let seen = words::producer(transaction.producer_id, transaction.producer_epoch)?;
+    let seen = convert::producer(transaction.producer_id, transaction.producer_epoch)?;
     let aborting = shared.coordinators.abort_transaction(id, Some(seen), non_member(context));
     let wait_max = wait_max(context);
     match timeout(wait_max, aborting).await.map_err(|_| Error::timed_out(wait_max))? {
@@ -118,7 +118,7 @@ pub(crate) async fn abort_hanging(
     transaction: &proto::BlockingTransaction,
 ) -> Result<(), Error> {
     let (producer_id, producer_epoch) =
-        words::producer(transaction.producer_id, transaction.producer_epoch)?;
+        convert::producer(transaction.producer_id, transaction.producer_epoch)?;
     // Only coordinators give out epochs, so the marker keeps the transaction's, as in the first protocol.
     let marker = Marker {
         producer_id,

@@ -14,7 +14,7 @@ use thalweg_types::{ErrorCode, IsolationLevel, Offset, TopicPartition};
 
 use super::describe::{self, UNFINISHED};
 use crate::shared::Shared;
-use crate::{peek, words};
+use crate::{convert, short_reads};
 use proto::{BlockingTransaction, TransactionOwner as Owner};
 
 /// Coordinators or leaders asked at the same time.
@@ -31,8 +31,8 @@ pub(crate) struct Open {
 /// The named partitions that can hold transactional records, each once.
 pub(crate) fn places<'a>(names: impl IntoIterator<Item = (&'a str, i32)>) -> Vec<TopicPartition> {
     let place = |(topic, partition)| {
-        let topic = words::topic_name(topic).ok().filter(|topic| !topic.is_internal())?;
-        Some(TopicPartition { topic, partition: words::partition(partition).ok()? })
+        let topic = convert::topic_name(topic).ok().filter(|topic| !topic.is_internal())?;
+        Some(TopicPartition { topic, partition: convert::partition(partition).ok()? })
     };
     BTreeSet::from_iter(names).into_iter().filter_map(place).collect()
 }
@@ -171,6 +171,7 @@ async fn without_owner(
 
 async fn with_age(shared: &Shared, one: BlockingTransaction) -> BlockingTransaction {
     let (name, from) = ((one.topic.clone(), one.partition), Offset(one.first_offset));
-    let first = peek::first_record(shared, &name, from, IsolationLevel::ReadUncommitted).await;
+    let first =
+        short_reads::first_record(shared, &name, from, IsolationLevel::ReadUncommitted).await;
     BlockingTransaction { open_ms: first.ok().and_then(|first| first.age_ms), ..one }
 }

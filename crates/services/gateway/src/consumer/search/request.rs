@@ -1,6 +1,7 @@
 //! Checks the request of a search, and fills in its defaults.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_filter::Filter;
@@ -11,8 +12,9 @@ use thalweg_types::{IsolationLevel, TopicPartition};
 use super::lane::Lane;
 use super::page::{Order, Page, Terms};
 use crate::consumer::{fetch, reading};
+use crate::registry::Registry;
 use crate::shared::Shared;
-use crate::{registry, words};
+use crate::{convert, registry};
 
 const RECORDS_DEFAULT: u32 = 100;
 const RECORDS_MAX: u32 = 100_000;
@@ -30,6 +32,7 @@ pub(super) struct Options {
 
 pub(super) fn check(
     shared: &Shared,
+    registry: &Arc<Registry>,
     mut request: proto::SearchRequest,
     context: &CallContext,
 ) -> Result<(Options, Page), Error> {
@@ -46,16 +49,16 @@ pub(super) fn check(
     };
     let or_default = |field, given, default, max| match given {
         0 => Ok(default),
-        _ => words::at_most(field, given, max),
+        _ => convert::at_most(field, given, max),
     };
     let time_ms = or_default("max_time_ms", request.max_time_ms, TIME_MS_DEFAULT, TIME_MS_MAX)?;
-    let wait_ms = words::at_most("max_wait_ms", request.max_wait_ms, fetch::WAIT_MS_MAX)?;
+    let wait_ms = convert::at_most("max_wait_ms", request.max_wait_ms, fetch::WAIT_MS_MAX)?;
     let filter = request.filter.unwrap_or_default();
     let options = Options {
         time_max: Duration::from_millis(time_ms.into()),
         wait_max: Duration::from_millis(wait_ms.into()),
-        isolation: words::isolation_level(request.isolation_level)?,
-        rack: words::rack(request.rack)?,
+        isolation: convert::isolation_level(request.isolation_level)?,
+        rack: convert::rack(request.rack)?,
         has_filter: filter != proto::RecordFilter::default(),
     };
     let records_max = or_default("max_records", request.max_records, RECORDS_DEFAULT, RECORDS_MAX)?;
@@ -64,14 +67,14 @@ pub(super) fn check(
         filter: Filter::new(filter.key.as_deref(), &filter.contains, &filter.expression)
             .map_err(|invalid| Error::invalid_request(invalid.to_string()))?
             .or_decoded_key(filter.or_decoded_key),
-        decoders: registry::decoders(shared, context),
+        decoders: registry::decoders(registry, context),
         decodes: request.decode,
         order,
         records_max: records_max as usize,
         bytes_max: bytes_max as usize,
     };
     if request.ranges.is_empty() && !request.topic.is_empty() {
-        let topic = words::topic_name(&request.topic)?;
+        let topic = convert::topic_name(&request.topic)?;
         reading::check(shared.rights(context)?, &topic)?;
         let whole = |partition| proto::SearchRange {
             topic: request.topic.clone(),
@@ -85,11 +88,11 @@ pub(super) fn check(
 }
 
 fn lanes(ranges: Vec<proto::SearchRange>, terms: &Terms) -> Result<Vec<Lane>, Error> {
-    words::some_but_at_most("ranges", ranges.len(), fetch::PARTITIONS_MAX)?;
+    convert::some_but_at_most("ranges", ranges.len(), fetch::PARTITIONS_MAX)?;
     let mut seen = HashSet::with_capacity(ranges.len());
     let lane = |range: proto::SearchRange| {
         let (topic, partition) =
-            (words::topic_name(&range.topic)?, words::partition(range.partition)?);
+            (convert::topic_name(&range.topic)?, convert::partition(range.partition)?);
         let name = TopicPartition { topic, partition };
         if range.start_offset < 0 || range.end_offset.is_some_and(|end| end < 0) {
             return Err(Error::invalid_request(format!("an offset of {name} is negative")));

@@ -7,7 +7,8 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
 use super::slots::Slots;
-use crate::groups::offsets::{Name, Position};
+use crate::convert::Name;
+use crate::groups::offsets::Position;
 
 /// Takes the answers into the slots; what is left is what the client has to know: everything if it has asked, else what will not pass.
 pub(super) fn settle(

@@ -18,10 +18,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::membership::{Change, JOINS, Joining, LEAVE_WAIT_MAX};
+use crate::convert;
+use crate::convert::Name;
 use crate::coordinators::{self, ask_as, error_of, unexpected};
-use crate::groups::offsets::{Member, Name};
+use crate::groups::offsets::Member;
 use crate::shared::Shared;
-use crate::words;
 
 const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -174,7 +175,7 @@ impl Driver {
         if answer.code() != ErrorCode::None {
             let what = format!(
                 "membership of group {:?}",
-                words::shown(self.joining.terms.group.as_str())
+                convert::shown(self.joining.terms.group.as_str())
             );
             return error_of(code.code(), message, &what).unwrap_or_else(unexpected);
         }

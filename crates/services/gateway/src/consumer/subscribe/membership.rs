@@ -15,7 +15,8 @@ use tokio::time::timeout;
 
 use super::driver::Driver;
 use super::holding::Holding;
-use crate::groups::offsets::{Member, Name};
+use crate::convert::Name;
+use crate::groups::offsets::Member;
 use crate::shared::Shared;
 
 /// The epoch of a member that is not in its group.

@@ -17,9 +17,9 @@ use thalweg_types::{Caller, ErrorCode, IsolationLevel, MemberId};
 use super::holding::Holding;
 use super::membership::Joining;
 use crate::consumer::fetch;
+use crate::convert;
 use crate::decode::Form;
 use crate::groups::group_id;
-use crate::words;
 
 const TOPICS_MAX: usize = 1_000;
 /// Longest pattern, assignor, client, instance and member id.
@@ -87,7 +87,7 @@ impl Options {
     ) -> Result<Self, Error> {
         group_id(&start.group_id)?;
         let pattern = text("pattern", start.pattern.clone())?;
-        words::at_most("the number of topics", start.topics.len(), TOPICS_MAX)?;
+        convert::at_most("the number of topics", start.topics.len(), TOPICS_MAX)?;
         if start.topics.is_empty() && pattern.is_none() {
             return Err(Error::invalid_request("topics or pattern is required"));
         }
@@ -118,8 +118,8 @@ impl Options {
             resumes: text("resume_member_id", start.resume_member_id)?.map(Into::into),
             terms,
             reset: reset(start.offset_reset)?,
-            isolation: words::isolation_level(start.isolation_level)?,
-            rack: words::rack(start.rack)?,
+            isolation: convert::isolation_level(start.isolation_level)?,
+            rack: convert::rack(start.rack)?,
             max_bytes: max_bytes as usize,
             form,
             is_paced: start.paced,
@@ -155,7 +155,7 @@ impl Options {
 
 /// Without the instance id and the rebalance timeout.
 fn terms(start: &proto::SubscribeStart) -> Result<Terms, Error> {
-    let topics = start.topics.iter().map(|topic| words::topic_name(topic));
+    let topics = start.topics.iter().map(|topic| convert::topic_name(topic));
     let mut terms = Terms {
         group: start.group_id.as_str().into(),
         instance: None,
@@ -195,7 +195,7 @@ fn assignors(list: Option<&str>) -> Result<Vec<Assignor>, Error> {
             let names: Vec<_> = Assignor::ALL.iter().map(|one| one.name()).collect();
             let message = format!(
                 "unsupported assignor {:?}; the classic protocol supports {}",
-                words::shown(&name),
+                convert::shown(&name),
                 names.join(", ")
             );
             Error::new(ErrorCode::UnsupportedAssignor, message).not_applied()
@@ -215,13 +215,13 @@ fn compiled(pattern: &str) -> Result<Pattern, Error> {
 }
 
 fn text(field: &str, text: String) -> Result<Option<String>, Error> {
-    words::at_most(&format!("the size of {field} in bytes"), text.len(), TEXT_BYTES_MAX)?;
+    convert::at_most(&format!("the size of {field} in bytes"), text.len(), TEXT_BYTES_MAX)?;
     Ok((!text.is_empty()).then_some(text))
 }
 
 /// Milliseconds with a default for 0 and a maximum.
 fn ms(field: &str, given: u32, (default, max): (u32, u32)) -> Result<Duration, Error> {
-    let ms = match words::at_most(field, given, max)? {
+    let ms = match convert::at_most(field, given, max)? {
         0 => default,
         ms => ms,
     };

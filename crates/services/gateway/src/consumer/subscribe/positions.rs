@@ -15,9 +15,11 @@ use tokio::time::{Instant, sleep_until};
 
 use super::options::{Options, Reset};
 use crate::consumer::stream::is_about_leader;
-use crate::groups::offsets::{self, Kept, Name};
+use crate::convert;
+use crate::convert::Name;
+use crate::groups::offsets;
+use crate::groups::offsets::Kept;
 use crate::shared::Shared;
-use crate::words;
 
 /// Pause before what was not found is looked for again.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -170,12 +172,12 @@ async fn find(shared: &Shared, options: &Options, name: Name, kept: Kept) -> Res
             let message = format!(
                 "group {:?} has no valid offset for {topic}-{partition}, and offset_reset is \
                  OFFSET_RESET_NONE",
-                words::shown(&options.group)
+                convert::shown(&options.group)
             );
             return Err(Error::new(ErrorCode::OffsetOutOfRange, message).not_applied());
         }
     };
-    let (topic, partition) = (words::topic_name(&name.0)?, words::partition(name.1)?);
+    let (topic, partition) = (convert::topic_name(&name.0)?, convert::partition(name.1)?);
     // With read_committed the end is the last stable offset, so a transaction that is open now will be read whole.
     let listed = shared.broker.list_offset(topic, partition, at, options.isolation).await?;
     let offset = listed.map_or(0, |listed| listed.offset.0);

@@ -22,13 +22,14 @@ use super::positions::{Found, Search};
 use super::slots::Slots;
 use super::{Messages, commits};
 use crate::consumer::credit::Credit;
-use crate::consumer::in_hand::{InHand, Piece};
+use crate::consumer::fetched::{InHand, Piece};
 use crate::consumer::stream::{is_about_leader, unreadable};
 use crate::consumer::{fetch, reading};
-use crate::groups::offsets::{self, Name};
+use crate::convert;
+use crate::convert::Name;
+use crate::groups::offsets;
 use crate::pace::Pace;
 use crate::shared::Shared;
-use crate::words;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
@@ -270,7 +271,7 @@ impl Session {
     }
 
     fn pause(&mut self, refs: proto::PartitionRefs, is_paused: bool) -> Result<(), Error> {
-        words::at_most("the number of partitions", refs.partitions.len(), fetch::PARTITIONS_MAX)?;
+        convert::at_most("the number of partitions", refs.partitions.len(), fetch::PARTITIONS_MAX)?;
         for one in refs.partitions {
             self.slots.pause(&(one.topic, one.partition), is_paused);
         }
@@ -429,8 +430,8 @@ impl Session {
         let readable = self.slots.readable().filter(|(name, _)| !self.search.is_replacing(name));
         let readable = readable.filter_map(|((topic, partition), offset)| {
             Some(FetchPartition {
-                topic: words::topic_name(topic).ok()?,
-                partition: words::partition(*partition).ok()?,
+                topic: convert::topic_name(topic).ok()?,
+                partition: convert::partition(*partition).ok()?,
                 wanted: Wanted { offset, max_bytes, reader_epoch: LeaderEpoch::NONE },
             })
         });
@@ -568,7 +569,7 @@ fn refs(names: impl IntoIterator<Item = Name>) -> Vec<proto::PartitionRef> {
 
 fn named_positions(positions: proto::PartitionPositions) -> Result<Vec<(Name, i64)>, Error> {
     let partitions = positions.partitions;
-    words::at_most("the number of partitions", partitions.len(), fetch::PARTITIONS_MAX)?;
+    convert::at_most("the number of partitions", partitions.len(), fetch::PARTITIONS_MAX)?;
     let named = |one: proto::PartitionPosition| match one.offset {
         ..0 => Err(Error::invalid_request(format!("offset must not be negative: {}", one.offset))),
         offset => Ok(((one.topic, one.partition), offset)),

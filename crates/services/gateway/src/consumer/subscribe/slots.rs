@@ -14,7 +14,8 @@ use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
 use super::positions::Found;
-use crate::groups::offsets::{Name, Position};
+use crate::convert::Name;
+use crate::groups::offsets::Position;
 
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! What one fetch brought of one partition, taken out piece by piece.
+//! The batches that one fetch returned for one partition, handed out piece by piece.
 
 use std::collections::VecDeque;
 

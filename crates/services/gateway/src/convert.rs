@@ -1,4 +1,4 @@
-//! Wire words to the vocabulary, refusing what has no meaning. Every refusal names the field and the value, and nothing was applied.
+//! Converts the fields of gRPC requests to checked types. Every error names the field and the value, and says that nothing was applied.
 
 use thalweg_proto::common::v1 as common;
 use thalweg_proto::producer::v1 as producer;
@@ -129,3 +129,6 @@ pub(crate) fn detail<T>(result: Result<T, Error>) -> Option<common::ErrorDetail>
 pub(crate) fn shown(text: &str) -> String {
     text.chars().take(SHOWN_CHARS_MAX).collect()
 }
+
+/// A partition, by the names callers use.
+pub(crate) type Name = (String, i32);

@@ -1,4 +1,4 @@
-//! Errors of the way inside, as Kafka clients are told them.
+//! Converts the errors of calls to brokers to the codes that Kafka clients get.
 
 use thalweg_metadata_core::Image;
 use thalweg_rpc::Error;

@@ -1,4 +1,4 @@
-//! The cluster's health as figures, from the image that this gateway goes by: every gateway shows the same ones.
+//! Metrics of the cluster's health. They come from the metadata, so every gateway shows the same ones.
 
 use thalweg_metadata_core::{Image, NodeRole};
 use thalweg_metadata_feed::Feed;
@@ -7,7 +7,7 @@ use thalweg_telemetry::Registry;
 use crate::admin::count_partitions;
 
 /// Shows them in `registry` from now on.
-pub fn register_cluster_figures(registry: &Registry, feed: Feed) {
+pub fn register_cluster_metrics(registry: &Registry, feed: Feed) {
     registry.register_asked(move || figures(&feed.image()));
 }
 

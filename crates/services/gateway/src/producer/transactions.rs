@@ -15,14 +15,16 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Read, Write};
 use thalweg_types::{CoordinatorKey, ErrorCode, ProducerEpoch, ProducerId, TransactionResult};
 
-use super::{check_enabled, errors, transactional_id};
+use super::transaction_errors;
 use crate::consumer::check_commit;
+use crate::convert;
+use crate::convert::Name;
 use crate::coordinators::{ask, error_of, shown, unexpected};
 use crate::groups::group_id;
-use crate::groups::offsets::{Name, Position};
+use crate::groups::offsets::Position;
 use crate::producer::token::Token;
 use crate::shared::Shared;
-use crate::words;
+use crate::transactions::{check_enabled, transactional_id};
 
 const INIT_VERSION: i16 = 5;
 /// The first that also adds the group to the transaction.
@@ -44,7 +46,7 @@ pub(crate) async fn init(
     shared.require(context, Write.on_transactional_id(id))?;
     let (producer_id, producer_epoch) = match (request.producer_id, request.producer_epoch) {
         (None, None) => (ProducerId::NONE, ProducerEpoch::NONE),
-        (Some(id), Some(epoch)) => words::producer(id, epoch)?,
+        (Some(id), Some(epoch)) => convert::producer(id, epoch)?,
         _ => {
             return Err(Error::invalid_request(
                 "set both producer_id and producer_epoch, or neither",
@@ -71,7 +73,7 @@ pub(crate) async fn init(
     });
     match error_of(response.error_code, why.as_deref(), &shown(key)) {
         None => Ok((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch))),
-        Some(error) => Err(errors::of_identity(answer.with_outcome(error))),
+        Some(error) => Err(transaction_errors::of_identity(answer.with_outcome(error))),
     }
 }
 
@@ -82,7 +84,7 @@ fn identity<'a>(
 ) -> Result<(&'a str, Producer), Error> {
     let problem = match (token, named) {
         (None, (name, id, epoch)) => {
-            return Ok((transactional_id(name)?, words::producer(id, epoch)?));
+            return Ok((transactional_id(name)?, convert::producer(id, epoch)?));
         }
         (Some(token), _) if token.transactional_id.is_empty() => {
             "producer_token is from an InitProducer without transactional_id"
@@ -130,7 +132,7 @@ pub(crate) async fn add_offsets(
     let Response::TxnOffsetCommit(response) = &answer.response else { return Err(unexpected()) };
     let Err(error) = check_added(response, count, key) else { return Ok(()) };
     let is_fenced = is_fenced(shared, id, (producer_id, producer_epoch), context);
-    Err(errors::of_write(answer.with_outcome(error), Box::pin(is_fenced)).await)
+    Err(transaction_errors::of_write(answer.with_outcome(error), Box::pin(is_fenced)).await)
 }
 
 fn by_topic(positions: BTreeMap<Name, Position>) -> Vec<TxnOffsetCommitRequestTopic> {
@@ -222,10 +224,10 @@ pub(crate) async fn end(
             match end_as(shared, id, producer, TransactionResult::Abort, context).await {
                 Ok(_) => Err(aborted(id)),
                 Err(second) if second.retriable => Err(Error { outcome: error.outcome, ..second }),
-                Err(_) => Err(errors::of_identity(error)),
+                Err(_) => Err(transaction_errors::of_identity(error)),
             }
         }
-        ended => ended.map_err(errors::of_identity),
+        ended => ended.map_err(transaction_errors::of_identity),
     }?;
     let token = token.map(|token| token.renewed(next, &shared.feed.image()).to_bytes());
     Ok(proto::EndTransactionResponse {

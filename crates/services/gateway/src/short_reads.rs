@@ -6,10 +6,10 @@ use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
 use thalweg_rpc::Error;
 use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
 
+use crate::convert;
+use crate::convert::Name;
 use crate::decode::{Form, Hidden, decode};
-use crate::groups::offsets::Name;
 use crate::shared::Shared;
-use crate::words;
 
 /// Bytes of the reads that look for a record. Usually the first batch has one; the rest bounds the search through markers and aborted batches.
 const READS_BYTES: [usize; 4] = [1, 16 * 1024, 1024 * 1024, 4 * 1024 * 1024];
@@ -59,8 +59,8 @@ pub(crate) fn at(
     max_bytes: usize,
 ) -> Result<FetchPartition, Error> {
     Ok(FetchPartition {
-        topic: words::topic_name(topic)?,
-        partition: words::partition(*partition)?,
+        topic: convert::topic_name(topic)?,
+        partition: convert::partition(*partition)?,
         wanted: Wanted { offset, max_bytes, reader_epoch: LeaderEpoch::NONE },
     })
 }

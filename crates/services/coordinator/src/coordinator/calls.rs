@@ -1,0 +1,58 @@
+//! Answers Kafka's calls about groups and transactions, which `kafka-coordination` translates for the cores.
+
+use thalweg_coordinator_runtime::Refusal;
+use thalweg_group_core as group_core;
+use thalweg_kafka::{Request, Response, ServedBy};
+use thalweg_kafka_cluster as kafka_cluster;
+use thalweg_kafka_coordination::{answer_group_call, answer_transaction_call};
+use thalweg_routes::ClientRef;
+use thalweg_types::ErrorCode;
+
+use super::cores::Called;
+use crate::coordinator::Coordinator;
+use crate::shards::Unserved;
+
+/// Answers a call about groups or transactions; `None` for every other request.
+pub(crate) async fn answer(
+    coordinator: &Coordinator,
+    client: &ClientRef,
+    version: i16,
+    request: Request,
+) -> Option<Response> {
+    let called = Called { coordinator, client };
+    if request.served_by() != ServedBy::TransactionCoordinator {
+        return answer_group_call(&called, version, request).await;
+    }
+    let is_off = !coordinator.feed.image().has_transactions();
+    if is_off && !matches!(request, Request::ListTransactions(_)) {
+        return request.refuse(kafka_cluster::TRANSACTIONS_OFF_CODE, version);
+    }
+    // Boxed, so that the calls about groups do not carry its size.
+    Box::pin(answer_transaction_call(&called, version, request)).await
+}
+
+/// The code by which clients know that they may ask again: not every one of them is known to be an answer to every call.
+pub(crate) fn refusal_of(request: &group_core::Request, why: Unserved) -> ErrorCode {
+    use group_core::Request as Asked;
+    let is_loading = matches!(why, Unserved::Refused(Refusal::Loading | Refusal::Interrupted));
+    match request {
+        // What was not committed of a rebalance is gone: its members join again.
+        Asked::Sync(_) if is_loading => ErrorCode::RebalanceInProgress,
+        // Nobody is missed before the partition is loaded.
+        Asked::Heartbeat(_) if is_loading => ErrorCode::None,
+        // A read stores nothing, wherever it was interrupted.
+        Asked::FetchOffsets(_)
+        | Asked::DescribeGroups(_)
+        | Asked::ConsumerDescribe(_)
+        | Asked::ShareDescribe(_)
+            if is_loading =>
+        {
+            ErrorCode::CoordinatorLoadInProgress
+        }
+        // Java consumers before 3.9 give up on it.
+        Asked::FetchOffsets(_) if why.code() == ErrorCode::CoordinatorNotAvailable => {
+            ErrorCode::NotCoordinator
+        }
+        _ => why.code(),
+    }
+}

@@ -1,0 +1,110 @@
+//! Metrics of the groups' lag, which `groups::lag_monitor` updates.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::{Registry, Unit};
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord, EncodeLabelSet)]
+pub(crate) struct Labels {
+    pub(crate) group: String,
+    pub(crate) topic: String,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct LagMetrics {
+    records: Family<Labels, Gauge>,
+    seconds: Family<Labels, Gauge<f64, AtomicU64>>,
+    left_out: Gauge,
+    shown: parking_lot::Mutex<Vec<Labels>>,
+}
+
+/// The lag of one group in one topic.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct TopicLag {
+    pub(crate) records: i64,
+    /// Of the partition that is behind the longest; `None`: not known.
+    pub(crate) ms: Option<i64>,
+}
+
+impl LagMetrics {
+    pub(crate) fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "group_lag_records",
+            "Lag of a group on a topic: records after its committed offsets",
+            self.records.clone(),
+        );
+        registry.register_with_unit(
+            "group_lag",
+            "Age of the oldest record of a topic that a group has not committed",
+            Unit::Seconds,
+            self.seconds.clone(),
+        );
+        registry.register(
+            "group_lag_left_out",
+            "Groups whose lag is not reported because there are too many groups or the lookup \
+             failed",
+            self.left_out.clone(),
+        );
+    }
+
+    /// Shows what was found, and nothing of what was shown before.
+    pub(crate) fn show(&self, found: BTreeMap<Labels, TopicLag>, left_out: usize) {
+        let mut shown = self.shown.lock();
+        for labels in shown.iter().filter(|labels| !found.contains_key(*labels)) {
+            self.records.remove(labels);
+            self.seconds.remove(labels);
+        }
+        for (labels, lag) in &found {
+            self.records.get_or_create(labels).set(lag.records);
+            match lag.ms {
+                Some(ms) => {
+                    self.seconds.get_or_create(labels).set(ms as f64 / 1_000.0);
+                }
+                None => {
+                    self.seconds.remove(labels);
+                }
+            }
+        }
+        self.left_out.set(i64::try_from(left_out).unwrap_or(i64::MAX));
+        *shown = found.into_keys().collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn labels(topic: &str) -> Labels {
+        Labels { group: "g".to_owned(), topic: topic.to_owned() }
+    }
+
+    fn text(metrics: &LagMetrics) -> String {
+        let mut registry = Registry::default();
+        metrics.register(&mut registry);
+        let mut text = String::new();
+        prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
+        text
+    }
+
+    #[test]
+    fn metrics_of_topics_that_are_gone_are_not_shown_any_more() {
+        let metrics = LagMetrics::default();
+        let lag = |records, ms| TopicLag { records, ms };
+        let found =
+            [(labels("a"), lag(3, Some(1_500))), (labels("b"), lag(0, None))].into_iter().collect();
+        metrics.show(found, 2);
+        let shown = text(&metrics);
+        assert!(shown.contains(r#"group_lag_records{group="g",topic="a"} 3"#), "{shown}");
+        assert!(shown.contains(r#"group_lag_seconds{group="g",topic="a"} 1.5"#), "{shown}");
+        assert!(!shown.contains(r#"group_lag_seconds{group="g",topic="b"}"#), "{shown}");
+        assert!(shown.contains("group_lag_left_out 2"), "{shown}");
+        metrics.show([(labels("b"), lag(1, None))].into_iter().collect(), 0);
+        let shown = text(&metrics);
+        assert!(!shown.contains(r#"topic="a""#), "{shown}");
+        assert!(shown.contains(r#"group_lag_records{group="g",topic="b"} 1"#), "{shown}");
+    }
+}
