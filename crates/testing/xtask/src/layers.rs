@@ -3,12 +3,15 @@
 //! A crate's folder is its floor. The table says what else it must never know. A rule about reach follows normal dependencies to any depth,
 //! because a core that reaches a runtime through three harmless crates has reached it; dev- and build-dependencies do not count, since
 //! they are not in the product. A violation is printed with the path that leads to it.
+//!
+//! Within a service, the top modules must not import each other in a cycle.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
+mod cycles;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -35,6 +38,11 @@ pub(crate) fn run(root: &Path) -> Result<String, Vec<String>> {
     let mut violations = violations(&graph);
     violations.extend(stale_rows(&graph));
     violations.extend(missing_fences(root, &graph));
+    let services = graph.workspace.iter().filter(|(_, floor)| **floor == Some(Floor::Services));
+    for name in services.map(|(package, _)| short(package)) {
+        let src = root.join("crates/services").join(name).join("src");
+        violations.extend(cycles::violations(name, &src));
+    }
     if violations.is_empty() {
         Ok(format!("layers: {} crates, every arrow points down", graph.workspace.len()))
     } else {
@@ -76,23 +84,26 @@ impl Graph {
     fn direct(&self, package: &str) -> impl Iterator<Item = &str> {
         self.normal.get(package).into_iter().flatten().map(String::as_str)
     }
+}
 
-    /// Every package that `package` reaches, with a shortest path to it, itself left out.
-    fn reached<'a>(&'a self, package: &'a str) -> BTreeMap<&'a str, Vec<&'a str>> {
-        let mut paths: BTreeMap<&str, Vec<&str>> = BTreeMap::from([(package, vec![package])]);
-        let mut waiting = VecDeque::from([package]);
-        while let Some(at) = waiting.pop_front() {
-            let path = paths[at].clone();
-            for next in self.direct(at) {
-                if !paths.contains_key(next) {
-                    paths.insert(next, path.iter().copied().chain([next]).collect());
-                    waiting.push_back(next);
-                }
+/// Everything that `start` reaches by `edges`, with a shortest path to it. `start` itself is left out.
+fn reached<'a>(
+    edges: &'a BTreeMap<String, BTreeSet<String>>,
+    start: &'a str,
+) -> BTreeMap<&'a str, Vec<&'a str>> {
+    let mut paths: BTreeMap<&str, Vec<&str>> = BTreeMap::from([(start, vec![start])]);
+    let mut waiting = VecDeque::from([start]);
+    while let Some(at) = waiting.pop_front() {
+        let path = paths[at].clone();
+        for next in edges.get(at).into_iter().flatten().map(String::as_str) {
+            if !paths.contains_key(next) {
+                paths.insert(next, path.iter().copied().chain([next]).collect());
+                waiting.push_back(next);
             }
         }
-        paths.remove(package);
-        paths
     }
+    paths.remove(start);
+    paths
 }
 
 // ---- The rules ----
@@ -130,7 +141,7 @@ fn violations_of(graph: &Graph, package: &str, floor: Floor) -> Vec<String> {
         }
     }
     let never = row(NEVER_REACHED, package).unwrap_or_default();
-    for (target, path) in graph.reached(package) {
+    for (target, path) in reached(&graph.normal, package) {
         if never.iter().chain(floor.never()).any(|never| forbids(never, graph, target)) {
             found.push(format!("{package} must not reach {target}: {}", path.join(" -> ")));
         }
