@@ -12,40 +12,48 @@ use crate::Options;
 use crate::media::text;
 use crate::problem::Problem;
 
-/// No stranger can register a name with one of these endings, or one without a dot.
+/// Nobody can register a public name with one of these endings, or one without a dot.
 const PRIVATE_ENDINGS: [&str; 4] = [".local", ".internal", ".svc", ".localhost"];
 
-/// Whether this connection may use the API, and if so whether it must prove who it is first.
-pub(crate) fn needs_identity(
+/// Whether the API may be used over this connection at all.
+pub(crate) fn check_connection(
     options: &Options,
     client: &Client,
     headers: &HeaderMap,
-) -> Result<bool, Problem> {
-    let is_local = client.connected.peer.is_some_and(|peer| is_loopback(peer.ip()));
-    if !client.is_encrypted {
-        if options.has_tls {
-            return Err(Problem::forbidden("this address uses TLS; put https:// in front"));
-        }
-        if !is_local && !options.serves_network_in_cleartext {
-            return Err(Problem::forbidden(
-                "the HTTP API serves other machines only with TLS and users; set \
-                 operations.protocol to SASL_SSL",
-            ));
-        }
-    }
-    let is_near = (is_local || options.trusts_network) && is_near_host(options, headers);
-    match options.needs_identity || is_near || client.is_encrypted {
-        true => Ok(options.needs_identity || !is_near),
-        false => Err(Problem::forbidden(
-            "without users, the HTTP API does not answer under this host name; use localhost or \
-             the gateway's IP address, or add the origin to gateway.http.origins",
-        )),
-    }
+) -> Result<(), Problem> {
+    let reason = if client.is_encrypted {
+        return Ok(());
+    } else if options.has_tls {
+        "this address uses TLS; put https:// in front"
+    } else if !is_local(client) && !options.serves_network_in_cleartext {
+        "the HTTP API serves other machines only with TLS and users; set \
+         operations.protocol to SASL_SSL"
+    } else if !options.needs_identity && !is_trusted(options, client, headers) {
+        "without users, the HTTP API does not answer under this host name; use localhost or \
+         the gateway's IP address, or add the origin to gateway.http.origins"
+    } else {
+        return Ok(());
+    };
+    Err(Problem::forbidden(reason))
 }
 
-/// Another site could point its own name at this address, and its pages would then count as our own. The name also tells a client that has
+/// Whether the client must authenticate before it is served.
+pub(crate) fn needs_identity(options: &Options, client: &Client, headers: &HeaderMap) -> bool {
+    options.needs_identity || !is_trusted(options, client, headers)
+}
+
+/// Whether both the client's address and the host name that it used are ones that may be served anonymously.
+fn is_trusted(options: &Options, client: &Client, headers: &HeaderMap) -> bool {
+    (is_local(client) || options.trusts_network) && is_trusted_host(options, headers)
+}
+
+fn is_local(client: &Client) -> bool {
+    client.connected.peer.is_some_and(|peer| is_loopback(peer.ip()))
+}
+
+/// Another site could point its own name at this address, and its pages would then count as our own. The name also reveals a client that has
 /// come from elsewhere through a proxy on this machine.
-fn is_near_host(options: &Options, headers: &HeaderMap) -> bool {
+fn is_trusted_host(options: &Options, headers: &HeaderMap) -> bool {
     let named = text(headers, header::HOST.as_str()).unwrap_or_default();
     let Ok(authority) = named.parse::<Authority>() else { return false };
     let host = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
@@ -72,12 +80,13 @@ mod tests {
     const HERE: &str = "127.0.0.1:1";
     const THERE: &str = "192.0.2.1:1";
 
-    /// `None`: refused.
+    /// Whether the client must authenticate, or `None` if it is refused.
     fn admit(options: &Options, peer: &str, host: &str) -> Option<bool> {
         let connected = Caller::anonymous("http", Some(peer.parse().unwrap())).into();
         let client = Client { connected, is_encrypted: options.has_tls, session: None };
         let headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
-        needs_identity(options, &client, &headers).ok()
+        check_connection(options, &client, &headers).ok()?;
+        Some(needs_identity(options, &client, &headers))
     }
 
     #[test]

@@ -82,7 +82,8 @@ async fn respond(
     if head.method == Method::OPTIONS {
         return Ok(cors::preflight(&head.headers));
     }
-    let needs_identity = admission::needs_identity(&shared.options, client, &head.headers)?;
+    admission::check_connection(&shared.options, client, &head.headers)?;
+    let needs_identity = admission::needs_identity(&shared.options, client, &head.headers);
     let Some(parts) = shared.parts.get() else {
         let error = Error::new(ErrorCode::BrokerNotAvailable, "this gateway is starting");
         return Err(Error { retriable: true, ..error.not_applied() }.into());

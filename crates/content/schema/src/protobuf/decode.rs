@@ -1,6 +1,6 @@
-//! Turns a record into JSON.
+//! Decodes a Protobuf record into JSON.
 //!
-//! A record begins with the place of its message: a count, then an index for each level of nesting, all as zigzag varints. A count of 0 means the first message.
+//! A record begins with the *message indexes*, which say which message of the schema it is: a count, then an index for each level of nesting, all as zigzag varints. A count of 0 means the first message.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -17,7 +17,7 @@ use crate::Mismatch;
 use crate::json::quote;
 use crate::limits::{DEPTH_MAX, decoded_bytes_max};
 
-/// One occurrence of a field, after that field's place in its message.
+/// One occurrence of a field in the data: the field's position in `Message::fields`, and its value.
 type Entry<'a> = (usize, Value<'a>);
 
 struct Decoder<'a> {
@@ -25,12 +25,12 @@ struct Decoder<'a> {
     out: String,
     bytes_max: usize,
     /// Whether to show the fields that are zero or empty.
-    defaults: bool,
-    /// Of the JSON.
+    shows_defaults: bool,
+    /// How deeply the JSON is nested at the moment.
     depth: usize,
 }
 
-/// Why data does not fit. Its path grows while the error returns.
+/// Why data does not fit its message. Each caller puts its field in front of the path as the error returns.
 pub(super) struct Fault {
     path: String,
     what: String,
@@ -39,14 +39,16 @@ pub(super) struct Fault {
 pub(super) fn record(types: &Types, data: &[u8]) -> Result<String, Mismatch> {
     let mut body = data;
     let (messages, bytes_max) =
-        (named(types, &mut body).map_err(Mismatch)?, decoded_bytes_max(data));
+        (candidate_messages(types, &mut body).map_err(Mismatch)?, decoded_bytes_max(data));
     if let [message] = messages[..] {
         return decode(types, message, body, bytes_max);
     }
-    // Only the data can tell which message the writer meant. One that knows all its fields comes before those that do not.
-    let (knowing, others): (Vec<_>, Vec<_>) = messages.iter().partition(|it| knows_all(it, body));
+    // Clients number messages behind a map differently, so only the data can tell which one the writer meant. Messages that declare all
+    // fields of the data are tried first. If two messages of equal rank give different JSON, the record is ambiguous.
+    let (best, others): (Vec<_>, Vec<_>) =
+        messages.iter().partition(|it| declares_all_fields(it, body));
     let mut mismatch = None;
-    for messages in [knowing, others] {
+    for messages in [best, others] {
         let mut found: Option<(&Message, String)> = None;
         for message in messages {
             match (decode(types, message, body, bytes_max), &found) {
@@ -68,7 +70,7 @@ pub(super) fn record(types: &Types, data: &[u8]) -> Result<String, Mismatch> {
     Err(mismatch.unwrap_or_else(|| Mismatch("the schema has no such message".to_owned())))
 }
 
-fn knows_all(message: &Message, mut body: &[u8]) -> bool {
+fn declares_all_fields(message: &Message, mut body: &[u8]) -> bool {
     std::iter::from_fn(|| wire::take(&mut body).ok()).all(|(it, _)| message.numbered(it).is_some())
 }
 
@@ -78,18 +80,20 @@ fn decode(
     body: &[u8],
     bytes_max: usize,
 ) -> Result<String, Mismatch> {
-    let mut decoder = Decoder { types, out: String::new(), bytes_max, defaults: true, depth: 0 };
+    let mut decoder =
+        Decoder { types, out: String::new(), bytes_max, shows_defaults: true, depth: 0 };
     let whole = [(0, Value::Bytes(body))];
     let mut result = decoder.message(message, &whole);
     if decoder.out.len() > bytes_max {
-        decoder = Decoder { out: String::new(), defaults: false, depth: 0, ..decoder };
+        // Default values can make the JSON of a small record huge, so try again without them.
+        decoder = Decoder { out: String::new(), shows_defaults: false, depth: 0, ..decoder };
         result = decoder.message(message, &whole);
     }
     result.map(|()| decoder.out).map_err(|fault| fault.of(types.short_name(message)))
 }
 
-/// At least one.
-fn named<'a>(types: &'a Types, data: &mut &[u8]) -> Result<Vec<&'a Message>, String> {
+/// Takes the message indexes from `data`, and returns the messages that they can mean. There is at least one.
+fn candidate_messages<'a>(types: &'a Types, data: &mut &[u8]) -> Result<Vec<&'a Message>, String> {
     let mut next = || wire::take_varint(data).ok().map(wire::from_zigzag);
     let indexes = match next() {
         Some(0) => Some(vec![0]),
@@ -104,7 +108,7 @@ fn named<'a>(types: &'a Types, data: &mut &[u8]) -> Result<Vec<&'a Message>, Str
 }
 
 impl Decoder<'_> {
-    /// A message that occurs several times is the merge of its `parts`.
+    /// Writes a message. Protobuf merges all occurrences of a message field, which are the `parts`. Well-known types have their own JSON forms.
     fn message(&mut self, message: &Message, parts: &[Entry<'_>]) -> Result<(), Fault> {
         let entries = entries(message, parts)?;
         let last = |at| occurrences(&entries, at).last().map_or(Value::Varint(0), |it| it.1);
@@ -112,7 +116,7 @@ impl Decoder<'_> {
             Some(WellKnown::Any) if !entries.is_empty() => return self.any(last(0), last(1)),
             Some(WellKnown::Wrapper) => return self.field(&message.fields[0], &entries),
             Some(WellKnown::Value) => match entries.last() {
-                // It stands for JSON, whose author wrote 1 and not 1.0.
+                // A `Value` holds JSON, whose author wrote 1 and not 1.0.
                 Some((_, Value::Fixed64(bits))) if f64::from_bits(*bits) % 1.0 == 0.0 => {
                     return self
                         .write(format!("{:?}", f64::from_bits(*bits)).trim_end_matches(".0"));
@@ -136,9 +140,13 @@ impl Decoder<'_> {
         }
     }
 
+    /// Writes the fields in the order of their declaration. Absent fields without explicit presence get their default values.
     fn members(&mut self, message: &Message, entries: &[Entry<'_>]) -> Result<(), Fault> {
-        let mut absent =
-            message.implicit.iter().take(if self.defaults { usize::MAX } else { 0 }).peekable();
+        let mut absent = message
+            .implicit
+            .iter()
+            .take(if self.shows_defaults { usize::MAX } else { 0 })
+            .peekable();
         for present in entries.chunk_by(|a, b| a.0 == b.0) {
             let at = present[0].0;
             while let Some(earlier) = absent.next_if(|it| **it <= at) {
@@ -153,7 +161,7 @@ impl Decoder<'_> {
 
     fn member(&mut self, field: &Field, entries: &[Entry<'_>]) -> Result<(), Fault> {
         self.comma();
-        // No name needs an escape.
+        // A field's name never needs an escape.
         self.out.extend(["\"", &field.name, "\":"]);
         self.field(field, entries).map_err(|it| it.within(format_args!(".{}", field.name)))
     }
@@ -187,7 +195,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
-    /// Sorted by key, because writers use any order. The last entry of a key counts.
+    /// Writes a map sorted by key, because writers use any order. The last entry of a key counts.
     fn map(&mut self, field: &Field, pairs: &[Entry<'_>]) -> Result<(), Fault> {
         let [key, value] = self.types.entry(field);
         let mut values = BTreeMap::new();
@@ -207,6 +215,7 @@ impl Decoder<'_> {
         Ok(())
     }
 
+    /// Writes one value. Of several occurrences of a scalar, the last counts.
     fn single(&mut self, field: &Field, entries: &[Entry<'_>]) -> Result<(), Fault> {
         let value = entries.last().map_or(Value::Varint(0), |it| it.1);
         let bits = value.bits();
@@ -236,6 +245,7 @@ impl Decoder<'_> {
         }
     }
 
+    /// Writes an `Any`, decoded if the schema has its type, and as base64 otherwise.
     fn any(&mut self, url: Value<'_>, value: Value<'_>) -> Result<(), Fault> {
         let (url, parts) = (text(url)?, [(0, value)]);
         let message = self.types.of_url(url);
@@ -323,6 +333,7 @@ fn entries<'a>(message: &Message, parts: &[Entry<'a>]) -> Result<Vec<Entry<'a>>,
             entries.push((at, value));
         }
     }
+    // Drop the entries of a oneof that came before its last member took over.
     let mut seen = 0;
     entries.retain(|(at, _)| {
         seen += 1;
@@ -335,6 +346,7 @@ fn entries<'a>(message: &Message, parts: &[Entry<'a>]) -> Result<Vec<Entry<'a>>,
     }
 }
 
+/// The entries of the field at position `at`. `entries` is sorted by position.
 fn occurrences<'a, 'b>(entries: &'a [Entry<'b>], at: usize) -> &'a [Entry<'b>] {
     &entries[entries.partition_point(|it| it.0 < at)..entries.partition_point(|it| it.0 <= at)]
 }

@@ -1,6 +1,7 @@
 //! Links a file with its imports, which come from the references or are built in.
 //!
-//! The linker follows only one level of `import public`. So it never sees that word: each file imports all that it may use.
+//! Linking resolves the type names in a file, and `prost_reflect` does it. That linker follows only one level of `import public`. So we
+//! resolve public imports ourselves, and give it each file with a plain import of every file that it may use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,12 +29,22 @@ pub(super) struct Linked {
     imported: Imported,
 }
 
+/// The files that a schema imports, directly or not. They are numbered in the order of linking, so a file comes after all its imports.
 #[derive(Default)]
 struct Imported {
     pool: DescriptorPool,
-    /// For each file, the files that come with it: itself, and its public imports at any depth.
+    /// For each file, the numbers of the files that an importer sees: the file itself, and its public imports at any depth.
     exports: BTreeMap<String, BTreeSet<usize>>,
+    /// The files' names, by number.
     names: Vec<String>,
+}
+
+/// A step of the depth-first walk over the imports.
+enum Step {
+    /// Read the file with this name, and plan the steps for its own imports.
+    Read(String),
+    /// Link the file that was read last. Its imports are linked by now.
+    Link,
 }
 
 impl Linked {
@@ -42,7 +53,7 @@ impl Linked {
         Self::link(file, imported)
     }
 
-    /// Links the printed form of this file in its place.
+    /// Replaces the schema's own file with its printed form, and keeps the imports.
     pub(super) fn replace(self, printed: &str, reading: Reading) -> Result<Self, String> {
         File::read(printed, reading)
             .and_then(|file| Self::link(file, self.imported))
@@ -51,20 +62,20 @@ impl Linked {
 
     fn link(own: File, imported: Imported) -> Result<Self, String> {
         let mut pool = imported.pool.clone();
-        add(&mut pool, OWN_NAME, imported.visible(&own), &own)?;
+        link_into(&mut pool, OWN_NAME, imported.visible(&own), &own)?;
         let file = pool.get_file_by_name(OWN_NAME).ok_or("it could not be linked")?;
         let File { imports, counts_maps, .. } = own;
         Ok(Self { types: Types::new(&file), file, imports, counts_maps, imported })
     }
 
-    /// The place of each message that a record can name.
+    /// The descriptor path of each message that a record can name, by the message's full name.
     pub(super) fn indexes(&self) -> BTreeMap<String, Vec<i32>> {
         let all = self.file.parent_pool().all_messages();
         let own = all.filter(|it| it.parent_file() == self.file && !it.is_map_entry());
         own.map(|it| (it.full_name().to_owned(), it.path().to_vec())).collect()
     }
 
-    /// With full type names, JSON names and the author's imports, and without a name.
+    /// The encoded descriptor of the file. It has full type names, JSON names and the imports as the author wrote them, but no file name.
     pub(super) fn descriptor(&self) -> Result<Vec<u8>, String> {
         let places = |wanted: fn(&Import) -> bool| {
             (0..).zip(&self.imports).filter(|(_, it)| wanted(it)).map(|(at, _)| at).collect()
@@ -86,18 +97,18 @@ impl Imported {
         let text_of = |name: &str| texts.get(name).filter(|_| name != builtin::DESCRIPTOR);
         let mut this = Self::default();
         let mut extension_count = own.extension_count;
-        // Each open file waits for the one after it. A chain of references is too long for recursion.
+        // The files that are read but not linked; each imports the next. A chain of references can be too long for recursion.
         let mut open: Vec<(String, File)> = Vec::new();
-        let mut wanted: Vec<_> = names(own)?.map(Some).collect();
-        while let Some(next) = wanted.pop() {
-            match next {
-                Some(name) if this.exports.contains_key(&name) => {}
-                Some(name) if open.iter().any(|it| it.0 == name) => {
+        let mut steps: Vec<_> = import_names(own)?.map(Step::Read).collect();
+        while let Some(step) = steps.pop() {
+            match step {
+                Step::Read(name) if this.exports.contains_key(&name) => {}
+                Step::Read(name) if open.iter().any(|it| it.0 == name) => {
                     return Err(format!("{name:?} imports itself"));
                 }
-                Some(name) => {
+                Step::Read(name) => {
                     let file = match text_of(&name) {
-                        Some(text) => Some(reference(text, Reading::Lenient)),
+                        Some(text) => Some(read_reference(text, Reading::Lenient)),
                         None => builtin::file(&name),
                     };
                     let file = file
@@ -105,16 +116,16 @@ impl Imported {
                         .map_err(|error| format!("in {name:?}: {error}"))?;
                     extension_count += file.extension_count;
                     at_most(LIST_MAX, extension_count, "the schema", "extensions")?;
-                    wanted.push(None);
-                    wanted.extend(names(&file)?.map(Some));
+                    steps.push(Step::Link);
+                    steps.extend(import_names(&file)?.map(Step::Read));
                     open.push((name, file));
                 }
-                None => {
+                Step::Link => {
                     let Some((name, file)) = open.pop() else { continue };
-                    // A reference is stored already, perhaps with options that nothing declares.
+                    // A reference is registered already and cannot be refused now. If it has undeclared options, try again without them.
                     this.add(&name, &file).or_else(|error| {
-                        let bare =
-                            text_of(&name).map(|it| reference(it, Reading::WithoutCustomOptions));
+                        let bare = text_of(&name)
+                            .map(|it| read_reference(it, Reading::WithoutCustomOptions));
                         bare.and_then(|it| this.add(&name, &it.ok()?).ok()).ok_or(error)
                     })?;
                 }
@@ -126,7 +137,8 @@ impl Imported {
 
     fn add(&mut self, name: &str, file: &File) -> Result<(), String> {
         let visible = self.visible(file);
-        add(&mut self.pool, name, visible, file).map_err(|it| format!("in {name:?}: {it}"))?;
+        link_into(&mut self.pool, name, visible, file)
+            .map_err(|it| format!("in {name:?}: {it}"))?;
         let mut exports = self.exported(file.imports.iter().filter(|it| it.public));
         exports.insert(self.names.len());
         self.names.push(name.to_owned());
@@ -134,13 +146,15 @@ impl Imported {
         Ok(())
     }
 
+    /// The names of all files whose types `file` may use.
     fn visible(&self, file: &File) -> Vec<String> {
         self.exported(file.imports.iter()).iter().map(|at| self.names[*at].clone()).collect()
     }
 
+    /// The union of the imports' `exports`.
     fn exported<'a>(&self, imports: impl Iterator<Item = &'a Import>) -> BTreeSet<usize> {
         let mut sets: Vec<_> = imports.filter_map(|it| self.exports.get(&it.name)).collect();
-        // A file's own number is its highest. If an earlier set has it, that set has all of this one.
+        // The highest number in a set is that of its own file. If the union has that file, it has the whole set, which can be skipped.
         sets.sort_unstable_by_key(|it| std::cmp::Reverse(it.last()));
         sets.into_iter().fold(BTreeSet::new(), |mut all, set| {
             if set.last().is_some_and(|own| !all.contains(own)) {
@@ -151,7 +165,7 @@ impl Imported {
     }
 }
 
-fn reference(text: &str, reading: Reading) -> Result<File, String> {
+fn read_reference(text: &str, reading: Reading) -> Result<File, String> {
     match File::read(text, reading)? {
         file if file.declares_options => {
             Err(format!("Google's options are built in: import {}", builtin::DESCRIPTOR))
@@ -160,8 +174,8 @@ fn reference(text: &str, reading: Reading) -> Result<File, String> {
     }
 }
 
-/// The imports of `file`, last first.
-fn names(file: &File) -> Result<impl Iterator<Item = String>, String> {
+/// The imports of `file` in reverse, so that a stack returns them in order.
+fn import_names(file: &File) -> Result<impl Iterator<Item = String>, String> {
     let mut seen = BTreeSet::from([OWN_NAME]);
     match file.imports.iter().find(|it| it.name.len() > NAME_BYTES_MAX || !seen.insert(&it.name)) {
         Some(it) => Err(format!("an import is empty, too long or repeated: {:?}", it.name)),
@@ -169,7 +183,8 @@ fn names(file: &File) -> Result<impl Iterator<Item = String>, String> {
     }
 }
 
-fn add(
+/// Links `file` into `pool`. An error names its line, if that is known.
+fn link_into(
     pool: &mut DescriptorPool,
     name: &str,
     dependency: Vec<String>,
