@@ -45,6 +45,19 @@ use crate::Client;
 use crate::cluster::{Cluster, wire_millis};
 
 /// Kafka's administrative calls. Cheap to clone.
+///
+/// A call that the cluster lacks fails with the kind `Unsupported`. Before Kafka 2.4, creating a topic without both a partition count
+/// and a replication factor needs permission to describe the broker's configs, where the client reads the defaults.
+///
+/// These parts of Java's `Admin` are missing:
+///
+/// - delegation tokens, and adding or removing voters of the quorum;
+/// - describing or changing streams groups, which are only listed;
+/// - moving replicas between log directories, and assigning the replicas of new partitions by hand;
+/// - aborting a hanging transaction at its partition, which `thalweg txn abort` does;
+/// - topics by id, authorized operations, config synonyms, and listing config resources;
+/// - server-side filters for lists of groups, transactions, users and quotas, and the ACL pattern type `MATCH`;
+/// - dry runs, except for creating topics.
 #[derive(Clone)]
 pub struct Admin {
     cluster: Cluster,

@@ -14,12 +14,22 @@ use crate::settings::{ClientSettings, Table as _};
 /// One cluster: its connections and its metadata. Cheap to clone.
 ///
 /// Its tasks run on the Tokio runtime of the caller. They end when the client and everything made from it are dropped.
+///
+/// The client reconnects by itself, and returns to the bootstrap servers if no known node responds. It negotiates API versions with
+/// each node. With Apache Kafka before 2.4, it cannot notice that a new leader has a shorter log, and gets no errors for single records
+/// of a batch.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) cluster: Cluster,
 }
 
 /// The settings of a [`Client`] before it connects.
+///
+/// Certificate and key files are read once, when the client connects. Without `ssl.ca.*`, it trusts the CA bundle in `SSL_CERT_FILE`,
+/// or else the system's. A certificate or password that `security.protocol` would leave unused is an error.
+///
+/// With SCRAM, the client verifies the server's signature and accepts 4,096 to 16,384 iterations. If the server limits the length of a
+/// session, the client authenticates again on the same connection before the session ends.
 #[derive(Clone)]
 #[must_use]
 pub struct ClientBuilder {

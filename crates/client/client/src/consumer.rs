@@ -36,6 +36,21 @@ use shared::{Event, Session};
 ///
 /// Records count as finished when the next poll begins, or at [`close`](Self::close). A consumer that is dropped leaves its group
 /// without committing the records of its last poll.
+///
+/// The consumer retries network errors without end. It never skips a corrupt batch, so seek past such a batch. If the broker itself
+/// reports the corruption, the consumer first gives it 30 seconds to repair the batch.
+///
+/// `auto.offset.reset` applies only if the group has no offset, or if the position is out of range. If a new leader has a shorter log,
+/// reading continues where the logs diverge; with `none`, that is an error too. A topic that was deleted and created again is read from
+/// its start.
+///
+/// If records or a rebalance wait for a poll longer than `max.poll.interval.ms`, the member leaves its group. The next poll reports
+/// [`Rebalance::Lost`] and joins again. With `group.protocol=auto`, naming an assignor that only one protocol has selects that
+/// protocol.
+///
+/// `fetch.memory.bytes` covers the fetches in flight and the batches that wait, with an equal share for each partition. A batch stays
+/// compressed until its turn, and then counts at its full size. A batch that is larger than the budget is still read. Records that a
+/// poll has returned do not count.
 pub struct Consumer {
     session: Session,
     control: Control,

@@ -48,6 +48,13 @@ const WORKERS_MAX: usize = 100_000;
 
 /// The settings of a listener. One of [`each`](Self::each), [`batches`](Self::batches), [`each_manual`](Self::each_manual) and
 /// [`each_in`](Self::each_in) starts it.
+///
+/// Work may take any time without the member leaving its group. When a partition is revoked, its running work gets 10 seconds, or half
+/// of `max.poll.interval.ms` if that is less, and is then cancelled at its next `await`. Work on a lost partition is cancelled at once.
+/// The partition's next owner processes these records again.
+///
+/// A listener copies each record, so a record that waits does not keep its batch in memory. With the feature `opentelemetry`, work on a
+/// single record runs in that record's trace.
 #[must_use]
 pub struct ListenerBuilder<K, V> {
     topic: Topic<K, V>,
@@ -55,6 +62,8 @@ pub struct ListenerBuilder<K, V> {
 }
 
 /// When finished records are committed. In every mode they are also committed before a partition is given up.
+///
+/// Every mode except `Time` also commits every `auto.commit.interval.ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ack {
     /// After each record, before further work begins. A crash repeats at most one record for each worker.
@@ -114,6 +123,11 @@ impl Client {
     ///
     /// Records have no order, unless the group has Thalweg's config `thalweg.share.order=key`. Their locks are renewed until their work ends,
     /// if the cluster can (KIP-1222).
+    ///
+    /// A queue supports only `each` and [`Order::Any`]. A member asks each leader for up to four records per worker. It renews their
+    /// acquisition locks after a third of the lock duration, also while they wait for a worker, a retry or `resume`. If the cluster or
+    /// the group allows no renewals, work must end within the lock duration. Work continues when its lock is lost, so a record can be
+    /// processed twice.
     pub fn queue<K, V>(&self, group: &str, topic: &Topic<K, V>) -> ListenerBuilder<K, V> {
         let mut builder = self.listener(group, topic).workers(1, Order::Any).retry(Retry::server());
         builder.options.is_queue = true;
@@ -137,12 +151,21 @@ impl<K, V> ListenerBuilder<K, V> {
     }
 
     /// How many members join the group. The default is 1.
+    ///
+    /// With several members, `-0`, `-1` and so on are appended to a `group.instance.id`.
     pub fn concurrency(mut self, members: usize) -> Self {
         self.options.members = members;
         self
     }
 
     /// How many records each member works on at a time, and which must not run together. The default is 1, by partition.
+    ///
+    /// With [`Order::Key`] and [`Order::Any`], the listener commits the offset of the first unfinished record, and lists the finished
+    /// records beyond it in the commit's metadata. The next listener skips those records, but other clients repeat them. While that
+    /// list exceeds 3,072 bytes, only retries and the first unfinished record run.
+    ///
+    /// With these orders, a partition is read until 10,000 of its records are unfinished, or until they fill its share of half of
+    /// `fetch.memory.bytes`. Only then does a failing key hold up other keys.
     pub fn workers(mut self, per_member: usize, order: Order) -> Self {
         (self.options.workers, self.options.order) = (per_member, order);
         self
@@ -228,6 +251,8 @@ impl<K: Send + 'static, V: Send + 'static> ListenerBuilder<K, V> {
     /// Like [`each`](Self::each), exactly once: `work` gets a transaction of the ledger's database, which also stores the position.
     ///
     /// Write `work` as `|transaction, record| Box::pin(async move { ... })`. The order must be by partition.
+    ///
+    /// Retries must be in place. While no transaction can begin, the listener waits without using up retries.
     pub async fn each_in<L, F>(self, ledger: L, work: F) -> Result<Running, Error>
     where
         L: Ledger,

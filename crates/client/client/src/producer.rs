@@ -44,6 +44,13 @@ pub use unsent::Unsent;
 ///
 /// With the default settings, a partition gets the records once, and in the order in which `send` accepted them. If the last clone is dropped without
 /// [`close`](Self::close), the records are still sent in the background, and failures are logged.
+///
+/// A record goes to the partition that it names, or else to the one that the murmur2 hash of its key selects, as in Java. Records
+/// without a key fill one batch, and then another partition is drawn; a partition with a shorter queue is more likely to be drawn.
+///
+/// A batch is sent when it reaches `batch.size` or has waited for `linger.ms`. Its buffer grows as it fills and counts against
+/// `buffer.memory`; spare buffers take up to a quarter more. Compression runs in one task for each producer, so use several producers
+/// if one core cannot keep up. A producer remembers every topic that it has written to.
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);
 

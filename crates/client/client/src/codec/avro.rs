@@ -35,6 +35,13 @@ const EMPTY_ITEMS_MAX: usize = 65_536;
 /// Avro with schemas from a registry. Needs the feature `schema-registry`.
 ///
 /// A record is read with the schema that it was written with, and serde matches its fields to those of `T` by name.
+///
+/// Give a new field `#[serde(default)]`, because the defaults in a schema are not used. Schemas with references can be used for
+/// reading, but not for writing. The schema id must precede the datum; an id in a header is not read.
+///
+/// A consumer fetches an unknown schema before it decodes the record, even if that schema refers to soft-deleted ones. While the
+/// registry is down or refuses the credentials, the consumer logs warnings and waits. A missing schema makes a record undecodable only
+/// if the registry itself says that it has no usable schema with that id.
 pub struct Avro<T> {
     registry: SchemaRegistry,
     /// The id and the schema to write with.
@@ -69,6 +76,10 @@ impl<T> Avro<T> {
 
     /// With the schema `"bytes"`, never takes the start of a value for its length. Use it unless the topic has such records from
     /// release 0.2.0, which wrote a length.
+    ///
+    /// By default, stored bytes that begin with the exact length of their remainder are read without that length. A value that happens
+    /// to begin that way is therefore written with a length, which Confluent's deserializers do not expect. This affects one in 256
+    /// random values of up to 64 bytes, and fewer longer ones.
     #[must_use]
     pub fn exact_bytes(self) -> Self {
         Self { bare: Bare::Always, ..self }

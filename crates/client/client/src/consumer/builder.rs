@@ -77,6 +77,9 @@ impl ConsumerBuilder {
     }
 
     /// Joins the group for all topics whose whole name matches a regular expression, also those that are created later.
+    ///
+    /// A pattern can match `__audit`, but it matches Kafka's own internal topics only with the consumer protocol. With the classic
+    /// protocol, new topics and partitions are found within `metadata.max.age.ms`.
     pub fn matching(mut self, pattern: &str) -> Self {
         self.wishes.push(Wish::Matching(pattern.to_owned()));
         self

@@ -6,6 +6,12 @@ use std::time::Duration;
 ///
 /// When the retries are used up, the record goes to the dead-letter topic. Without one, the listener stops with an error and the record
 /// stays uncommitted; a queue rejects it. The default retries in place after 0.1, 1 and 10 seconds.
+///
+/// A record's offset is committed only after its copy in a retry or dead-letter topic is acknowledged, so a crash can write the copy
+/// twice. Missing topics are created with the cluster's defaults. Retries in place are counted from zero again after a rebalance.
+///
+/// A copy keeps the record's key, value and headers. The headers `__dlq.errors.topic`, `.partition`, `.offset` and `.group` name its
+/// origin, and the last `.delivery.count` and `.message` give the number of attempts and the cause.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct Retry {
@@ -45,6 +51,8 @@ impl Retry {
 
     /// One retry after each of these delays, through the topics `TOPIC-GROUP-retry-1`, `-2` and so on.
     /// The records behind the failed one go on at once, so their order is lost.
+    ///
+    /// It cannot be combined with `Order::Key`.
     pub fn topics(delays: &[Duration]) -> Self {
         Self::new(Way::Topics, delays)
     }

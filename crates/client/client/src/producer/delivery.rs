@@ -18,6 +18,16 @@ use crate::Error;
 /// Ends when the leader has acknowledged a record or the producer has given it up, within `delivery.timeout.ms`.
 ///
 /// Dropping it withdraws nothing. If the record then fails, the next `flush` or `close` says so.
+///
+/// A delivery fails with one of these kinds of error:
+///
+/// - `TooLarge`, `Authorization` or `Refused` if the leader refuses the batch. If it names the invalid records (KIP-467), each of them
+///   fails with its own reason.
+/// - `Dropped` if the leader names only other records of the batch as invalid. The record can be sent again.
+/// - `TimedOut`, with the last error, if no acknowledgement arrives in time.
+/// - `Closed` if `close` gives the record up, and `Held` after an earlier failure with `on.failure=hold`.
+///
+/// The outcome is unknown if any attempt may have been applied. After a failure, the partition continues in a new producer epoch.
 pub struct Delivery {
     ticket: Arc<Ticket>,
     position: u32,

@@ -35,6 +35,9 @@ use crate::{Error, ErrorKind, Operation, Outgoing, Progress};
 /// Records and offsets that take effect together or not at all. Dropping it aborts it in the background.
 ///
 /// If a record fails after `send` has accepted it, or `add_offsets` fails, the transaction can only be aborted, and `commit` does that.
+///
+/// A transaction that outlasts `transaction.timeout.ms` fails with [`ErrorKind::Aborted`]. In version 1 of the protocol, Apache Kafka
+/// reports a timeout in the same way as a newer producer, so the kind is [`ErrorKind::Fenced`] there.
 #[must_use = "a transaction is aborted unless it is committed"]
 pub struct Transaction<'a> {
     shared: &'a Arc<Shared>,
