@@ -127,6 +127,13 @@ impl Server {
         self.node.set_program(program);
     }
 
+    /// Gives a setting another value, or none, from the next start on.
+    pub fn change_setting(&mut self, key: &str, value: Option<&str>) {
+        let name = variable(key);
+        self.variables.retain(|(other, _)| *other != name);
+        self.variables.extend(value.map(|value| (name, value.to_owned())));
+    }
+
     pub fn data_directory(&self) -> PathBuf {
         self.data.clone().unwrap_or_else(|| self.directory.path().join("data"))
     }

@@ -34,12 +34,16 @@ fn a_grown_log_is_cleaned_after_the_upgrade_and_the_old_release_still_opens_it()
     assert!(grown_bytes > 32 << 20, "{grown_bytes}");
 
     server.set_program(new.clone());
+    // The cleaner starts with the server. At full speed, it could finish before the coordinator has loaded the log.
+    server.change_setting("broker.cleaner.bytes_per_second", Some("500000"));
     server.restart();
+    server.change_setting("broker.cleaner.bytes_per_second", None);
     commit_during_first_round(&server, &mut commits, &offsets);
     wait_until("the log has shrunk to a tenth", || {
         commits.round();
         offsets.size_bytes() < grown_bytes / 10
     });
+    server.ok("config unset cluster log.cleaner.io.max.bytes.per.second");
     println!("{grown_bytes} bytes shrank to {}", offsets.size_bytes());
     server.kill();
     switch(&mut server, &mut commits, &new);
@@ -79,13 +83,12 @@ fn fill(server: &Server, commits: &mut Commits) {
     (0..200).for_each(|_| commits.round());
 }
 
-/// Slows the cleaner down meanwhile, or it would finish before the coordinator has loaded the log.
+/// Then lets the cleaner run at full speed.
 fn commit_during_first_round(server: &Server, commits: &mut Commits, offsets: &Folder) {
-    server.ok("config set cluster log.cleaner.io.max.bytes.per.second=500000");
     commits.assert_kept(server.kafka());
     (0..10).for_each(|_| commits.round());
     assert_eq!(offsets.clean_end(), 0, "the round has already ended");
-    server.ok("config unset cluster log.cleaner.io.max.bytes.per.second");
+    server.ok("config set cluster log.cleaner.io.max.bytes.per.second=0");
 }
 
 /// Lists the groups, and checks the offsets of the two that committed only once.
