@@ -71,7 +71,7 @@ pub const KEYS: &[Key] = &[
         Kind::KeysFile,
         Default::Text(""),
         "AWS's `credentials` or CSV file, the JSON key of a Google service account, Azure's \
-         connection string, or lines of `NAME=value`. It is read at startup.",
+         connection string, or lines of `NAME=value`. It is reloaded when it changes.",
     ),
     Key::integer(
         "bucket.cache_bytes",

@@ -104,7 +104,8 @@ impl Inner {
         segment_count: u64,
     ) {
         let shared = &self.shared;
-        // The bytes that a turn of the journal writes twice count twice, so it takes half as much again as a flush that is large by itself.
+        // The threshold for each segment is half as much again as for a flush that is large by itself, because the bytes that went
+        // through the journal are written twice, and so count twice.
         let worthwhile = |bytes_min: u64| bytes_min.saturating_mul(3 * segment_count) / 2;
         saturation.observe(Sample {
             at_ns,
