@@ -1,4 +1,4 @@
-# Gives the brokers of deploy/compose.yaml a bucket for archives and backups: a volume that they all mount.
+# Gives the brokers of deploy/compose.yaml a bucket for tiered storage and backups: a volume that they all mount.
 #
 #   make up BUCKET=1
 #

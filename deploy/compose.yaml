@@ -2,7 +2,7 @@
 #
 #   make up           builds the image, starts everything, waits until it serves
 #   make up SECURE=1  the same with TLS and logins (deploy/secure.yaml)
-#   make up BUCKET=1  the same with a bucket for archives and backups (deploy/bucket.yaml)
+#   make up BUCKET=1  the same with a bucket for tiered storage and backups (deploy/bucket.yaml)
 #   make up RELEASE=1 the same with the release build, which takes longer to compile than the quick one
 #   make down         stops everything; keeps the data
 #

@@ -175,7 +175,7 @@ groups:
         expr: thalweg_archive_failing_partitions > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "broker {{ $labels.instance }} cannot work on the archives of {{ $value }} partitions" }
+        annotations: { summary: "broker {{ $labels.instance }} fails at tiered storage for {{ $value }} partitions" }
 
       - alert: ThalwegRecoveryPointOld
         expr: min by (job) (thalweg_backup_recovery_point_age_seconds) > 3600

@@ -21,7 +21,7 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt, such as cert-manager's. Clients are then shown that certificate.
   secret: ""
 
-# For archives and backups.
+# For tiered storage and backups.
 bucket:
   # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Empty: none.
   url: ""

@@ -6,10 +6,10 @@
 //! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`.
 
 mod administration;
-mod archives;
 mod heartbeat_log;
 mod hold;
 mod observer;
+mod remote_logs;
 mod replicas;
 mod roll_call;
 mod security;

@@ -3,10 +3,10 @@
 //! Decoding checks what the types demand: identities of 16 bytes, valid names, known enum values. A fact this build does not know is
 //! an error, never skipped: an image that lacks a committed fact would be a lie.
 
-mod archives;
 mod decode;
 mod encode;
 mod lineage;
+mod remote_logs;
 mod security;
 mod security_change;
 mod stock;
@@ -17,10 +17,6 @@ use thalweg_metadata_core::{Position, Record};
 use thalweg_proto::internal::metadata::v1 as proto;
 use thalweg_types::{ControllerEpoch, LogIndex, Uuid};
 
-pub use archives::{
-    archive_proposal_from_proto, archive_proposal_to_proto, backup_change_from_proto,
-    backup_change_to_proto, backup_name_to_proto, restore_from_proto,
-};
 pub use decode::{
     endpoint_from_proto, features_from_proto, node_role_from_proto, partition_from_proto,
     record_from_proto,
@@ -29,6 +25,10 @@ pub use encode::{
     endpoint_to_proto, features_to_proto, node_role_to_proto, partition_to_proto, record_to_proto,
 };
 pub use lineage::{lineage_from_proto, lineage_to_proto, seen_from_proto, seen_to_proto};
+pub use remote_logs::{
+    backup_change_from_proto, backup_change_to_proto, backup_name_to_proto,
+    remote_log_proposal_from_proto, remote_log_proposal_to_proto, restore_from_proto,
+};
 pub use security::{rule_from_proto, rule_to_proto};
 pub use security_change::{security_request_from_proto, security_request_to_proto};
 pub use stock::{apply_facts, facts_to_proto, stock_from_proto, stock_to_proto};

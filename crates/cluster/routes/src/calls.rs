@@ -119,10 +119,10 @@ pub enum OffsetQuery {
     Timestamp(Timestamp),
     /// The first offset on the leader's disk (KIP-405).
     EarliestLocal,
-    /// The last offset in the archive (KIP-1005).
-    LatestArchived,
+    /// The last offset in the remote log (KIP-1005).
+    LatestTiered,
     /// The first offset that waits for its upload (KIP-1023).
-    EarliestUnarchived,
+    EarliestPendingUpload,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

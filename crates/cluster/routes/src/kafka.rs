@@ -97,12 +97,15 @@ pub fn refused_partition(code: ErrorCode) -> PartitionData {
 
 /// Decodes the timestamp of a ListOffsets request. `None` yields neither an offset nor an error.
 ///
-/// Until the cluster has archives, the local log is the whole log, and a broker may not know the queries about them.
-pub fn offset_query(timestamp: i64, has_archives: bool) -> Result<Option<OffsetQuery>, ErrorCode> {
+/// Until the cluster has tiered storage, the local log is the whole log, and a broker may not know the queries about them.
+pub fn offset_query(
+    timestamp: i64,
+    has_tiered_storage: bool,
+) -> Result<Option<OffsetQuery>, ErrorCode> {
     Ok(match timestamp {
-        EARLIEST_LOCAL if has_archives => Some(OffsetQuery::EarliestLocal),
-        LATEST_TIERED if has_archives => Some(OffsetQuery::LatestArchived),
-        EARLIEST_PENDING_UPLOAD if has_archives => Some(OffsetQuery::EarliestUnarchived),
+        EARLIEST_LOCAL if has_tiered_storage => Some(OffsetQuery::EarliestLocal),
+        LATEST_TIERED if has_tiered_storage => Some(OffsetQuery::LatestTiered),
+        EARLIEST_PENDING_UPLOAD if has_tiered_storage => Some(OffsetQuery::EarliestPendingUpload),
         LATEST => Some(OffsetQuery::Latest),
         EARLIEST | EARLIEST_LOCAL => Some(OffsetQuery::Earliest),
         MAX_TIMESTAMP => Some(OffsetQuery::MaxTimestamp),

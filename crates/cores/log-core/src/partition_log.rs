@@ -293,7 +293,7 @@ impl PartitionLog {
         self.segments = vec![SegmentFacts::empty_at(at, now)];
     }
 
-    /// Like [`Self::restart`], for a log that continues an archive. `producers` are the states at `at`, without open transactions.
+    /// Like [`Self::restart`], for a log that continues a remote log. `producers` are the states at `at`, without open transactions.
     pub fn restart_with(&mut self, at: Offset, producers: ProducerStates, now: Timestamp) {
         self.restart(at, now);
         self.producers = producers;

@@ -7,7 +7,6 @@
 //!  topic ─► one broker (dynamic) ─► all brokers (dynamic) ─► settings file (static) ─► default
 //! ```
 
-mod archive;
 mod broker;
 mod catalogue;
 mod definition;
@@ -15,13 +14,12 @@ mod describe;
 mod group;
 mod lags;
 mod letters;
+mod remote_log;
 mod topic;
 mod unknown;
 
 use std::collections::BTreeMap;
 
-pub(crate) use archive::{ARCHIVE_CONFIG, check_archive, check_buckets, is_archived_by_default};
-pub use archive::{ArchiveConfig, BackupConfig};
 pub use broker::{BrokerConfig, MaintenanceConfig};
 pub use definition::{Definition, InvalidConfig, Kind, Scope, Synonym};
 pub(crate) use definition::{list_with, list_without};
@@ -33,6 +31,10 @@ pub(crate) use describe::{default_min_in_sync, value_on};
 pub(crate) use group::check_group;
 pub use group::{GroupConfig, describe_group};
 pub(crate) use lags::check_compaction_lags;
+pub use remote_log::{BackupConfig, TieringConfig};
+pub(crate) use remote_log::{
+    REMOTE_STORAGE_CONFIG, check_buckets, check_tiering, is_tiered_by_default,
+};
 pub use topic::TopicConfig;
 pub use topic::delete_grace_ms;
 pub use unknown::Hint;

@@ -4,7 +4,6 @@
 //! accepted ones are committed together.
 
 mod alter_partition;
-mod archives;
 mod backups;
 mod balancing;
 mod configs;
@@ -17,6 +16,7 @@ mod nodes;
 mod producer_ids;
 mod reassignment;
 mod recovery;
+mod remote_logs;
 mod reserved;
 mod restore;
 mod security;
@@ -24,7 +24,6 @@ mod topics;
 mod trash;
 
 pub use alter_partition::AlterPartition;
-pub use archives::ArchiveProposal;
 pub use backups::BackupChange;
 pub use balancing::{BalanceLimits, Balanced, Pause};
 pub use configs::{AlterConfigs, AlteredResource, ConfigAlteration, ConfigChange, ConfigTarget};
@@ -34,6 +33,7 @@ pub use nodes::{DiskPast, Heartbeat, HeartbeatAnswer, LostDisk, RegisterNode, Re
 pub use producer_ids::{PRODUCER_ID_BLOCK_COUNT, ProducerIdBlock};
 pub use reassignment::{OngoingReassignment, Reassign};
 pub use recovery::{LogHolding, Recover, RecoveredPartition, Recovery, Stock};
+pub use remote_logs::RemoteLogProposal;
 pub use restore::Restore;
 pub use security::FACTS_PER_REQUEST_MAX;
 pub use topics::{

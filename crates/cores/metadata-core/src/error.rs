@@ -185,11 +185,11 @@ pub enum Error {
     )]
     AmbiguousTopicName { name: String, count: usize },
 
-    // Archives and backups
-    #[error("revision {given} of the archive does not follow the current revision {current}")]
-    StaleArchive { given: u64, current: u64 },
-    #[error("invalid change of an archive: {0}")]
-    InvalidArchive(&'static str),
+    // Tiered storage and backups
+    #[error("revision {given} of the remote log does not follow the current revision {current}")]
+    StaleRemoteLog { given: u64, current: u64 },
+    #[error("invalid change of a remote log: {0}")]
+    InvalidRemoteLog(&'static str),
     #[error("backup {0} is finished, or a later one has begun")]
     BackupOvertaken(u64),
     #[error("this cluster has not been restored from a backup")]
@@ -311,8 +311,10 @@ impl Error {
             Self::BrokersNotWaiting(_) | Self::NodeIdShared(_) | Self::RecoveryMovesRecords => {
                 ErrorCode::PolicyViolation
             }
-            Self::StaleArchive { .. } | Self::BackupOvertaken(_) => ErrorCode::InvalidUpdateVersion,
-            Self::InvalidArchive(_) => ErrorCode::InvalidRequest,
+            Self::StaleRemoteLog { .. } | Self::BackupOvertaken(_) => {
+                ErrorCode::InvalidUpdateVersion
+            }
+            Self::InvalidRemoteLog(_) => ErrorCode::InvalidRequest,
             Self::NotRestored
             | Self::RestoreOfItself
             | Self::RestoredBefore { .. }

@@ -24,7 +24,7 @@ pub struct Feature {
     pub is_reversible: bool,
 }
 
-/// Archives in a bucket, backups, and the restoring of clusters and deleted topics.
+/// Remote logs in a bucket, backups, and the restoring of clusters and deleted topics.
 pub const ARCHIVE_VERSION: &str = "archive.version";
 
 /// Never a feature of the cluster: a broker that has a bucket says so by supporting level 1.
@@ -266,8 +266,8 @@ impl Record {
                 level: HEALTH_LEVEL,
                 subject: "relieving a degraded broker",
             }),
-            Self::ArchiveChanged { .. }
-            | Self::ArchiveRemoved { .. }
+            Self::RemoteLogChanged { .. }
+            | Self::RemoteLogRemoved { .. }
             | Self::BackupChanged(_)
             | Self::BackupRemoved { .. }
             | Self::RestorationChanged(_) => {

@@ -3,12 +3,12 @@
 //! Cloning an image shares all of it; applying a fact copies only the map it changes, and only while somebody else holds the older
 //! image. Readers keep an image for as long as they need one consistent view.
 
-mod archives;
 mod coordinators;
 mod defaults;
 mod features;
 mod lineage;
 mod parts;
+mod remote_logs;
 mod security;
 mod trash;
 mod voters;
@@ -27,9 +27,9 @@ use crate::key::Key;
 use crate::lineage::Lineage;
 use crate::record::{ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
-use archives::Archives;
 pub use defaults::Defaults;
 pub(crate) use defaults::REPLICATION_FACTOR;
+use remote_logs::RemoteLogs;
 use security::Security;
 pub(crate) use trash::ALIAS_PREFIX;
 use trash::Trash;
@@ -59,7 +59,7 @@ pub struct Image {
     retired_voters: Arc<BTreeSet<u64>>,
     security: Security,
     lineage: Arc<Lineage>,
-    archives: Archives,
+    remote_logs: RemoteLogs,
     trash: Trash,
 }
 
@@ -167,7 +167,7 @@ impl Default for Image {
             retired_voters: Arc::default(),
             security: Security::default(),
             lineage: Arc::default(),
-            archives: Archives::default(),
+            remote_logs: RemoteLogs::default(),
             trash: Trash::default(),
         }
     }
@@ -247,11 +247,13 @@ impl Image {
                 let first = LogIndex(before.index.0.saturating_add(1)).min(position.index);
                 self.lineage = Arc::new(lineage.begun_at(first));
             }
-            Record::ArchiveChanged { id, archive } => self.archives.set(*id, Some(*archive)),
-            Record::ArchiveRemoved { id } => self.archives.set(*id, None),
-            Record::BackupChanged(it) => self.archives.set_backup(it.name.number, Some(*it)),
-            Record::BackupRemoved { number } => self.archives.set_backup(*number, None),
-            Record::RestorationChanged(it) => self.archives.restoration = Some(*it),
+            Record::RemoteLogChanged { id, remote_log } => {
+                self.remote_logs.set(*id, Some(*remote_log))
+            }
+            Record::RemoteLogRemoved { id } => self.remote_logs.set(*id, None),
+            Record::BackupChanged(it) => self.remote_logs.set_backup(it.name.number, Some(*it)),
+            Record::BackupRemoved { number } => self.remote_logs.set_backup(*number, None),
+            Record::RestorationChanged(it) => self.remote_logs.restoration = Some(*it),
             Record::VoterRetired { voter_id } => self.retire_voter(*voter_id),
             Record::ProducerIdsAllocated { next_producer_id } => {
                 self.next_producer_id = *next_producer_id;
@@ -352,11 +354,11 @@ impl Image {
             Key::Security(key) => self.security.fact_at(key).map(Record::Security),
             Key::Lineage => (*self.lineage != Lineage::default())
                 .then(|| Record::LineageSet(Lineage::clone(&self.lineage))),
-            Key::Archive(id) => {
-                self.archive(*id).map(|it| Record::ArchiveChanged { id: *id, archive: *it })
+            Key::RemoteLog(id) => {
+                self.remote_log(*id).map(|it| Record::RemoteLogChanged { id: *id, remote_log: *it })
             }
             Key::Backup(number) => {
-                self.archives.backups.get(number).copied().map(Record::BackupChanged)
+                self.remote_logs.backups.get(number).copied().map(Record::BackupChanged)
             }
             Key::Trash(topic_id) => self.trash.record_at(*topic_id),
             Key::Restoration => self.restoration().map(Record::RestorationChanged),
@@ -398,7 +400,7 @@ impl Image {
             .chain(self.retired_voters.iter().copied().map(Key::RetiredVoter))
             .chain(self.security.keys().map(Key::Security))
             .chain([Key::Lineage])
-            .chain(self.archives().map(|(id, _)| Key::Archive(id)))
+            .chain(self.remote_logs().map(|(id, _)| Key::RemoteLog(id)))
             .chain(self.backups().map(|backup| Key::Backup(backup.name.number)))
             .chain([Key::Restoration])
             .chain(self.renamed_topics().keys().copied().map(Key::Trash))

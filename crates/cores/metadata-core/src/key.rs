@@ -16,7 +16,7 @@
 //! 10 voter_id[8]                  a controller's id that is not used again
 //! 11 ...                          security: see `access/fact.rs`
 //! 12                              the lineage
-//! 13 topic_id[16] partition[4]    a partition's archive
+//! 13 topic_id[16] partition[4]    a partition's remote log
 //! 14 number[8]                    a backup
 //! 15                              the backup that the cluster was filled from
 //! 16 topic_id[16]                 that a topic is or was in the trash
@@ -42,7 +42,7 @@ pub enum Key {
     RetiredVoter(u64),
     Security(SecurityKey),
     Lineage,
-    Archive(TopicIdPartition),
+    RemoteLog(TopicIdPartition),
     Backup(u64),
     Restoration,
     Trash(TopicId),
@@ -76,7 +76,7 @@ impl Key {
             }
             Self::ProducerIds => bytes.push(7),
             Self::Lineage => bytes.push(12),
-            Self::Archive(id) => {
+            Self::RemoteLog(id) => {
                 bytes.push(13);
                 push_partition(&mut bytes, id);
             }

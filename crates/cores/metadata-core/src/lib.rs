@@ -28,7 +28,7 @@
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
 //! | S5 | who may do what | `access.rs`, `decide/security.rs` |
-//! | O2, O3 | archives, backups, restores | `decide/archives.rs`, `decide/backups.rs`, `decide/restore.rs` |
+//! | O2, O3 | tiered storage, backups, restores | `decide/remote_logs.rs`, `decide/backups.rs`, `decide/restore.rs` |
 //! | | deleted topics that can be restored | `image/trash.rs`, `decide/trash.rs` |
 //! | | whose turn it is to restart | `rolling.rs` |
 //! | | balancing by itself | `decide/balancing.rs` |
@@ -55,14 +55,14 @@ mod shared_map;
 
 pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
-    AlterConfigs, AlterPartition, AlteredResource, ArchiveProposal, BackupChange, BalanceLimits,
-    Balanced, Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions,
-    CreateTopic, CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean,
-    FACTS_PER_REQUEST_MAX, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult,
-    LogHolding, LostDisk, OngoingReassignment, PARTITIONS_PER_REQUEST_MAX,
-    PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT, PartitionReference, Pause, Policy,
-    ProducerIdBlock, QuorumSupport, Reassign, Recover, RecoveredPartition, Recovery, RegisterNode,
-    Registered, RemovedTopic, Restore, Stock, TopicReference,
+    AlterConfigs, AlterPartition, AlteredResource, BackupChange, BalanceLimits, Balanced,
+    Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions, CreateTopic,
+    CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean, FACTS_PER_REQUEST_MAX,
+    FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult, LogHolding, LostDisk,
+    OngoingReassignment, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX,
+    PRODUCER_ID_BLOCK_COUNT, PartitionReference, Pause, Policy, ProducerIdBlock, QuorumSupport,
+    Reassign, Recover, RecoveredPartition, Recovery, RegisterNode, Registered, RemoteLogProposal,
+    RemovedTopic, Restore, Stock, TopicReference,
 };
 pub use error::{Error, FeatureRefusal, Holdout};
 pub use features::{

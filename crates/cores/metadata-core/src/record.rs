@@ -7,8 +7,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use thalweg_types::{
-    Archive, Backup, BackupName, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, GroupId,
-    IncarnationId, LeaderEpoch, LogIndex, NodeId, PartitionIndex, ProducerId, Timestamp, TopicId,
+    Backup, BackupName, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, GroupId, IncarnationId,
+    LeaderEpoch, LogIndex, NodeId, PartitionIndex, ProducerId, RemoteLog, Timestamp, TopicId,
     TopicIdPartition, TopicName,
 };
 
@@ -124,12 +124,12 @@ pub enum Record {
     Security(SecurityFact),
     /// The whole history, whenever a tenure begins and after a recovery.
     LineageSet(Lineage),
-    /// The whole new state of a partition's archive. It outlives its topic, until a sweep has emptied its folder.
-    ArchiveChanged {
+    /// The whole new state of a partition's remote log. It outlives its topic, until garbage collection has emptied its folder.
+    RemoteLogChanged {
         id: TopicIdPartition,
-        archive: Archive,
+        remote_log: RemoteLog,
     },
-    ArchiveRemoved {
+    RemoteLogRemoved {
         id: TopicIdPartition,
     },
     BackupChanged(Backup),
@@ -253,7 +253,9 @@ impl Record {
             Self::ProducerIdsAllocated { .. } => Key::ProducerIds,
             Self::Security(fact) => Key::Security(fact.key()),
             Self::LineageSet(_) => Key::Lineage,
-            Self::ArchiveChanged { id, .. } | Self::ArchiveRemoved { id } => Key::Archive(*id),
+            Self::RemoteLogChanged { id, .. } | Self::RemoteLogRemoved { id } => {
+                Key::RemoteLog(*id)
+            }
             Self::BackupChanged(backup) => Key::Backup(backup.name.number),
             Self::BackupRemoved { number } => Key::Backup(*number),
             Self::TopicTrashed { topic_id, .. } | Self::TopicRestored { topic_id, .. } => {

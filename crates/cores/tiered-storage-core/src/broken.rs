@@ -9,7 +9,7 @@ use crate::layout::{Kind, object_path, parse_file_name};
 
 /// In order of partition and offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Broken {
+pub struct BrokenObject {
     pub id: TopicIdPartition,
     /// The offsets that the bucket has lost with it. There are none for a manifest or a page that can be rebuilt.
     pub start: Offset,
@@ -18,12 +18,12 @@ pub struct Broken {
     pub kind: Kind,
 }
 
-impl Broken {
+impl BrokenObject {
     pub fn records(id: TopicIdPartition, entry: &Entry) -> Self {
         Self { id, start: entry.start, end: entry.end, object: entry.object, kind: Kind::Records }
     }
 
-    /// The lost offsets that clients could ask for, in an archive that starts at `start`.
+    /// The lost offsets that clients could ask for, in a remote log that starts at `start`.
     pub fn lost_from(&self, start: Offset) -> Option<Range<Offset>> {
         Some(self.start.max(start)..self.end).filter(|offsets| !offsets.is_empty())
     }

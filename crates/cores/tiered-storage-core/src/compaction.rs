@@ -1,8 +1,8 @@
-//! Compaction of an archive: when a round is due, which objects are rewritten together, and what becomes of their batches.
+//! Compaction of a remote log: when a round is due, which objects are rewritten together, and what becomes of their batches.
 //!
-//! The rules for records are the local log's ([`thalweg_log_core::compaction`]). An archive is the only copy of its clean part, so no
+//! The rules for records are the local log's ([`thalweg_log_core::compaction`]). A remote log is the only copy of its clean part, so no
 //! replica can miss a tombstone, and the producers' states are in the manifest. A round goes through the objects in groups, oldest first,
-//! and the archive is correct after each group.
+//! and the remote log is correct after each group.
 
 use std::ops::Range;
 
@@ -38,7 +38,7 @@ pub(crate) struct Remains {
 
 // ---- Planning ----
 
-/// How much of an archive that starts at `start` is dirty.
+/// How much of a remote log that starts at `start` is dirty.
 pub fn backlog(manifest: &Manifest, start: Offset) -> Backlog {
     let dirty_start = manifest.clean_end.max(start);
     let first = manifest.lines().find(|line| line.end > dirty_start);
@@ -134,14 +134,14 @@ pub fn map(
     mapping: &mut Mapping,
     group: &[Loaded],
     end: Offset,
-    archive_end: Offset,
+    remote_log_end: Offset,
 ) -> Result<bool, UploadError> {
     for (header, batch, is_aborted) in group.iter().flat_map(Loaded::batches) {
         if header.next_offset() <= mapping.end() {
             continue;
         }
         // Consumers get no holes. Without the last batch they could not reach the end of a log that restarts there.
-        let is_needed = is_aborted && header.next_offset() == archive_end;
+        let is_needed = is_aborted && header.next_offset() == remote_log_end;
         if header.base_offset >= end
             || is_needed
             || !mapping.add(batch, is_aborted).map_err(damaged(&header))?

@@ -1,10 +1,11 @@
-//! The rules and formats of a partition's archive in a bucket.
+//! The rules and formats of a partition's remote log in a bucket.
 
 pub mod broken;
 pub mod compaction;
 pub mod entry;
 pub mod footer;
 pub mod format;
+pub mod gc;
 pub mod layout;
 pub mod manifest;
 pub mod merge;
@@ -13,6 +14,5 @@ pub mod rebuild;
 pub mod replica;
 pub mod retention;
 pub mod run;
-pub mod sweep;
 pub mod time;
 pub mod upload;

@@ -1,4 +1,4 @@
-//! A `.manifest`: the list of an archive's objects, inside the [envelope](crate::format).
+//! A `.manifest`: the list of a remote log's objects, inside the [envelope](crate::format).
 //!
 //! ```text
 //!  magic "TWMF" | ... | end 8 | end epoch 4 | clean end 8 | first kept tombstone's offset 8, or -1 | its delete horizon 8 |
@@ -13,7 +13,7 @@
 use bytes::{BufMut, Bytes};
 use thalweg_log_core::ProducerStates;
 use thalweg_log_core::compaction::Tombstone;
-use thalweg_types::{Archive, LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{LeaderEpoch, Offset, RemoteLog, Timestamp};
 
 use crate::entry::{Entry, require_dense};
 use crate::format::{Address, FormatError, Reader, put_list, require, seal};
@@ -88,12 +88,12 @@ impl Manifest {
     }
 
     /// Whether this is the manifest that the fact describes.
-    pub fn check(&self, archive: &Archive) -> Result<(), FormatError> {
-        let is_same = (self.end, self.end_epoch) == (archive.end, archive.end_epoch)
-            && self.bytes() == archive.bytes
-            && self.start() <= archive.start
-            && self.clean_end <= archive.cleaned_end;
-        require(is_same, "it differs from the archive in the metadata")
+    pub fn check(&self, remote_log: &RemoteLog) -> Result<(), FormatError> {
+        let is_same = (self.end, self.end_epoch) == (remote_log.end, remote_log.end_epoch)
+            && self.bytes() == remote_log.bytes
+            && self.start() <= remote_log.start
+            && self.clean_end <= remote_log.cleaned_end;
+        require(is_same, "it differs from the remote log in the metadata")
     }
 
     /// The producers at the end.
@@ -107,7 +107,7 @@ impl Manifest {
         }
     }
 
-    /// Where the first batch begins. The archive's start may be higher.
+    /// Where the first batch begins. The remote log's start may be higher.
     pub fn start(&self) -> Offset {
         self.lines().next().map_or(self.end, |first| first.start)
     }

@@ -24,7 +24,7 @@ const PARTS_OF_RETENTION: u8 = 8;
 /// Of an entry in a page.
 const ENTRY_BYTES: u32 = 80;
 
-/// Which objects of an archive are rewritten.
+/// Which objects of a remote log are rewritten.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms {
     /// This cluster, if it was restored from another.

@@ -1,10 +1,10 @@
-//! What an archive means for a replica's local log: what it may upload and drop, and where it must begin.
+//! What a remote log means for a replica's local log: what it may upload and drop, and where it must begin.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::{EpochIndex, LogOffsets, ProducerStates, SegmentFacts};
-use thalweg_types::{Archive, Offset, Timestamp};
+use thalweg_types::{Offset, RemoteLog, Timestamp};
 
-/// A follower that lacks more than this of an archive does not copy it from the leader.
+/// A follower that lacks more than this of a remote log does not copy it from the leader.
 const COPIED_BYTES_MAX: u128 = 256 << 20;
 
 /// `local.retention.ms` and `local.retention.bytes`, with their defaults resolved. `None` sets no limit.
@@ -15,15 +15,15 @@ pub struct LocalRetention {
 }
 
 /// The log start that clients see.
-pub fn visible_start(archive: &Archive, local_start: Offset) -> Offset {
-    if archive.has_records() { archive.start } else { archive.start.max(local_start) }
+pub fn visible_start(remote_log: &RemoteLog, local_start: Offset) -> Offset {
+    if remote_log.has_records() { remote_log.start } else { remote_log.start.max(local_start) }
 }
 
-/// O10: from this offset on a replica reads its own log, and below it the archive.
+/// O10: from this offset on a replica reads its own log, and below it the remote log.
 ///
-/// The log is not compacted. It may have a value whose tombstone is gone from the archive by the time that the reader gets there.
-pub fn read_locally_from(archive: &Archive, local_start: Offset) -> Offset {
-    if mutant!(Mutant::M77) { local_start } else { local_start.max(archive.cleaned_end) }
+/// The log is not compacted. It may have a value whose tombstone is gone from the remote log by the time that the reader gets there.
+pub fn read_locally_from(remote_log: &RemoteLog, local_start: Offset) -> Offset {
+    if mutant!(Mutant::M77) { local_start } else { local_start.max(remote_log.cleaned_end) }
 }
 
 /// O3: an upload ends here at the latest.
@@ -34,40 +34,49 @@ pub fn upload_limit(offsets: &LogOffsets) -> Offset {
 /// O4: a replica may drop its records below this offset. `read_end` is the end of the newest manifest that it has read from its own bucket.
 ///
 /// Only for a leader, or a follower that the leader has accepted. Another log could drop the record by which O5 tells that it has diverged.
-pub fn drop_limit(archive: &Archive, read_end: Offset) -> Offset {
-    let read_end = if mutant!(Mutant::M72) { archive.end } else { read_end };
-    if archive.has_records() { archive.start.max(read_end.min(archive.end)) } else { archive.start }
+pub fn drop_limit(remote_log: &RemoteLog, read_end: Offset) -> Offset {
+    let read_end = if mutant!(Mutant::M72) { remote_log.end } else { read_end };
+    if remote_log.has_records() {
+        remote_log.start.max(read_end.min(remote_log.end))
+    } else {
+        remote_log.start
+    }
 }
 
-/// O5: whether a replica must restart its log at [`Archive::next_offset`] before it leads.
-pub fn must_restart_to_lead(archive: &Archive, offsets: &LogOffsets, epochs: &EpochIndex) -> bool {
+/// O5: whether a replica must restart its log at [`RemoteLog::next_offset`] before it leads.
+pub fn must_restart_to_lead(
+    remote_log: &RemoteLog,
+    offsets: &LogOffsets,
+    epochs: &EpochIndex,
+) -> bool {
     // Also if all records have expired: the manifest carries its epochs and producers forward.
-    let has_other_history = archive.manifest.is_some()
-        && offsets.log_start() < archive.end
-        && epochs.ending_at(archive.end).epoch != archive.end_epoch;
-    (offsets.log_end() < archive.next_offset() || has_other_history) && !mutant!(Mutant::M75)
+    let has_other_history = remote_log.manifest.is_some()
+        && offsets.log_start() < remote_log.end
+        && epochs.ending_at(remote_log.end).epoch != remote_log.end_epoch;
+    (offsets.log_end() < remote_log.next_offset() || has_other_history) && !mutant!(Mutant::M75)
 }
 
-/// Whether a replica that begins to follow skips to the archive's end, instead of copying what the bucket has.
-pub fn skips_to_end(archive: &Archive, offsets: &LogOffsets) -> bool {
-    if !archive.has_records() || offsets.log_end() >= archive.end {
+/// Whether a replica that begins to follow skips to the remote log's end, instead of copying what the bucket has.
+pub fn skips_to_end(remote_log: &RemoteLog, offsets: &LogOffsets) -> bool {
+    if !remote_log.has_records() || offsets.log_end() >= remote_log.end {
         return false;
     }
-    let count_from = |from: Offset| u128::from(archive.end.0.abs_diff(from.max(archive.start).0));
+    let count_from =
+        |from: Offset| u128::from(remote_log.end.0.abs_diff(from.max(remote_log.start).0));
     let lacking =
-        u128::from(archive.bytes) * count_from(offsets.log_end()) / count_from(archive.start);
+        u128::from(remote_log.bytes) * count_from(offsets.log_end()) / count_from(remote_log.start);
     offsets.log_start() == offsets.log_end() || lacking > COPIED_BYTES_MAX
 }
 
-/// The producers of a log that restarts at an archive's end, from those in the manifest.
+/// The producers of a log that restarts at a remote log's end, from those in the manifest.
 ///
-/// Every transaction in an archive is decided, and the footers say how. After a restore its marker never comes, and it would hold back the
+/// Every transaction in a remote log is decided, and the footers say how. After a restore its marker never comes, and it would hold back the
 /// last stable offset for ever.
-pub fn restarted_producers(mut archived: ProducerStates) -> ProducerStates {
+pub fn restarted_producers(mut tiered: ProducerStates) -> ProducerStates {
     if !mutant!(Mutant::M76) {
-        archived.forget_open_transactions();
+        tiered.forget_open_transactions();
     }
-    archived
+    tiered
 }
 
 impl LocalRetention {

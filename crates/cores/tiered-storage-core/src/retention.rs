@@ -1,4 +1,4 @@
-//! Which objects leave an archive: whole ones, oldest first, by Kafka's rules for segments.
+//! Which objects leave a remote log: whole ones, oldest first, by Kafka's rules for segments.
 
 use thalweg_types::{Offset, Timestamp};
 
@@ -11,12 +11,12 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
-/// One walk of retention through an archive, from its front.
+/// One walk of retention through a remote log, from its front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expiry {
     pub retention: Retention,
     pub now: Timestamp,
-    /// The archive's start. It moves past each entry that is dropped.
+    /// The remote log's start. It moves past each entry that is dropped.
     pub start: Offset,
     /// Of the entries that are left, and of the log beyond them.
     pub bytes: u64,

@@ -36,7 +36,7 @@ pub struct Slice {
     pub bytes: usize,
     /// Of exactly these batches, by first offset.
     pub aborted: Vec<AbortedRange>,
-    /// Where the reader goes on. Without batches it is the archive's end if only empty batches are left: the next record is then in the
+    /// Where the reader goes on. Without batches it is the remote log's end if only empty batches are left: the next record is then in the
     /// local log.
     pub next_offset: Offset,
 }
@@ -60,7 +60,7 @@ impl Run {
         Ok(run)
     }
 
-    /// Where to look for the next batch with records, if the run needs it and the archive goes on up to `end`.
+    /// Where to look for the next batch with records, if the run needs it and the remote log goes on up to `end`.
     pub fn lacks(&self, end: Offset) -> Option<Offset> {
         self.open_end.filter(|open_end| *open_end < end)
     }

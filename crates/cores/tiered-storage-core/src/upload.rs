@@ -60,7 +60,7 @@ pub struct Object {
     pub footer: Bytes,
 }
 
-/// The log gave something that must not get into an archive.
+/// The log gave something that must not get into a remote log.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UploadError {
     #[error("the batch at offset {offset} is damaged: {cause}")]
@@ -94,7 +94,7 @@ impl Names {
         taken
     }
 
-    /// O6: a sweep may delete the names below `settled`, which an earlier leadership in the same epoch may have left.
+    /// O6: garbage collection may delete the names below `settled`, which an earlier leadership in the same epoch may have left.
     pub fn skip_to(&mut self, settled: ObjectName) {
         if self.next.name.epoch == settled.epoch && self.next.name < settled {
             self.next.name.number = settled.number.saturating_add(1);
@@ -116,7 +116,7 @@ impl Default for Sizes {
 // ---- ObjectWriter ----
 
 impl ObjectWriter {
-    /// For the batches from the one that holds `from` up to `limit`. The archive has the offsets below `floor` already.
+    /// For the batches from the one that holds `from` up to `limit`. The remote log has the offsets below `floor` already.
     pub fn new(sizes: Sizes, floor: Offset, from: Offset, limit: Offset) -> Self {
         Self {
             sizes,
@@ -165,7 +165,7 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// Replicas join holes differently, so a new leader's hole may reach back into the archive. Takes its upper part, and returns the rest.
+    /// Replicas join holes differently, so a new leader's hole may reach back into the remote log. Takes its upper part, and returns the rest.
     fn split_first_hole(&mut self, part: Bytes) -> Result<Bytes, UploadError> {
         if let Some(Ok((first, bytes))) = Batches::new(&part).next()
             && first.is_hole()

@@ -7,13 +7,13 @@ use futures_util::future::try_join_all;
 use futures_util::{TryFutureExt as _, TryStreamExt as _};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::broker::v1::{ProbeBucketRequest, ProbeStep};
-use thalweg_tiered_storage::Broken;
+use thalweg_tiered_storage::BrokenObject;
 use thalweg_tiered_storage_core::layout::checks_folder;
 use tokio::time::timeout;
 
-use crate::keeper::stored;
 use crate::marks::losses;
-use crate::{Backups, Error, NAMED_MAX, shelf};
+use crate::task::stored;
+use crate::{Backups, Error, NAMED_MAX, catalogue};
 
 /// A person waits for the result, so a bucket that hangs is given up sooner than for an upload.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ impl Backups {
         let looked = promptly("read", async {
             let holds = self.holds(self.own_id()).map_err(|error| error.to_string()).await?;
             let Some(name) = newest else { return Ok((holds, true)) };
-            let is_there = self.bucket().exists(&shelf::path(self.own_id(), name)).await;
+            let is_there = self.bucket().exists(&catalogue::path(self.own_id(), name)).await;
             is_there.map(|is_there| (holds, is_there)).map_err(|error| error.to_string())
         });
         let looked = looked.await;
@@ -80,11 +80,11 @@ impl Backups {
             }
             Err(problem) => (Vec::new(), Err(problem)),
         };
-        let backups = match self.is_keeper(&image) {
+        let backups = match self.takes_backups(&image) {
             true => Some(self.backup_status(holds, is_reachable).await),
             false => None,
         };
-        let broker = proto::BrokerBucket { mended: self.mended_lately(), ..self.verdict(result) };
+        let broker = proto::BrokerBucket { mended: self.repaired_lately(), ..self.verdict(result) };
         proto::DescribeBucketResponse { brokers: vec![broker], backups }
     }
 
@@ -110,7 +110,7 @@ impl Backups {
     /// What the bucket itself says about losses and about the source.
     async fn look_up(&self, status: &mut proto::BackupStatus) -> Result<(), Error> {
         let (image, marks, needed) = self.standing().await?;
-        status.missing = needed.iter().take(NAMED_MAX).map(Broken::path).collect();
+        status.missing = needed.iter().take(NAMED_MAX).map(BrokenObject::path).collect();
         status.losses = losses(&image, &needed);
         status.older_broken_count = marks.count_beyond(&needed);
         if let Some(source) = image.restoration().map(|it| it.source)

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use thalweg_metadata_core::{Endpoint, Image};
 use thalweg_types::{BackupName, ClusterId};
 
-use crate::keeper::stored;
-use crate::shelf::{self, Shelved};
+use crate::catalogue::{self, BackupObject};
+use crate::task::stored;
 use crate::{Backups, Error};
 
 /// Each costs the read of a backup.
@@ -16,8 +16,8 @@ const COPIES_MAX: usize = 8;
 
 impl Backups {
     /// O7: leaves this cluster's own hold if another copy has written a backup or a floor. Returns the listing of the backups.
-    pub(crate) async fn look_for_clone(&self) -> Result<Vec<Shelved>, Error> {
-        let (own, listed) = (self.own_id(), self.shelved(self.own_id()).await?);
+    pub(crate) async fn look_for_clone(&self) -> Result<Vec<BackupObject>, Error> {
+        let (own, listed) = (self.own_id(), self.backup_objects(self.own_id()).await?);
         // Under another copy's floor, a restore would take this cluster's backups for expired.
         let floor = self.floor(own).await?;
         let is_suspect = |image: &Image| {
@@ -28,7 +28,9 @@ impl Backups {
             && is_suspect(&*self.parts.cluster.latest().await?)
             && !self.own_holds().await?.contains(&own.to_string())
         {
-            tracing::error!("another copy of this cluster has written to the bucket; sweeps stop");
+            tracing::error!(
+                "another copy of this cluster has written to the bucket; garbage collection stops"
+            );
             self.leave_hold(own).await?;
         }
         Ok(listed)
@@ -38,7 +40,7 @@ impl Backups {
     pub(crate) async fn may_have_copies(
         &self,
         cluster: ClusterId,
-        listed: &[Shelved],
+        listed: &[BackupObject],
     ) -> Result<bool, Error> {
         Ok(listed.windows(2).any(|pair| pair[0].name.number == pair[1].name.number)
             || self.holds(cluster).await?.contains(&cluster.to_string()))
@@ -47,7 +49,7 @@ impl Backups {
     /// The newest backup of each copy, in words.
     pub(crate) async fn newest_of_each_copy(
         &self,
-        listed: &[Shelved],
+        listed: &[BackupObject],
     ) -> Result<Vec<String>, Error> {
         let (mut left, mut newest) = (listed.to_vec(), Vec::new());
         while let Some(last) = left.pop().filter(|_| newest.len() < COPIES_MAX) {
@@ -57,18 +59,18 @@ impl Backups {
             };
             let before = BTreeSet::from_iter(body.image.backups().map(|it| it.name));
             left.retain(|it| !before.contains(&it.name));
-            let archives =
-                body.image.archives().map(|(_, it)| it.next_offset().0.abs_diff(it.start.0));
+            let offset_counts =
+                body.image.remote_logs().map(|(_, it)| it.next_offset().0.abs_diff(it.start.0));
             let at = body
                 .image
                 .live_brokers()
                 .find_map(|it| it.endpoint(Endpoint::INTERNAL).or_else(|| it.endpoints.first()));
             newest.push(format!(
                 "{} ({}, began {}, {} offsets{})",
-                shelf::id(last.name),
+                catalogue::id(last.name),
                 if head.is_complete { "complete" } else { "incomplete" },
                 self.ago(head.began_at),
-                archives.sum::<u64>(),
+                offset_counts.sum::<u64>(),
                 at.map(|it| format!(", with a broker at {}:{}", it.host, it.port))
                     .unwrap_or_default(),
             ));

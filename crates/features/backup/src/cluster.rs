@@ -23,8 +23,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// For the controllers to commit a change, and then for this node to see it.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
-/// What a broker has mended by then stays mended, and the next round goes on.
-const MEND_TIME_MAX: Duration = Duration::from_secs(60);
+/// What a broker has repaired by then stays repaired, and the next round goes on.
+const REPAIR_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The controllers, coordinators and partition leaders of a cluster. Each call is one attempt.
@@ -69,8 +69,8 @@ pub trait Cluster: Send + Sync + 'static {
         request: ProbeBucketRequest,
     ) -> Result<String, Error>;
 
-    /// Has a broker mend the marked objects. Returns its problems.
-    async fn mend(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error>;
+    /// Has a broker repair the marked objects. Returns its problems.
+    async fn repair(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error>;
 
     /// Metadata with every change that was committed before the call. A change without effect has the controller say how far that is.
     async fn latest(&self) -> Result<Arc<Image>, Error> {
@@ -178,11 +178,11 @@ impl Cluster for Routed {
         Ok(probed.map_err(|_| Error::timed_out(CHANGE_TIME_MAX))??.into_inner().problem)
     }
 
-    async fn mend(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error> {
+    async fn repair(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error> {
         let mut client = self.brokers.routed().client(broker)?;
-        let mending = client.mend_archives(MendArchivesRequest { accept_data_loss });
-        let mended = timeout(MEND_TIME_MAX, mending).await;
-        Ok(mended.map_err(|_| Error::timed_out(MEND_TIME_MAX))??.into_inner().problems)
+        let repairing = client.mend_archives(MendArchivesRequest { accept_data_loss });
+        let repaired = timeout(REPAIR_TIME_MAX, repairing).await;
+        Ok(repaired.map_err(|_| Error::timed_out(REPAIR_TIME_MAX))??.into_inner().problems)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The keeper's part of `thalweg erase`: a new backup, a sweep that keeps no older one, and where records may still be.
+//! The backup task's part of `thalweg erase`: a new backup, garbage collection that keeps no older one, and where records may still be.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use thalweg_proto::internal::broker::v1::Remainders;
 use thalweg_tiered_storage_core::layout::topics_folder;
 use thalweg_types::ClusterId;
 
-use crate::keeper::newest_complete;
+use crate::task::newest_complete;
 use crate::{Backups, Error};
 
 impl Backups {
@@ -29,7 +29,10 @@ impl Backups {
                 true,
             );
         } else {
-            self.sweep(number).await.into_iter().for_each(|problem| name(own(), problem, false));
+            self.collect_garbage(number)
+                .await
+                .into_iter()
+                .for_each(|problem| name(own(), problem, false));
         }
         for holder in self.own_holds().await? {
             name(
@@ -40,7 +43,7 @@ impl Backups {
         }
         let listed = self.bucket().folders(&topics_folder(self.own_id())).await?;
         let known =
-            BTreeSet::from_iter(self.image().archives().map(|(id, _)| id.topic_id.to_string()));
+            BTreeSet::from_iter(self.image().remote_logs().map(|(id, _)| id.topic_id.to_string()));
         for topic in listed.into_iter().filter(|topic| !known.contains(topic)) {
             let place = format!("the bucket, in {}/{topic}", topics_folder(self.own_id()));
             name(
@@ -68,7 +71,8 @@ impl Backups {
     async fn relatives(&self) -> Result<Vec<ClusterId>, Error> {
         let (image, own) = (self.image(), self.own_id());
         let source = image.restoration().map(|it| it.source);
-        let mut ours = BTreeSet::from_iter(image.archives().map(|(id, _)| id.topic_id.to_string()));
+        let mut ours =
+            BTreeSet::from_iter(image.remote_logs().map(|(id, _)| id.topic_id.to_string()));
         let mut others = Vec::new();
         for cluster in self.clusters().await? {
             let topics = self.bucket().folders(&topics_folder(cluster)).await?;

@@ -1,7 +1,7 @@
-//! Why a backup, a sweep or a restore failed, and the codes that callers get.
+//! Why a backup, garbage collection or a restore failed, and the codes that callers get.
 
 use thalweg_bucket::BucketError;
-use thalweg_tiered_storage::ArchiveError;
+use thalweg_tiered_storage::TieredStorageError;
 use thalweg_types::{ClusterId, ErrorCode, NodeId};
 
 use crate::format::Damage;
@@ -11,7 +11,7 @@ pub enum Error {
     #[error(transparent)]
     Bucket(#[from] BucketError),
     #[error(transparent)]
-    Archive(#[from] ArchiveError),
+    RemoteLog(#[from] TieredStorageError),
     #[error(transparent)]
     Cluster(#[from] thalweg_rpc::Error),
     #[error("cannot read the backup {path}: {damage}")]
@@ -29,7 +29,7 @@ pub enum Error {
     )]
     NoBackup { cluster: ClusterId, wanted: String },
     #[error("backup {0} has expired, and its records may be deleted; choose a later one")]
-    Swept(u64),
+    GarbageCollected(u64),
     #[error(transparent)]
     Refused(#[from] thalweg_metadata_core::Error),
     #[error(
@@ -99,7 +99,7 @@ impl From<Error> for thalweg_rpc::Error {
         let message = error.to_string();
         match error {
             Error::Cluster(error) => error,
-            Error::Bucket(_) | Error::Archive(_) | Error::Garbled => {
+            Error::Bucket(_) | Error::RemoteLog(_) | Error::Garbled => {
                 Self::new(ErrorCode::KafkaStorageError, message).outcome_unknown()
             }
             Error::Damaged { .. } => Self::new(ErrorCode::CorruptMessage, message).data_loss(),

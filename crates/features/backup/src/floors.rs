@@ -1,6 +1,6 @@
-//! O7: a floor is an empty object named after the oldest backup that a sweep keeps.
+//! O7: a floor is an empty object named after the oldest backup that garbage collection keeps.
 //!
-//! That a backup lies in the bucket proves nothing: its put may have landed after a sweep deleted it, and then its objects.
+//! That a backup lies in the bucket proves nothing: its put may have landed after garbage collection deleted it, and then its objects.
 
 use futures_util::TryStreamExt as _;
 use futures_util::future::ready;

@@ -11,7 +11,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_tiered_storage_core::layout::holds_folder;
 use thalweg_types::ClusterId;
 
-use crate::shelf::{self, Shelved};
+use crate::catalogue::{self, BackupObject};
 use crate::verify::Verified;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id, shortened};
 
@@ -35,9 +35,9 @@ impl Backups {
         if holder == own {
             self.give_up_clone(request.accept_data_loss).await?;
         } else if !found.is_empty() && !request.accept_data_loss {
-            let backups = self.backups_in_words(&self.shelved(holder).await?).await;
+            let backups = self.backups_in_words(&self.backup_objects(holder).await?).await;
             return Err(Error::ReleaseLoses(format!(
-                "cluster {holder} has not finished copying what it was restored from. Sweeps could \
+                "cluster {holder} has not finished copying what it was restored from. Garbage collection could \
                  then delete records that it needs if it still runs, and that its backups need \
                  ({backups})"
             )));
@@ -49,9 +49,9 @@ impl Backups {
         Ok(proto::ReleaseHoldResponse {})
     }
 
-    /// Deletes the other copies' backups. Otherwise the next sweep would find them again.
+    /// Deletes the other copies' backups. Otherwise the next garbage collection would find them again.
     async fn give_up_clone(&self, accepts_loss: bool) -> Result<(), Error> {
-        let mut listed = self.shelved(self.own_id()).await?;
+        let mut listed = self.backup_objects(self.own_id()).await?;
         let image = self.parts.cluster.latest().await?;
         listed.retain(|it| image.backups().all(|known| known.name != it.name));
         if !listed.is_empty() && !accepts_loss && !mutant!(Mutant::M79) {
@@ -67,9 +67,10 @@ impl Backups {
         self.delete_floors(self.own_id(), u64::MAX).await
     }
 
-    async fn backups_in_words(&self, listed: &[Shelved]) -> String {
+    async fn backups_in_words(&self, listed: &[BackupObject]) -> String {
         let Some(newest) = listed.last() else { return "it has none".to_owned() };
-        let ids = shortened(listed.iter().rev().map(|it| shelf::id(it.name)).collect()).join(", ");
+        let ids =
+            shortened(listed.iter().rev().map(|it| catalogue::id(it.name)).collect()).join(", ");
         match self.read_head(*newest).await {
             Ok(head) => format!("{ids}; the newest began {}", self.ago(head.began_at)),
             Err(_) => ids,
@@ -87,13 +88,13 @@ impl Backups {
         }
         self.parts.cluster.change(BackupChange::Adopt).await?;
         if mutant!(Mutant::M86) {
-            self.delete_backups(self.shelved(source).await?).await?;
+            self.delete_backups(self.backup_objects(source).await?).await?;
         }
         Ok(proto::AdoptSourceResponse {})
     }
 
     /// Holds the other folders in which a whole verification has found objects, and no others.
-    pub(crate) async fn tend_holds(&self, verified: &Verified) -> Result<(), Error> {
+    pub(crate) async fn update_holds(&self, verified: &Verified) -> Result<(), Error> {
         let Some(restoration) = self.image().restoration() else { return Ok(()) };
         // Whoever holds this folder may have backups that the verification does not know.
         let knows_all = restoration.is_finished
@@ -113,20 +114,22 @@ impl Backups {
         Ok(())
     }
 
-    /// The other clusters in whose folders the archives of `image` have records.
+    /// The other clusters in whose folders the remote logs of `image` have records.
     pub(crate) async fn foreign_folders(
         &self,
         image: &Image,
     ) -> Result<BTreeSet<ClusterId>, Error> {
-        let archives = image.archives().filter(|(id, _)| image.partition_by_id(*id).is_some());
-        let surveys = stream::iter(Vec::from_iter(archives.map(|(id, it)| (id, *it)))).map(
-            |(id, archive)| async move {
-                let mut survey = self.parts.archives.survey(id, &archive).await?;
-                survey.manifest.entries.retain(|entry| entry.end > archive.start);
-                Ok::<_, Error>(BTreeSet::from_iter(survey.reached().map(|(it, _)| it.cluster)))
+        let remote_logs =
+            image.remote_logs().filter(|(id, _)| image.partition_by_id(*id).is_some());
+        let object_lists = stream::iter(Vec::from_iter(remote_logs.map(|(id, it)| (id, *it)))).map(
+            |(id, remote_log)| async move {
+                let mut object_list =
+                    self.parts.tiered_storage.list_objects(id, &remote_log).await?;
+                object_list.manifest.entries.retain(|entry| entry.end > remote_log.start);
+                Ok::<_, Error>(BTreeSet::from_iter(object_list.reached().map(|(it, _)| it.cluster)))
             },
         );
-        let folders: Vec<_> = surveys.buffered(REQUESTS_AT_ONCE).try_collect().await?;
+        let folders: Vec<_> = object_lists.buffered(REQUESTS_AT_ONCE).try_collect().await?;
         Ok(folders.into_iter().flatten().filter(|it| *it != self.own_id()).collect())
     }
 

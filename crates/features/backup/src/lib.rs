@@ -1,51 +1,51 @@
-//! Backups, sweeps and restores. Every broker with a bucket runs this; the live one with the lowest id, the *keeper*, does the work.
+//! Backups, garbage collections and restores. Every broker with a bucket runs this; the live one with the lowest id, the *backup task*, does the work.
 //!
-//! A backup is one small object: the metadata, the groups' offsets and the schemas. The records are in the archives that it leads to.
+//! A backup is one small object: the metadata, the groups' offsets and the schemas. The records are in the remote logs that it leads to.
 //!
 //! ```text
-//!  Begin ─► groups' offsets ─► high watermarks ─► Upload ─► the archives reach them ─► metadata ─► schemas ─► put ─► Store
+//!  Begin ─► groups' offsets ─► high watermarks ─► Upload ─► the remote logs reach them ─► metadata ─► schemas ─► put ─► Store
 //! ```
 //!
 //! Each is read after what can refer to it. So no offset points past the records, and no record names a schema that is missing (O9).
 //!
 //! | module | job |
 //! |---|---|
-//! | `keeper` | when to back up, to sweep and to verify |
-//! | `proof` | whether this broker has the cluster's bucket (O11) |
+//! | `task` | when to back up, to garbage collection and to verify |
+//! | `claim` | whether this broker has the cluster's bucket (O11) |
 //! | `take` | one backup |
-//! | `sweep` | deleting old backups and garbage (O6) |
+//! | `gc` | deleting old backups and garbage (O6) |
 //! | `verify` | whether the backups would restore (O12) |
 //! | `marks` | what is known to be broken |
-//! | `mend` | having replicas upload it again |
-//! | `holds` | what stops a sweep (O7) |
+//! | `repair` | having replicas upload it again |
+//! | `holds` | what stops garbage collection (O7) |
 //! | `floors` | what stops the restore of a backup that was swept (O7) |
 //! | `clones` | two copies of one cluster that write to the same folder |
 //! | `restore` | filling a new cluster |
 //! | `removal` | deleting another cluster's folder |
 //! | `erase` | deleting at once what only older backups have |
-//! | `shelf` | listing and reading the backups in the bucket |
+//! | `catalogue` | listing and reading the backups in the bucket |
 //! | `format` | the bytes of a backup |
 //! | `check` | testing the bucket, and the state of the backups |
 //! | `cluster` | the calls to controllers, coordinators and leaders |
 
+mod catalogue;
 mod check;
+mod claim;
 mod clones;
 mod cluster;
 mod erase;
 mod error;
 mod floors;
 mod format;
+mod gc;
 mod holds;
-mod keeper;
 mod marks;
-mod mend;
 mod metrics;
-mod proof;
 mod removal;
+mod repair;
 mod restore;
-mod shelf;
-mod sweep;
 mod take;
+mod task;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -60,22 +60,22 @@ use thalweg_env::{Clock, Random};
 use thalweg_metadata_core::config::BackupConfig;
 use thalweg_metadata_core::{Image, StaticConfigs};
 use thalweg_metadata_feed::Feed;
-use thalweg_tiered_storage::Archives;
+use thalweg_tiered_storage::TieredStorage;
 use thalweg_types::{ClusterId, NodeId, Timestamp};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use cluster::{Cluster, Group, GroupOffset, Routed, Schemas};
 pub use error::Error;
-pub use mend::{Replica, Replicas};
 pub use metrics::Metrics;
+pub use repair::{Replica, Replicas};
 
 /// Requests to the bucket that one job has under way.
 const REQUESTS_AT_ONCE: usize = 16;
 /// Gaps, problems and missing objects that are named. Others are only counted.
 const NAMED_MAX: usize = 20;
 
-/// One broker's part in backups, sweeps and restores.
+/// One broker's part in backups, garbage collections and restores.
 pub struct Backups {
     parts: Parts,
     /// Held during a backup. A second one would overtake it.
@@ -83,15 +83,15 @@ pub struct Backups {
     /// An operator wants a backup, so the regular one gives way.
     wanted: Notify,
     /// Held while this broker deletes in its folder, or looks for what is missing there.
-    sweeping: tokio::sync::Mutex<()>,
-    sweep_wanted: Notify,
-    mend_wanted: Notify,
+    gc_lock: tokio::sync::Mutex<()>,
+    gc_wanted: Notify,
+    repair_wanted: Notify,
     /// The last attempt to prove the bucket, and when it began.
-    proof: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
+    claim_check: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
     /// The last listing of this cluster's marks, and when it began.
     marks: tokio::sync::Mutex<Option<(Instant, Arc<marks::Marks>)>>,
-    /// The paths of the objects that this broker has mended last.
-    mended: Mutex<VecDeque<(Timestamp, String)>>,
+    /// The paths of the objects that this broker has repaired last.
+    repaired: Mutex<VecDeque<(Timestamp, String)>>,
     found: Mutex<Found>,
     garbage_bytes: AtomicU64,
 }
@@ -100,13 +100,13 @@ pub struct Parts {
     pub node_id: NodeId,
     pub feed: Feed,
     pub settings: StaticConfigs,
-    pub archives: Archives,
+    pub tiered_storage: TieredStorage,
     pub cluster: Box<dyn Cluster>,
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
 }
 
-/// What this broker has seen since it became the keeper.
+/// What this broker has seen since it became the backup task.
 #[derive(Default)]
 struct Found {
     /// Why the last backup failed or is incomplete.
@@ -114,30 +114,30 @@ struct Found {
     hold_count: usize,
     /// Broken objects that the topics need.
     broken_count: usize,
-    /// Of the last sweep and the last verification.
+    /// Of the last garbage collection and the last verification.
     problems: Vec<String>,
 }
 
 impl Backups {
-    /// Nothing happens by itself unless [`keep`](Self::keep) runs.
+    /// Nothing happens by itself unless [`keep`](Self::run) runs.
     pub fn new(parts: Parts) -> Self {
         Self {
             parts,
             turn: tokio::sync::Mutex::default(),
             wanted: Notify::new(),
-            sweeping: tokio::sync::Mutex::default(),
-            sweep_wanted: Notify::new(),
-            mend_wanted: Notify::new(),
-            proof: tokio::sync::Mutex::default(),
+            gc_lock: tokio::sync::Mutex::default(),
+            gc_wanted: Notify::new(),
+            repair_wanted: Notify::new(),
+            claim_check: tokio::sync::Mutex::default(),
             marks: tokio::sync::Mutex::default(),
-            mended: Mutex::default(),
+            repaired: Mutex::default(),
             found: Mutex::default(),
             garbage_bytes: AtomicU64::new(0),
         }
     }
 
     fn bucket(&self) -> &Bucket {
-        self.parts.archives.bucket()
+        self.parts.tiered_storage.bucket()
     }
 
     fn image(&self) -> Arc<Image> {
@@ -162,7 +162,7 @@ impl Backups {
     }
 
     fn require_feature(&self) -> Result<(), Error> {
-        if self.image().has_archives() { Ok(()) } else { Err(Error::FeatureOff) }
+        if self.image().has_tiered_storage() { Ok(()) } else { Err(Error::FeatureOff) }
     }
 }
 

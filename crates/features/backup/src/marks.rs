@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_tiered_storage::Broken;
+use thalweg_tiered_storage::BrokenObject;
 use thalweg_tiered_storage_core::layout::broken_folder;
 use thalweg_types::{BackupName, ClusterId};
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ const LOSSES_MAX: usize = 1_000;
 /// Those of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
-    pub(crate) objects: BTreeSet<Broken>,
+    pub(crate) objects: BTreeSet<BrokenObject>,
     pub(crate) backups: BTreeSet<BackupName>,
 }
 
@@ -29,8 +29,8 @@ impl Marks {
     }
 
     /// Those that cost records or backups, but are not among the `needed` ones.
-    pub(crate) fn count_beyond(&self, needed: &[Broken]) -> u64 {
-        let is_older = |it: &&Broken| it.start < it.end && needed.binary_search(it).is_err();
+    pub(crate) fn count_beyond(&self, needed: &[BrokenObject]) -> u64 {
+        let is_older = |it: &&BrokenObject| it.start < it.end && needed.binary_search(it).is_err();
         (self.objects.iter().filter(is_older).count() + self.backups.len()) as u64
     }
 }
@@ -40,7 +40,7 @@ impl Backups {
         let (mut listed, mut marks) =
             (self.bucket().list(&broken_folder(cluster)), Marks::default());
         while let Some(mark) = listed.try_next().await? {
-            marks.objects.extend(Broken::of_mark(&mark.name));
+            marks.objects.extend(BrokenObject::of_mark(&mark.name));
             let backup = mark.name.strip_prefix("backups/").and_then(|it| it.parse().ok());
             marks.backups.extend::<Option<BackupName>>(backup);
         }
@@ -60,7 +60,11 @@ impl Backups {
     }
 
     /// Leaves the marks of these objects, or removes them.
-    pub(crate) async fn set_marks(&self, broken: Vec<Broken>, is_set: bool) -> Result<(), Error> {
+    pub(crate) async fn set_marks(
+        &self,
+        broken: Vec<BrokenObject>,
+        is_set: bool,
+    ) -> Result<(), Error> {
         let changes = stream::iter(broken).map(|it| async move {
             if is_set {
                 let topic = self.image().topic_by_id(it.id.topic_id).map(|it| it.name.to_string());
@@ -92,13 +96,18 @@ impl Backups {
         Ok(())
     }
 
-    /// The marked objects that the archives of `image` lead to, in their order.
-    pub(crate) async fn needed(&self, image: &Image, marks: &Marks) -> Result<Vec<Broken>, Error> {
+    /// The marked objects that the remote logs of `image` lead to, in their order.
+    pub(crate) async fn needed(
+        &self,
+        image: &Image,
+        marks: &Marks,
+    ) -> Result<Vec<BrokenObject>, Error> {
         let mut needed = Vec::new();
         for broken in &marks.objects {
-            let archive = image.partition_by_id(broken.id).and_then(|_| image.archive(broken.id));
-            if let Some(archive) = archive
-                && self.parts.archives.leads_to(archive, broken).await?
+            let remote_log =
+                image.partition_by_id(broken.id).and_then(|_| image.remote_log(broken.id));
+            if let Some(remote_log) = remote_log
+                && self.parts.tiered_storage.leads_to(remote_log, broken).await?
             {
                 needed.push(*broken);
             }
@@ -108,9 +117,9 @@ impl Backups {
 }
 
 /// The records that clients of `image` lack for these objects, which are in their order. Adjacent offsets make one loss.
-pub(crate) fn losses(image: &Image, broken: &[Broken]) -> Vec<proto::Loss> {
-    let loss = |it: &Broken| {
-        let lost = it.lost_from(image.archive(it.id)?.start)?;
+pub(crate) fn losses(image: &Image, broken: &[BrokenObject]) -> Vec<proto::Loss> {
+    let loss = |it: &BrokenObject| {
+        let lost = it.lost_from(image.remote_log(it.id)?.start)?;
         Some(proto::Loss {
             topic: image.topic_by_id(it.id.topic_id)?.name.to_string(),
             partition: it.id.partition.0,

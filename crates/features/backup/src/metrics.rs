@@ -1,4 +1,4 @@
-//! The metrics of backups and sweeps, read at each scrape.
+//! The metrics of backups and garbage collections, read at each scrape.
 
 use std::fmt;
 use std::sync::atomic::Ordering;
@@ -39,7 +39,7 @@ impl Collector for Metrics {
             ),
             (
                 "holds",
-                "Holds that stop the sweeps of this cluster",
+                "Deletion holds that stop garbage collection in this cluster",
                 Some(count(|it| it.found.lock().hold_count as u64) as f64),
             ),
         ];
@@ -49,7 +49,12 @@ impl Collector for Metrics {
         }
         let deleted = count(|it| it.garbage_bytes.load(Ordering::Relaxed));
         encoder
-            .encode_descriptor("swept_bytes", "Garbage that sweeps have deleted", None, Counter)?
+            .encode_descriptor(
+                "swept_bytes",
+                "Bytes that garbage collection has deleted",
+                None,
+                Counter,
+            )?
             .encode_counter::<NoLabelSet, _, u64>(&deleted, None)
     }
 }

@@ -8,7 +8,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_tiered_storage_core::layout::claim_path;
 use thalweg_types::{BackupName, ClusterId};
 
-use crate::keeper::stored;
+use crate::task::stored;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id};
 
 /// Three of the default intervals between backups.
@@ -41,7 +41,7 @@ impl Backups {
         if let Some(last) = dependent.last() {
             self.give_up_backups_to(*last, cluster).await?;
         }
-        self.delete_backups(self.shelved(cluster).await?).await?;
+        self.delete_backups(self.backup_objects(cluster).await?).await?;
         self.require_unheld(cluster).await?;
         // O11: if that cluster still runs, it writes no more.
         self.bucket().delete(&claim_path(cluster)).await?;
@@ -68,9 +68,9 @@ impl Backups {
     }
 
     async fn plan_removal(&self, cluster: ClusterId) -> Result<proto::RemoveFolderResponse, Error> {
-        let shelved = self.shelved(cluster).await?;
+        let backup_objects = self.backup_objects(cluster).await?;
         let mut plan = proto::RemoveFolderResponse {
-            backup_count: shelved.len() as u64,
+            backup_count: backup_objects.len() as u64,
             ..Default::default()
         };
         let mut objects = self.bucket().list(&cluster.to_string());
@@ -78,7 +78,7 @@ impl Backups {
             plan.object_count += 1;
             plan.size_bytes += object.bytes;
         }
-        let Some(newest) = shelved.last() else { return Ok(plan) };
+        let Some(newest) = backup_objects.last() else { return Ok(plan) };
         let row = self.row(*newest, &self.marks_of(cluster).await?).await?;
         if self.parts.clock.now().0 - row.finished_ms < SIGN_OF_LIFE_MS {
             let warning = "It has written a backup lately. If it still runs, it loses all records \
@@ -99,8 +99,8 @@ impl Backups {
 
     /// This cluster's backups that lead into the folder, oldest first. Fails if its topics still do.
     async fn backups_that_need(&self, cluster: ClusterId) -> Result<Vec<BackupName>, Error> {
-        // A sweep would delete backups that are still to be read here.
-        let _sweeping = self.sweeping.lock().await;
+        // Garbage collection would delete backups that are still to be read here.
+        let _gc_lock = self.gc_lock.lock().await;
         let image = self.parts.cluster.latest().await?;
         let Some(restoration) = image.restoration() else { return Ok(Vec::new()) };
         if !restoration.is_finished || self.foreign_folders(&image).await?.contains(&cluster) {
@@ -124,14 +124,14 @@ impl Backups {
     /// Takes a new backup first, since the newest complete one always stays.
     async fn give_up_backups_to(&self, last: BackupName, needed: ClusterId) -> Result<(), Error> {
         self.create_backup(proto::CreateBackupRequest {}).await?;
-        let _sweeping = self.sweeping.lock().await;
+        let _gc_lock = self.gc_lock.lock().await;
         let below = last.number + 1;
         let before = self.image();
         let image = self.parts.cluster.change(BackupChange::Forget { below }).await?;
         if image.backups().any(|it| it.name == last) {
             return Err(Error::StillNeeded(needed));
         }
-        let mut listed = self.shelved(self.own_id()).await?;
+        let mut listed = self.backup_objects(self.own_id()).await?;
         listed
             .retain(|it| it.name.number < below && before.backups().any(|own| own.name == it.name));
         self.delete_backups(listed).await

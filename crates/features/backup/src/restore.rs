@@ -16,14 +16,14 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::{BackupChange, Image, Record, SCHEMAS_TOPIC, Topic};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_tiered_storage::{Broken, Names, Salvage};
-use thalweg_types::{Archive, ClusterId, Offset, TopicIdPartition, TopicPartition};
+use thalweg_tiered_storage::{BrokenObject, ManifestRepair, Names};
+use thalweg_types::{ClusterId, Offset, RemoteLog, TopicIdPartition, TopicPartition};
 use tokio::time::Instant;
 
+use crate::catalogue::{self, BackupObject};
 use crate::cluster::{Group, GroupOffset, Schemas, patiently};
 use crate::format::Body;
 use crate::marks::{in_words, losses};
-use crate::shelf::{self, Shelved};
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id, shortened};
 
 /// For a leader or a coordinator of a topic that has just been created.
@@ -48,7 +48,7 @@ impl Backups {
             here.check_restorable(source)?;
         }
         let (head, body) = self.read(source, chosen.name).await?;
-        let backup = Some(shelf::described(&head, chosen.bytes, false));
+        let backup = Some(catalogue::described(&head, chosen.bytes, false));
         let mut plan = proto::RestoreClusterResponse { backup, warnings, ..plan(&body, &here) };
         let is_finished = begun.is_some_and(|it| it.is_finished);
         let deleted = facts::deleted_here(&body.image, &here, is_finished);
@@ -64,12 +64,12 @@ impl Backups {
         if !body.schemas.is_empty() && !here.is_reserved_topic(SCHEMAS_TOPIC) {
             return Err(Error::RegistryOff);
         }
-        // All is refused before the hold, which would stop the source's sweeps for nothing.
+        // All is refused before the hold, which would stop the source's garbage collections for nothing.
         self.lacking_schemas(&body.schemas, begun.is_some()).await?;
         self.require_kept(chosen).await?;
         let (broken, folders) = self.look_for_objects(source, &body.image).await?;
         plan.losses = losses(&body.image, &broken);
-        plan.backup = Some(shelf::described(&head, chosen.bytes, !plan.losses.is_empty()));
+        plan.backup = Some(catalogue::described(&head, chosen.bytes, !plan.losses.is_empty()));
         if !request.execute {
             return Ok(plan);
         }
@@ -77,25 +77,28 @@ impl Backups {
             let lost = shortened(plan.losses.iter().map(in_words).collect());
             return Err(Error::RestoreLoses(lost.join(", ")));
         }
-        self.prove_bucket().await?;
+        self.check_claim().await?;
         for folder in folders {
             if folder == source || !mutant!(Mutant::M81) {
                 self.leave_hold(folder).await?;
             }
         }
-        // O7: a sweep that began before the hold has raised the floor by now. As long as the source keeps the backup, it holds the other folders.
+        // O7: garbage collection that began before the hold has raised the floor by now. As long as the source keeps the backup, it holds the other folders.
         self.require_kept(chosen).await?;
-        let salvaged = self.salvaged(&body.image, &broken).await?;
-        self.execute(chosen, &body, &salvaged, &here).await?;
+        let repaired_log = self.with_repaired_manifests(&body.image, &broken).await?;
+        self.execute(chosen, &body, &repaired_log, &here).await?;
         Ok(proto::RestoreClusterResponse { finished: true, ..plan })
     }
 
-    async fn require_kept(&self, Shelved { cluster, name, .. }: Shelved) -> Result<(), Error> {
-        // With its own hold a cluster sweeps nothing, and the floor may be another copy's.
-        let is_swept =
+    async fn require_kept(
+        &self,
+        BackupObject { cluster, name, .. }: BackupObject,
+    ) -> Result<(), Error> {
+        // With its own hold a cluster garbage collections nothing, and the floor may be another copy's.
+        let is_collected =
             name.number < self.floor(cluster).await? && !self.has_hold(cluster, cluster).await?;
-        match is_swept || !self.bucket().exists(&shelf::path(cluster, name)).await? {
-            true => Err(Error::Swept(name.number)),
+        match is_collected || !self.bucket().exists(&catalogue::path(cluster, name)).await? {
+            true => Err(Error::GarbageCollected(name.number)),
             false => Ok(()),
         }
     }
@@ -105,9 +108,10 @@ impl Backups {
         &self,
         source: ClusterId,
         backup: &Image,
-    ) -> Result<(Vec<Broken>, BTreeSet<ClusterId>), Error> {
+    ) -> Result<(Vec<BrokenObject>, BTreeSet<ClusterId>), Error> {
         let marks = self.marks_of(source).await?;
-        let all = Vec::from_iter(facts::topics(backup).flat_map(|topic| archives(backup, topic)));
+        let all =
+            Vec::from_iter(facts::topics(backup).flat_map(|topic| remote_logs(backup, topic)));
         let looks = stream::iter(all).map(|(id, it)| self.inventory(id, vec![it], &marks));
         let mut looks = looks.buffer_unordered(REQUESTS_AT_ONCE);
         let (mut broken, mut folders) = (BTreeSet::new(), BTreeSet::from([source]));
@@ -119,27 +123,40 @@ impl Backups {
     }
 
     /// The backup's metadata, with new manifests in this cluster's folder that lead around the broken objects.
-    async fn salvaged(&self, backup: &Image, broken: &[Broken]) -> Result<Image, Error> {
+    async fn with_repaired_manifests(
+        &self,
+        backup: &Image,
+        broken: &[BrokenObject],
+    ) -> Result<Image, Error> {
         let mut facts = Vec::new();
         for broken in Vec::from_iter(broken.chunk_by(|one, other| one.id == other.id)) {
             let (id, now) = (broken[0].id, self.parts.clock.now());
-            let Some((archive, state)) = archive(backup, id).zip(backup.partition_by_id(id)) else {
+            let Some((remote_log, state)) = remote_log(backup, id).zip(backup.partition_by_id(id))
+            else {
                 continue;
             };
             // The restored partition's epoch is far higher, so its leader uses none of these names (O2).
             let names =
                 &mut Names::new(self.own_id(), state.leader_epoch, self.parts.random.next_u64());
-            let salvage =
-                Salvage { id, archive, names, broken, accepts_loss: true, local: None, now };
-            let salvaged = self.parts.archives.salvage(salvage).await?;
-            facts.extend(salvaged.map(|archive| Record::ArchiveChanged { id, archive }));
+            let repair = ManifestRepair {
+                id,
+                remote_log,
+                names,
+                broken,
+                accepts_loss: true,
+                local: None,
+                now,
+            };
+            let repaired_log = self.parts.tiered_storage.repair_manifest(repair).await?;
+            facts
+                .extend(repaired_log.map(|remote_log| Record::RemoteLogChanged { id, remote_log }));
         }
         Ok(backup.with(&facts))
     }
 
     async fn execute(
         &self,
-        chosen: Shelved,
+        chosen: BackupObject,
         body: &Body,
         backup: &Image,
         here: &Image,
@@ -221,7 +238,7 @@ impl Backups {
         let lowered = offsets.iter().filter_map(|it| {
             // A topic that was deleted here meanwhile is left out.
             let topic = here.topic_by_id(it.at.topic_id)?.name.clone();
-            let offset = it.offset.min(archive(backup, it.at)?.next_offset());
+            let offset = it.offset.min(remote_log(backup, it.at)?.next_offset());
             let at = TopicPartition { topic, partition: it.at.partition };
             Some(GroupOffset { at, offset, metadata: it.metadata.clone() })
         });
@@ -241,17 +258,18 @@ impl Backups {
 fn plan(body: &Body, here: &Image) -> proto::RestoreClusterResponse {
     let backup = &body.image;
     let topic = |topic: &Topic| {
-        let sum = |of: fn(&Archive) -> u64| archives(backup, topic).map(|(_, it)| of(&it)).sum();
+        let sum =
+            |of: fn(&RemoteLog) -> u64| remote_logs(backup, topic).map(|(_, it)| of(&it)).sum();
         proto::RestoredTopic {
             name: topic.name.to_string(),
             partition_count: topic.partition_count(),
-            archived: backup.is_archived(topic.id),
+            archived: backup.is_tiered(topic.id),
             offset_count: sum(|it| it.next_offset().0.abs_diff(it.start.0)),
             size_bytes: sum(|it| it.bytes),
         }
     };
     let has_offsets =
-        |its: &[GroupOffset<_>]| its.iter().any(|it| archive(backup, it.at).is_some());
+        |its: &[GroupOffset<_>]| its.iter().any(|it| remote_log(backup, it.at).is_some());
     let is_kept =
         |user: &&str| here.has_user(user) && here.credentials(user).ne(backup.credentials(user));
     proto::RestoreClusterResponse {
@@ -267,16 +285,19 @@ fn plan(body: &Body, here: &Image) -> proto::RestoreClusterResponse {
     }
 }
 
-/// `None` for a partition that comes back empty because its topic is not archived.
-fn archive(backup: &Image, id: TopicIdPartition) -> Option<Archive> {
-    let is_archived = backup.is_archived(id.topic_id) && backup.partition_by_id(id).is_some();
-    is_archived.then(|| backup.archive(id).copied().unwrap_or(Archive::NONE))
+/// `None` for a partition that comes back empty because its topic is not tiered.
+fn remote_log(backup: &Image, id: TopicIdPartition) -> Option<RemoteLog> {
+    let is_tiered = backup.is_tiered(id.topic_id) && backup.partition_by_id(id).is_some();
+    is_tiered.then(|| backup.remote_log(id).copied().unwrap_or(RemoteLog::NONE))
 }
 
-fn archives(backup: &Image, topic: &Topic) -> impl Iterator<Item = (TopicIdPartition, Archive)> {
+fn remote_logs(
+    backup: &Image,
+    topic: &Topic,
+) -> impl Iterator<Item = (TopicIdPartition, RemoteLog)> {
     topic.partitions.keys().filter_map(|&partition| {
         let id = TopicIdPartition { topic_id: topic.id, partition };
-        Some((id, archive(backup, id)?))
+        Some((id, remote_log(backup, id)?))
     })
 }
 

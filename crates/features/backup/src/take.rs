@@ -7,20 +7,20 @@ use thalweg_bucket::READ_BYTES_MAX;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::{BackupChange, ConfigResource, Image};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_types::{Archive, BackupName, Offset, TopicId, TopicIdPartition, TopicPartition};
+use thalweg_types::{BackupName, Offset, RemoteLog, TopicId, TopicIdPartition, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::{Group, GroupOffset, patiently};
 use crate::format::{self, Body, Head};
 use crate::marks::{in_words, losses};
-use crate::{Backups, Error, shelf, shortened};
+use crate::{Backups, Error, catalogue, shortened};
 
 /// Each step gets this long even if the interval is shorter, or if the steps before it have used it up.
 const STEP_TIME_MIN: Duration = Duration::from_secs(10);
 /// Calls to coordinators or leaders that are under way.
 const CALLS_AT_ONCE: usize = 64;
 
-/// Where an archive must get to.
+/// Where a remote log must get to.
 struct Target {
     id: TopicIdPartition,
     name: TopicPartition,
@@ -28,14 +28,14 @@ struct Target {
 }
 
 impl Backups {
-    /// Waits for the archives until `patience` has passed.
+    /// Waits for the remote logs until `patience` has passed.
     pub(crate) async fn take(
         &self,
         patience: Duration,
     ) -> Result<proto::CreateBackupResponse, Error> {
         let (cluster, start) = (&self.parts.cluster, Instant::now());
         let step_end = || Instant::now() + STEP_TIME_MIN.max(patience / 4);
-        self.prove_bucket().await?;
+        self.check_claim().await?;
         self.look_for_clone().await?;
         let (random, began_at) = (self.parts.random.next_u64(), self.parts.clock.now());
         let begun = cluster.change(BackupChange::Begin { random, at: began_at }).await?;
@@ -56,7 +56,7 @@ impl Backups {
         cluster.change(BackupChange::Upload(name)).await?;
         let mut left = targets.as_slice();
         let reached = self.until(|image| {
-            // Archives only grow, so each change of the metadata costs a look at one of them.
+            // Remote logs only grow, so each change of the metadata costs a look at one of them.
             left = &left[left.iter().take_while(|it| it.gap(image).is_none()).count()..];
             left.is_empty() || newest(image) != Some(name)
         });
@@ -85,19 +85,19 @@ impl Backups {
             return Err(Error::TooLarge(size));
         }
         let Head { cluster, name, finished_at: at, is_complete, .. } = head;
-        self.prove_bucket().await?;
-        self.bucket().put(&shelf::path(cluster, name), parts).await?;
+        self.check_claim().await?;
+        self.bucket().put(&catalogue::path(cluster, name), parts).await?;
         self.parts.cluster.change(BackupChange::Store { name, at, is_complete }).await?;
 
-        // The head does not say this. A loss may be mended later, and older backups share it.
+        // The head does not say this. A loss may be repaired later, and older backups share it.
         let needed = self.needed(&body.image, &*self.own_marks(Duration::ZERO).await?).await?;
         self.found.lock().broken_count = needed.len();
         if !needed.is_empty() {
-            self.mend_wanted.notify_one();
+            self.repair_wanted.notify_one();
         }
         let lost = |it| format!("{}: the bucket has lost them", in_words(it));
         let lost = shortened(losses(&body.image, &needed).iter().map(lost).collect());
-        let backup = Some(shelf::described(&head, size as u64, !lost.is_empty()));
+        let backup = Some(catalogue::described(&head, size as u64, !lost.is_empty()));
         Ok(proto::CreateBackupResponse { backup, gaps: [body.gaps, lost].concat() })
     }
 
@@ -154,7 +154,7 @@ impl Backups {
 impl Target {
     fn gap(&self, image: &Image) -> Option<String> {
         let Self { id, name, high_watermark } = self;
-        let next = image.archive(*id).unwrap_or(&Archive::NONE).next_offset();
+        let next = image.remote_log(*id).unwrap_or(&RemoteLog::NONE).next_offset();
         (next < *high_watermark && uploads(image, id.topic_id)).then(|| {
             let last = high_watermark.0 - 1;
             format!("offsets {next} to {last} of {name}: they were not uploaded in time")
@@ -175,7 +175,7 @@ fn uploading(image: &Image) -> Vec<(TopicIdPartition, TopicPartition)> {
 
 /// A topic whose copying is switched off would make every backup incomplete. It counts with what it has uploaded.
 fn uploads(image: &Image, topic: TopicId) -> bool {
-    image.is_archived(topic)
+    image.is_tiered(topic)
         && image.config(&ConfigResource::Topic(topic), "remote.log.copy.disable") != Some("true")
 }
 

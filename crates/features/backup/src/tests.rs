@@ -1,11 +1,11 @@
-//! Clusters in memory that share a bucket. The controller's own code decides their changes, and the archives are real.
+//! Clusters in memory that share a bucket. The controller's own code decides their changes, and the remote logs are real.
 
 mod backups;
 mod broker;
+mod gc;
 mod losses;
 mod operator;
 mod restores;
-mod sweeps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -28,10 +28,10 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::restore_cluster_request::Choice;
 use thalweg_proto::internal::broker::v1::{MendArchivesRequest, ProbeBucketRequest};
 use thalweg_rpc::Error as RpcError;
-use thalweg_tiered_storage::{Archives, Names, Sizes};
+use thalweg_tiered_storage::{Names, Sizes, TieredStorage};
 use thalweg_types::{
-    Archive, BackupName, ClusterId, DirId, ErrorCode, IncarnationId, LeaderEpoch, NodeId, Offset,
-    PartitionIndex, Timestamp, TopicId, TopicIdPartition, TopicPartition, Uuid,
+    BackupName, ClusterId, DirId, ErrorCode, IncarnationId, LeaderEpoch, NodeId, Offset,
+    PartitionIndex, RemoteLog, Timestamp, TopicId, TopicIdPartition, TopicPartition, Uuid,
 };
 
 use crate::{Backups, Cluster, Error, Group, GroupOffset, Parts, Schemas};
@@ -148,7 +148,7 @@ impl World {
                 node_id: NodeId(1),
                 feed,
                 settings: Default::default(),
-                archives: Archives::with_sizes(bucket.clone(), 64 << 20, self.sizes),
+                tiered_storage: TieredStorage::with_sizes(bucket.clone(), 64 << 20, self.sizes),
                 cluster: Box::new(Arc::clone(made.insert(Arc::new(nodes)))),
                 clock: Arc::clone(&self.clock) as _,
                 random: Arc::new(random),
@@ -168,7 +168,7 @@ impl World {
         site
     }
 
-    /// Cluster 1, whose topic `orders` has ten archived records.
+    /// Cluster 1, whose topic `orders` has ten remote records.
     async fn source(&self) -> Site {
         let site = self.site(1);
         site.create("orders", true);
@@ -197,13 +197,13 @@ impl Site {
         Disks { image: self.image(), logs: self.state().logs.clone() }
     }
 
-    fn create(&self, name: &str, is_archived: bool) {
+    fn create(&self, name: &str, is_tiered: bool) {
         let topic = CreateTopic {
             name: name.to_owned(),
             partition_count: 1,
             replication_factor: 1,
             assignments: BTreeMap::new(),
-            configs: vec![("remote.storage.enable".into(), Some(is_archived.to_string()))],
+            configs: vec![("remote.storage.enable".into(), Some(is_tiered.to_string()))],
             new_topic_id: TopicId(uuid(self.backups.parts.random.next_u64().into())),
         };
         let mut decision = self.image().decide_create_topics(&[topic], false, 7, &policy());
@@ -221,7 +221,7 @@ impl Site {
     }
 
     /// The numbers of the backups in the bucket.
-    async fn shelved(&self) -> Vec<u64> {
+    async fn backup_objects(&self) -> Vec<u64> {
         let listed = self.backups.list_backups(Default::default()).await.unwrap();
         listed.backups.iter().map(|it| it.number).collect()
     }
@@ -384,9 +384,9 @@ impl Cluster for Arc<Nodes> {
         Ok("does not share its bucket with broker 1".to_owned())
     }
 
-    async fn mend(&self, _: NodeId, accept_data_loss: bool) -> Result<Vec<String>, RpcError> {
+    async fn repair(&self, _: NodeId, accept_data_loss: bool) -> Result<Vec<String>, RpcError> {
         let (backups, request) =
             (self.backups.upgrade().unwrap(), MendArchivesRequest { accept_data_loss });
-        Ok(backups.mend_replicas(&**self, request).await?.problems)
+        Ok(backups.repair_replicas(&**self, request).await?.problems)
     }
 }

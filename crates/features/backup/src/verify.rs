@@ -1,7 +1,7 @@
 //! O12: whether the kept backups and the topics themselves still find their objects.
 //!
 //! ```text
-//!  read the backups ─► for each partition: manifests, one listing, some or all objects ─► marks ─► mend
+//!  read the backups ─► for each partition: manifests, one listing, some or all objects ─► marks ─► repair
 //! ```
 
 mod inventory;
@@ -14,21 +14,21 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_record::HEADER_BYTES;
-use thalweg_tiered_storage::Broken;
+use thalweg_tiered_storage::BrokenObject;
 use thalweg_tiered_storage_core::entry::Entry;
-use thalweg_types::{Archive, BackupName, ClusterId, TopicIdPartition};
+use thalweg_types::{BackupName, ClusterId, RemoteLog, TopicIdPartition};
 use tokio::time::Instant;
 
-use crate::keeper::stored;
 use crate::marks::{Marks, losses};
+use crate::task::stored;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, shortened};
 pub(crate) use inventory::Inventory;
 
-/// Of one call. Mending follows, and all must end within the longest gRPC call.
+/// Of one call. Repairing follows, and all must end within the longest gRPC call.
 const PAGE_TIME: Duration = Duration::from_secs(20);
 /// The facts of all backups are held in memory. If there are more, only every few backups are read.
 const FACTS_MAX: usize = 500_000;
-/// Further broken objects are marked when these are mended or given up.
+/// Further broken objects are marked when these are repaired or given up.
 const MARKS_MAX: usize = 10_000;
 /// An object counts for at least this much of a sample, which bounds its requests.
 const SAMPLED_BYTES_MIN: u64 = 1 << 20;
@@ -51,12 +51,12 @@ pub(crate) struct Verified {
     pub(crate) folders: BTreeSet<ClusterId>,
     pub(crate) problems: Vec<String>,
     /// The object to go on with.
-    next: Option<Broken>,
+    next: Option<BrokenObject>,
     mark_count: usize,
 }
 
 /// For each partition, oldest first.
-type Facts = BTreeMap<TopicIdPartition, Vec<Archive>>;
+type Facts = BTreeMap<TopicIdPartition, Vec<RemoteLog>>;
 
 impl Backups {
     pub async fn verify_backups(
@@ -65,12 +65,12 @@ impl Backups {
     ) -> Result<proto::VerifyBackupsResponse, Error> {
         let proto::VerifyBackupsRequest { quick, accept_data_loss, page_token } = request;
         self.require_feature()?;
-        let from = (!page_token.is_empty()).then(|| Broken::of_mark(&page_token));
+        let from = (!page_token.is_empty()).then(|| BrokenObject::of_mark(&page_token));
         let from = from.map(|it| it.ok_or(Error::InvalidPageToken)).transpose()?;
-        match self.prove_bucket().await {
+        match self.check_claim().await {
             Err(Error::OtherBucket(_)) if accept_data_loss => {
                 self.claim_bucket().await?;
-                *self.proof.lock().await = None;
+                *self.claim_check.lock().await = None;
             }
             proven => proven?,
         }
@@ -79,18 +79,18 @@ impl Backups {
         let Verified { backup_count, object_count, read_bytes, mut problems, next, .. } = verified;
 
         let (_, _, found) = self.standing().await?;
-        let mut unmended = self.mend(false).await?;
+        let mut unrepaired = self.repair(false).await?;
         let (mut image, mut marks, mut left) = self.standing().await?;
         let (mended_count, mut dropped) =
             (found.len().saturating_sub(left.len()) as u64, Vec::new());
         if accept_data_loss && next.is_none() && !left.is_empty() {
-            unmended = self.mend(true).await?;
+            unrepaired = self.repair(true).await?;
             let (before, mut gone) = (image, left);
             (image, marks, left) = self.standing().await?;
             gone.retain(|it| left.binary_search(it).is_err());
-            dropped = losses(&before, &self.without_salvaged(&image, gone).await?);
+            dropped = losses(&before, &self.without_reuploaded(&image, gone).await?);
         }
-        problems.extend(unmended.into_iter().filter(|_| !left.is_empty()));
+        problems.extend(unrepaired.into_iter().filter(|_| !left.is_empty()));
         Ok(proto::VerifyBackupsResponse {
             backup_count,
             object_count,
@@ -105,15 +105,20 @@ impl Backups {
     }
 
     /// Cuts off the offsets that a leader had on its disk, and has uploaded in place of these objects.
-    async fn without_salvaged(
+    async fn without_reuploaded(
         &self,
         image: &Image,
-        mut gone: Vec<Broken>,
-    ) -> Result<Vec<Broken>, Error> {
+        mut gone: Vec<BrokenObject>,
+    ) -> Result<Vec<BrokenObject>, Error> {
         for its in gone.chunk_by_mut(|one, other| one.id == other.id) {
-            let Some(archive) = image.archive(its[0].id) else { continue };
-            let mut entries =
-                self.parts.archives.survey(its[0].id, archive).await?.manifest.entries;
+            let Some(remote_log) = image.remote_log(its[0].id) else { continue };
+            let mut entries = self
+                .parts
+                .tiered_storage
+                .list_objects(its[0].id, remote_log)
+                .await?
+                .manifest
+                .entries;
             // A hole is one batch without records.
             entries.retain(|entry| entry.bytes > HEADER_BYTES as u64);
             for broken in its {
@@ -125,7 +130,9 @@ impl Backups {
     }
 
     /// The newest metadata, the marks, and those of them that the topics need.
-    pub(crate) async fn standing(&self) -> Result<(Arc<Image>, Arc<Marks>, Vec<Broken>), Error> {
+    pub(crate) async fn standing(
+        &self,
+    ) -> Result<(Arc<Image>, Arc<Marks>, Vec<BrokenObject>), Error> {
         let marks = self.own_marks(Duration::ZERO).await?;
         let image =
             if marks.is_empty() { self.image() } else { self.parts.cluster.latest().await? };
@@ -138,10 +145,10 @@ impl Backups {
     pub(crate) async fn verify(
         &self,
         mut reading: Reading,
-        page: Option<(Option<Broken>, Instant)>,
+        page: Option<(Option<BrokenObject>, Instant)>,
     ) -> Result<Verified, Error> {
-        let _sweeping = self.sweeping.lock().await;
-        self.prove_bucket().await?;
+        let _gc_lock = self.gc_lock.lock().await;
+        self.check_claim().await?;
         let (image, marks) =
             (self.parts.cluster.latest().await?, self.marks_of(self.own_id()).await?);
         let mut verified = Verified::default();
@@ -182,11 +189,12 @@ impl Backups {
                 let read =
                     self.read_some((id, &present), (&mut reading, share), until, &mut verified);
                 broken.extend(read.await?);
-                // Another keeper's sweep may have deleted what seems to be missing.
+                // Another backup task's garbage collection may have deleted what seems to be missing.
                 if !broken.is_empty() && !self.keeps(oldest).await? {
                     return Err(Error::Overtaken);
                 }
-                let is_stale = |it: &&Broken| it.id == id && knows_all && !broken.contains(it);
+                let is_stale =
+                    |it: &&BrokenObject| it.id == id && knows_all && !broken.contains(it);
                 self.set_marks(marks.objects.iter().filter(is_stale).copied().collect(), false)
                     .await?;
                 let new = broken.difference(&marks.objects).take(MARKS_MAX - verified.mark_count);
@@ -207,11 +215,11 @@ impl Backups {
         (reading, mut share): (&mut Reading, usize),
         until: Option<Instant>,
         verified: &mut Verified,
-    ) -> Result<Vec<Broken>, Error> {
+    ) -> Result<Vec<BrokenObject>, Error> {
         let mut broken = Vec::new();
         for chunk in entries.chunks(OBJECTS_AT_ONCE) {
             if verified.object_count > 0 && until.is_some_and(|until| until <= Instant::now()) {
-                verified.next = Some(Broken::records(id, &chunk[0]));
+                verified.next = Some(BrokenObject::records(id, &chunk[0]));
                 break;
             }
             let chosen = Vec::from_iter(
@@ -225,7 +233,7 @@ impl Backups {
         Ok(broken)
     }
 
-    /// The archives of the kept backups, and then those of `image`.
+    /// The remote logs of the kept backups, and then those of `image`.
     async fn read_facts(
         &self,
         image: &Image,
@@ -233,17 +241,17 @@ impl Backups {
         verified: &mut Verified,
     ) -> Result<Facts, Error> {
         let kept = Vec::from_iter(stored(image).map(|it| it.name));
-        let step = (kept.len() * image.archives().count()).div_ceil(FACTS_MAX).max(1);
+        let step = (kept.len() * image.remote_logs().count()).div_ceil(FACTS_MAX).max(1);
         let is_read = |index: usize| index.is_multiple_of(step) || index + 1 == kept.len();
         let names = Vec::from_iter((0..kept.len()).filter(|it| is_read(*it)).map(|it| kept[it]));
         let mut facts = Facts::new();
         let mut add = |image: &Image| {
-            let has_objects = |(id, it): &(_, &Archive)| {
+            let has_objects = |(id, it): &(_, &RemoteLog)| {
                 it.manifest.is_some() && image.partition_by_id(*id).is_some()
             };
-            for (id, archive) in image.archives().filter(has_objects) {
+            for (id, remote_log) in image.remote_logs().filter(has_objects) {
                 let its = facts.entry(id).or_default();
-                its.extend((its.last() != Some(archive)).then_some(*archive));
+                its.extend((its.last() != Some(remote_log)).then_some(*remote_log));
             }
         };
         let reads =

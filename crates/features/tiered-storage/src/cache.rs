@@ -15,7 +15,7 @@ use thalweg_types::{Moment, Offset};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::error::ArchiveError;
+use crate::error::TieredStorageError;
 
 mod contents;
 mod readers;
@@ -30,7 +30,7 @@ use waits::Waits;
 const RECHECK: Duration = Duration::from_millis(500);
 
 pub(crate) type Item = Arc<dyn Any + Send + Sync>;
-type Outcome = Option<Result<Item, ArchiveError>>;
+type Outcome = Option<Result<Item, TieredStorageError>>;
 
 #[derive(Debug)]
 pub(crate) struct Cache {
@@ -104,9 +104,13 @@ impl Cache {
 
     pub(crate) fn register(&self, registry: &mut Registry) {
         let (hits, misses, bytes) = (self.hits.clone(), self.misses.clone(), self.bytes.clone());
-        registry.register("archive_cache_hits", "Reads of archives served from memory", hits);
-        registry.register("archive_cache_misses", "Reads of archives that had to wait", misses);
-        let help = "Memory of the archives' cache, with the loads in flight";
+        registry.register("archive_cache_hits", "Remote reads served from the cache", hits);
+        registry.register(
+            "archive_cache_misses",
+            "Remote reads that had to wait for the bucket",
+            misses,
+        );
+        let help = "Memory of the remote read cache, including loads in flight";
         registry.register_with_unit("archive_cache", help, Unit::Bytes, bytes);
     }
 
@@ -135,8 +139,8 @@ impl Cache {
         key: Key,
         bytes: usize,
         need: Need,
-        fetch: impl Future<Output = Result<(T, usize), ArchiveError>>,
-    ) -> Result<Arc<T>, ArchiveError> {
+        fetch: impl Future<Output = Result<(T, usize), TieredStorageError>>,
+    ) -> Result<Arc<T>, TieredStorageError> {
         loop {
             let found = self.with(|state, now| match state.contents.find(key, now) {
                 Some(found) => found,
@@ -146,7 +150,7 @@ impl Cache {
                 Found::Ready(item) => return Ok(downcast(item)),
                 Found::Claimed(claim) => return claim.fill(fetch).await,
                 _ if need == Need::Aside => return Ok(Arc::new(fetch.await?.0)),
-                Found::NoRoom => return Err(ArchiveError::Busy),
+                Found::NoRoom => return Err(TieredStorageError::Busy),
                 Found::Loading(loading) => {
                     if let Some(outcome) = loading.outcome().await {
                         return outcome.map(downcast);
@@ -214,8 +218,8 @@ impl Loading {
 impl Claim {
     pub(crate) async fn fill<T: Any + Send + Sync>(
         mut self,
-        fetch: impl Future<Output = Result<(T, usize), ArchiveError>>,
-    ) -> Result<Arc<T>, ArchiveError> {
+        fetch: impl Future<Output = Result<(T, usize), TieredStorageError>>,
+    ) -> Result<Arc<T>, TieredStorageError> {
         if let Some(bytes) = self.lacking_bytes {
             self.cache.wait_for_room(self.key, bytes).await;
         }

@@ -14,12 +14,12 @@ use thalweg_tiered_storage_core::format::Address;
 use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_tiered_storage_core::upload::{Names, UploadError};
-use thalweg_types::{Archive, Offset, Timestamp, TopicIdPartition};
+use thalweg_types::{Offset, RemoteLog, Timestamp, TopicIdPartition};
 use tokio::task::spawn_blocking;
 
 use crate::cache::Need;
 use crate::upload::continued;
-use crate::{ArchiveError, Archives};
+use crate::{TieredStorage, TieredStorageError};
 
 /// Objects of a group that are downloaded side by side.
 pub(crate) const DOWNLOADS_MAX: usize = 16;
@@ -53,7 +53,7 @@ pub struct CompactionTerms {
 pub struct Compacted {
     pub compaction: Compaction,
     /// The fact to propose.
-    pub archive: Option<Archive>,
+    pub remote_log: Option<RemoteLog>,
 }
 
 #[derive(Debug)]
@@ -95,49 +95,50 @@ impl Compaction {
     }
 }
 
-impl Archives {
-    /// One step of a round. `archive` is the newest fact, which uploads and retention may have changed since the last step.
+impl TieredStorage {
+    /// One step of a round. `remote_log` is the newest fact, which uploads and retention may have changed since the last step.
     pub async fn compact(
         &self,
         mut compaction: Compaction,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         names: &mut Names,
         now: Timestamp,
-    ) -> Result<Compacted, ArchiveError> {
-        let manifest = self.manifest(compaction.id, archive, Need::Now).await?;
+    ) -> Result<Compacted, TieredStorageError> {
+        let manifest = self.manifest(compaction.id, remote_log, Need::Now).await?;
         let next = match std::mem::replace(&mut compaction.stage, Stage::Done) {
             Stage::Mapping(mapping) => {
-                self.map(&mut compaction, mapping, archive, &manifest, now).await?;
+                self.map(&mut compaction, mapping, remote_log, &manifest, now).await?;
                 None
             }
             Stage::Filtering(round) => {
-                Box::pin(self.filter(&mut compaction, round, archive, manifest, names)).await?
+                Box::pin(self.filter(&mut compaction, round, remote_log, manifest, names)).await?
             }
             Stage::Done => None,
         };
-        Ok(Compacted { compaction, archive: next })
+        Ok(Compacted { compaction, remote_log: next })
     }
 
     async fn map(
         &self,
         compaction: &mut Compaction,
         mut mapping: Box<Mapping>,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         manifest: &Manifest,
         now: Timestamp,
-    ) -> Result<(), ArchiveError> {
-        let (id, end, archive) = (compaction.id, compaction.left.end, *archive);
+    ) -> Result<(), TieredStorageError> {
+        let (id, end, remote_log) = (compaction.id, compaction.left.end, *remote_log);
         let Group { entries, .. } = self.next_group(compaction, manifest).await?;
         let _memory = self.upload_memory(1).await;
         let group = self.load(id, &entries).await?;
         let retention_ms = compaction.terms.delete_retention_ms;
         compaction.mapped_bytes += bytes_of(&entries);
         (compaction.left, compaction.stage) = compute(id, move || {
-            if !group.is_empty() && rules::map(&mut mapping, &group, end, archive.end)? {
+            if !group.is_empty() && rules::map(&mut mapping, &group, end, remote_log.end)? {
                 return Ok((mapping.end()..end, Stage::Mapping(mapping)));
             }
-            let last_record = Offset(archive.end.0 - 1);
-            let mut round = mapping.into_sole_round(now, archive.start, retention_ms, last_record);
+            let last_record = Offset(remote_log.end.0 - 1);
+            let mut round =
+                mapping.into_sole_round(now, remote_log.start, retention_ms, last_record);
             round.allow_erasure(Some(Offset::MAX));
             Ok((Offset::ZERO..round.end(), Stage::Filtering(Box::new(round))))
         })
@@ -149,12 +150,12 @@ impl Archives {
         &self,
         compaction: &mut Compaction,
         mut round: Box<Round>,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         previous: Arc<Manifest>,
         names: &mut Names,
-    ) -> Result<Option<Archive>, ArchiveError> {
+    ) -> Result<Option<RemoteLog>, TieredStorageError> {
         let Group { entries, page } = self.next_group(compaction, &previous).await?;
-        let mut manifest = continued(previous, archive, names);
+        let mut manifest = continued(previous, remote_log, names);
         let (id, sizes) = (compaction.id, self.0.sizes);
         let memory = self.upload_memory(2).await;
         let (group, address) =
@@ -184,10 +185,10 @@ impl Archives {
         if replacement.is_none() && !(compaction.is_done() && has_progress) {
             return Ok(None);
         }
-        let next = Archive {
-            cleaned_end: archive.cleaned_end.max(state.clean_end),
-            rewrite_count: archive.rewrite_count + u64::from(replacement.is_some()),
-            ..*archive
+        let next = RemoteLog {
+            cleaned_end: remote_log.cleaned_end.max(state.clean_end),
+            rewrite_count: remote_log.rewrite_count + u64::from(replacement.is_some()),
+            ..*remote_log
         };
         self.write_manifest(id, next, names, manifest).await.map(Some)
     }
@@ -200,7 +201,7 @@ impl Archives {
         page: Option<Vec<Entry>>,
         manifest: &mut Manifest,
         names: &mut Names,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<(), TieredStorageError> {
         let Some(mut entries) = page else {
             entry.replace_in(&mut manifest.entries);
             return Ok(());
@@ -215,7 +216,7 @@ impl Archives {
         &self,
         compaction: &Compaction,
         manifest: &Manifest,
-    ) -> Result<Group, ArchiveError> {
+    ) -> Result<Group, TieredStorageError> {
         let Compaction { id, left, terms, .. } = compaction;
         let page = match manifest.pages.iter().find(|line| line.end > left.start) {
             Some(line) => Some(self.page(*id, line, Need::Now).await?),
@@ -231,7 +232,7 @@ impl Archives {
         &self,
         id: TopicIdPartition,
         entries: &[Entry],
-    ) -> Result<Vec<Loaded>, ArchiveError> {
+    ) -> Result<Vec<Loaded>, TieredStorageError> {
         self.loads(id, entries).try_collect().await
     }
 
@@ -240,7 +241,7 @@ impl Archives {
         &self,
         id: TopicIdPartition,
         entries: &[Entry],
-    ) -> BoxStream<'_, Result<Loaded, ArchiveError>> {
+    ) -> BoxStream<'_, Result<Loaded, TieredStorageError>> {
         let loads = stream::iter(entries.to_vec()).map(move |entry| async move {
             self.noting(Address { id, object: entry.object }, self.fetch_whole(id, entry).await)
         });
@@ -252,8 +253,8 @@ impl Archives {
 pub(crate) async fn compute<T: Send + 'static>(
     id: TopicIdPartition,
     work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,
-) -> Result<T, ArchiveError> {
-    let failed = |cause: String| ArchiveError::Compaction { id, cause };
+) -> Result<T, TieredStorageError> {
+    let failed = |cause: String| TieredStorageError::Compaction { id, cause };
     let done = match thalweg_env::simulation::is_on() {
         true => work(),
         false => spawn_blocking(work).await.map_err(|error| failed(error.to_string()))?,

@@ -1,4 +1,4 @@
-//! Partitions' archives in a bucket: uploads, and reads through one cache.
+//! Partitions' remote logs in a bucket: uploads, and reads through one cache.
 //!
 //! `tiered-storage-core` has the formats and the rules. This crate moves the bytes, within the limits of one broker.
 //!
@@ -14,17 +14,17 @@
 //!  cache.rs     the memory for all that is read
 //! ```
 //!
-//! O8: whatever cannot be read or fails its check is an [`ArchiveError`]. No read skips it.
+//! O8: whatever cannot be read or fails its check is an [`TieredStorageError`]. No read skips it.
 
 mod cache;
 mod compact;
 mod error;
-mod mend;
+mod object_list;
 mod objects;
 mod pace;
 mod read;
+mod repair;
 mod rewrite;
-mod survey;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -36,7 +36,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use prometheus_client::registry::Registry;
 use thalweg_bucket::Bucket;
 use thalweg_log_core::LogConfig;
-pub use thalweg_tiered_storage_core::broken::Broken;
+pub use thalweg_tiered_storage_core::broken::BrokenObject;
 pub use thalweg_tiered_storage_core::merge::{Merging, Terms};
 pub use thalweg_tiered_storage_core::retention::Retention;
 pub use thalweg_tiered_storage_core::run::Slice;
@@ -46,12 +46,12 @@ use tokio::sync::Semaphore;
 
 use cache::Cache;
 pub use compact::{Compacted, Compaction, CompactionTerms};
-pub use error::ArchiveError;
-use mend::Suspects;
-pub use mend::{Local, Salvage};
+pub use error::TieredStorageError;
+pub use object_list::{File, ObjectList};
 use pace::Pace;
-pub use rewrite::Tidying;
-pub use survey::{File, Survey};
+use repair::Suspects;
+pub use repair::{Local, ManifestRepair};
+pub use rewrite::RewriteProgress;
 pub use upload::{Pass, Source, SourceRead};
 
 /// The uploads of a broker hold the memory of this many full objects: 256 MiB.
@@ -60,9 +60,9 @@ const UPLOAD_OBJECTS_MAX: usize = 8;
 /// The same for objects that are only read to be checked.
 const EXAMINED_OBJECTS_MAX: usize = 2;
 
-/// One broker's access to all archives. Clones share the cache and the limits.
+/// One broker's access to all remote logs. Clones share the cache and the limits.
 #[derive(Debug, Clone)]
-pub struct Archives(Arc<Shared>);
+pub struct TieredStorage(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
@@ -78,7 +78,7 @@ struct Shared {
     producer_expiration_ms: AtomicI64,
 }
 
-impl Archives {
+impl TieredStorage {
     pub fn new(bucket: Bucket, cache_bytes: usize) -> Self {
         Self::with_sizes(bucket, cache_bytes, Sizes::default())
     }

@@ -12,11 +12,11 @@ use thalweg_tiered_storage_core::format::{Address, FormatError};
 use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_tiered_storage_core::page::Page;
-use thalweg_types::{Archive, ClusterId, ObjectId, Offset, TopicIdPartition};
+use thalweg_types::{ClusterId, ObjectId, Offset, RemoteLog, TopicIdPartition};
 
 use crate::cache::{Key, Need};
 use crate::compact::compute;
-use crate::{ArchiveError, Archives};
+use crate::{TieredStorage, TieredStorageError};
 
 /// A `.records` object whose footer is known.
 pub(crate) struct Located {
@@ -24,18 +24,21 @@ pub(crate) struct Located {
     pub(crate) footer: Arc<Footer>,
 }
 
-impl Archives {
-    /// The producers at [`Archive::next_offset`]. Checks the manifest against the fact (O4).
+impl TieredStorage {
+    /// The producers at [`RemoteLog::next_offset`]. Checks the manifest against the fact (O4).
     ///
     /// There are none if the start has passed the end, or if another cluster wrote them: `own` may have given out their ids before its restore.
     pub async fn producers(
         &self,
         own: ClusterId,
         id: TopicIdPartition,
-        archive: &Archive,
-    ) -> Result<ProducerStates, ArchiveError> {
-        let manifest = self.manifest(id, archive, Need::Now).await?;
-        match archive.manifest.filter(|it| it.cluster == own && archive.start <= archive.end) {
+        remote_log: &RemoteLog,
+    ) -> Result<ProducerStates, TieredStorageError> {
+        let manifest = self.manifest(id, remote_log, Need::Now).await?;
+        match remote_log
+            .manifest
+            .filter(|it| it.cluster == own && remote_log.start <= remote_log.end)
+        {
             Some(object) => manifest.producers().map_err(unusable_manifest(id, object)),
             None => Ok(ProducerStates::default()),
         }
@@ -47,7 +50,7 @@ impl Archives {
         id: TopicIdPartition,
         manifest: &Manifest,
         offsets: &Range<Offset>,
-    ) -> Result<Vec<Entry>, ArchiveError> {
+    ) -> Result<Vec<Entry>, TieredStorageError> {
         let mut entries = Vec::new();
         for line in Entry::overlapping(&manifest.pages, offsets) {
             entries.extend(Entry::overlapping(&self.page(id, line, Need::Now).await?, offsets));
@@ -60,29 +63,29 @@ impl Archives {
     pub async fn manifest_of(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
-    ) -> Result<Arc<Manifest>, ArchiveError> {
-        self.manifest(id, archive, Need::Now).await
+        remote_log: &RemoteLog,
+    ) -> Result<Arc<Manifest>, TieredStorageError> {
+        self.manifest(id, remote_log, Need::Now).await
     }
 
-    /// An empty one if the archive has none.
+    /// An empty one if the remote log has none.
     pub(crate) async fn manifest(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         need: Need,
-    ) -> Result<Arc<Manifest>, ArchiveError> {
-        let Some(object) = archive.manifest else { return Ok(Arc::new(Manifest::EMPTY)) };
+    ) -> Result<Arc<Manifest>, TieredStorageError> {
+        let Some(object) = remote_log.manifest else { return Ok(Arc::new(Manifest::EMPTY)) };
         let address = Address { id, object };
         let fetch = async {
             let manifest = self.noting(address, self.fetch_manifest(address).await)?;
             let bytes = manifest.memory_bytes();
             Ok((manifest, bytes))
         };
-        // The fact does not have its size. This is that of a very large archive without producers.
+        // The fact does not have its size. This is that of a very large remote log without producers.
         let bytes = 2 * self.0.sizes.page_entries * size_of::<Entry>();
         let manifest = self.0.cache.load(Key::Manifest(address), bytes, need, fetch).await?;
-        manifest.check(archive).map_err(unusable_manifest(id, object))?;
+        manifest.check(remote_log).map_err(unusable_manifest(id, object))?;
         Ok(manifest)
     }
 
@@ -92,7 +95,7 @@ impl Archives {
         id: TopicIdPartition,
         line: &Entry,
         need: Need,
-    ) -> Result<Vec<Entry>, ArchiveError> {
+    ) -> Result<Vec<Entry>, TieredStorageError> {
         let address = Address { id, object: line.object };
         let fetch = async {
             let page = self.noting(address, self.fetch_page(address).await)?;
@@ -100,7 +103,8 @@ impl Archives {
             Ok((page, bytes))
         };
         let page = self.0.cache.load(Key::Page(address), room_for(line), need, fetch).await?;
-        let entries = page.entries_of(line).map_err(ArchiveError::unusable(address, Kind::Page))?;
+        let entries =
+            page.entries_of(line).map_err(TieredStorageError::unusable(address, Kind::Page))?;
         Ok(entries.to_vec())
     }
 
@@ -109,7 +113,7 @@ impl Archives {
         id: TopicIdPartition,
         entry: &Entry,
         need: Need,
-    ) -> Result<Located, ArchiveError> {
+    ) -> Result<Located, TieredStorageError> {
         let address = Address { id, object: entry.object };
         let fetch = async {
             let path = object_path(id, entry.object, Kind::Records);
@@ -118,7 +122,7 @@ impl Archives {
                 true => Err(FormatError::Truncated),
                 false => Footer::decode(id, entry, &bytes),
             };
-            let footer = footer.map_err(ArchiveError::unusable(address, Kind::Records))?;
+            let footer = footer.map_err(TieredStorageError::unusable(address, Kind::Records))?;
             let bytes = footer.memory_bytes();
             Ok((footer, bytes))
         };
@@ -130,18 +134,19 @@ impl Archives {
     pub(crate) async fn locate(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         offset: Offset,
         need: Need,
-    ) -> Result<Located, ArchiveError> {
-        let manifest = self.manifest(id, archive, need).await?;
+    ) -> Result<Located, TieredStorageError> {
+        let manifest = self.manifest(id, remote_log, need).await?;
         let line = Entry::holding(&manifest.pages, offset);
         let mut entry = Entry::holding(&manifest.entries, offset);
         drop(manifest);
         if let Some(line) = line {
             entry = Entry::holding(&self.page(id, &line, need).await?, offset);
         }
-        self.footer(id, &entry.ok_or(ArchiveError::NotArchived { id, offset })?, need).await
+        self.footer(id, &entry.ok_or(TieredStorageError::NotInRemoteLog { id, offset })?, need)
+            .await
     }
 
     /// The bytes of adjacent blocks, not checked yet.
@@ -149,7 +154,7 @@ impl Archives {
         &self,
         address: Address,
         blocks: &[Block],
-    ) -> Result<Bytes, ArchiveError> {
+    ) -> Result<Bytes, TieredStorageError> {
         let Some((first, last)) = blocks.first().zip(blocks.last()) else {
             return Ok(Bytes::new());
         };
@@ -162,32 +167,36 @@ impl Archives {
         &self,
         id: TopicIdPartition,
         entry: Entry,
-    ) -> Result<Loaded, ArchiveError> {
+    ) -> Result<Loaded, TieredStorageError> {
         self.0.fetch_pace.admit(usize::try_from(entry.bytes).unwrap_or(usize::MAX)).await;
         let path = object_path(id, entry.object, Kind::Records);
         let bytes = self.0.bucket.get(&path).await?;
         let checked = compute(id, move || Ok(Loaded::new(id, entry, bytes))).await?;
-        checked.map_err(|cause| ArchiveError::Unusable { path, cause })
+        checked.map_err(|cause| TieredStorageError::Unusable { path, cause })
     }
 
-    pub(crate) async fn fetch_manifest(&self, address: Address) -> Result<Manifest, ArchiveError> {
+    pub(crate) async fn fetch_manifest(
+        &self,
+        address: Address,
+    ) -> Result<Manifest, TieredStorageError> {
         let path = object_path(address.id, address.object, Kind::Manifest);
         let bytes = self.0.bucket.get(&path).await?;
-        Manifest::decode(address, &bytes).map_err(|cause| ArchiveError::Unusable { path, cause })
+        Manifest::decode(address, &bytes)
+            .map_err(|cause| TieredStorageError::Unusable { path, cause })
     }
 
-    pub(crate) async fn fetch_page(&self, address: Address) -> Result<Page, ArchiveError> {
+    pub(crate) async fn fetch_page(&self, address: Address) -> Result<Page, TieredStorageError> {
         let path = object_path(address.id, address.object, Kind::Page);
         let bytes = self.0.bucket.get(&path).await?;
-        Page::decode(address, &bytes).map_err(|cause| ArchiveError::Unusable { path, cause })
+        Page::decode(address, &bytes).map_err(|cause| TieredStorageError::Unusable { path, cause })
     }
 }
 
 pub(crate) fn unusable_manifest(
     id: TopicIdPartition,
     object: ObjectId,
-) -> impl Fn(FormatError) -> ArchiveError {
-    ArchiveError::unusable(Address { id, object }, Kind::Manifest)
+) -> impl Fn(FormatError) -> TieredStorageError {
+    TieredStorageError::unusable(Address { id, object }, Kind::Manifest)
 }
 
 /// A footer or a page takes a little more memory than it has bytes.

@@ -9,22 +9,22 @@ use thalweg_tiered_storage_core::entry::Entry;
 use thalweg_tiered_storage_core::footer::Block;
 use thalweg_tiered_storage_core::layout::Kind;
 use thalweg_tiered_storage_core::run::{Run, Slice};
-use thalweg_types::{Archive, Moment, ObjectId, Offset, TopicIdPartition};
+use thalweg_types::{Moment, ObjectId, Offset, RemoteLog, TopicIdPartition};
 use tokio::sync::Notify;
 
 use crate::cache::{Claim, Class, Found, History, Key, Need, State, downcast};
 use crate::objects::Located;
-use crate::{ArchiveError, Archives};
+use crate::{TieredStorage, TieredStorageError};
 
 /// So many small objects count as one range that is read ahead.
 const OBJECTS_PER_RANGE: usize = 8;
 
-/// One archive, as a reader's fact describes it.
+/// One remote log, as a reader's fact describes it.
 #[derive(Clone)]
 struct Reading {
-    archives: Archives,
+    tiered_storage: TieredStorage,
     id: TopicIdPartition,
-    archive: Archive,
+    remote_log: RemoteLog,
     manifest: ObjectId,
     history: History,
 }
@@ -49,27 +49,34 @@ struct Ahead {
 struct Miss {
     reading: Reading,
     from: Offset,
-    error: Option<ArchiveError>,
+    error: Option<TieredStorageError>,
 }
 
-impl Archives {
-    /// Whole batches from the one that holds `from`, which must lie in the archive. Empty batches are left out. Never waits.
+impl TieredStorage {
+    /// Whole batches from the one that holds `from`, which must lie in the remote log. Empty batches are left out. Never waits.
     ///
     /// `None` is "nothing yet": a load is under way that outlives the caller, and notifies `waker` when it ends. If it has failed, the
     /// next read gets its error. Must be called within a runtime.
     pub fn read(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         from: Offset,
         bytes_max: usize,
         at_least_one: bool,
         waker: &Arc<Notify>,
-    ) -> Result<Option<Slice>, ArchiveError> {
-        let manifest = archive.manifest.filter(|_| (archive.start..archive.end).contains(&from));
-        let manifest = manifest.ok_or(ArchiveError::NotArchived { id, offset: from })?;
-        let history = History::new(id, manifest, archive.rewrite_count);
-        let reading = Reading { archives: self.clone(), id, archive: *archive, manifest, history };
+    ) -> Result<Option<Slice>, TieredStorageError> {
+        let manifest =
+            remote_log.manifest.filter(|_| (remote_log.start..remote_log.end).contains(&from));
+        let manifest = manifest.ok_or(TieredStorageError::NotInRemoteLog { id, offset: from })?;
+        let history = History::new(id, manifest, remote_log.rewrite_count);
+        let reading = Reading {
+            tiered_storage: self.clone(),
+            id,
+            remote_log: *remote_log,
+            manifest,
+            history,
+        };
         let cache = &self.0.cache;
         let takes = at_least_one || bytes_max > 0;
         let plan =
@@ -84,7 +91,7 @@ impl Archives {
         }
         Ok(plan.run.map(|run| {
             cache.hits.inc();
-            run.slice(from, archive.end, bytes_max, at_least_one)
+            run.slice(from, remote_log.end, bytes_max, at_least_one)
         }))
     }
 }
@@ -99,9 +106,9 @@ impl Reading {
         takes: bool,
         waker: &Arc<Notify>,
         now: Moment,
-    ) -> Result<Plan, ArchiveError> {
+    ) -> Result<Plan, TieredStorageError> {
         let State { contents, readers, waits } = state;
-        let (shared, key) = (&self.archives.0, |end| Key::Run(self.history, end));
+        let (shared, key) = (&self.tiered_storage.0, |end| Key::Run(self.history, end));
         let placed = contents.run_at(self.history, from);
         let (offsets, item) = placed.map_or((None, None), |it| (Some(it.offsets), it.item));
         let mut run = item.map(downcast::<Run>);
@@ -114,7 +121,7 @@ impl Reading {
         }
         let mut ahead = None;
         if let Some(offsets) = offsets {
-            if run.take_if(|run| run.lacks(self.archive.end).is_some()).is_some() {
+            if run.take_if(|run| run.lacks(self.remote_log.end).is_some()).is_some() {
                 contents.evict(key(offsets.end));
             } else if run.is_some() && takes {
                 contents.rank(key(offsets.end), Class::Unread, now);
@@ -127,7 +134,7 @@ impl Reading {
                 let used = Moment(now.0.saturating_sub(distance));
                 contents.rank_unless_awaited(key(end), Class::Unread, used);
             }
-            let is_due = step.is_due && step.depth > 0 && offsets.end < self.archive.end;
+            let is_due = step.is_due && step.depth > 0 && offsets.end < self.remote_log.end;
             let (range_count, bytes_max) = (step.depth, share.saturating_sub(range_bytes));
             ahead =
                 is_due.then_some(Ahead { from: offsets.end, range_count, range_bytes, bytes_max });
@@ -139,8 +146,8 @@ impl Reading {
     }
 
     /// Returns when the run that holds `from` is in the cache, and is kept there for its reader.
-    async fn load(&self, from: Offset, bytes: usize) -> Result<(), ArchiveError> {
-        let cache = &self.archives.0.cache;
+    async fn load(&self, from: Offset, bytes: usize) -> Result<(), TieredStorageError> {
+        let cache = &self.tiered_storage.0.cache;
         let join = |state: &mut State, now| {
             let key =
                 Key::Run(self.history, state.contents.run_at(self.history, from)?.offsets.end);
@@ -166,10 +173,10 @@ impl Reading {
     }
 
     /// Starts the loads that are missing, side by side. Ends at the first that has no room.
-    async fn read_ahead(self, mut ahead: Ahead) -> Result<(), ArchiveError> {
-        let cache = &self.archives.0.cache;
+    async fn read_ahead(self, mut ahead: Ahead) -> Result<(), TieredStorageError> {
+        let cache = &self.tiered_storage.0.cache;
         let (mut shares, mut has_footers) = (ahead.range_count * OBJECTS_PER_RANGE, false);
-        while shares > 0 && ahead.from < self.archive.end {
+        while shares > 0 && ahead.from < self.remote_log.end {
             let from = ahead.from;
             let (end, bytes) = match cache.with(|it, _| it.contents.run_at(self.history, from)) {
                 Some(run) => (run.offsets.end, run.bytes),
@@ -203,16 +210,18 @@ impl Reading {
         from: Offset,
         mut shares: usize,
         range_bytes: usize,
-    ) -> Result<(), ArchiveError> {
-        let manifest = self.archives.manifest(self.id, &self.archive, Need::Ahead).await?;
+    ) -> Result<(), TieredStorageError> {
+        let manifest = self.tiered_storage.manifest(self.id, &self.remote_log, Need::Ahead).await?;
         let page = match Entry::holding(&manifest.pages, from) {
-            Some(line) => Some(self.archives.page(self.id, &line, Need::Ahead).await?),
+            Some(line) => Some(self.tiered_storage.page(self.id, &line, Need::Ahead).await?),
             None => None,
         };
         let list = page.as_ref().unwrap_or(&manifest.entries);
         for &entry in Entry::overlapping(list, &(from..Offset::MAX)) {
-            let (archives, id) = (self.archives.clone(), self.id);
-            tokio::spawn(async move { archives.footer(id, &entry, Need::Ahead).await.map(drop) });
+            let (tiered_storage, id) = (self.tiered_storage.clone(), self.id);
+            tokio::spawn(
+                async move { tiered_storage.footer(id, &entry, Need::Ahead).await.map(drop) },
+            );
             shares = shares.saturating_sub(shares_of(entry.bytes, range_bytes));
             if shares == 0 {
                 break;
@@ -221,8 +230,8 @@ impl Reading {
         Ok(())
     }
 
-    async fn locate(&self, offset: Offset, need: Need) -> Result<Located, ArchiveError> {
-        self.archives.locate(self.id, &self.archive, offset, need).await
+    async fn locate(&self, offset: Offset, need: Need) -> Result<Located, TieredStorageError> {
+        self.tiered_storage.locate(self.id, &self.remote_log, offset, need).await
     }
 
     /// Claims the block that holds `from`, and the next ones up to `bytes_max` or the next run. `None` if another task was first.
@@ -232,11 +241,12 @@ impl Reading {
         from: Offset,
         bytes_max: usize,
         need: Need,
-    ) -> Result<Option<(Claim, Vec<Block>)>, ArchiveError> {
-        let cache = &self.archives.0.cache;
+    ) -> Result<Option<(Claim, Vec<Block>)>, TieredStorageError> {
+        let cache = &self.tiered_storage.0.cache;
         let blocks = located.footer.blocks_from(from);
-        let first =
-            blocks.first().ok_or(ArchiveError::NotArchived { id: self.id, offset: from })?;
+        let first = blocks
+            .first()
+            .ok_or(TieredStorageError::NotInRemoteLog { id: self.id, offset: from })?;
         let claimed = cache.with(|state, now| {
             let next = state.contents.run_from(self.history, from);
             let limit =
@@ -250,7 +260,7 @@ impl Reading {
         });
         match claimed {
             Some((Found::Claimed(claim), blocks)) => Ok(Some((claim, blocks.to_vec()))),
-            Some(_) => Err(ArchiveError::Busy),
+            Some(_) => Err(TieredStorageError::Busy),
             None => Ok(None),
         }
     }
@@ -260,14 +270,15 @@ impl Reading {
         claim: Claim,
         located: Located,
         blocks: Vec<Block>,
-    ) -> Result<(), ArchiveError> {
-        self.archives.0.fetch_pace.admit(bytes_of(&blocks)).await;
+    ) -> Result<(), TieredStorageError> {
+        self.tiered_storage.0.fetch_pace.admit(bytes_of(&blocks)).await;
         let fetch = async {
             let mut run = self.fetch(&located, &blocks).await?;
-            while let Some(from) = run.lacks(self.archive.end) {
+            while let Some(from) = run.lacks(self.remote_log.end) {
                 let next = self.locate(from, Need::Aside).await?;
                 let block = next.footer.blocks_from(from).get(..1);
-                let block = block.ok_or(ArchiveError::NotArchived { id: self.id, offset: from })?;
+                let block = block
+                    .ok_or(TieredStorageError::NotInRemoteLog { id: self.id, offset: from })?;
                 run.follow_with(&self.fetch(&next, block).await?);
             }
             let bytes = run.memory_bytes();
@@ -276,12 +287,13 @@ impl Reading {
         claim.fill(Box::pin(fetch)).await.map(drop)
     }
 
-    async fn fetch(&self, located: &Located, blocks: &[Block]) -> Result<Run, ArchiveError> {
-        let run = self.archives.fetch_blocks(located.address, blocks).await.and_then(|bytes| {
-            Run::new(blocks, &located.footer.aborted, bytes)
-                .map_err(ArchiveError::unusable(located.address, Kind::Records))
-        });
-        self.archives.noting(located.address, run)
+    async fn fetch(&self, located: &Located, blocks: &[Block]) -> Result<Run, TieredStorageError> {
+        let run =
+            self.tiered_storage.fetch_blocks(located.address, blocks).await.and_then(|bytes| {
+                Run::new(blocks, &located.footer.aborted, bytes)
+                    .map_err(TieredStorageError::unusable(located.address, Kind::Records))
+            });
+        self.tiered_storage.noting(located.address, run)
     }
 }
 
@@ -303,9 +315,10 @@ impl Miss {
 
 impl Drop for Miss {
     fn drop(&mut self) {
-        let Reading { archives, history, manifest, .. } = &self.reading;
+        let Reading { tiered_storage, history, manifest, .. } = &self.reading;
         let (place, error) = ((*history, self.from), self.error.take());
-        let wakers = archives.0.cache.with(|it, now| it.waits.end(place, *manifest, error, now));
+        let wakers =
+            tiered_storage.0.cache.with(|it, now| it.waits.end(place, *manifest, error, now));
         wakers.iter().filter_map(|waker| waker.upgrade()).for_each(|waker| waker.notify_one());
     }
 }

@@ -1,4 +1,4 @@
-//! An archive in a bucket in memory, beside its twin: a log that keeps every batch.
+//! A remote log in a bucket in memory, beside its twin: a log that keeps every batch.
 
 mod bounds;
 mod compaction;
@@ -14,14 +14,14 @@ use thalweg_bucket::{Bucket, Fault, Faults};
 use thalweg_log_core::compaction::{MapLimits, Mapping};
 use thalweg_tiered_storage_core::layout::object_path;
 use thalweg_types::{
-    Archive, ClusterId, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TopicIdPartition,
-    Uuid,
+    ClusterId, LeaderEpoch, Offset, PartitionIndex, RemoteLog, Timestamp, TopicId,
+    TopicIdPartition, Uuid,
 };
 use tokio::sync::Notify;
 
 use crate::{
-    ArchiveError, Archives, Compacted, Compaction, CompactionTerms, Merging, Names, Pass,
-    Retention, Sizes, Slice, Terms, Tidying,
+    Compacted, Compaction, CompactionTerms, Merging, Names, Pass, Retention, RewriteProgress,
+    Sizes, Slice, Terms, TieredStorage, TieredStorageError,
 };
 use log::{Log, Read};
 
@@ -39,9 +39,9 @@ const DELETE_RETENTION_MS: i64 = 1_000;
 struct Leader {
     random: StdRng,
     faults: Faults,
-    archives: Archives,
+    tiered_storage: TieredStorage,
     names: Names,
-    archive: Archive,
+    remote_log: RemoteLog,
     log: Log,
     retention: Retention,
     now: Timestamp,
@@ -54,9 +54,9 @@ impl Leader {
         Self {
             random: StdRng::seed_from_u64(seed),
             faults,
-            archives: Archives::with_sizes(bucket, CACHE_BYTES, SIZES),
+            tiered_storage: TieredStorage::with_sizes(bucket, CACHE_BYTES, SIZES),
             names: Names::new(CLUSTER, LeaderEpoch(0), 7),
-            archive: Archive::NONE,
+            remote_log: RemoteLog::NONE,
             log: Log::default(),
             retention: Retention::default(),
             now: Timestamp(0),
@@ -72,8 +72,9 @@ impl Leader {
     fn fail_over(&mut self) {
         self.log.epoch.0 += 1;
         self.names = Names::new(self.names.cluster(), self.log.epoch, 7);
-        let (bucket, shared) = (self.archives.bucket().clone(), &self.archives.0);
-        self.archives = Archives::with_sizes(bucket, shared.cache.bytes_max, shared.sizes);
+        let (bucket, shared) = (self.tiered_storage.bucket().clone(), &self.tiered_storage.0);
+        self.tiered_storage =
+            TieredStorage::with_sizes(bucket, shared.cache.bytes_max, shared.sizes);
         self.round = None;
     }
 
@@ -82,12 +83,12 @@ impl Leader {
         self.faults.set(faults.get(self.random.random_range(0..40)).copied());
     }
 
-    async fn upload(&mut self) -> Result<(), ArchiveError> {
+    async fn upload(&mut self) -> Result<(), TieredStorageError> {
         let pass = Pass {
             id: ID,
-            archive: self.archive,
+            remote_log: self.remote_log,
             names: &mut self.names,
-            source: Arc::new(self.log.tail(self.archive.next_offset())),
+            source: Arc::new(self.log.tail(self.remote_log.next_offset())),
             upload_to: self.log.last_stable(),
             is_urgent: true,
             is_whole: false,
@@ -95,7 +96,7 @@ impl Leader {
             unuploaded_bytes: 0,
             now: self.now,
         };
-        let next = self.archives.advance(pass).await?;
+        let next = self.tiered_storage.advance(pass).await?;
         self.commit(next);
         Ok(())
     }
@@ -103,44 +104,46 @@ impl Leader {
     async fn upload_all(&mut self) {
         self.faults.set(None);
         self.log.end_transactions(&mut self.random);
-        while self.archive.next_offset() < self.log.last_stable() {
+        while self.remote_log.next_offset() < self.log.last_stable() {
             self.upload().await.unwrap();
         }
     }
 
     /// Merges, and copies what other clusters wrote, until all is done.
-    async fn tidy(&mut self) -> Result<(), ArchiveError> {
+    async fn rewrite_next(&mut self) -> Result<(), TieredStorageError> {
         let merging = Some(Merging { retention: self.retention, span_ms_max: i64::MAX });
         let terms = Terms { restored: Some(self.names.cluster()), merging };
-        let mut tidying = Tidying::default();
-        while tidying.is_due(&self.archive) {
+        let mut rewrite_progress = RewriteProgress::default();
+        while rewrite_progress.is_due(&self.remote_log) {
             let (place, allowed) =
-                ((ID, &self.archive), std::future::ready(Ok::<_, ArchiveError>(())));
-            let next =
-                self.archives.tidy(place, &mut self.names, terms, &mut tidying, allowed).await?;
+                ((ID, &self.remote_log), std::future::ready(Ok::<_, TieredStorageError>(())));
+            let next = self
+                .tiered_storage
+                .rewrite_next(place, &mut self.names, terms, &mut rewrite_progress, allowed)
+                .await?;
             self.commit(next);
         }
         Ok(())
     }
 
     /// One step of a round, which begins if none runs.
-    async fn compact(&mut self, map_bytes: usize) -> Result<(), ArchiveError> {
-        let manifest = self.archives.manifest_of(ID, &self.archive).await?;
+    async fn compact(&mut self, map_bytes: usize) -> Result<(), TieredStorageError> {
+        let manifest = self.tiered_storage.manifest_of(ID, &self.remote_log).await?;
         let round = self.round.take().unwrap_or_else(|| {
             let limits = MapLimits { bytes_max: map_bytes, ..MapLimits::default() };
             let mapping = Mapping::new(
-                manifest.clean_end.max(self.archive.start),
+                manifest.clean_end.max(self.remote_log.start),
                 limits,
                 self.random.random(),
             );
             let terms =
                 CompactionTerms { delete_retention_ms: DELETE_RETENTION_MS, span_ms_max: None };
-            Compaction::new(ID, mapping, self.archive.end, terms)
+            Compaction::new(ID, mapping, self.remote_log.end, terms)
         });
-        let step = self.archives.compact(round, &self.archive, &mut self.names, self.now);
-        let Compacted { compaction, archive } = step.await?;
+        let step = self.tiered_storage.compact(round, &self.remote_log, &mut self.names, self.now);
+        let Compacted { compaction, remote_log } = step.await?;
         self.round = Some(compaction).filter(|round| !round.is_done());
-        self.commit(archive);
+        self.commit(remote_log);
         Ok(())
     }
 
@@ -152,44 +155,44 @@ impl Leader {
         }
     }
 
-    /// Checks what the controller would, and that no later fact can lead to a name that a sweep may delete (O6).
-    fn commit(&mut self, next: Option<Archive>) {
-        let (before, Some(next)) = (self.archive, next) else { return };
+    /// Checks what the controller would, and that no later fact can lead to a name that garbage collection may delete (O6).
+    fn commit(&mut self, next: Option<RemoteLog>) {
+        let (before, Some(next)) = (self.remote_log, next) else { return };
         assert_eq!(next.revision, before.revision + 1);
         assert!(next.start >= before.start && next.end >= before.end);
         assert!((before.cleaned_end..=next.end).contains(&next.cleaned_end));
         assert!((before.settled..next.settled).contains(&next.manifest.unwrap().name));
-        self.archive = next;
+        self.remote_log = next;
     }
 
     /// Deletes every object that the fact does not lead to.
-    async fn sweep(&self) {
+    async fn collect_garbage(&self) {
         use futures_util::TryStreamExt as _;
-        let survey = self.archives.survey(ID, &self.archive).await.ok();
-        let Some(survey) = survey.filter(|it| it.broken.is_empty()) else { return };
+        let object_list = self.tiered_storage.list_objects(ID, &self.remote_log).await.ok();
+        let Some(object_list) = object_list.filter(|it| it.broken.is_empty()) else { return };
         let reached: Vec<_> =
-            survey.reached().map(|(it, kind)| object_path(ID, it, kind)).collect();
+            object_list.reached().map(|(it, kind)| object_path(ID, it, kind)).collect();
         let listed: Vec<_> =
-            self.archives.bucket().list("").try_collect().await.unwrap_or_default();
+            self.tiered_storage.bucket().list("").try_collect().await.unwrap_or_default();
         for garbage in listed.iter().filter(|it| !reached.contains(&it.name)) {
-            let _ = self.archives.bucket().delete(&garbage.name).await;
+            let _ = self.tiered_storage.bucket().delete(&garbage.name).await;
         }
     }
 
-    async fn fetch(&self, from: Offset, bytes_max: usize) -> Result<Slice, ArchiveError> {
+    async fn fetch(&self, from: Offset, bytes_max: usize) -> Result<Slice, TieredStorageError> {
         let waker = Arc::new(Notify::new());
         loop {
-            match self.archives.read(ID, &self.archive, from, bytes_max, true, &waker)? {
+            match self.tiered_storage.read(ID, &self.remote_log, from, bytes_max, true, &waker)? {
                 Some(slice) => return Ok(slice),
                 None => waker.notified().await,
             }
         }
     }
 
-    /// What a reader of committed records gets from the archive. It repeats a fetch that reports an earlier failure.
+    /// What a reader of committed records gets from the remote log. It repeats a fetch that reports an earlier failure.
     async fn read(&self, mut from: Offset, bytes_max: usize) -> Vec<Read> {
         let (mut all, mut failures) = (Vec::new(), 0);
-        while from < self.archive.end {
+        while from < self.remote_log.end {
             let Ok(slice) = self.fetch(from, bytes_max).await else {
                 failures += 1;
                 assert!(failures < 20, "offset {from} cannot be read");
@@ -205,5 +208,5 @@ impl Leader {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..std::env::var("THALWEG_ARCHIVE_SEEDS").map_or(12, |count| count.parse().unwrap())
+    0..std::env::var("THALWEG_TIERED_SEEDS").map_or(12, |count| count.parse().unwrap())
 }

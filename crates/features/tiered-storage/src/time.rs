@@ -1,5 +1,5 @@
 //! Offsets by time. Entries and blocks have their largest timestamps, so a search reads one page, one footer and one block. It reads
-//! another of each if the archive's start hides the record that it expected.
+//! another of each if the remote log's start hides the record that it expected.
 
 use std::sync::Arc;
 
@@ -9,42 +9,42 @@ use thalweg_tiered_storage_core::footer::Block;
 use thalweg_tiered_storage_core::format::Address;
 use thalweg_tiered_storage_core::layout::Kind;
 use thalweg_tiered_storage_core::time::{self, Timed};
-use thalweg_types::{Archive, Offset, Timestamp, TopicIdPartition};
+use thalweg_types::{Offset, RemoteLog, Timestamp, TopicIdPartition};
 
 use crate::cache::{Key, Need};
-use crate::{ArchiveError, Archives};
+use crate::{TieredStorage, TieredStorageError};
 
-impl Archives {
-    /// The first record from the archive's start on whose timestamp is `at` or later.
+impl TieredStorage {
+    /// The first record from the remote log's start on whose timestamp is `at` or later.
     pub async fn offset_for_timestamp(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
+        remote_log: &RemoteLog,
         at: Timestamp,
-    ) -> Result<Option<Timed>, ArchiveError> {
-        if !archive.has_records() {
+    ) -> Result<Option<Timed>, TieredStorageError> {
+        if !remote_log.has_records() {
             return Ok(None);
         }
-        let manifest = self.manifest(id, archive, Need::Now).await?;
-        for line in manifest.pages.iter().filter(|line| may_hold(line, archive.start, at)) {
+        let manifest = self.manifest(id, remote_log, Need::Now).await?;
+        for line in manifest.pages.iter().filter(|line| may_hold(line, remote_log.start, at)) {
             let entries = self.page(id, line, Need::Now).await?;
-            if let Some(found) = self.search(id, &entries, archive.start, at).await? {
+            if let Some(found) = self.search(id, &entries, remote_log.start, at).await? {
                 return Ok(Some(found));
             }
         }
-        self.search(id, &manifest.entries, archive.start, at).await
+        self.search(id, &manifest.entries, remote_log.start, at).await
     }
 
-    /// The first record with the largest timestamp from the archive's start on. `None` if no record has one.
+    /// The first record with the largest timestamp from the remote log's start on. `None` if no record has one.
     pub async fn max_timestamp(
         &self,
         id: TopicIdPartition,
-        archive: &Archive,
-    ) -> Result<Option<Timed>, ArchiveError> {
-        if !archive.has_records() {
+        remote_log: &RemoteLog,
+    ) -> Result<Option<Timed>, TieredStorageError> {
+        if !remote_log.has_records() {
             return Ok(None);
         }
-        let (manifest, start) = (self.manifest(id, archive, Need::Now).await?, archive.start);
+        let (manifest, start) = (self.manifest(id, remote_log, Need::Now).await?, remote_log.start);
         let mut largest = Timestamp::NONE;
         let line = split(&manifest.pages, start, &mut largest);
         let mut entry = split(&manifest.entries, start, &mut largest);
@@ -63,7 +63,7 @@ impl Archives {
         }
         match largest {
             Timestamp::NONE => Ok(None),
-            largest => self.offset_for_timestamp(id, archive, largest).await,
+            largest => self.offset_for_timestamp(id, remote_log, largest).await,
         }
     }
 
@@ -73,7 +73,7 @@ impl Archives {
         entries: &[Entry],
         start: Offset,
         at: Timestamp,
-    ) -> Result<Option<Timed>, ArchiveError> {
+    ) -> Result<Option<Timed>, TieredStorageError> {
         for entry in entries.iter().filter(|entry| may_hold(entry, start, at)) {
             let located = self.footer(id, entry, Need::Now).await?;
             let blocks = located.footer.blocks_from(start);
@@ -87,10 +87,14 @@ impl Archives {
         Ok(None)
     }
 
-    async fn block(&self, address: Address, block: &Block) -> Result<Arc<Bytes>, ArchiveError> {
+    async fn block(
+        &self,
+        address: Address,
+        block: &Block,
+    ) -> Result<Arc<Bytes>, TieredStorageError> {
         let fetch = async {
             let bytes = self.fetch_blocks(address, &[*block]).await?;
-            block.check(&bytes).map_err(ArchiveError::unusable(address, Kind::Records))?;
+            block.check(&bytes).map_err(TieredStorageError::unusable(address, Kind::Records))?;
             Ok((bytes, block.bytes))
         };
         self.0.cache.load(Key::Block(address, block.position), block.bytes, Need::Now, fetch).await

@@ -14,13 +14,13 @@ use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_tiered_storage_core::retention::{Expiry, Retention};
 use thalweg_tiered_storage_core::upload::{Names, Object, ObjectWriter, snapshot};
-use thalweg_types::{AbortedRange, Archive, Offset, Timestamp, TopicIdPartition};
+use thalweg_types::{AbortedRange, Offset, RemoteLog, Timestamp, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::cache::{Key, Need};
 use crate::objects::unusable_manifest;
-use crate::{ArchiveError, Archives};
+use crate::{TieredStorage, TieredStorageError};
 
 /// Objects of one pass. They are uploaded side by side.
 const OBJECTS_MAX: usize = 4;
@@ -31,17 +31,17 @@ const READ_BYTES_MAX: usize = 4 << 20;
 /// What a leader knows at the beginning of a pass.
 pub struct Pass<'a> {
     pub id: TopicIdPartition,
-    pub archive: Archive,
+    pub remote_log: RemoteLog,
     pub names: &'a mut Names,
     pub source: Arc<dyn Source>,
-    /// A batch boundary. The upload goes from [`Archive::next_offset`] towards it.
+    /// A batch boundary. The upload goes from [`RemoteLog::next_offset`] towards it.
     pub upload_to: Offset,
     /// Without it, only full objects are uploaded.
     pub is_urgent: bool,
-    /// The first upload of a log that may have been compacted. It goes all the way, and the archive counts as cleaned up to its end (O10).
+    /// The first upload of a log that may have been compacted. It goes all the way, and the remote log counts as cleaned up to its end (O10).
     pub is_whole: bool,
     pub retention: Retention,
-    /// Of the log beyond the archive. They count for `retention.bytes`, and tell whether one more object would be full.
+    /// Of the log beyond the remote log. They count for `retention.bytes`, and tell whether one more object would be full.
     pub unuploaded_bytes: u64,
     pub now: Timestamp,
 }
@@ -63,10 +63,13 @@ pub struct SourceRead {
     pub appended_at: Timestamp,
 }
 
-impl Archives {
+impl TieredStorage {
     /// Returns the fact to propose, or `None` if nothing changes. Then it has made no request, if the manifest was cached.
-    pub async fn advance(&self, mut pass: Pass<'_>) -> Result<Option<Archive>, ArchiveError> {
-        let (id, before) = (pass.id, pass.archive);
+    pub async fn advance(
+        &self,
+        mut pass: Pass<'_>,
+    ) -> Result<Option<RemoteLog>, TieredStorageError> {
+        let (id, before) = (pass.id, pass.remote_log);
         let previous = self.manifest(id, &before, Need::Now).await?;
         let bytes = previous.bytes().saturating_add(pass.unuploaded_bytes);
         let mut expiry =
@@ -85,7 +88,7 @@ impl Archives {
             return Ok(None);
         }
         let cleaned_end = if pass.is_whole { manifest.end } else { before.cleaned_end };
-        let next = Archive { start: expiry.start, cleaned_end, ..before };
+        let next = RemoteLog { start: expiry.start, cleaned_end, ..before };
         self.write_manifest(id, next, pass.names, manifest).await.map(Some)
     }
 
@@ -94,9 +97,9 @@ impl Archives {
         &self,
         pass: &mut Pass<'_>,
         manifest: &mut Manifest,
-    ) -> Result<bool, ArchiveError> {
+    ) -> Result<bool, TieredStorageError> {
         let object_bytes = self.0.sizes.object_bytes;
-        let (mut from, mut left_bytes) = (pass.archive.next_offset(), pass.unuploaded_bytes);
+        let (mut from, mut left_bytes) = (pass.remote_log.next_offset(), pass.unuploaded_bytes);
         let mut producers = None;
         // Each PUT is a task, so it ends and frees its memory while this pass waits for more.
         let mut puts = JoinSet::new();
@@ -144,7 +147,7 @@ impl Archives {
         pass: &mut Pass<'_>,
         floor: Offset,
         from: Offset,
-    ) -> Result<Option<Object>, ArchiveError> {
+    ) -> Result<Option<Object>, TieredStorageError> {
         let id = pass.id;
         let mut writer = ObjectWriter::new(self.0.sizes, floor, from, pass.upload_to);
         fill(&mut writer, id, &*pass.source, pass.upload_to).await?;
@@ -159,7 +162,7 @@ impl Archives {
         id: TopicIdPartition,
         object: Object,
         mut memory: OwnedSemaphorePermit,
-    ) -> Result<(), ArchiveError> {
+    ) -> Result<(), TieredStorageError> {
         let Object { entry, batches: mut parts, footer, .. } = object;
         let bytes = parts.iter().map(Bytes::len).sum();
         // Many small objects may be under way at once.
@@ -173,10 +176,10 @@ impl Archives {
     pub(crate) async fn write_manifest(
         &self,
         id: TopicIdPartition,
-        before: Archive,
+        before: RemoteLog,
         names: &mut Names,
         mut manifest: Manifest,
-    ) -> Result<Archive, ArchiveError> {
+    ) -> Result<RemoteLog, TieredStorageError> {
         let (bucket, cache) = (&self.0.bucket, &self.0.cache);
         while manifest.entries.len() > self.0.sizes.page_entries {
             let object = names.take();
@@ -184,7 +187,7 @@ impl Archives {
             bucket.put(&object_path(id, object, Kind::Page), vec![page]).await?;
         }
         let object = names.take();
-        let archive = Archive {
+        let remote_log = RemoteLog {
             revision: before.revision + 1,
             end: manifest.end,
             end_epoch: manifest.end_epoch,
@@ -193,7 +196,7 @@ impl Archives {
             settled: names.next_unused(),
             ..before
         };
-        manifest.check(&archive).map_err(unusable_manifest(id, object))?;
+        manifest.check(&remote_log).map_err(unusable_manifest(id, object))?;
         let address = Address { id, object };
         bucket
             .put(&object_path(id, object, Kind::Manifest), vec![manifest.encode(address)])
@@ -205,11 +208,11 @@ impl Archives {
         let bytes = manifest.memory_bytes();
         let written = std::future::ready(Ok((manifest, bytes)));
         let _ = cache.load(Key::Manifest(address), bytes, Need::Ahead, written).await;
-        Ok(archive)
+        Ok(remote_log)
     }
 
-    /// O4: without the previous manifest, this is another bucket than the one that has the archive.
-    async fn require_manifest(&self, address: Address) -> Result<(), ArchiveError> {
+    /// O4: without the previous manifest, this is another bucket than the one that has the remote log.
+    async fn require_manifest(&self, address: Address) -> Result<(), TieredStorageError> {
         let path = object_path(address.id, address.object, Kind::Manifest);
         if self.0.bucket.exists(&path).await? {
             return Ok(());
@@ -226,37 +229,44 @@ pub(crate) async fn fill(
     id: TopicIdPartition,
     source: &dyn Source,
     end: Offset,
-) -> Result<(), ArchiveError> {
+) -> Result<(), TieredStorageError> {
     while let Some((offset, bytes)) = writer.wanted() {
         let read = source.read(offset, end, bytes.min(READ_BYTES_MAX)).await;
-        let read = read.map_err(|cause| ArchiveError::Source { id, offset, cause })?;
+        let read = read.map_err(|cause| TieredStorageError::Source { id, offset, cause })?;
         let pushed = writer.push(read.batches, read.aborted, read.appended_at);
-        pushed.map_err(|cause| ArchiveError::Upload { id, cause })?;
+        pushed.map_err(|cause| TieredStorageError::Upload { id, cause })?;
         tokio::task::yield_now().await;
     }
     Ok(())
 }
 
 /// The manifest to build the next one from.
-pub(crate) fn continued(previous: Arc<Manifest>, archive: &Archive, names: &mut Names) -> Manifest {
-    names.skip_to(archive.settled);
+pub(crate) fn continued(
+    previous: Arc<Manifest>,
+    remote_log: &RemoteLog,
+    names: &mut Names,
+) -> Manifest {
+    names.skip_to(remote_log.settled);
     let mut manifest = Arc::unwrap_or_clone(previous);
     // This cluster may have given out the ids of the source's producers before its restore.
-    if archive.manifest.is_some_and(|it| it.cluster != names.cluster()) {
+    if remote_log.manifest.is_some_and(|it| it.cluster != names.cluster()) {
         manifest.snapshot.clear();
     }
     manifest
 }
 
 fn ended(
-    put: Result<Result<(), ArchiveError>, JoinError>,
+    put: Result<Result<(), TieredStorageError>, JoinError>,
     id: TopicIdPartition,
     offset: Offset,
-) -> Result<(), ArchiveError> {
-    put.map_err(|error| ArchiveError::Source { id, offset, cause: error.to_string() })?
+) -> Result<(), TieredStorageError> {
+    put.map_err(|error| TieredStorageError::Source { id, offset, cause: error.to_string() })?
 }
 
-fn carried_producers(pass: &Pass<'_>, manifest: &Manifest) -> Result<ProducerStates, ArchiveError> {
-    let Some(object) = pass.archive.manifest else { return Ok(ProducerStates::default()) };
+fn carried_producers(
+    pass: &Pass<'_>,
+    manifest: &Manifest,
+) -> Result<ProducerStates, TieredStorageError> {
+    let Some(object) = pass.remote_log.manifest else { return Ok(ProducerStates::default()) };
     manifest.producers().map_err(unusable_manifest(pass.id, object))
 }

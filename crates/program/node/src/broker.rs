@@ -187,7 +187,8 @@ pub(super) fn options(
         session_timeout: Duration::from_millis(broker.session_timeout_ms),
         return_timeout: Duration::from_millis(broker.return_timeout_ms),
         retention_check_interval: Duration::from_millis(broker.log.retention_check_interval_ms),
-        archives: bucket.map(|bucket| bucket::archives(bucket, settings, &machine.registry)),
+        tiered_storage: bucket
+            .map(|bucket| bucket::tiered_storage(bucket, settings, &machine.registry)),
         ..BrokerOptions::new(incarnation, endpoints)
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use thalweg_bucket::{Bucket, BucketOptions, Credentials, OpenError};
 use thalweg_settings::{BucketCredentials, Service, Settings};
 use thalweg_telemetry::Registry;
-use thalweg_tiered_storage::Archives;
+use thalweg_tiered_storage::TieredStorage;
 
 /// Folder of a standalone node's bucket in its data directory, unless `bucket.url` names another.
 const BUCKET_DIR: &str = "bucket";
@@ -39,11 +39,15 @@ pub(super) fn open(settings: &Settings, service: Service) -> Result<Option<Bucke
     Bucket::open(options).map(Some)
 }
 
-pub(super) fn archives(bucket: Bucket, settings: &Settings, registry: &Registry) -> Archives {
-    let archives = Archives::new(bucket, settings.bucket.cache_bytes);
+pub(super) fn tiered_storage(
+    bucket: Bucket,
+    settings: &Settings,
+    registry: &Registry,
+) -> TieredStorage {
+    let tiered_storage = TieredStorage::new(bucket, settings.bucket.cache_bytes);
     registry.register(|registry| {
-        archives.bucket().register(registry);
-        archives.register(registry);
+        tiered_storage.bucket().register(registry);
+        tiered_storage.register(registry);
     });
-    archives
+    tiered_storage
 }

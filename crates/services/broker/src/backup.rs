@@ -7,13 +7,13 @@ use thalweg_env::OsRandom;
 use thalweg_proto::admin::v1::DescribeBucketResponse;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::Error;
-use thalweg_tiered_storage::Broken;
+use thalweg_tiered_storage::BrokenObject;
 use thalweg_types::{ErrorCode, TopicIdPartition};
 use tonic::{Response, Status};
 
-use crate::archiving::{local, usable_bytes};
 use crate::broker::Broker;
-use crate::partition::Chore;
+use crate::partition::LeaderJob;
+use crate::tiering::{local, usable_bytes};
 
 impl Broker {
     pub(crate) fn connect_backups(
@@ -21,7 +21,7 @@ impl Broker {
         coordinators: Arc<dyn CoordinatorPort>,
         brokers: Arc<dyn BrokerPort>,
     ) {
-        let Some(archives) = self.options.archives.clone() else { return };
+        let Some(tiered_storage) = self.options.tiered_storage.clone() else { return };
         self.backup_task.0.get_or_init(|| {
             let (feed, controller) = (self.feed.clone(), self.controller.clone());
             let clock = Arc::clone(&self.clock);
@@ -29,7 +29,7 @@ impl Broker {
                 node_id: self.node_id,
                 feed: self.feed.clone(),
                 settings: self.options.static_configs.clone(),
-                archives,
+                tiered_storage,
                 cluster: Box::new(Routed { feed, controller, brokers, coordinators, clock }),
                 clock: Arc::clone(&self.clock),
                 random: Arc::new(OsRandom),
@@ -37,7 +37,7 @@ impl Broker {
             self.metrics.backups.observe(&backups);
             self.session.hub.backups.send_replace(Arc::downgrade(&backups));
             let kept = Arc::clone(&backups);
-            (backups, tokio::spawn(async move { kept.keep().await }).abort_handle())
+            (backups, tokio::spawn(async move { kept.run().await }).abort_handle())
         });
     }
 
@@ -45,7 +45,7 @@ impl Broker {
     pub(crate) async fn describe_bucket(&self) -> Result<DescribeBucketResponse, Error> {
         let mut described = self.backups()?.describe_bucket().await;
         let usable_bytes = usable_bytes(self.log_dir.path().to_owned()).await;
-        let stalls = self.metrics.archives.stalls();
+        let stalls = self.metrics.tiered_storage.stalls();
         let stalled = stalls.and_then(|it| it.describe(self.clock.now(), usable_bytes));
         if let Some((broker, stalled)) = described.brokers.first_mut().zip(stalled) {
             let joint = if broker.problem.is_empty() { "" } else { "; it " };
@@ -55,7 +55,7 @@ impl Broker {
     }
 
     pub(crate) fn backups(&self) -> Result<&Backups, Error> {
-        let (code, why) = match (self.backup_task.0.get(), &self.options.archives) {
+        let (code, why) = match (self.backup_task.0.get(), &self.options.tiered_storage) {
             (Some((backups, _)), _) => return Ok(backups),
             (None, Some(_)) => (ErrorCode::BrokerNotAvailable, "is still starting"),
             (None, None) => (ErrorCode::PolicyViolation, "has no bucket: set bucket.url"),
@@ -68,18 +68,18 @@ impl Broker {
 impl Replicas for Broker {
     fn replica(&self, id: TopicIdPartition) -> Option<Replica> {
         let partition = self.hosted.get(id)?;
-        let (archive, local) = partition.archive().zip(local(&partition))?;
-        Some(Replica { archive, local, is_leader: partition.is_leader() })
+        let (remote_log, local) = partition.remote_log().zip(local(&partition))?;
+        Some(Replica { remote_log, local, is_leader: partition.is_leader() })
     }
 
-    async fn salvage(
+    async fn repair_manifest(
         &self,
         id: TopicIdPartition,
-        broken: Vec<Broken>,
+        broken: Vec<BrokenObject>,
         accepts_loss: bool,
     ) -> Result<(), String> {
         let partition = self.hosted.get(id).ok_or("its replica has moved")?;
-        partition.request_chore(Chore::Salvage { broken, accepts_loss }).await
+        partition.request_leader_job(LeaderJob::ManifestRepair { broken, accepts_loss }).await
     }
 }
 

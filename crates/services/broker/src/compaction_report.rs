@@ -6,15 +6,15 @@ use thalweg_proto::admin::v1::{self as proto, CompactionState as State};
 use thalweg_storage::{Activity, CompactionStatus, ReadError, RewriteError};
 use thalweg_types::Timestamp;
 
-use crate::partition::{ArchiveCompaction, Partition};
+use crate::partition::{Partition, RemoteCompaction};
 
 /// `None` if the topic is not compacted.
 pub(crate) fn compaction_report(
     partition: &Partition,
     now: Timestamp,
 ) -> Option<proto::CompactionStatus> {
-    let (status, failure) = match partition.archive_compaction() {
-        Some(ArchiveCompaction { status, failure }) => (status, failure),
+    let (status, failure) = match partition.remote_compaction() {
+        Some(RemoteCompaction { status, failure }) => (status, failure),
         None => (partition.log().compaction_status()?, None),
     };
     let CompactionStatus { backlog, activity, last_round } = status;

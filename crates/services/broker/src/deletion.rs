@@ -87,7 +87,7 @@ async fn everywhere(
     end: Instant,
 ) -> Result<Offset, DeleteRecordsError> {
     let deleted = async {
-        partition.move_archive_start(log_start).await?;
+        partition.move_remote_log_start(log_start).await?;
         partition.deleted_everywhere(log_start).await
     };
     match timeout_at(end, deleted).await {

@@ -1,4 +1,4 @@
-//! This broker's part of `thalweg erase`: what is deleted leaves its disk and the archives that it leads now, and what stays is named.
+//! This broker's part of `thalweg erase`: what is deleted leaves its disk and the remote logs that it leads now, and what stays is named.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
-use crate::partition::{Chore, Partition};
+use crate::partition::{LeaderJob, Partition};
 
 /// What is not done by then is pending, and the caller asks again.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
-const ARCHIVES_AT_ONCE: usize = 64;
+const REMOTE_LOGS_AT_ONCE: usize = 64;
 /// Further ones are counted.
 const NAMED_MAX: usize = 50;
 
@@ -27,7 +27,7 @@ impl Broker {
     pub(crate) async fn erase_replicas(&self, index: LogIndex) -> Remainders {
         self.served(index).await;
         let end = Instant::now() + WAIT_MAX;
-        let mut reasons = self.erase_archives(end).await;
+        let mut reasons = self.erase_remote_logs(end).await;
         let (hosted, now) = (self.hosted.all(), self.clock.now());
         let drop_deleted =
             move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, now)));
@@ -49,16 +49,16 @@ impl Broker {
         Remainders { remainders: reasons.into_iter().map(remainder).collect() }
     }
 
-    async fn erase_archives(&self, end: Instant) -> Vec<Reason> {
+    async fn erase_remote_logs(&self, end: Instant) -> Vec<Reason> {
         let mut led = self.hosted.all();
-        led.retain(|partition| partition.is_leader() && partition.archive().is_some());
-        let chores = stream::iter(led).map(|partition| async move {
-            let done = timeout_at(end, partition.request_chore(Chore::Erase)).await;
+        led.retain(|partition| partition.is_leader() && partition.remote_log().is_some());
+        let jobs = stream::iter(led).map(|partition| async move {
+            let done = timeout_at(end, partition.request_leader_job(LeaderJob::Erase)).await;
             let problem =
                 done.unwrap_or_else(|_| Err("it is still being rewritten".to_owned())).err()?;
-            Some((format!("the archive of {}: {problem}", partition.name()), true))
+            Some((format!("the remote log of {}: {problem}", partition.name()), true))
         });
-        let problems: Vec<_> = chores.buffer_unordered(ARCHIVES_AT_ONCE).collect().await;
+        let problems: Vec<_> = jobs.buffer_unordered(REMOTE_LOGS_AT_ONCE).collect().await;
         problems.into_iter().flatten().collect()
     }
 
@@ -102,8 +102,8 @@ fn drop_deleted(partition: &Partition, now: Timestamp) -> Option<Reason> {
     }
     let (start, first) =
         partition.log().inspect(|log| (log.offsets().log_start(), log.segments()[0]));
-    if partition.archive().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
-        return Some((format!("{name} has not dropped what its archive no longer has"), true));
+    if partition.remote_log().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
+        return Some((format!("{name} has not dropped what its remote log no longer has"), true));
     }
     (first.base_offset < start && !first.is_empty()).then(|| {
         let (from, last, end) = (first.base_offset, start.0 - 1, first.next_offset);

@@ -181,8 +181,8 @@ pub enum FetchError {
     #[error(transparent)]
     Log(#[from] thalweg_storage::ReadError),
     /// O8: never out of range, or consumers would skip the records.
-    #[error("cannot read the partition's archive: {0}")]
-    Archive(String),
+    #[error("cannot read the partition's remote log: {0}")]
+    RemoteLog(String),
 }
 
 /// The log start did not move, or did not move on every replica. [`DeleteRecordsError::outcome`] tells these apart.
@@ -386,7 +386,7 @@ impl FetchError {
             Self::NotLeading(error) => error.code(),
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
             Self::NotCurrent(_) | Self::AheadOfFollower { .. } => ErrorCode::OffsetNotAvailable,
-            Self::Archive(_) => ErrorCode::KafkaStorageError,
+            Self::RemoteLog(_) => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }
     }

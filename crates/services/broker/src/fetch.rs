@@ -10,7 +10,7 @@
 //! inline. Others run on blocking threads, several partitions at a time, so that a slow disk stalls no other request. The empty batches
 //! that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the batches that it is sent.
 //!
-//! Records below the local start come from the archive's cache. A miss starts a load and counts as "nothing yet", so the other partitions
+//! Records below the local start come from the remote log's cache. A miss starts a load and counts as "nothing yet", so the other partitions
 //! are answered meanwhile.
 
 mod offsets;
@@ -24,7 +24,7 @@ use thalweg_record::{BatchHeader, HEADER_BYTES, surely_has_record_from, without_
 use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_storage::{Chunk, FileRange, Log, ReadError, ReadSlice};
 use thalweg_tiered_storage::Slice;
-use thalweg_types::{Archive, IsolationLevel, LeaderEpoch, NodeId, Offset};
+use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, RemoteLog};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -70,11 +70,11 @@ enum PartitionScan {
         view: View,
         slice: ReadSlice,
     },
-    Archived {
+    Remote {
         view: View,
         slice: Slice,
     },
-    /// The archive's records are being loaded.
+    /// The remote log's records are being loaded.
     Loading {
         view: View,
         wait: Duration,
@@ -94,8 +94,8 @@ struct Scan {
     bytes: usize,
     /// A partition has an error or a redirect, so the fetch must not wait.
     is_final: bool,
-    /// The least time to wait for an archive, if one is being loaded.
-    archive_wait: Option<Duration>,
+    /// The least time to wait for a remote log, if one is being loaded.
+    remote_fetch_wait: Option<Duration>,
 }
 
 /// Keeps a reader registered with its partitions until it is dropped.
@@ -132,7 +132,7 @@ pub(crate) async fn await_records(
 }
 
 /// Retries once if compaction overtook the read, because its aborted transactions are then unknown, or if the records have just left the disk
-/// for the archive. That is not the reader's error.
+/// for the remote log. That is not the reader's error.
 async fn answer(
     call: &FetchCall,
     memory: Option<&FetchMemory>,
@@ -162,17 +162,16 @@ async fn load_all(
     let load = |(at, found): (usize, Result<PartitionScan, FetchError>)| {
         load(at, found?, isolation, &mut on_disk)
     };
-    let is_archived =
-        |(at, found)| matches!(found, &Ok(PartitionScan::Archived { .. })).then_some(at);
-    let archived: Vec<_> = scan.found.iter().enumerate().filter_map(is_archived).collect();
+    let is_remote = |(at, found)| matches!(found, &Ok(PartitionScan::Remote { .. })).then_some(at);
+    let remote: Vec<_> = scan.found.iter().enumerate().filter_map(is_remote).collect();
     let mut answer: Vec<_> = scan.found.into_iter().enumerate().map(load).collect();
     read(call, on_disk, &mut answer).await;
     if call.bounds.isolation == IsolationLevel::ReadCommitted {
-        add_aborted(call, &archived, &mut answer).await;
+        add_aborted(call, &remote, &mut answer).await;
     }
     for (asked, result) in call.in_order().zip(&mut answer) {
         if matches!(result, Err(FetchError::Log(ReadError::OutOfRange { .. })))
-            && asked.target.as_ref().is_ok_and(|partition| partition.archive().is_some())
+            && asked.target.as_ref().is_ok_and(|partition| partition.remote_log().is_some())
         {
             *result = Err(ReadError::Outdated { offset: asked.wanted.offset }.into());
         }
@@ -260,24 +259,25 @@ async fn wait_for_more(call: &FetchCall) -> Scan {
         if scan.answers(call) {
             return scan;
         }
-        let archive_wait = scan.archive_wait.filter(|_| scan.bytes == 0).unwrap_or_default();
-        let deadline = began + call.bounds.max_wait.max(archive_wait);
+        let remote_fetch_wait =
+            scan.remote_fetch_wait.filter(|_| scan.bytes == 0).unwrap_or_default();
+        let deadline = began + call.bounds.max_wait.max(remote_fetch_wait);
         if timeout_at(deadline, registration.reader.notified()).await.is_err() {
             return scan;
         }
     }
 }
 
-/// `reader` is woken when a load from an archive ends.
+/// `reader` is woken when a load from a remote log ends.
 fn scan(call: &FetchCall, max_bytes: usize, reader: Option<&Arc<Notify>>) -> Scan {
     let found = Vec::with_capacity(call.partitions.len());
-    let mut scan = Scan { found, bytes: 0, is_final: false, archive_wait: None };
+    let mut scan = Scan { found, bytes: 0, is_final: false, remote_fetch_wait: None };
     for wanted in call.in_order() {
         let found = scan_partition(wanted, call, max_bytes, scan.bytes, reader);
         match &found {
             Ok(PartitionScan::Slice { slice, .. }) => scan.bytes += slice.bytes,
-            Ok(PartitionScan::Archived { slice, .. }) => scan.bytes += slice.bytes,
-            Ok(PartitionScan::Loading { wait, .. }) => scan.archive_wait = Some(*wait),
+            Ok(PartitionScan::Remote { slice, .. }) => scan.bytes += slice.bytes,
+            Ok(PartitionScan::Loading { wait, .. }) => scan.remote_fetch_wait = Some(*wait),
             Ok(PartitionScan::Nothing { .. }) => {}
             Ok(PartitionScan::Elsewhere { .. }) | Err(_) => scan.is_final = true,
         }
@@ -321,11 +321,9 @@ fn scan_partition(
     }
     let mut from = wanted.offset;
     if from < view.local_from {
-        match scan_archive(partition, view, from, room, first, reader)? {
-            // Compaction or a loss has left no record in the rest of the archive.
-            PartitionScan::Archived { slice, .. }
-                if slice.bytes == 0 && slice.next_offset > from =>
-            {
+        match scan_remote_log(partition, view, from, room, first, reader)? {
+            // Compaction or a loss has left no record in the rest of the remote log.
+            PartitionScan::Remote { slice, .. } if slice.bytes == 0 && slice.next_offset > from => {
                 from = slice.next_offset;
             }
             found => return Ok(found),
@@ -340,19 +338,20 @@ fn scan_partition(
 
 /// If the partition ends with offsets that were given up, a consumer could never reach its end. So it gets one hole, as from a log.
 fn closing_hole(partition: &Partition, view: View, offsets: Range<Offset>) -> PartitionScan {
-    let is_final = |it: &Archive| offsets.end == view.offsets.log_end() && offsets.end == it.end;
+    let is_final = |it: &RemoteLog| offsets.end == view.offsets.log_end() && offsets.end == it.end;
     let start = offsets.start.max(Offset(offsets.end.0 - i64::from(i32::MAX)));
-    let archive = partition.archive().filter(is_final);
-    let Some(hole) = archive.and_then(|it| BatchHeader::hole(start..it.end, it.end_epoch)) else {
+    let remote_log = partition.remote_log().filter(is_final);
+    let Some(hole) = remote_log.and_then(|it| BatchHeader::hole(start..it.end, it.end_epoch))
+    else {
         return PartitionScan::Nothing { view };
     };
     let batches = vec![hole.to_bytes().to_vec().into()];
     let slice =
         Slice { batches, bytes: HEADER_BYTES, aborted: Vec::new(), next_offset: offsets.end };
-    PartitionScan::Archived { view, slice }
+    PartitionScan::Remote { view, slice }
 }
 
-fn scan_archive(
+fn scan_remote_log(
     partition: &Partition,
     view: View,
     offset: Offset,
@@ -361,25 +360,35 @@ fn scan_archive(
     reader: Option<&Arc<Notify>>,
 ) -> Result<PartitionScan, FetchError> {
     // The start has moved since the view was taken.
-    let archive = partition.archive().filter(|archive| archive.start <= offset);
-    let archive = archive.ok_or(ReadError::Outdated { offset })?;
-    if offset >= archive.end {
-        let (end, start) = (archive.end, view.offsets.log_start());
-        return Err(FetchError::Archive(format!(
+    let remote_log = partition.remote_log().filter(|remote_log| remote_log.start <= offset);
+    let remote_log = remote_log.ok_or(ReadError::Outdated { offset })?;
+    if offset >= remote_log.end {
+        let (end, start) = (remote_log.end, view.offsets.log_start());
+        return Err(FetchError::RemoteLog(format!(
             "it ends at offset {end}, but the log starts at {start}"
         )));
     }
     let reader = reader.cloned().unwrap_or_default();
-    let read =
-        archives_of(partition)?.read(partition.id(), &archive, offset, room, at_least_one, &reader);
-    Ok(match read.map_err(|error| FetchError::Archive(error.to_string()))? {
-        Some(slice) => PartitionScan::Archived { view, slice },
-        None => PartitionScan::Loading { view, wait: partition.archive_wait() },
+    let read = tiered_storage_of(partition)?.read(
+        partition.id(),
+        &remote_log,
+        offset,
+        room,
+        at_least_one,
+        &reader,
+    );
+    Ok(match read.map_err(|error| FetchError::RemoteLog(error.to_string()))? {
+        Some(slice) => PartitionScan::Remote { view, slice },
+        None => PartitionScan::Loading { view, wait: partition.remote_fetch_wait() },
     })
 }
 
-fn archives_of(partition: &Partition) -> Result<&thalweg_tiered_storage::Archives, FetchError> {
-    partition.archives().ok_or_else(|| FetchError::Archive(crate::error::NO_BUCKET.to_owned()))
+fn tiered_storage_of(
+    partition: &Partition,
+) -> Result<&thalweg_tiered_storage::TieredStorage, FetchError> {
+    partition
+        .tiered_storage()
+        .ok_or_else(|| FetchError::RemoteLog(crate::error::NO_BUCKET.to_owned()))
 }
 
 /// Takes the batches of the partition at `at` that are in memory or cached, and adds the other ranges to `on_disk`.
@@ -394,7 +403,7 @@ fn load(
         PartitionScan::Nothing { view } | PartitionScan::Loading { view, .. } => {
             (view, Vec::new(), None)
         }
-        PartitionScan::Archived { view, slice } => {
+        PartitionScan::Remote { view, slice } => {
             if isolation == IsolationLevel::ReadCommitted {
                 aborted = slice.aborted;
             }
@@ -448,17 +457,17 @@ async fn read(
     }
 }
 
-/// Adds the aborted transactions. A partition for which that fails returns the error and no batches. The results at `archived`
+/// Adds the aborted transactions. A partition for which that fails returns the error and no batches. The results at `remote`
 /// have theirs already.
 async fn add_aborted(
     call: &FetchCall,
-    archived: &[usize],
+    remote: &[usize],
     answer: &mut [Result<Fetched, FetchError>],
 ) {
     let mut on_disk = Vec::new();
     for (at, (wanted, result)) in call.in_order().zip(answer.iter_mut()).enumerate() {
         let (Ok(partition), Ok(fetched)) = (&wanted.target, &mut *result) else { continue };
-        if archived.binary_search(&at).is_ok() {
+        if remote.binary_search(&at).is_ok() {
             continue;
         }
         match partition.log().aborted_ranges_cached(&fetched.batches) {
@@ -510,7 +519,7 @@ impl Scan {
     /// Whether to respond now. As in Kafka, an error or a redirect is returned without waiting.
     fn answers(&self, call: &FetchCall) -> bool {
         let is_enough = self.bytes >= call.bounds.min_bytes || call.bounds.max_wait.is_zero();
-        let has_only_loads = self.bytes == 0 && self.archive_wait.is_some();
+        let has_only_loads = self.bytes == 0 && self.remote_fetch_wait.is_some();
         self.is_final || (is_enough && !has_only_loads) || call.partitions.is_empty()
     }
 }

@@ -14,11 +14,11 @@ use thalweg_metadata_core::config::MaintenanceConfig;
 use thalweg_metadata_core::{ConfigResource, Image, Record, StaticConfigs, Topic, TopicConfig};
 use thalweg_replication_core::Metadata;
 use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
-use thalweg_types::{Archive, NodeId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
+use thalweg_types::{NodeId, PartitionIndex, RemoteLog, TopicId, TopicIdPartition, TopicPartition};
 
 use crate::error::AckError;
 use crate::partition::{Partition, PartitionHub};
-use configs::{append_rules, archive_policy, cleaner_config, log_config, scrub_config};
+use configs::{append_rules, cleaner_config, log_config, scrub_config, tiering_policy};
 pub(crate) use registration::of_image;
 use registration::peers;
 
@@ -161,8 +161,10 @@ impl Reconciler {
             match record {
                 Record::TopicDeleted { topic_id } => self.delete_topic(*topic_id),
                 // An upload must not cost a visit to the whole topic.
-                Record::ArchiveChanged { id, archive } if image.is_archived(id.topic_id) => {
-                    self.hosted.get(*id).inspect(|partition| partition.handle_archive(*archive));
+                Record::RemoteLogChanged { id, remote_log } if image.is_tiered(id.topic_id) => {
+                    self.hosted
+                        .get(*id)
+                        .inspect(|partition| partition.handle_remote_log(*remote_log));
                 }
                 _ => {}
             }
@@ -250,8 +252,8 @@ impl Reconciler {
                 | Record::VoterRetired { .. }
                 | Record::Security(_)
                 | Record::LineageSet(_)
-                | Record::ArchiveChanged { .. }
-                | Record::ArchiveRemoved { .. }
+                | Record::RemoteLogChanged { .. }
+                | Record::RemoteLogRemoved { .. }
                 | Record::BackupChanged(_)
                 | Record::BackupRemoved { .. }
                 | Record::RestorationChanged(_)
@@ -413,8 +415,9 @@ impl Reconciler {
                 partition: &registration,
                 peers: &peers,
             };
-            let archive = image.archive(id).copied().unwrap_or(Archive::NONE);
-            partition.handle_archive_policy(archive_policy(config).map(|policy| (policy, archive)));
+            let remote_log = image.remote_log(id).copied().unwrap_or(RemoteLog::NONE);
+            partition
+                .handle_tiering_policy(tiering_policy(config).map(|policy| (policy, remote_log)));
             partition.handle_metadata(
                 &metadata,
                 self.is_dispensable(state),

@@ -330,7 +330,7 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<proto::MendArchivesRequest>,
     ) -> Result<Response<proto::MendArchivesResponse>, Status> {
-        respond(self.broker.backups()?.mend_replicas(&*self.broker, request.into_inner()).await)
+        respond(self.broker.backups()?.repair_replicas(&*self.broker, request.into_inner()).await)
     }
 
     async fn share(

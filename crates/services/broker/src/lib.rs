@@ -10,7 +10,7 @@
 //! | administration | `configs`, `deletion`, `erasure`, `maintenance`, `storage_report` |
 //! | writes | `produce`, then `transactions`, then `append` |
 //! | the running broker | [`broker`], which holds all that is below |
-//! | background work | `tasks`, `replication`, `archiving`, `metadata_copy` |
+//! | background work | `tasks`, `replication`, `tiering`, `metadata_copy` |
 //! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission`, `producer_ids` |
 //! | observing | `metrics`, `log_events`, `health`, `compaction_report` |
 //! | partitions | `hosting` applies the metadata; `partition` is the critical section of one replica |
@@ -25,7 +25,7 @@
 //! | conditional appends | `partition::condition` |
 //! | driving `replication-core` | `partition::settle` |
 //! | fetching from leaders and followers | `partition::reading` |
-//! | the start of an archived log, restarts at the archive's end | `partition::archived` |
+//! | the start of a tiered log, restarts at the remote log's end | `partition::tiered` |
 //! | guards and markers | `partition::transactions` |
 //! | partitions that wait to be created | `hosting::backlog` |
 //! | the replication throttle | `replication::serving::throttle` |
@@ -34,7 +34,6 @@
 
 mod admission;
 mod append;
-mod archiving;
 mod backup;
 mod blocking;
 pub mod broker;
@@ -68,6 +67,7 @@ mod shutdown;
 mod start;
 mod storage_report;
 mod tasks;
+mod tiering;
 mod topic_metrics;
 mod trace;
 mod transactions;

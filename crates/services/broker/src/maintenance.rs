@@ -133,9 +133,9 @@ impl LocalReplicas {
         let (compaction, unscrubbed_bytes) =
             (compaction_report(partition, self.now), log.unscrubbed_bytes());
         // What a leader compacts lies in the bucket.
-        let archived = partition.archive_compaction().filter(|_| partition.is_leader());
-        let archived_bytes =
-            archived.map(|it| it.status.backlog).map(|it| it.clean_bytes + it.dirty_bytes);
+        let remote = partition.remote_compaction().filter(|_| partition.is_leader());
+        let remote_bytes =
+            remote.map(|it| it.status.backlog).map(|it| it.clean_bytes + it.dirty_bytes);
         let mut damage = self.repairs.report(partition);
         ReplicaStatus {
             topic: name.topic.to_string(),
@@ -143,7 +143,7 @@ impl LocalReplicas {
             node_id: self.node_id.0,
             error: None,
             broker_epoch: self.broker_epoch.0,
-            size_bytes: archived_bytes.unwrap_or_else(|| log.size_bytes()),
+            size_bytes: remote_bytes.unwrap_or_else(|| log.size_bytes()),
             compaction,
             unscrubbed_bytes,
             damage_left_out: truncate(&mut damage, ranges_max),

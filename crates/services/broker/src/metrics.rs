@@ -1,9 +1,9 @@
 //! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
-mod archives;
 mod maintenance;
 mod share;
 pub(crate) mod stall;
+mod tiered_storage;
 mod transactions;
 
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
@@ -19,9 +19,9 @@ use thalweg_types::ErrorCode;
 use crate::error::AppendError;
 use crate::partition::{Partition, Pending};
 use crate::topic_metrics::TopicMetrics;
-pub(crate) use archives::{ArchiveMetrics, Waiting};
 use maintenance::MaintenanceMetrics;
 use share::ShareMetrics;
+pub(crate) use tiered_storage::{TieringMetrics, Waiting};
 use transactions::TransactionMetrics;
 
 /// Cheap to clone: all clones count into the same cells.
@@ -44,7 +44,7 @@ pub struct Metrics {
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
     pub(crate) backlog_cache_bytes: Gauge,
-    pub(crate) archives: ArchiveMetrics,
+    pub(crate) tiered_storage: TieringMetrics,
     pub(crate) maintenance: MaintenanceMetrics,
     pub(crate) share: ShareMetrics,
     pub(crate) backups: thalweg_backup::Metrics,
@@ -88,7 +88,7 @@ impl Metrics {
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
             backlog_cache_bytes: Gauge::default(),
-            archives: ArchiveMetrics::default(),
+            tiered_storage: TieringMetrics::default(),
             maintenance: MaintenanceMetrics::default(),
             share: ShareMetrics::default(),
             backups: thalweg_backup::Metrics::default(),
@@ -104,7 +104,7 @@ impl Metrics {
             .register_collector(Box::new(metrics.share.clone()));
         registry
             .sub_registry_with_prefix("archive")
-            .register_collector(Box::new(metrics.archives.clone()));
+            .register_collector(Box::new(metrics.tiered_storage.clone()));
         registry
             .sub_registry_with_prefix("backup")
             .register_collector(Box::new(metrics.backups.clone()));

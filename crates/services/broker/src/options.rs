@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
-use thalweg_tiered_storage::Archives;
+use thalweg_tiered_storage::TieredStorage;
 use thalweg_types::IncarnationId;
 use tokio::sync::watch;
 
@@ -42,7 +42,7 @@ pub struct BrokerOptions {
     /// Time between two retention runs (`log.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
     /// `None` without a bucket.
-    pub archives: Option<Archives>,
+    pub tiered_storage: Option<TieredStorage>,
 }
 
 impl BrokerOptions {
@@ -82,7 +82,7 @@ impl BrokerOptions {
             return_timeout: Self::RETURN_TIMEOUT,
             replica_lag_time_max: Self::REPLICA_LAG_TIME_MAX,
             retention_check_interval: Self::RETENTION_CHECK_INTERVAL,
-            archives: None,
+            tiered_storage: None,
         }
     }
 }

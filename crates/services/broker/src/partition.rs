@@ -11,7 +11,6 @@
 //! [`thalweg_replication_core::Replica`] decides who leads, which replicas are in sync and what is committed, even if there is only one
 //! replica. It lives under the same lock, and [`settle`] executes its actions.
 
-mod archived;
 mod checked;
 mod condition;
 mod deleting;
@@ -22,6 +21,7 @@ mod leading;
 mod lines;
 mod reading;
 mod settle;
+mod tiered;
 mod transactions;
 mod trash;
 mod waiters;
@@ -45,8 +45,6 @@ use tokio::sync::{Notify, oneshot, watch};
 use crate::error::{AckError, AppendError, NotLeading};
 use crate::topic_metrics::TopicCounters;
 use crate::trace::{Stage, Timeline};
-use archived::Archived;
-pub(crate) use archived::{ArchiveCompaction, ArchivePolicy, ArchiveView, Chore};
 pub(crate) use checked::Checked;
 pub(crate) use condition::LogStanding;
 pub use condition::{Condition, CoordinatorCondition};
@@ -60,6 +58,8 @@ pub(crate) use leading::{NextPush, OutOfSyncReplica, OwnedPush};
 use lines::Lines;
 pub(crate) use lines::{LineBudget, TransactionalBatch};
 pub(crate) use reading::{View, holding_of};
+use tiered::Tiered;
+pub(crate) use tiered::{LeaderJob, RemoteCompaction, TieringPolicy, TieringView};
 pub(crate) use transactions::{LineStep, Offered, VerificationRequest};
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 
@@ -75,8 +75,8 @@ pub struct Partition {
     pub(crate) traffic: ArcSwap<TopicCounters>,
     /// Keeps the order of batches while one waits for the schema registry.
     pub(crate) schema_turn: tokio::sync::Mutex<()>,
-    /// Announces a new fact about the archive, and a replica that waits to restart at its end.
-    pub(crate) archive_changes: watch::Sender<()>,
+    /// Announces a new fact about the remote log, and a replica that waits to restart at its end.
+    pub(crate) remote_log_changes: watch::Sender<()>,
     this: Weak<Self>,
     /// Held while a follower's log is truncated and while metadata is applied, so that the role cannot change during a truncation. Taken
     /// before `inner`.
@@ -128,10 +128,10 @@ struct PartitionInner {
     to_leader: ToLeader,
     /// As a follower: the pending truncation, and the epoch in which it was ordered.
     cut: Option<(LeaderEpoch, Cut)>,
-    /// `None` if the topic has no archive.
-    archived: Option<Box<Archived>>,
-    /// A task looks after the archive, or is about to.
-    is_tended: bool,
+    /// `None` if the topic is not tiered.
+    tiered: Option<Box<Tiered>>,
+    /// A task looks after the remote log, or is about to.
+    has_tiering_task: bool,
 }
 
 /// An append that took place; its acknowledgement may still be on its way.
@@ -170,15 +170,15 @@ impl Partition {
             links: Vec::new(),
             to_leader: ToLeader::default(),
             cut: None,
-            archived: None,
-            is_tended: false,
+            tiered: None,
+            has_tiering_task: false,
         };
         let (rules, inner) = (ArcSwap::from_pointee(rules), Mutex::new(inner));
         let cutting = Mutex::default();
         Arc::new_cyclic(|this| Self {
             traffic: ArcSwap::new(hub.topics.of(&name.topic)),
             schema_turn: tokio::sync::Mutex::default(),
-            archive_changes: watch::Sender::default(),
+            remote_log_changes: watch::Sender::default(),
             name: ArcSwap::from_pointee(name),
             id,
             log,
@@ -233,7 +233,7 @@ impl Partition {
             {
                 self.rebuild(&mut entered.inner);
             }
-            if !entered.hold_for_archive(metadata) {
+            if !entered.hold_for_restart(metadata) {
                 entered.take_role(metadata);
             }
             // The leader's registration may be newer than this metadata, which must not weaken its durability.
@@ -391,8 +391,8 @@ impl Partition {
         let metadata = replication::Metadata { applied, partition: &nobody, peers: &[] };
         self.enter(|entered| {
             entered.take_role(&metadata);
-            entered.inner.archived = None;
-            self.archive_changes.send_replace(());
+            entered.inner.tiered = None;
+            self.remote_log_changes.send_replace(());
             entered.due.readers(&entered.inner.readers);
         });
     }

@@ -32,7 +32,7 @@ const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
 /// Long, because a letter that has timed out may still be committed, and its next try is then a second copy.
 const LETTER_TIME_MAX: Duration = Duration::from_secs(300);
 /// Each waits for `remote.fetch.max.wait.ms`.
-const ARCHIVE_READS_MAX: usize = 10;
+const REMOTE_READS_MAX: usize = 10;
 
 pub(crate) struct BrokerHost {
     /// Weak, because the broker owns its windows.
@@ -137,8 +137,8 @@ impl Host for BrokerHost {
             },
             replicas: Replicas::default(),
         };
-        // Nothing from an archive means "not yet". A dead letter would take it for a record that is gone.
-        for _ in 0..ARCHIVE_READS_MAX {
+        // Nothing from a remote log means "not yet". A dead letter would take it for a record that is gone.
+        for _ in 0..REMOTE_READS_MAX {
             let fetched = self.broker()?.fetch(&call).await.swap_remove(0).map_err(refused)?;
             if !fetched.batches.is_empty()
                 || from >= self.partition(at)?.log().offsets().log_start()
@@ -150,7 +150,7 @@ impl Host for BrokerHost {
                 });
             }
         }
-        Err(refused(FetchError::Archive("the bucket is too slow".to_owned())))
+        Err(refused(FetchError::RemoteLog("the bucket is too slow".to_owned())))
     }
 
     async fn await_records(&self, at: TopicIdPartition, end: Offset, isolation: IsolationLevel) {

@@ -209,7 +209,7 @@ fn hub(
     let me = Identity { node, broker_epoch, dir_id: meta.dir_id };
     let lease = Lease::new(options.session_timeout, options.return_timeout);
     let (trace, topics) = (Arc::clone(&events.trace), metrics.topics.clone());
-    PartitionHub::new(me, timing, lease, clock, trace, topics, options.archives.clone())
+    PartitionHub::new(me, timing, lease, clock, trace, topics, options.tiered_storage.clone())
 }
 
 /// Writes the identity to an empty disk, and compares it on any other.

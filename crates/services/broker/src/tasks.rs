@@ -21,7 +21,6 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 use crate::admission::Admission;
-use crate::archiving::{self, Archiving};
 use crate::blocking::spawn_blocking;
 use crate::health::{Pings, resign_when_replaced};
 use crate::hosting::{Hosted, Reconciler};
@@ -31,6 +30,7 @@ use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::PartitionHub;
 use crate::replication::{self, Repairs};
+use crate::tiering::{self, Tiering};
 use abandoned_transactions::abort_abandoned;
 pub(crate) use backups::BackupTask;
 pub use voters::remembered_voters;
@@ -181,7 +181,7 @@ impl Tasks {
         let holding = session_stream::hold_session(session.clone(), registered);
         running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
         running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
-        let tending = archiving::tend_all(Archiving {
+        let tiering = tiering::run_tasks(Tiering {
             hub: Arc::clone(&session.hub),
             feed: session.feed.clone(),
             clock: Arc::clone(clock),
@@ -189,10 +189,10 @@ impl Tasks {
             disk_low: disk_low(),
             retention_interval: options.retention_check_interval,
             random: u128::from_be_bytes(*options.incarnation.0.as_bytes()) as u64,
-            metrics: metrics.archives.clone(),
+            metrics: metrics.tiered_storage.clone(),
         });
-        let proposing = archiving::propose(Arc::clone(&session.hub), session.controller.clone());
-        running.extend([tokio::spawn(tending), tokio::spawn(proposing)]);
+        let proposing = tiering::propose(Arc::clone(&session.hub), session.controller.clone());
+        running.extend([tokio::spawn(tiering), tokio::spawn(proposing)]);
         running.push(tokio::spawn(Arc::clone(&repairs).run()));
         running.push(tokio::spawn(Arc::clone(&session.events.trace).log_forever()));
         Self { reconciled, repairs, running: Mutex::new(running) }

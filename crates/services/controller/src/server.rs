@@ -1,6 +1,5 @@
 //! The controller's gRPC service. Each method decodes its request, asks for a decision and encodes the response.
 
-mod archives;
 mod features;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -9,6 +8,7 @@ mod peers;
 mod quorum;
 mod recovery;
 mod refused_topics;
+mod remote_logs;
 mod replicas;
 mod roll_call;
 mod security;
@@ -572,21 +572,21 @@ impl Controller for Server {
         request: Request<proto::ChangeArchivesRequest>,
     ) -> Result<Response<proto::ChangeArchivesResponse>, Status> {
         let sender = sender_of(&request);
-        archives::change_archives(self, sender, request.into_inner()).await.map(Response::new)
+        remote_logs::change_remote_logs(self, sender, request.into_inner()).await.map(Response::new)
     }
 
     async fn change_backups(
         &self,
         request: Request<proto::ChangeBackupsRequest>,
     ) -> Result<Response<proto::ChangeBackupsResponse>, Status> {
-        archives::change_backups(self, request.into_inner()).await.map(Response::new)
+        remote_logs::change_backups(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn restore(
         &self,
         request: Request<proto::RestoreRequest>,
     ) -> Result<Response<proto::RestoreResponse>, Status> {
-        archives::restore(self, request.into_inner()).await.map(Response::new)
+        remote_logs::restore(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn describe_quorum(

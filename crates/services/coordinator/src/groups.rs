@@ -265,7 +265,7 @@ impl Topics for ImageTopics<'_> {
     }
 
     fn renamed(&self) -> Option<&core::Renamed> {
-        self.image.has_archives().then(|| self.image.renamed_topics())
+        self.image.has_tiered_storage().then(|| self.image.renamed_topics())
     }
 
     fn aliased(&self, name: &TopicName) -> Option<TopicId> {

@@ -1,6 +1,5 @@
 //! The table of targets, and what several of them need.
 
-mod archives;
 mod files;
 mod filters;
 mod frames;
@@ -14,6 +13,7 @@ mod raft;
 mod records;
 mod schemas;
 mod settings;
+mod tiered_storage;
 
 use crate::{Seeds, Target};
 
@@ -75,7 +75,11 @@ pub const TARGETS: &[Target] = &[
     // Calls instead of bytes.
     Target { name: "log_calls", run: log::calls, seeds: log::seeds },
     // Footers, manifests and pages in a bucket.
-    Target { name: "archive_object", run: archives::object, seeds: archives::object_seeds },
+    Target {
+        name: "archive_object",
+        run: tiered_storage::object,
+        seeds: tiered_storage::object_seeds,
+    },
     // The quorum.
     Target { name: "raft_record", run: raft::record, seeds: raft::record_seeds },
     Target { name: "raft_log", run: raft::log_file, seeds: raft::log_file_seeds },

@@ -21,7 +21,7 @@ use thalweg_routes::{RoutedBrokers, RoutedCoordinators, RoutedOptions, RoutedVer
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_storage::{LogDir, OpenError};
 use thalweg_telemetry::Registry;
-use thalweg_tiered_storage::Archives;
+use thalweg_tiered_storage::TieredStorage;
 use thalweg_types::{IncarnationId, NodeId, Uuid};
 use tokio::time::sleep;
 
@@ -44,7 +44,7 @@ pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(600);
 const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// Less than a run writes, so that objects are read again.
-const ARCHIVE_CACHE_BYTES: usize = 64 << 10;
+const REMOTE_CACHE_BYTES: usize = 64 << 10;
 
 /// How long after its end a process is started again.
 pub(crate) const RESTART_WAIT: Duration = Duration::from_millis(500);
@@ -151,9 +151,9 @@ async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Re
     let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
     let peers =
         bucket.is_some().then(|| RoutedBrokers::new(feed.clone(), RoutedOptions::default()));
-    let archives = bucket.map(|bucket| Archives::new(bucket, ARCHIVE_CACHE_BYTES));
+    let tiered_storage = bucket.map(|bucket| TieredStorage::new(bucket, REMOTE_CACHE_BYTES));
     let started = Broker::start(Parts {
-        options: BrokerOptions { archives, ..options(name) },
+        options: BrokerOptions { tiered_storage, ..options(name) },
         log_dir: Arc::clone(&disk.dir),
         events: Arc::clone(&events),
         feed,

@@ -47,8 +47,8 @@ fn client(number: u32) -> String {
 pub struct Variant {
     /// A broker is restored from a copy. Then no bits flip, which the copy would bring back.
     pub restores: bool,
-    /// The clients' topics have archives, and backups and sweeps follow each other.
-    pub archives: bool,
+    /// The clients' topics have remote logs, and backups and garbage collections follow each other.
+    pub tiered_storage: bool,
     /// The only fault of the run.
     pub lasting: Option<LastingFault>,
 }
@@ -72,7 +72,7 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>, variant: Variant) -> Report {
     let record = Record::new(seen.trace.clone());
     let offsets = groups::History::default();
     let mut sim = simulation(seed);
-    let (bucket, outages) = variant.archives.then(|| Outages::new(seed)).unzip();
+    let (bucket, outages) = variant.tiered_storage.then(|| Outages::new(seed)).unzip();
     let machines = add_machines(&mut sim, seed, bucket.as_ref(), &seen);
     for number in 1..=CLIENTS {
         sim.client(client(number), work(number, variant, record.clone(), offsets.clone()));
@@ -255,7 +255,9 @@ fn drive(
                 if let Some(image) = newest.filter(|_| unsettled.is_none()) {
                     return match seen.sum_of("missing_objects") {
                         0 => replicas::compare(image, &seen.logs),
-                        count => Err(format!("O6: the last sweep misses {count} objects")),
+                        count => {
+                            Err(format!("O6: the last garbage collection misses {count} objects"))
+                        }
                     };
                 }
             }

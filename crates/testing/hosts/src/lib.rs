@@ -6,7 +6,7 @@
 //!
 //! [`run_cluster`] has three controllers, three brokers and two coordinators. Its clients produce and fetch over gRPC and the Kafka protocol
 //! (`traffic`) and take part in groups (`groups`). Brokers compact one of their topics (`table`) and the offsets topic, and repair
-//! flipped bits (`rot`), or one of them is restored from a copy (`restore`). The topics may have archives in a bucket that fails (`outages`).
+//! flipped bits (`rot`), or one of them is restored from a copy (`restore`). The topics may have remote logs in a bucket that fails (`outages`).
 //! [`run_quorum`] has the controllers alone, with a node and a client that creates topics.
 //!
 //! The same seed is the same run, in a process of its own: libraries draw chance from the operating system, and count through a process's

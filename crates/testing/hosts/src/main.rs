@@ -28,9 +28,9 @@ struct Arguments {
     /// A broker's disk is copied, and put back later.
     #[arg(long, conflicts_with = "quorum")]
     restore: bool,
-    /// The topics have archives, and keep nothing on the disks that is uploaded.
+    /// The topics are tiered, and keep nothing on the disks that is uploaded.
     #[arg(long, conflicts_with = "quorum")]
-    archive: bool,
+    tiered: bool,
     /// One fault that lasts, in place of the random ones.
     #[arg(long, conflicts_with_all = ["quorum", "restore"])]
     lasting: Option<LastingFault>,
@@ -40,9 +40,9 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    let Arguments { seed, quorum, bug, restore, archive, lasting, trace } = Arguments::parse();
+    let Arguments { seed, quorum, bug, restore, tiered, lasting, trace } = Arguments::parse();
     CHANCE.store(seed, Ordering::Relaxed);
-    let variant = Variant { restores: restore, archives: archive, lasting };
+    let variant = Variant { restores: restore, tiered_storage: tiered, lasting };
     let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug, variant) };
     if trace {
         report.trace.iter().for_each(|line| println!("{line}"));

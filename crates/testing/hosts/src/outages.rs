@@ -1,4 +1,4 @@
-//! The bucket of a run with archives. It is slow, and now and then it hangs, refuses, loses answers or flips bits.
+//! The bucket of a run with remote logs. It is slow, and now and then it hangs, refuses, loses answers or flips bits.
 
 use std::time::Duration;
 

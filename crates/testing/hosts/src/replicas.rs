@@ -25,7 +25,7 @@ pub(crate) struct Compared {
     pub(crate) removed_commits: i64,
     /// Replicas that lack tombstones.
     pub(crate) erasing: u64,
-    /// Offsets that are compacted in archives.
+    /// Offsets that are compacted in remote logs.
     pub(crate) cleaned_in_bucket: i64,
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn ends(logs: &Logs) -> String {
 }
 
 /// The first partition that is not as it should be when nobody writes any more: led, every replica in sync and at the same end,
-/// and its archive too.
+/// and its remote log too.
 pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
     let dirs = dirs(logs);
     for (name, id, partition) in partitions(image) {
@@ -81,9 +81,9 @@ pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
         if !is_settled {
             return Some(format!("{name}: {positions:?}"));
         }
-        let archived = image.archive(id).map(|archive| archive.end);
-        if image.is_archived(id.topic_id) && archived != positions[0].map(|(end, _)| end) {
-            return Some(format!("{name}: {positions:?}, archived to {archived:?}"));
+        let remote_end = image.remote_log(id).map(|remote_log| remote_log.end);
+        if image.is_tiered(id.topic_id) && remote_end != positions[0].map(|(end, _)| end) {
+            return Some(format!("{name}: {positions:?}, uploaded to {remote_end:?}"));
         }
     }
     None
@@ -92,17 +92,18 @@ pub(crate) fn unsettled(image: &Image, logs: &Logs) -> Option<String> {
 /// I2: below the high watermark all replicas have the same bytes, or the same [`Summary`] if they are compacted.
 pub(crate) fn compare(image: &Image, logs: &Logs) -> Result<Compared, String> {
     let dirs = dirs(logs);
-    let cleaned_in_bucket = image.archives().map(|(_, archive)| archive.cleaned_end.0.max(0)).sum();
+    let cleaned_in_bucket =
+        image.remote_logs().map(|(_, remote_log)| remote_log.cleaned_end.0.max(0)).sum();
     let mut compared = Compared { cleaned_in_bucket, ..Compared::default() };
     for (name, id, partition) in partitions(image) {
         let replicas = partition.replicas.iter();
         let logs: Vec<_> = replicas.filter_map(|node| dirs.get(node)?.log(&id)).collect();
         let Some((first, others)) = logs.split_first() else { continue };
-        // Each replica drops by itself what is archived, so the readers judge those records.
+        // Each replica drops its uploaded records by itself, so the readers judge those records.
         let starts = logs.iter().map(|log| log.offsets().log_start());
-        let is_archived = image.is_archived(id.topic_id);
-        let from = starts.max().filter(|_| is_archived).unwrap_or(Offset::ZERO);
-        if first.config().cleanup_policy.compact && !is_archived {
+        let is_tiered = image.is_tiered(id.topic_id);
+        let from = starts.max().filter(|_| is_tiered).unwrap_or(Offset::ZERO);
+        if first.config().cleanup_policy.compact && !is_tiered {
             compare_compacted(&name, &logs, &mut compared)?;
             continue;
         }

@@ -24,7 +24,7 @@ const COMPACTED_CONFIGS: &[(&str, &str)] = &[
     ("min.cleanable.dirty.ratio", "0.1"),
 ];
 
-const ARCHIVED_CONFIGS: &[(&str, &str)] = &[("remote.storage.enable", "true")];
+const TIERED_CONFIGS: &[(&str, &str)] = &[("remote.storage.enable", "true")];
 /// A compacted topic drops what is compacted instead.
 const COLD_CONFIGS: &[(&str, &str)] = &[("local.retention.bytes", "0")];
 
@@ -80,14 +80,14 @@ impl Topic {
     }
 
     /// A run that restores a broker has no lone replicas, which would lose records.
-    fn wanted(&self, Variant { restores, archives, .. }: Variant) -> proto::NewTopic {
-        let (replicas_min, is_archived) =
-            (if restores { 3 } else { 1 }, archives && self.name != OFFSETS.name);
+    fn wanted(&self, Variant { restores, tiered_storage, .. }: Variant) -> proto::NewTopic {
+        let (replicas_min, is_tiered) =
+            (if restores { 3 } else { 1 }, tiered_storage && self.name != OFFSETS.name);
         let groups = [
             (true, CONFIGS),
             (self.is_compacted(), COMPACTED_CONFIGS),
-            (is_archived, ARCHIVED_CONFIGS),
-            (is_archived && !self.is_compacted(), COLD_CONFIGS),
+            (is_tiered, TIERED_CONFIGS),
+            (is_tiered && !self.is_compacted(), COLD_CONFIGS),
         ];
         let configs = groups.into_iter().filter(|(applies, _)| *applies).flat_map(|(_, all)| all);
         let entry = |&(name, value): &(&str, &str)| proto::ConfigEntry {

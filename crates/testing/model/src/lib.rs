@@ -18,9 +18,8 @@
 //! Left out, because the simulator has it: several partitions, retention, producers, controllers that come and go, damage
 //! that is found by a process that has long been running. Flushing takes a whole log at a time, and a follower's streams are told of a crash at once.
 //!
-//! [`transactions`] is a second model, of one producer, its coordinators and two partitions. [`archives`] has two more, of what is kept in a bucket.
+//! [`transactions`] is a second model, of one producer, its coordinators and two partitions. [`tiered_storage`] has two more, of what is kept in a bucket.
 
-pub mod archives;
 mod broker;
 mod controller;
 mod explore;
@@ -31,6 +30,7 @@ mod protocol;
 mod scope;
 mod shared;
 mod state;
+pub mod tiered_storage;
 pub mod transactions;
 
 pub use explore::{Explored, explore};

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use clap::Parser;
 use thalweg_invariants::Mutant;
-use thalweg_model::{Explored, QUICK, THOROUGH, archives, explore, transactions};
+use thalweg_model::{Explored, QUICK, THOROUGH, explore, tiered_storage, transactions};
 
-/// Goes through every state that replication, transactions or archives can reach within bounds.
+/// Goes through every state that replication, transactions or remote logs can reach within bounds.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// One scope, or several with `*` at the end: 'txn*'. All of them without a name.
@@ -35,9 +35,9 @@ fn main() -> ExitCode {
     let partitions: Vec<_> = QUICK.iter().chain(THOROUGH).filter(|it| is_wanted(it.name)).collect();
     let all = transactions::QUICK.iter().chain(transactions::THOROUGH);
     let transactional: Vec<_> = all.filter(|it| is_wanted(it.name)).collect();
-    let all = archives::QUICK.iter().chain(archives::THOROUGH);
-    let archived: Vec<_> = all.filter(|it| is_wanted(it.name)).collect();
-    if partitions.len() + transactional.len() + archived.len() == 0 || bug == Some(None) {
+    let all = tiered_storage::QUICK.iter().chain(tiered_storage::THOROUGH);
+    let tiered: Vec<_> = all.filter(|it| is_wanted(it.name)).collect();
+    if partitions.len() + transactional.len() + tiered.len() == 0 || bug == Some(None) {
         println!("there is no such scope or no such bug");
         return ExitCode::from(2);
     }
@@ -49,8 +49,8 @@ fn main() -> ExitCode {
     for scope in transactional {
         all_sound &= is_sound(scope.name, || transactions::explore(*scope, bug, steps_max));
     }
-    for scope in archived {
-        all_sound &= is_sound(scope.name, || archives::explore(*scope, bug, steps_max));
+    for scope in tiered {
+        all_sound &= is_sound(scope.name, || tiered_storage::explore(*scope, bug, steps_max));
     }
     if all_sound { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

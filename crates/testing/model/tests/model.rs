@@ -6,7 +6,7 @@ use std::panic;
 use std::sync::Once;
 
 use thalweg_invariants::Mutant;
-use thalweg_model::archives::{self, Bounds, BucketBounds, ReplicaBounds, Trust};
+use thalweg_model::tiered_storage::{self, Bounds, BucketBounds, ReplicaBounds, Trust};
 use thalweg_model::{QUICK, explore, named, transactions};
 
 /// Far beyond any of the scopes gone through here.
@@ -46,15 +46,15 @@ const TRANSACTION_BUGS: &[(Mutant, &str, &str)] = &[
     (Mutant::M39, "txn-election", "T4"),
 ];
 
-/// The same for archives.
-const ARCHIVE_BUGS: &[(Mutant, &str, &str)] = &[
-    (Mutant::M70, "archive-zombie", "O6"),
-    (Mutant::M71, "archive-transaction", "O3"),
-    (Mutant::M72, "archive-wrong-bucket", "O4"),
-    (Mutant::M73, "archive-deletion", "O6"),
-    (Mutant::M74, "archive-hold", "O7"),
-    (Mutant::M75, "archive-unclean", "O5"),
-    (Mutant::M76, "archive-transaction", "X6"),
+/// The same for remote logs.
+const TIERED_STORAGE_BUGS: &[(Mutant, &str, &str)] = &[
+    (Mutant::M70, "tiered-zombie", "O6"),
+    (Mutant::M71, "tiered-transaction", "O3"),
+    (Mutant::M72, "tiered-wrong-bucket", "O4"),
+    (Mutant::M73, "tiered-deletion", "O6"),
+    (Mutant::M74, "tiered-hold", "O7"),
+    (Mutant::M75, "tiered-unclean", "O5"),
+    (Mutant::M76, "tiered-transaction", "X6"),
 ];
 
 #[test]
@@ -122,19 +122,19 @@ fn a_late_message_of_the_first_protocol_acts_on_the_next_transaction() {
 }
 
 #[test]
-fn no_order_of_steps_breaks_an_archive() {
-    for scope in archives::QUICK {
-        let found = archives::explore(*scope, None, STEPS_MAX);
+fn no_order_of_steps_breaks_a_remote_log() {
+    for scope in tiered_storage::QUICK {
+        let found = tiered_storage::explore(*scope, None, STEPS_MAX);
         println!("{}: {found}", scope.name);
         assert!(found.is_sound(), "{}: {found}, not {:?}", scope.name, found.missed);
     }
 }
 
 #[test]
-fn planted_bugs_of_archives_are_found() {
-    for (bug, name, invariant) in ARCHIVE_BUGS {
-        let scope = archives::named(name).expect("a scope");
-        let found = archives::explore(*scope, Some(*bug), STEPS_MAX);
+fn planted_bugs_of_tiered_storage_are_found() {
+    for (bug, name, invariant) in TIERED_STORAGE_BUGS {
+        let scope = tiered_storage::named(name).expect("a scope");
+        let found = tiered_storage::explore(*scope, Some(*bug), STEPS_MAX);
         println!("{} in {name}: {found}", bug.name());
         assert!(found.broken.contains_key(invariant), "{}: {found}", bug.name());
     }
@@ -143,25 +143,27 @@ fn planted_bugs_of_archives_are_found() {
 /// A late put can leave a backup in the bucket after a sweep has deleted its objects. Only the floor excludes all of them.
 #[test]
 fn a_restore_cannot_trust_every_backup_that_it_finds() {
-    let scope = archives::named("archive-hold").expect("a scope");
+    let scope = tiered_storage::named("tiered-hold").expect("a scope");
     let Bounds::Bucket(bounds) = scope.bounds else { panic!("not a scope of the bucket") };
     for (trust, repeated_puts, broken) in
         [(Trust::Any, 0, &["O7"][..]), (Trust::Listed, 0, &[]), (Trust::Listed, 1, &["O7"])]
     {
         let bounds = Bounds::Bucket(BucketBounds { restore: Some(trust), repeated_puts, ..bounds });
-        let found = archives::explore(archives::Scope { bounds, ..*scope }, None, STEPS_MAX);
+        let found =
+            tiered_storage::explore(tiered_storage::Scope { bounds, ..*scope }, None, STEPS_MAX);
         println!("{trust:?}, {repeated_puts} repeated: {found}");
         assert!(found.is_complete && found.broken.keys().eq(broken), "{trust:?}: {found}");
     }
 }
 
-/// It would drop the record by which O5 tells its history from the archive's.
+/// It would drop the record by which O5 tells its history from the remote log's.
 #[test]
 fn a_follower_must_not_drop_records_before_its_handshake() {
-    let scope = archives::named("archive-unclean").expect("a scope");
+    let scope = tiered_storage::named("tiered-unclean").expect("a scope");
     let Bounds::Replicas(bounds) = scope.bounds else { panic!("not a scope of replicas") };
     let bounds = Bounds::Replicas(ReplicaBounds { drops_before_handshake: true, ..bounds });
-    let found = archives::explore(archives::Scope { bounds, ..*scope }, None, STEPS_MAX);
+    let found =
+        tiered_storage::explore(tiered_storage::Scope { bounds, ..*scope }, None, STEPS_MAX);
     println!("{found}");
     assert!(found.broken.contains_key("O5"), "{found}");
 }

@@ -35,8 +35,8 @@ macro_rules! catalogue {
                 (Self::M50..=Self::M69).contains(&self)
             }
 
-            /// Whether it is a bug of archives and backups, which have a model and a simulated operator of their own.
-            pub fn is_of_archives(self) -> bool {
+            /// Whether it is a bug of tiered storage and backups, which have a model and a simulated operator of their own.
+            pub fn is_of_tiered_storage(self) -> bool {
                 (Self::M70..=Self::M87).contains(&self)
             }
 
@@ -127,14 +127,14 @@ catalogue! {
     M67 "A new leader does not resume dying records.",
     M68 "An aborted record is granted under read_committed.",
     M69 "The frontier stays beyond a truncated log.",
-    M70 "The leader of an old epoch changes an archive.",
+    M70 "The leader of an old epoch changes a remote log.",
     M71 "An upload passes the last stable offset.",
     M72 "A replica drops records without having read the manifest.",
-    M73 "A sweep deletes names that the leader may still commit.",
-    M74 "A sweep ignores a hold.",
-    M75 "A replica leads although its log is not the archive's history.",
-    M76 "A log that restarts at an archive's end keeps its open transactions.",
-    M77 "A replica reads its own log below the archive's cleaned end.",
+    M73 "Garbage collection deletes names that the leader may still commit.",
+    M74 "Garbage collection ignores a hold.",
+    M75 "A replica leads although its log is not the remote log's history.",
+    M76 "A log that restarts at a remote log's end keeps its open transactions.",
+    M77 "A replica reads its own log below the remote log's cleaned end.",
     M78 "A backup reads the groups' offsets after the high watermarks.",
     M79 "Releasing a cluster's own hold deletes the other copy's backups without asking.",
     M80 "A second restore is accepted, and passes over the topics that the first one brought.",

@@ -7,7 +7,6 @@
 //! `-1` ("none" in the Kafka protocol) is a named constant, never a bare literal; conversions to raw integers are explicit.
 
 pub mod access;
-mod archive;
 mod caller;
 pub mod coordination;
 mod coordinator_key;
@@ -21,13 +20,13 @@ mod modes;
 mod name;
 mod offset;
 mod producer;
+mod remote_log;
 mod share_start;
 mod time;
 mod topic;
 mod transaction;
 mod uuid;
 
-pub use archive::{Archive, Backup, BackupName, BackupStage, ForeignName, ObjectId, ObjectName};
 pub use caller::{Caller, Identity, Proof};
 pub use coordinator_key::{CoordinatorKey, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use credential::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism};
@@ -42,6 +41,9 @@ pub use id::{ClusterId, DirId, IncarnationId, NodeId};
 pub use modes::{Acks, CompressionType, Durability, IsolationLevel, TimestampType, UnknownMode};
 pub use offset::{LogIndex, Offset};
 pub use producer::{ProducerEpoch, ProducerId, Sequence};
+pub use remote_log::{
+    Backup, BackupName, BackupStage, ForeignName, ObjectId, ObjectName, RemoteLog,
+};
 pub use share_start::ShareStart;
 pub use time::{Moment, Timestamp};
 pub use topic::{

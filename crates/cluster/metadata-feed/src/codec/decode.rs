@@ -10,7 +10,7 @@ use thalweg_types::{
     LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
 };
 
-use super::{DecodeError, archives, lineage_from_proto, security, uuid_from_proto};
+use super::{DecodeError, lineage_from_proto, remote_logs, security, uuid_from_proto};
 
 pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     let fact = record.fact.ok_or(DecodeError::Missing { field: "fact" })?;
@@ -74,14 +74,16 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         Fact::Security(fact) => Record::Security(security::fact_from_proto(fact)?),
         Fact::LineageSet(fact) => Record::LineageSet(lineage_from_proto(&fact)?),
         Fact::ArchiveChanged(fact) => {
-            let (id, archive) = archives::archive_from_proto(&fact)?;
-            Record::ArchiveChanged { id, archive }
+            let (id, remote_log) = remote_logs::remote_log_from_proto(&fact)?;
+            Record::RemoteLogChanged { id, remote_log }
         }
-        Fact::ArchiveRemoved(id) => Record::ArchiveRemoved { id: archives::id_from_proto(&id)? },
-        Fact::BackupChanged(fact) => Record::BackupChanged(archives::backup_from_proto(&fact)?),
+        Fact::ArchiveRemoved(id) => {
+            Record::RemoteLogRemoved { id: remote_logs::id_from_proto(&id)? }
+        }
+        Fact::BackupChanged(fact) => Record::BackupChanged(remote_logs::backup_from_proto(&fact)?),
         Fact::BackupRemoved(number) => Record::BackupRemoved { number },
         Fact::RestorationChanged(fact) => {
-            Record::RestorationChanged(archives::restoration_from_proto(&fact)?)
+            Record::RestorationChanged(remote_logs::restoration_from_proto(&fact)?)
         }
         Fact::VoterRetired(fact) => Record::VoterRetired { voter_id: fact.voter_id },
         Fact::FeatureSet(fact) => {

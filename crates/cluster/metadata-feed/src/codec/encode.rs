@@ -7,7 +7,7 @@ use thalweg_metadata_core::{
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{Durability, NodeId};
 
-use super::{archives, lineage_to_proto, security, uuid_to_proto};
+use super::{lineage_to_proto, remote_logs, security, uuid_to_proto};
 
 pub fn record_to_proto(record: &Record) -> proto::Record {
     let fact = match record {
@@ -90,14 +90,14 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
         }),
         Record::Security(fact) => Fact::Security(security::fact_to_proto(fact)),
         Record::LineageSet(lineage) => Fact::LineageSet(lineage_to_proto(lineage)),
-        Record::ArchiveChanged { id, archive } => {
-            Fact::ArchiveChanged(archives::archive_to_proto(*id, archive))
+        Record::RemoteLogChanged { id, remote_log } => {
+            Fact::ArchiveChanged(remote_logs::remote_log_to_proto(*id, remote_log))
         }
-        Record::ArchiveRemoved { id } => Fact::ArchiveRemoved(archives::id_to_proto(*id)),
-        Record::BackupChanged(backup) => Fact::BackupChanged(archives::backup_to_proto(backup)),
+        Record::RemoteLogRemoved { id } => Fact::ArchiveRemoved(remote_logs::id_to_proto(*id)),
+        Record::BackupChanged(backup) => Fact::BackupChanged(remote_logs::backup_to_proto(backup)),
         Record::BackupRemoved { number } => Fact::BackupRemoved(*number),
         Record::RestorationChanged(it) => {
-            Fact::RestorationChanged(archives::restoration_to_proto(it))
+            Fact::RestorationChanged(remote_logs::restoration_to_proto(it))
         }
         Record::VoterRetired { voter_id } => {
             Fact::VoterRetired(proto::VoterRetired { voter_id: *voter_id })

@@ -5,9 +5,9 @@ use thalweg_metadata_core::{
     Registration, Restoration, Seen, SupportedFeatures, Tenure,
 };
 use thalweg_types::{
-    Archive, Backup, BackupName, BackupStage, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId,
-    Durability, IncarnationId, LeaderEpoch, LogIndex, NodeId, ObjectId, ObjectName, Offset,
-    PartitionEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TopicIdPartition, TopicName,
+    Backup, BackupName, BackupStage, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, Durability,
+    IncarnationId, LeaderEpoch, LogIndex, NodeId, ObjectId, ObjectName, Offset, PartitionEpoch,
+    PartitionIndex, ProducerId, RemoteLog, Timestamp, TopicId, TopicIdPartition, TopicName,
 };
 
 use super::*;
@@ -69,7 +69,7 @@ fn one_of_each() -> Vec<Record> {
     };
     let (id, cluster) =
         (TopicIdPartition { topic_id, partition: PartitionIndex(2) }, ClusterId(uuid(8)));
-    let archive = Archive {
+    let remote_log = RemoteLog {
         revision: 1,
         start: Offset(2),
         end: Offset(3),
@@ -126,9 +126,9 @@ fn one_of_each() -> Vec<Record> {
             value: String::new(),
         },
         Record::ConfigRemoved { resource: ConfigResource::Broker(NodeId(0)), name },
-        Record::ArchiveChanged { id, archive: Archive::NONE },
-        Record::ArchiveChanged { id, archive },
-        Record::ArchiveRemoved { id },
+        Record::RemoteLogChanged { id, remote_log: RemoteLog::NONE },
+        Record::RemoteLogChanged { id, remote_log },
+        Record::RemoteLogRemoved { id },
         backup(BackupStage::Begun),
         backup(BackupStage::Uploading),
         backup(BackupStage::Stored { at: Timestamp(0), is_complete: true }),

@@ -61,8 +61,8 @@ fn offset_query(request: &proto::FindOffsetRequest) -> Result<OffsetQuery, Error
         Ok(proto::OffsetPlace::Latest) => Ok(OffsetQuery::Latest),
         Ok(proto::OffsetPlace::MaxTimestamp) => Ok(OffsetQuery::MaxTimestamp),
         Ok(proto::OffsetPlace::EarliestLocal) => Ok(OffsetQuery::EarliestLocal),
-        Ok(proto::OffsetPlace::LatestArchived) => Ok(OffsetQuery::LatestArchived),
-        Ok(proto::OffsetPlace::EarliestUnarchived) => Ok(OffsetQuery::EarliestUnarchived),
+        Ok(proto::OffsetPlace::LatestArchived) => Ok(OffsetQuery::LatestTiered),
+        Ok(proto::OffsetPlace::EarliestUnarchived) => Ok(OffsetQuery::EarliestPendingUpload),
         Ok(proto::OffsetPlace::Timestamp) if request.timestamp_ms >= 0 => {
             Ok(OffsetQuery::Timestamp(Timestamp(request.timestamp_ms)))
         }
@@ -82,8 +82,10 @@ fn offset_place(query: OffsetQuery) -> (proto::OffsetPlace, Timestamp) {
         OffsetQuery::Latest => (proto::OffsetPlace::Latest, Timestamp(0)),
         OffsetQuery::MaxTimestamp => (proto::OffsetPlace::MaxTimestamp, Timestamp(0)),
         OffsetQuery::EarliestLocal => (proto::OffsetPlace::EarliestLocal, Timestamp(0)),
-        OffsetQuery::LatestArchived => (proto::OffsetPlace::LatestArchived, Timestamp(0)),
-        OffsetQuery::EarliestUnarchived => (proto::OffsetPlace::EarliestUnarchived, Timestamp(0)),
+        OffsetQuery::LatestTiered => (proto::OffsetPlace::LatestArchived, Timestamp(0)),
+        OffsetQuery::EarliestPendingUpload => {
+            (proto::OffsetPlace::EarliestUnarchived, Timestamp(0))
+        }
         OffsetQuery::Timestamp(timestamp) => (proto::OffsetPlace::Timestamp, timestamp),
     }
 }

@@ -115,7 +115,7 @@ pub fn plan(log: &PartitionLog, occasion: &Occasion) -> Result<Plan, Wait> {
     plan_for(&log.config().compaction, &backlog, &cleanable, occasion)
 }
 
-/// The next round of any sequence of batches, such as an archive.
+/// The next round of any sequence of batches, such as a remote log.
 pub fn plan_for(
     config: &CompactionConfig,
     backlog: &Backlog,

@@ -28,7 +28,7 @@ pub struct BrokerConfig {
     /// `remote.log.manager.fetch.max.bytes.per.second`.
     pub download_rate: u64,
     /// `remote.fetch.max.wait.ms`.
-    pub archive_wait_ms: u64,
+    pub remote_fetch_wait_ms: u64,
 }
 
 /// The configs of a broker's cleaner and scrubber.
@@ -85,7 +85,7 @@ impl BrokerConfig {
             trace_slow_ms: u64::try_from(values.number("thalweg.trace.slow.ms")).ok(),
             upload_rate: rate("remote.log.manager.copy.max.bytes.per.second"),
             download_rate: rate("remote.log.manager.fetch.max.bytes.per.second"),
-            archive_wait_ms: rate("remote.fetch.max.wait.ms"),
+            remote_fetch_wait_ms: rate("remote.fetch.max.wait.ms"),
         }
     }
 }

@@ -84,7 +84,7 @@ pub enum InvalidConfig {
     #[error("config {name} is not supported: {reason}")]
     Unsupported { name: String, reason: &'static str },
     #[error("config remote.storage.enable is refused: {0}")]
-    Archive(String),
+    TieredStorage(String),
     #[error("invalid value {value:?} for config {name}: {allowed}")]
     Value { name: &'static str, value: String, allowed: String },
     #[error("config {name} is not a list and does not support append or subtract")]

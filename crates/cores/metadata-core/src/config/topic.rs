@@ -4,14 +4,14 @@ use thalweg_types::{CompressionType, Durability, NodeId, TimestampType, TopicId}
 
 use super::definition::{Definition, list};
 use super::describe::Resolver;
-use super::{ArchiveConfig, StaticConfigs, broker_config, topic_config};
+use super::{StaticConfigs, TieringConfig, broker_config, topic_config};
 use crate::image::Image;
 
 /// What a topic's configs amount to, topic overrides and defaults taken together. "Unlimited", which Kafka writes as -1, is `None`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
     /// `None` without `remote.storage.enable`.
-    pub archive: Option<ArchiveConfig>,
+    pub remote_log: Option<TieringConfig>,
     /// `cleanup.policy` contains `delete`.
     pub cleanup_delete: bool,
     /// `cleanup.policy` contains `compact`.
@@ -61,7 +61,7 @@ impl TopicConfig {
         // A topic in the trash loses no record.
         let is_kept = image.trashed(topic).is_some();
         Self {
-            archive: ArchiveConfig::of(&values),
+            remote_log: TieringConfig::of(&values),
             cleanup_delete: !is_kept && list(&policy).any(|item| item == "delete"),
             cleanup_compact: !is_kept && list(&policy).any(|item| item == "compact"),
             checks_schemas: ["key", "value"].map(|part| list(&checked).any(|item| item == part)),

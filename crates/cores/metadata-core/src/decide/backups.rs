@@ -1,4 +1,4 @@
-//! The order of backups. Only the newest can be stored, so a stored backup has later metadata than every one before it, even if two keepers
+//! The order of backups. Only the newest can be stored, so a stored backup has later metadata than every one before it, even if two backup tasks
 //! are at work. O6 relies on that.
 
 use thalweg_types::{Backup, BackupName, BackupStage, Timestamp, TopicIdPartition};
@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::image::Image;
 use crate::record::{Record, Restoration};
 
-/// A step of a keeper, or the end of a restore.
+/// A step of a backup task, or the end of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupChange {
     /// Takes the next number, and drops a backup that was never stored.
@@ -27,8 +27,8 @@ pub enum BackupChange {
     Forget {
         below: u64,
     },
-    /// Archives of deleted topics, whose folders are empty.
-    ForgetArchives(Vec<TopicIdPartition>),
+    /// Remote logs of deleted topics, whose folders are empty.
+    ForgetRemoteLogs(Vec<TopicIdPartition>),
     FinishRestore,
     /// The source of the restore is dead.
     Adopt,
@@ -68,7 +68,7 @@ impl BackupChange {
                 let below = below.min(kept.map_or(0, |kept| kept.name.number));
                 Ok(backups.iter().filter(|it| it.name.number < below).map(removed).collect())
             }
-            Self::ForgetArchives(_) | Self::FinishRestore | Self::Adopt => Ok(Vec::new()),
+            Self::ForgetRemoteLogs(_) | Self::FinishRestore | Self::Adopt => Ok(Vec::new()),
         }
     }
 }
@@ -77,9 +77,9 @@ impl Image {
     pub fn decide_change_backups(&self, change: &BackupChange) -> Result<Decision<()>, Error> {
         let restoration = self.restoration().ok_or(Error::NotRestored);
         let records = match change {
-            BackupChange::ForgetArchives(ids) => {
+            BackupChange::ForgetRemoteLogs(ids) => {
                 let deleted = ids.iter().filter(|id| self.stored_topic(id.topic_id).is_none());
-                deleted.map(|id| Record::ArchiveRemoved { id: *id }).collect()
+                deleted.map(|id| Record::RemoteLogRemoved { id: *id }).collect()
             }
             BackupChange::FinishRestore => {
                 vec![Record::RestorationChanged(Restoration { is_finished: true, ..restoration? })]

@@ -97,7 +97,7 @@ impl Image {
             let following = altered.partitions_following(&records, policy);
             altered.take_in(&following);
             records.extend(following);
-            records.extend(altered.archives_switched(self));
+            records.extend(altered.tiering_switched(self));
         }
         Decision { records, response }
     }
@@ -150,7 +150,7 @@ impl Image {
             _ => config::check_compaction_lags(&altered, &resource, &records, &policy.settings)?,
         }
         if let ConfigResource::Topic(id) = resource {
-            config::check_archive(self.is_archived(id), &altered, id, &policy.settings)?;
+            config::check_tiering(self.is_tiered(id), &altered, id, &policy.settings)?;
         }
         self.check_levels(&records)?;
         Ok((resource, records))

@@ -2,7 +2,7 @@
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{
-    Archive, BackupName, ClusterId, LeaderEpoch, NodeId, ObjectName, ProducerId, TopicIdPartition,
+    BackupName, ClusterId, LeaderEpoch, NodeId, ObjectName, ProducerId, RemoteLog, TopicIdPartition,
 };
 
 use super::recovery::EPOCHS_SKIPPED;
@@ -17,7 +17,7 @@ use crate::record::{ConfigResource, Record, Restoration};
 /// Producers that outlive the source may have ids that it gave out after the backup.
 const PRODUCER_IDS_SKIPPED: i64 = 1 << 32;
 
-/// Some facts of a backup. A topic comes whole, with its partitions, configs and archives.
+/// Some facts of a backup. A topic comes whole, with its partitions, configs and remote logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restore {
     pub source: ClusterId,
@@ -69,7 +69,7 @@ impl Image {
         if self.cluster_id() == Some(source) {
             return Err(Error::RestoreOfItself);
         }
-        // The first restore's topics could not return, and sweeps would take their objects.
+        // The first restore's topics could not return, and garbage collection would delete their objects.
         if let Some(first) = self.restoration().filter(|_| !mutant!(Mutant::M80)) {
             return Err(Error::RestoredBefore {
                 cluster: first.source,
@@ -82,12 +82,12 @@ impl Image {
         }
     }
 
-    /// A topic that was restored and deleted does not return: a sweep takes everything in its folders for garbage.
+    /// A topic that was restored and deleted does not return: garbage collection deletes everything in its folders.
     fn lacks(&self, topic: &Topic) -> bool {
         let id = |&partition| TopicIdPartition { topic_id: topic.id, partition };
         !self.is_internal_topic(&topic.name)
             && self.stored_topic(topic.id).is_none()
-            && topic.partitions.keys().all(|index| self.archive(id(index)).is_none())
+            && topic.partitions.keys().all(|index| self.remote_log(id(index)).is_none())
     }
 
     /// What a fact that is not about a topic becomes here.
@@ -152,9 +152,9 @@ impl Image {
             let state = Partition { leader_epoch, ..new };
             records.push(Record::PartitionRegistered { topic_id, partition, state });
             let id = TopicIdPartition { topic_id, partition };
-            records.extend(backup.archive(id).map(|old| Record::ArchiveChanged {
+            records.extend(backup.remote_log(id).map(|old| Record::RemoteLogChanged {
                 id,
-                archive: Archive { settled: ObjectName::first_of(leader_epoch), ..*old },
+                remote_log: RemoteLog { settled: ObjectName::first_of(leader_epoch), ..*old },
             }));
         }
         self.take_in(&records[described..]);

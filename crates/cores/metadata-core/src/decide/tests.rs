@@ -15,7 +15,6 @@ use crate::{
 };
 
 mod alter_partition;
-mod archives;
 mod balancing;
 mod configs;
 mod coordinators;
@@ -27,6 +26,7 @@ mod nodes;
 mod properties;
 mod reassignment;
 mod recovery;
+mod remote_logs;
 mod security;
 mod topics;
 mod trash;

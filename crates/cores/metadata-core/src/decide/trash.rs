@@ -24,7 +24,7 @@ impl Image {
         policy: &Policy,
     ) -> Decision<Vec<ItemResult<RemovedTopic>>> {
         let Decision { records, response } = self.decide_delete_topics(topics, policy);
-        if !self.has_archives() || delete_grace_ms(self, &policy.settings) == 0 {
+        if !self.has_tiered_storage() || delete_grace_ms(self, &policy.settings) == 0 {
             return Decision { records, response };
         }
         let record = |RemovedTopic { name, topic_id }| match self.is_internal_topic(&name) {

@@ -5,7 +5,7 @@ use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1::restore_cluster_request::Choice;
 use thalweg_types::{ClusterId, Timestamp};
 
-use crate::shelf::{self, Shelved};
+use crate::catalogue::{self, BackupObject};
 use crate::{Backups, Error};
 
 impl Backups {
@@ -15,26 +15,29 @@ impl Backups {
         source: ClusterId,
         choice: Option<Choice>,
         here: &Image,
-    ) -> Result<(Shelved, Vec<String>), Error> {
+    ) -> Result<(BackupObject, Vec<String>), Error> {
         let begun = here.restoration().filter(|it| it.source == source);
-        let choice = choice.or_else(|| begun.map(|it| Choice::Id(shelf::id(it.backup))));
-        let listed = self.shelved(source).await?;
+        let choice = choice.or_else(|| begun.map(|it| Choice::Id(catalogue::id(it.backup))));
+        let listed = self.backup_objects(source).await?;
         let copies = match self.may_have_copies(source, &listed).await? && !mutant!(Mutant::M84) {
             true => self.newest_of_each_copy(&listed).await?,
             false => Vec::new(),
         };
         let several = || Error::SeveralCopies { cluster: source, choices: copies.join(" or ") };
         let lacks = |wanted: &str| Error::NoBackup { cluster: source, wanted: wanted.to_owned() };
-        let only = |is_meant: &(dyn Fn(&&Shelved) -> bool + Sync), name: &str| match Vec::from_iter(
-            listed.iter().filter(is_meant),
-        )[..]
-        {
-            [] => Err(lacks(&format!("backup {name}"))),
-            [one] => Ok(*one),
-            _ => Err(several()),
-        };
+        let only =
+            |is_meant: &(dyn Fn(&&BackupObject) -> bool + Sync), name: &str| match Vec::from_iter(
+                listed.iter().filter(is_meant),
+            )[..]
+            {
+                [] => Err(lacks(&format!("backup {name}"))),
+                [one] => Ok(*one),
+                _ => Err(several()),
+            };
         let chosen = match &choice {
-            Some(Choice::Id(id)) => only(&|it| shelf::id(it.name).eq_ignore_ascii_case(id), id)?,
+            Some(Choice::Id(id)) => {
+                only(&|it| catalogue::id(it.name).eq_ignore_ascii_case(id), id)?
+            }
             Some(Choice::Number(number)) => {
                 only(&|it| it.name.number == *number, &number.to_string())?
             }
@@ -70,13 +73,13 @@ impl Backups {
     /// A backup that cannot be read is an error. Passing over it would lose records without a word.
     async fn complete_by(
         &self,
-        listed: &[Shelved],
+        listed: &[BackupObject],
         time: Timestamp,
-    ) -> Result<Option<Shelved>, Error> {
-        for shelved in listed.iter().rev() {
-            let head = self.read_head(*shelved).await?;
+    ) -> Result<Option<BackupObject>, Error> {
+        for backup_objects in listed.iter().rev() {
+            let head = self.read_head(*backup_objects).await?;
             if head.is_complete && head.finished_at <= time {
-                return Ok(Some(*shelved));
+                return Ok(Some(*backup_objects));
             }
         }
         Ok(None)

@@ -34,7 +34,7 @@ pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
             | Record::ConfigSet { resource: ConfigResource::Topic(topic_id), .. } => {
                 Unit::Topic(*topic_id)
             }
-            Record::ArchiveChanged { id, .. } => Unit::Topic(id.topic_id),
+            Record::RemoteLogChanged { id, .. } => Unit::Topic(id.topic_id),
             Record::Security(SecurityFact::CredentialSet { user, .. }) => Unit::User(user.clone()),
             Record::Security(SecurityFact::ModeSet(_))
             | Record::ConfigSet { resource: ConfigResource::Broker(_), .. } => continue,
@@ -57,7 +57,7 @@ pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
 
 /// The names of the backup's topics that were restored here and then deleted. Until the restore is finished, some have just not come yet.
 pub(super) fn deleted_here(backup: &Image, here: &Image, is_finished: bool) -> Vec<String> {
-    let known = BTreeSet::from_iter(here.archives().map(|(id, _)| id.topic_id));
+    let known = BTreeSet::from_iter(here.remote_logs().map(|(id, _)| id.topic_id));
     let was_here = |id| is_finished || here.stored_topic(id).is_some() || known.contains(&id);
     let deleted = topics(backup).filter(|it| here.topic_by_id(it.id).is_none() && was_here(it.id));
     deleted.map(|topic| topic.name.to_string()).collect()

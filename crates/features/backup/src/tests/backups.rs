@@ -6,15 +6,15 @@ use thalweg_proto::internal::broker::v1::{ProbeBucketRequest, ProbeStep};
 use tokio::time::{Instant, sleep};
 
 use super::*;
+use crate::catalogue;
 use crate::format::{self, Body, Damage, HEAD_BYTES};
-use crate::shelf;
 
 async fn newest(site: &Site) -> Body {
     let name = site.image().backups().next_back().unwrap().name;
     site.backups.read(site.id, name).await.unwrap().1
 }
 
-/// A group's offset and its archive's end, in a complete backup during which ten more records were written and consumed.
+/// A group's offset and its remote log's end, in a complete backup during which ten more records were written and consumed.
 async fn offset_and_end() -> (i64, i64) {
     let site = World::new().source().await;
     site.state().offsets.insert((group("g"), partition("orders")), 10);
@@ -30,12 +30,12 @@ async fn offset_and_end() -> (i64, i64) {
     let (taken, ()) = tokio::join!(backups.take(PATIENCE), slow_upload);
     assert!(taken.unwrap().backup.unwrap().complete);
     let body = newest(&site).await;
-    let end = body.image.archive(site.partition_id("orders")).unwrap().end;
+    let end = body.image.remote_log(site.partition_id("orders")).unwrap().end;
     (body.groups[0].1[0].offset.0, end.0)
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_offset_of_a_complete_backup_is_past_its_archive() {
+async fn no_offset_of_a_complete_backup_is_past_its_remote_log() {
     assert_eq!(offset_and_end().await, (10, 20));
     let _planted = Plant::new(Mutant::M78);
     assert_eq!(offset_and_end().await, (20, 10));
@@ -62,7 +62,7 @@ async fn what_cannot_be_reached_makes_a_backup_incomplete() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_archive_that_stays_behind_is_named_after_one_interval() {
+async fn a_remote_log_that_stays_behind_is_named_after_one_interval() {
     let site = World::new().source().await;
     site.create("plain", false);
     site.state().high_watermarks.extend([("orders".to_owned(), 15), ("plain".to_owned(), 9)]);
@@ -73,11 +73,11 @@ async fn an_archive_that_stays_behind_is_named_after_one_interval() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_keeper_begins_with_the_first_archive_and_outlasts_an_outage() {
+async fn the_backup_task_begins_with_the_first_remote_log_and_outlasts_an_outage() {
     let world = World::new();
     let site = world.site(1);
     let backups = Arc::clone(&site.backups);
-    tokio::spawn(async move { backups.keep().await });
+    tokio::spawn(async move { backups.run().await });
     let pass = async |seconds: u32| {
         world.clock.advance_ms(seconds * 1000);
         sleep(Duration::from_millis(u64::from(seconds) * 1000 + 1)).await;
@@ -89,7 +89,7 @@ async fn the_keeper_begins_with_the_first_archive_and_outlasts_an_outage() {
     site.upload("orders", 10).await;
     pass(0).await;
     pass(299).await;
-    assert_eq!(site.shelved().await, [1]);
+    assert_eq!(site.backup_objects().await, [1]);
     world.faults.set(Some(Fault::Refuse));
     pass(1).await;
     let described = site.backups.describe_bucket().await;
@@ -99,11 +99,11 @@ async fn the_keeper_begins_with_the_first_archive_and_outlasts_an_outage() {
 
     world.faults.set(None);
     pass(30).await;
-    assert_eq!(site.shelved().await, [1, 2]);
+    assert_eq!(site.backup_objects().await, [1, 2]);
 
     site.nodes.apply(vec![Record::NodeFenced { node_id: NodeId(1) }]);
     pass(1000).await;
-    assert_eq!(site.shelved().await, [1, 2]);
+    assert_eq!(site.backup_objects().await, [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,7 +111,7 @@ async fn an_operators_backup_does_not_wait_for_a_regular_one_that_is_stuck() {
     let site = World::new().source().await;
     site.state().high_watermarks.insert("orders".to_owned(), 15);
     let backups = Arc::clone(&site.backups);
-    tokio::spawn(async move { backups.keep().await });
+    tokio::spawn(async move { backups.run().await });
     sleep(Duration::from_secs(1)).await;
     let start = Instant::now();
     let taken = site.backups.create_backup(proto::CreateBackupRequest {}).await.unwrap();
@@ -124,7 +124,7 @@ async fn every_damaged_byte_of_a_backup_is_noticed() {
     let site = world.source().await;
     site.back_up().await;
     let name = site.image().backups().next().unwrap().name;
-    let path = shelf::path(site.id, name);
+    let path = catalogue::path(site.id, name);
     let whole = world.bucket.get(&path).await.unwrap();
     let damage = |bytes: &[u8]| format::decode(&bytes.to_vec().into(), (site.id, name)).err();
     assert_eq!(damage(&whole), None);

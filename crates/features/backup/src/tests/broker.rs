@@ -1,12 +1,12 @@
 //! What a site's only broker does with its partitions. It makes the calls that the real one makes, but when a test says so.
 
 use thalweg_metadata_core::{
-    AlterConfigs, ArchiveProposal, ConfigAlteration, ConfigChange, ConfigTarget, TopicConfig,
+    AlterConfigs, ConfigAlteration, ConfigChange, ConfigTarget, RemoteLogProposal, TopicConfig,
 };
 use thalweg_record::{BatchBuilder, Batches, DecompressLimits, records, stamp};
 use thalweg_tiered_storage::{
-    ArchiveError, Broken, Local, Merging, Pass, Retention, Salvage, Source, SourceRead, Terms,
-    Tidying,
+    BrokenObject, Local, ManifestRepair, Merging, Pass, Retention, RewriteProgress, Source,
+    SourceRead, Terms, TieredStorageError,
 };
 use thalweg_types::CompressionType;
 use tokio::sync::{MappedMutexGuard, MutexGuard, Notify};
@@ -43,17 +43,17 @@ impl Source for Log {
 }
 
 impl Nodes {
-    pub(super) fn archive(&self, id: TopicIdPartition) -> Archive {
-        self.publisher.image().archive(id).copied().unwrap_or(Archive::NONE)
+    pub(super) fn remote_log(&self, id: TopicIdPartition) -> RemoteLog {
+        self.publisher.image().remote_log(id).copied().unwrap_or(RemoteLog::NONE)
     }
 
     fn epoch(&self, id: TopicIdPartition) -> LeaderEpoch {
         self.publisher.image().partition_by_id(id).unwrap().leader_epoch
     }
 
-    /// That of a restored partition begins at the end of its archive.
+    /// That of a restored partition begins at the end of its remote log.
     pub(super) fn log(&self, id: TopicIdPartition) -> Log {
-        let empty = || Log { end: self.archive(id).next_offset().0, ..Log::default() };
+        let empty = || Log { end: self.remote_log(id).next_offset().0, ..Log::default() };
         self.state.lock().logs.get(&id.topic_id).cloned().unwrap_or_else(empty)
     }
 
@@ -71,13 +71,13 @@ impl Nodes {
         })
     }
 
-    fn propose(&self, id: TopicIdPartition, next: Option<Archive>) {
-        let (leader_epoch, Some(archive)) = (self.epoch(id), next) else { return };
-        ArchiveProposal { id, leader_epoch, archive }
-            .check(&self.archive(id), leader_epoch)
+    fn propose(&self, id: TopicIdPartition, next: Option<RemoteLog>) {
+        let (leader_epoch, Some(remote_log)) = (self.epoch(id), next) else { return };
+        RemoteLogProposal { id, leader_epoch, remote_log }
+            .check(&self.remote_log(id), leader_epoch)
             .unwrap();
-        self.apply(vec![Record::ArchiveChanged { id, archive }]);
-        self.change_log(id, |log| log.drop_below(archive.start.0));
+        self.apply(vec![Record::RemoteLogChanged { id, remote_log }]);
+        self.change_log(id, |log| log.drop_below(remote_log.start.0));
     }
 
     fn local(&self, id: TopicIdPartition) -> Local {
@@ -89,26 +89,32 @@ impl Nodes {
 #[async_trait]
 impl Replicas for Nodes {
     fn replica(&self, id: TopicIdPartition) -> Option<Replica> {
-        let is_hosted = self.publisher.image().is_archived(id.topic_id);
+        let is_hosted = self.publisher.image().is_tiered(id.topic_id);
         is_hosted.then(|| Replica {
-            archive: self.archive(id),
+            remote_log: self.remote_log(id),
             local: self.local(id),
             is_leader: true,
         })
     }
 
-    async fn salvage(
+    async fn repair_manifest(
         &self,
         id: TopicIdPartition,
-        broken: Vec<Broken>,
+        broken: Vec<BrokenObject>,
         accepts_loss: bool,
     ) -> Result<(), String> {
         let (backups, names) = (self.backups.upgrade().unwrap(), &mut *self.names(id).await);
-        let (archive, local, now) = (self.archive(id), Some(self.local(id)), Timestamp(0));
-        let salvage = Salvage { id, archive, names, broken: &broken, accepts_loss, local, now };
+        let (remote_log, local, now) = (self.remote_log(id), Some(self.local(id)), Timestamp(0));
+        let repair =
+            ManifestRepair { id, remote_log, names, broken: &broken, accepts_loss, local, now };
         self.propose(
             id,
-            backups.parts.archives.salvage(salvage).await.map_err(|it| it.to_string())?,
+            backups
+                .parts
+                .tiered_storage
+                .repair_manifest(repair)
+                .await
+                .map_err(|it| it.to_string())?,
         );
         Ok(())
     }
@@ -165,21 +171,24 @@ impl Site {
     }
 
     /// A pass of the leader, which is not committed yet.
-    pub(super) async fn prepare(&self, topic: &str) -> Result<Option<Archive>, Error> {
+    pub(super) async fn prepare(&self, topic: &str) -> Result<Option<RemoteLog>, Error> {
         let (id, config) = (self.partition_id(topic), self.config(topic));
-        let (mut archive, log) = (self.nodes.archive(id), self.nodes.log(id));
-        if archive.manifest.is_none() && archive.start.0 < log.start() {
-            archive =
-                Archive { revision: archive.revision + 1, start: Offset(log.start()), ..archive };
-            self.nodes.propose(id, Some(archive));
+        let (mut remote_log, log) = (self.nodes.remote_log(id), self.nodes.log(id));
+        if remote_log.manifest.is_none() && remote_log.start.0 < log.start() {
+            remote_log = RemoteLog {
+                revision: remote_log.revision + 1,
+                start: Offset(log.start()),
+                ..remote_log
+            };
+            self.nodes.propose(id, Some(remote_log));
         }
-        self.backups.prove_bucket().await?;
-        let is_copying = config.archive.is_some_and(|it| it.is_copying);
+        self.backups.check_claim().await?;
+        let is_copying = config.remote_log.is_some_and(|it| it.is_copying);
         let pass = Pass {
             id,
-            archive,
+            remote_log,
             names: &mut *self.nodes.names(id).await,
-            upload_to: if is_copying { Offset(log.end) } else { archive.next_offset() },
+            upload_to: if is_copying { Offset(log.end) } else { remote_log.next_offset() },
             source: Arc::new(log),
             is_urgent: true,
             is_whole: false,
@@ -187,7 +196,7 @@ impl Site {
             unuploaded_bytes: 0,
             now: Timestamp(0),
         };
-        Ok(self.backups.parts.archives.advance(pass).await?)
+        Ok(self.backups.parts.tiered_storage.advance(pass).await?)
     }
 
     pub(super) async fn try_upload(&self, topic: &str) -> Result<(), Error> {
@@ -205,54 +214,62 @@ impl Site {
     }
 
     /// Merges and copies objects, in so many steps at most.
-    pub(super) async fn tidy(&self, topic: &str, step_count: usize) -> Result<(), Error> {
-        let (id, mut tidying) = (self.partition_id(topic), Tidying::default());
+    pub(super) async fn rewrite_next(&self, topic: &str, step_count: usize) -> Result<(), Error> {
+        let (id, mut rewrite_progress) = (self.partition_id(topic), RewriteProgress::default());
         let merging = Some(Merging { retention: Retention::default(), span_ms_max: i64::MAX });
         let terms = Terms { restored: self.image().restoration().map(|_| self.id), merging };
         for _ in 0..step_count {
-            let archive = self.nodes.archive(id);
-            if !tidying.is_due(&archive) {
+            let remote_log = self.nodes.remote_log(id);
+            if !rewrite_progress.is_due(&remote_log) {
                 break;
             }
-            let (names, proof) = (&mut *self.nodes.names(id).await, self.backups.prove_bucket());
-            let next =
-                self.backups.parts.archives.tidy((id, &archive), names, terms, &mut tidying, proof);
+            let (names, claim_check) =
+                (&mut *self.nodes.names(id).await, self.backups.check_claim());
+            let next = self.backups.parts.tiered_storage.rewrite_next(
+                (id, &remote_log),
+                names,
+                terms,
+                &mut rewrite_progress,
+                claim_check,
+            );
             self.nodes.propose(id, next.await?);
         }
         Ok(())
     }
 
-    /// Local retention, of all that the archive has.
+    /// Local retention, of all that the remote log has.
     pub(super) async fn drop_local(&self, topic: &str) -> Result<(), Error> {
         let id = self.partition_id(topic);
-        let (archive, start) = (self.nodes.archive(id), Offset(self.nodes.log(id).start()));
-        if archive.has_records() && start < archive.end {
-            self.backups.confirm(id, &archive, start..archive.end).await?;
-            self.nodes.change_log(id, |log| log.drop_below(archive.end.0));
+        let (remote_log, start) = (self.nodes.remote_log(id), Offset(self.nodes.log(id).start()));
+        if remote_log.has_records() && start < remote_log.end {
+            self.backups.confirm(id, &remote_log, start..remote_log.end).await?;
+            self.nodes.change_log(id, |log| log.drop_below(remote_log.end.0));
         }
         Ok(())
     }
 
     pub(super) fn delete_records(&self, topic: &str, before: i64) {
         let id = self.partition_id(topic);
-        let archive = self.nodes.archive(id);
-        let moved = Archive { revision: archive.revision + 1, start: Offset(before), ..archive };
-        self.nodes.propose(id, Some(moved).filter(|it| it.start > archive.start));
+        let remote_log = self.nodes.remote_log(id);
+        let moved =
+            RemoteLog { revision: remote_log.revision + 1, start: Offset(before), ..remote_log };
+        self.nodes.propose(id, Some(moved).filter(|it| it.start > remote_log.start));
     }
 
     /// The leader's part of `thalweg erase`.
     pub(super) async fn trim(&self, topic: &str) -> Result<(), Error> {
         self.try_upload(topic).await?;
         let id = self.partition_id(topic);
-        let (archive, names) = (self.nodes.archive(id), &mut *self.nodes.names(id).await);
-        self.nodes.propose(id, self.backups.parts.archives.trim(id, &archive, names).await?);
+        let (remote_log, names) = (self.nodes.remote_log(id), &mut *self.nodes.names(id).await);
+        self.nodes
+            .propose(id, self.backups.parts.tiered_storage.trim(id, &remote_log, names).await?);
         Ok(())
     }
 
     /// What a consumer gets, past any cache. If it gets stuck, the broker examines the object, and the offset is returned.
-    pub(super) async fn consume(&self, topic: &str) -> (Values, Option<(i64, ArchiveError)>) {
+    pub(super) async fn consume(&self, topic: &str) -> (Values, Option<(i64, TieredStorageError)>) {
         let (id, mut values) = (self.partition_id(topic), Values::new());
-        let (archive, log) = (self.nodes.archive(id), self.nodes.log(id));
+        let (remote_log, log) = (self.nodes.remote_log(id), self.nodes.log(id));
         let mut take = |batches: &[u8], from: Offset| {
             for (_, batch) in Batches::new(batches).flatten() {
                 let all = records(batch, &DecompressLimits::default()).unwrap();
@@ -264,10 +281,10 @@ impl Site {
             }
         };
         let (reader, waker) =
-            (Archives::new(self.backups.bucket().clone(), 64 << 20), Arc::new(Notify::new()));
-        let mut from = archive.start;
-        while archive.has_records() && from < archive.end.min(Offset(log.start())) {
-            match reader.read(id, &archive, from, 1 << 20, true, &waker) {
+            (TieredStorage::new(self.backups.bucket().clone(), 64 << 20), Arc::new(Notify::new()));
+        let mut from = remote_log.start;
+        while remote_log.has_records() && from < remote_log.end.min(Offset(log.start())) {
+            match reader.read(id, &remote_log, from, 1 << 20, true, &waker) {
                 Ok(None) => waker.notified().await,
                 Ok(Some(slice)) => {
                     slice.batches.iter().for_each(|batches| take(batches, from));

@@ -42,7 +42,7 @@ async fn a_broken_object_stays_on_the_disk_until_it_is_uploaded_again_as_it_was(
     world.damage(&paths[1], 100).await;
     assert!(site.drop_local("orders").await.is_err());
 
-    assert_eq!(site.backups.sweep_and_verify().await, [""; 0]);
+    assert_eq!(site.backups.collect_garbage_and_verify().await, [""; 0]);
     assert_eq!(world.bucket.get(&paths[1]).await.unwrap(), whole);
     assert_eq!(site.backups.describe_bucket().await.brokers[0].mended, [&*paths[1], &paths[0]]);
     assert_eq!((states(&site).await, world.objects("/broken/").await), (vec![true; 3], vec![]));
@@ -136,7 +136,7 @@ async fn a_day_of_backups_is_verified_with_a_few_manifests() {
     let site = world.source().await;
     for end in 11..=110 {
         site.upload("orders", end).await;
-        site.tidy("orders", 10).await.unwrap();
+        site.rewrite_next("orders", 10).await.unwrap();
         site.back_up().await;
     }
     let requests = || [Operation::Get, Operation::List].map(|it| world.faults.requests(it));
@@ -209,6 +209,6 @@ async fn a_folder_of_an_earlier_release_is_claimed_and_a_new_one_only_if_all_bro
         panic!("it has a broker")
     };
     new.nodes.apply(vec![Record::NodeRegistered(Registration { node_id: NodeId(2), ..first })]);
-    assert!(matches!(new.backups.prove_bucket().await, Err(Error::Unshared(NodeId(2), _))));
+    assert!(matches!(new.backups.check_claim().await, Err(Error::Unshared(NodeId(2), _))));
     assert_eq!(world.objects(&new.id.to_string()).await, [""; 0]);
 }

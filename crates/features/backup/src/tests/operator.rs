@@ -44,7 +44,7 @@ enum Step {
     Copy,
     DropLocal,
     BackUp,
-    Sweep,
+    CollectGarbage,
     DeleteRecords,
     DeleteTopic,
     Erase,
@@ -68,12 +68,12 @@ impl Member {
         Self { site, is_running: true, values, owed: BTreeSet::new(), snapshot: None }
     }
 
-    /// `None` without the topic, or without its archive.
-    fn archived(&self) -> Option<TopicIdPartition> {
+    /// `None` without the topic, or without its remote log.
+    fn tiered(&self) -> Option<TopicIdPartition> {
         let image = self.site.image();
         image
             .topic(TOPIC)
-            .filter(|it| image.is_archived(it.id))
+            .filter(|it| image.is_tiered(it.id))
             .map(|_| self.site.partition_id(TOPIC))
     }
 
@@ -129,8 +129,8 @@ impl Operator {
             self.story.push(format!("  {said}"));
         }
         let member = &mut self.members[at];
-        if let Some(id) = member.archived() {
-            member.values = member.values.split_off(&member.site.nodes.archive(id).start.0);
+        if let Some(id) = member.tiered() {
+            member.values = member.values.split_off(&member.site.nodes.remote_log(id).start.0);
         }
         Box::pin(self.judge(at, step, &before)).await
     }
@@ -161,7 +161,7 @@ impl Operator {
             (4, Step::Copy),
             (5, Step::DropLocal),
             (8, Step::BackUp),
-            (5, Step::Sweep),
+            (5, Step::CollectGarbage),
             (2, Step::DeleteRecords),
             (1, Step::DeleteTopic),
             (1, Step::Erase),
@@ -185,18 +185,18 @@ impl Operator {
 
     /// The outer error is a violation, and the inner one a refusal.
     async fn take(&mut self, at: usize, step: Step) -> Result<Result<(), Error>, String> {
-        let (site, is_archived) = (&self.members[at].site, self.members[at].archived().is_some());
+        let (site, is_tiered) = (&self.members[at].site, self.members[at].tiered().is_some());
         Ok(match step {
-            Step::Write if is_archived => self.write(at).await,
-            Step::Copy if is_archived => site.tidy(TOPIC, 1 + self.below(6)).await,
-            Step::DropLocal if is_archived => site.drop_local(TOPIC).await,
+            Step::Write if is_tiered => self.write(at).await,
+            Step::Copy if is_tiered => site.rewrite_next(TOPIC, 1 + self.below(6)).await,
+            Step::DropLocal if is_tiered => site.drop_local(TOPIC).await,
             Step::BackUp => self.back_up(at).await,
-            Step::Sweep => {
+            Step::CollectGarbage => {
                 self.world.clock.advance_ms(DAY_MS * u32::from(self.one_in(2)));
-                site.backups.sweep_and_verify().await;
+                site.backups.collect_garbage_and_verify().await;
                 Ok(())
             }
-            Step::DeleteRecords if is_archived => {
+            Step::DeleteRecords if is_tiered => {
                 let end = site.nodes.log(site.partition_id(TOPIC)).end;
                 site.delete_records(TOPIC, self.below(end as usize + 1) as i64);
                 Ok(())
@@ -206,7 +206,7 @@ impl Operator {
                 Ok(())
             }
             Step::Erase => {
-                let trimmed = if is_archived { site.trim(TOPIC).await } else { Ok(()) };
+                let trimmed = if is_tiered { site.trim(TOPIC).await } else { Ok(()) };
                 let erased = site.backups.erase_backups().await.map(drop);
                 self.note_promises(at);
                 trimmed.and(erased)
@@ -257,7 +257,7 @@ impl Operator {
 
     async fn back_up(&mut self, at: usize) -> Result<(), Error> {
         let member = &self.members[at];
-        if let Some(id) = member.archived() {
+        if let Some(id) = member.tiered() {
             // If this fails, the backup waits in vain and is incomplete.
             drop(member.site.try_upload(TOPIC).await);
             let end = member.site.nodes.log(id).end;
@@ -268,15 +268,15 @@ impl Operator {
         taken.map(drop)
     }
 
-    /// A backup that the member has just taken has what its archive has now.
+    /// A backup that the member has just taken has what its remote log has now.
     fn note_promises(&mut self, at: usize) {
         let member = &self.members[at];
-        let (image, archive) =
-            (member.site.image(), member.archived().map(|id| member.site.nodes.archive(id)));
-        let offsets = archive.map_or(0..0, |it| it.start.0..it.next_offset().0);
+        let (image, remote_log) =
+            (member.site.image(), member.tiered().map(|id| member.site.nodes.remote_log(id)));
+        let offsets = remote_log.map_or(0..0, |it| it.start.0..it.next_offset().0);
         let values = || member.values.range(offsets).map(|(at, it)| (*at, it.clone())).collect();
         if let Some(newest) = image.backups().next_back() {
-            let key = (member.site.id, crate::shelf::id(newest.name));
+            let key = (member.site.id, crate::catalogue::id(newest.name));
             self.promises.entry(key).or_insert_with(|| image.topic(TOPIC).map(|_| values()));
         }
     }
@@ -308,7 +308,7 @@ impl Operator {
         // A restored partition's log is made by now.
         let log = member.site.nodes.log(member.site.partition_id(TOPIC));
         member.site.state().logs.insert(topic_id, log.clone());
-        if member.site.configure(change) && member.archived().is_none() {
+        if member.site.configure(change) && member.tiered().is_none() {
             member.values = member.values.split_off(&log.start());
         }
     }
@@ -398,12 +398,14 @@ impl Operator {
             return Ok(());
         }
         let member = &mut self.members[at];
-        let id = member.archived();
+        let id = member.tiered();
         if let Some(id) = id {
-            let survey = member.site.backups.survey(id, &member.site.nodes.archive(id)).await?;
+            let object_list =
+                member.site.backups.list_objects(id, &member.site.nodes.remote_log(id)).await?;
             let start = member.site.nodes.log(id).start();
-            let local = survey.manifest.entries.iter().filter(|it| it.start.0 >= start);
-            let mut local = local.map(|it| thalweg_tiered_storage::Broken::records(id, it).path());
+            let local = object_list.manifest.entries.iter().filter(|it| it.start.0 >= start);
+            let mut local =
+                local.map(|it| thalweg_tiered_storage::BrokenObject::records(id, it).path());
             member.owed.extend(local.find(|it| it == path));
         }
         self.world.bucket.delete(path).await?;
@@ -413,10 +415,10 @@ impl Operator {
     /// For a while, the member runs with an empty bucket.
     async fn misconfigure(&mut self, at: usize) -> Result<Result<(), Error>, String> {
         let (wrong, member) = (World::new(), &mut self.members[at]);
-        if member.archived().is_none() || member.site.shelved().await.is_empty() {
+        if member.tiered().is_none() || member.site.backup_objects().await.is_empty() {
             return Ok(Ok(()));
         }
-        let has_backups = crate::keeper::stored(&member.site.image()).next().is_some();
+        let has_backups = crate::task::stored(&member.site.image()).next().is_some();
         member.site = self.world.start(
             member.site.disks(),
             if has_backups { &wrong.bucket } else { &self.world.bucket },

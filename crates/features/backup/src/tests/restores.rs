@@ -17,7 +17,7 @@ fn user(name: &str, salt: u8) -> Record {
     })
 }
 
-/// With a topic without an archive, groups, schemas and users.
+/// With a topic without a remote log, groups, schemas and users.
 async fn furnished(world: &World) -> Site {
     let site = world.source().await;
     site.create("plain", false);
@@ -92,8 +92,8 @@ async fn a_restore_can_be_repeated_after_any_step() {
         let (image, id) = (site.image(), source.partition_id("orders"));
         assert!(restored.finished && image.restoration().unwrap().is_finished);
         assert_eq!(
-            image.archive(id).unwrap().manifest,
-            source.image().archive(id).unwrap().manifest
+            image.remote_log(id).unwrap().manifest,
+            source.image().remote_log(id).unwrap().manifest
         );
         assert_eq!(site.partition_id("plain"), source.partition_id("plain"));
         assert_eq!(offsets(&site), ["ahead orders-0 10", "g orders-0 4", "queue orders-0 6"]);

@@ -7,7 +7,7 @@ use thalweg_types::{Moment, ObjectId, Offset};
 use tokio::sync::Notify;
 
 use super::History;
-use crate::error::ArchiveError;
+use crate::error::TieredStorageError;
 
 /// A failed load is not tried again for this long.
 const PAUSE_MS: u64 = 500;
@@ -27,7 +27,7 @@ pub(crate) struct Waits {
 #[derive(Debug)]
 enum Wait {
     Loading(Vec<Weak<Notify>>),
-    Failed { error: ArchiveError, manifest: ObjectId, at: Moment, is_reported: bool },
+    Failed { error: TieredStorageError, manifest: ObjectId, at: Moment, is_reported: bool },
 }
 
 impl Waits {
@@ -38,8 +38,8 @@ impl Waits {
         newest: ObjectId,
         waker: &Arc<Notify>,
         now: Moment,
-    ) -> Result<bool, ArchiveError> {
-        self.tidy(now);
+    ) -> Result<bool, TieredStorageError> {
+        self.rewrite_next(now);
         let (waker, is_full) = (Arc::downgrade(waker), self.waits.len() >= WAITS_MAX);
         match self.waits.get_mut(&place) {
             Some(Wait::Loading(wakers)) => {
@@ -55,7 +55,7 @@ impl Waits {
                     return Err(error.clone());
                 }
             }
-            None if is_full => return Err(ArchiveError::Busy),
+            None if is_full => return Err(TieredStorageError::Busy),
             None => {}
         }
         self.waits.insert(place, Wait::Loading(vec![waker]));
@@ -67,7 +67,7 @@ impl Waits {
         &mut self,
         place: (History, Offset),
         manifest: ObjectId,
-        error: Option<ArchiveError>,
+        error: Option<TieredStorageError>,
         at: Moment,
     ) -> Vec<Weak<Notify>> {
         let failed = error.map(|error| Wait::Failed { error, manifest, at, is_reported: false });
@@ -76,7 +76,7 @@ impl Waits {
         if let Some(Wait::Loading(wakers)) = ended { wakers } else { Vec::new() }
     }
 
-    fn tidy(&mut self, now: Moment) {
+    fn rewrite_next(&mut self, now: Moment) {
         if now.ms_since(self.tidied) >= PAUSE_MS {
             self.waits.retain(|_, wait| match wait {
                 Wait::Loading(_) => true,

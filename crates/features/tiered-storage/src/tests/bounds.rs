@@ -13,7 +13,7 @@ async fn a_million_objects_need_a_small_manifest_and_no_more_than_the_cache() {
     const OBJECT_COUNT: i64 = 1_000_000;
     const BYTES_MAX: usize = 1 << 20;
     let mut leader = Leader::new(0);
-    leader.archives = Archives::new(leader.archives.bucket().clone(), BYTES_MAX);
+    leader.tiered_storage = TieredStorage::new(leader.tiered_storage.bucket().clone(), BYTES_MAX);
     let (mut manifest, mut objects) =
         (Manifest { end: Offset(OBJECT_COUNT), ..Manifest::EMPTY }, Vec::new());
     for number in 0..OBJECT_COUNT {
@@ -34,7 +34,7 @@ async fn a_million_objects_need_a_small_manifest_and_no_more_than_the_cache() {
             let page =
                 manifest.turn_page(Address { id: ID, object }, Sizes::default().page_entries);
             leader
-                .archives
+                .tiered_storage
                 .bucket()
                 .put(&object_path(ID, object, Kind::Page), vec![page])
                 .await
@@ -42,16 +42,16 @@ async fn a_million_objects_need_a_small_manifest_and_no_more_than_the_cache() {
         }
     }
     assert!(manifest.memory_bytes() < 200 << 10, "{} bytes", manifest.memory_bytes());
-    leader.archive = leader
-        .archives
-        .write_manifest(ID, Archive::NONE, &mut leader.names, manifest)
+    leader.remote_log = leader
+        .tiered_storage
+        .write_manifest(ID, RemoteLog::NONE, &mut leader.names, manifest)
         .await
         .unwrap();
     for number in (0..objects.len()).step_by(9_973) {
         // The objects do not exist, so the error shows which one was looked for.
         let error = leader.fetch(Offset(number as i64), 1).await.unwrap_err().to_string();
         assert!(error.contains(&objects[number].name.to_string()), "{error}");
-        assert!(leader.archives.cache_bytes() <= BYTES_MAX);
+        assert!(leader.tiered_storage.cache_bytes() <= BYTES_MAX);
     }
 }
 

@@ -1,4 +1,4 @@
-//! O10: a compacted archive gives the table of its twin, and in the end nothing else.
+//! O10: a compacted remote log gives the table of its twin, and in the end nothing else.
 
 use std::collections::BTreeMap;
 
@@ -29,13 +29,13 @@ async fn the_table_is_right_after_every_step() {
             leader.append(1);
             match leader.random.random_range(0..40) {
                 0 => leader.fail_over(),
-                1 => leader.sweep().await,
-                2 => leader.archive.start.0 += 5,
+                1 => leader.collect_garbage().await,
+                2 => leader.remote_log.start.0 += 5,
                 3..12 => drop(leader.upload().await),
                 _ => drop(leader.compact(map_bytes).await),
             }
             leader.faults.set(None);
-            let Archive { start, end, .. } = leader.archive;
+            let RemoteLog { start, end, .. } = leader.remote_log;
             if step % 4 == 0 {
                 let found = table(leader.read(start, 600).await);
                 assert_eq!(found, table(leader.log.read(start..end)), "seed {seed}, step {step}");
@@ -48,8 +48,8 @@ async fn the_table_is_right_after_every_step() {
             leader.compact_all().await;
             leader.now.0 += DELETE_RETENTION_MS;
         }
-        leader.sweep().await;
-        let Archive { start, end, cleaned_end, bytes, .. } = leader.archive;
+        leader.collect_garbage().await;
+        let RemoteLog { start, end, cleaned_end, bytes, .. } = leader.remote_log;
         let expected = table(leader.log.read(start..end));
         assert_eq!(
             (leader.read(start, 1).await, cleaned_end),
@@ -61,7 +61,7 @@ async fn the_table_is_right_after_every_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_tombstone_stays_for_its_retention_and_a_clean_archive_is_left_alone() {
+async fn a_tombstone_stays_for_its_retention_and_a_clean_remote_log_is_left_alone() {
     let mut leader = Leader::new(0);
     for (key, value) in [(1, Some(&b"old"[..])), (1, None), (2, Some(b"last"))] {
         leader.log.write(key, value);
@@ -75,7 +75,7 @@ async fn a_tombstone_stays_for_its_retention_and_a_clean_archive_is_left_alone()
         let found: Vec<_> =
             leader.read(Offset::ZERO, 1).await.iter().map(|it| it.offset.0).collect();
         assert_eq!(
-            (&found[..], leader.archive.rewrite_count),
+            (&found[..], leader.remote_log.rewrite_count),
             (offsets, rewrite_count),
             "at {now}"
         );
@@ -93,7 +93,7 @@ async fn keys_of_a_reader() -> Vec<u8> {
         leader.compact_all().await;
         leader.now.0 += DELETE_RETENTION_MS;
     }
-    let mut reads = match read_locally_from(&leader.archive, Offset::ZERO) {
+    let mut reads = match read_locally_from(&leader.remote_log, Offset::ZERO) {
         Offset::ZERO => leader.log.read(Offset::ZERO..Offset(1)),
         _ => leader.read(Offset::ZERO, 1).await,
     };

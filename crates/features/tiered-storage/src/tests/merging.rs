@@ -11,25 +11,26 @@ const ROUND_TRIP: Duration = Duration::from_millis(30);
 
 fn leader_with(seed: u64, sizes: Sizes) -> Leader {
     let mut leader = Leader::new(seed);
-    leader.archives = Archives::with_sizes(leader.archives.bucket().clone(), 64 << 20, sizes);
+    leader.tiered_storage =
+        TieredStorage::with_sizes(leader.tiered_storage.bucket().clone(), 64 << 20, sizes);
     leader
 }
 
-/// How many round trips a new leader takes to serve the whole archive.
+/// How many round trips a new leader takes to serve the whole remote log.
 async fn round_trips(leader: &mut Leader) -> u128 {
     leader.fail_over();
     leader.faults.set(Some(Fault::Delay(ROUND_TRIP)));
     let began = Instant::now();
     assert_eq!(
         leader.read(Offset::ZERO, 1 << 20).await,
-        leader.log.read(Offset::ZERO..leader.archive.end)
+        leader.log.read(Offset::ZERO..leader.remote_log.end)
     );
     leader.faults.set(None);
     began.elapsed().as_millis() / ROUND_TRIP.as_millis()
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_is_rewritten_the_archive_reads_like_its_twin() {
+async fn whatever_is_rewritten_the_remote_log_reads_like_its_twin() {
     for seed in seeds() {
         let mut leader =
             leader_with(seed, Sizes { object_bytes: 48_000, page_entries: 20, ..SIZES });
@@ -45,25 +46,25 @@ async fn whatever_is_rewritten_the_archive_reads_like_its_twin() {
                     leader.fail_over();
                 }
                 2 => {
-                    leader.archive.start =
-                        leader.archive.end.min(Offset(leader.archive.start.0 + 3))
+                    leader.remote_log.start =
+                        leader.remote_log.end.min(Offset(leader.remote_log.start.0 + 3))
                 }
                 3 => {
                     let trimmed =
-                        leader.archives.trim(ID, &leader.archive, &mut leader.names).await;
+                        leader.tiered_storage.trim(ID, &leader.remote_log, &mut leader.names).await;
                     leader.commit(trimmed.unwrap_or(None));
                 }
-                4 => leader.sweep().await,
-                _ => drop(leader.tidy().await),
+                4 => leader.collect_garbage().await,
+                _ => drop(leader.rewrite_next().await),
             }
         }
         leader.upload_all().await;
-        leader.tidy().await.unwrap();
-        leader.sweep().await;
-        let Archive { start, end, .. } = leader.archive;
+        leader.rewrite_next().await.unwrap();
+        leader.collect_garbage().await;
+        let RemoteLog { start, end, .. } = leader.remote_log;
         assert_eq!(leader.read(start, 500).await, leader.log.read(start..end), "seed {seed}");
-        let survey = leader.archives.survey(ID, &leader.archive).await.unwrap();
-        let live = survey.manifest.entries.iter().filter(|entry| entry.end > start);
+        let object_list = leader.tiered_storage.list_objects(ID, &leader.remote_log).await.unwrap();
+        let live = object_list.manifest.entries.iter().filter(|entry| entry.end > start);
         assert!(
             live.clone().all(|entry| entry.object.cluster == leader.names.cluster()),
             "seed {seed}"
@@ -72,17 +73,17 @@ async fn whatever_is_rewritten_the_archive_reads_like_its_twin() {
     }
 }
 
-/// A day has 288 backups. `THALWEG_ARCHIVE_DAYS=365` makes it a year.
+/// A day has 288 backups. `THALWEG_TIERED_DAYS=365` makes it a year.
 #[tokio::test(start_paused = true)]
 async fn small_objects_are_read_side_by_side_and_merged_with_few_requests() {
-    let days: u64 = std::env::var("THALWEG_ARCHIVE_DAYS").map_or(1, |it| it.parse().unwrap());
+    let days: u64 = std::env::var("THALWEG_TIERED_DAYS").map_or(1, |it| it.parse().unwrap());
     let (mut leader, mut pass_count) = (leader_with(0, Sizes::default()), 0);
     let slow_day = async |leader: &mut Leader, merges: bool| {
         for _ in 0..288 {
             leader.log.write(0, None);
             leader.upload_all().await;
             if merges {
-                leader.tidy().await.unwrap();
+                leader.rewrite_next().await.unwrap();
             }
         }
     };
@@ -93,11 +94,11 @@ async fn small_objects_are_read_side_by_side_and_merged_with_few_requests() {
     let requests = |leader: &Leader| {
         [Operation::Put, Operation::Get, Operation::Exists].map(|it| leader.faults.requests(it))
     };
-    leader.tidy().await.unwrap();
+    leader.rewrite_next().await.unwrap();
     let before = requests(&leader);
     for _ in 0..days {
         slow_day(&mut leader, true).await;
-        leader.sweep().await;
+        leader.collect_garbage().await;
         pass_count += 288;
     }
     let [puts, gets, looks] =
@@ -105,8 +106,8 @@ async fn small_objects_are_read_side_by_side_and_merged_with_few_requests() {
     let merged = round_trips(&mut leader).await;
     println!(
         "each upload: {puts:.2} PUTs, {gets:.2} GETs, {looks:.2} HEADs; {} bytes in {merged} round trips",
-        leader.archive.bytes
+        leader.remote_log.bytes
     );
     assert!(puts < 2.2 && gets < 1.2 && looks < 1.1);
-    assert!(merged < 12 + u128::from(leader.archive.bytes >> 21), "{merged} round trips");
+    assert!(merged < 12 + u128::from(leader.remote_log.bytes >> 21), "{merged} round trips");
 }

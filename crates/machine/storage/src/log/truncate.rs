@@ -78,7 +78,7 @@ impl Log {
         self.restart_with(at, ProducerStates::default())
     }
 
-    /// Like [`Log::restart`], at the end of an archive. The log remembers `producers` as if it had their batches (P3).
+    /// Like [`Log::restart`], at the end of a remote log. The log remembers `producers` as if it had their batches (P3).
     pub fn restart_with(&self, at: Offset, producers: ProducerStates) -> Result<(), StorageError> {
         check!(TRUNCATION, at >= Offset::ZERO, "a log beginning at {at}");
         self.usable()?;

@@ -128,17 +128,17 @@ fn nothing_is_lost_that_the_file_does_not_name() {
     let directory = tempfile::tempdir().unwrap();
     let apply = |text: &str| format!("apply {} --prune", saved(directory.path(), text));
     let topic = "[[topics]]\nname = 'a'\nconfigs.remote.log.delete.on.disable = true\n";
-    let archived = format!("{topic}[configs]\nthalweg.remote.storage.default = true\n");
-    shell.ok(&apply(&archived));
+    let tiered = format!("{topic}[configs]\nthalweg.remote.storage.default = true\n");
+    shell.ok(&apply(&tiered));
     for only in ["", "--only topics"] {
-        assert_eq!(shell.ok(&format!("{} {only}", apply(&archived))), "nothing to change\n");
+        assert_eq!(shell.ok(&format!("{} {only}", apply(&tiered))), "nothing to change\n");
     }
     let held = "remote.storage.enable true -> (unset)\"; add --accept-data-loss";
     assert_says(&shell.fails(&apply(topic), 1), held);
     assert_says(&shell.fails(&format!("{} --dry-run", apply(topic)), 0), held);
 
     let shielded =
-        archived.replace("[configs]", "configs.retention.ms = -1\n[configs]\nlog.retention.ms = 1");
+        tiered.replace("[configs]", "configs.retention.ms = -1\n[configs]\nlog.retention.ms = 1");
     assert!(shell.ok(&apply(&shielded)).starts_with("done     change topic a, retention.ms"));
 
     let rule = |host| {

@@ -1,16 +1,16 @@
-//! Offset look-ups: the ends of a log and of its archive, and records by time.
+//! Offset look-ups: the ends of a log and of its remote log, and records by time.
 
 use std::sync::Arc;
 
 use thalweg_routes::{ListedOffset, OffsetQuery};
-use thalweg_types::{Archive, IsolationLevel, LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, RemoteLog, Timestamp};
 
-use super::{archives_of, readable_end};
+use super::{readable_end, tiered_storage_of};
 use crate::blocking::blocking;
 use crate::error::{FetchError, NotCurrent};
 use crate::partition::Partition;
 
-/// Looks up one offset; `None` when no record matches. A look-up by timestamp may read segments, on a blocking thread, and the archive.
+/// Looks up one offset; `None` when no record matches. A look-up by timestamp may read segments, on a blocking thread, and the remote log.
 ///
 /// # Errors
 ///
@@ -26,26 +26,28 @@ pub async fn list_offset(
         return Err(NotCurrent.into());
     }
     let (end, local_start) = (readable_end(&view, isolation), view.offsets.log_start());
-    // A client checks its position against the epoch, so an archived offset must not get a later one than it has.
+    // A client checks its position against the epoch, so a remote offset must not get a later one than it has.
     let unknown = |offset| if offset < local_start { LeaderEpoch::NONE } else { view.epoch };
     let at = |offset: Offset| ListedOffset {
         offset,
         timestamp: Timestamp::NONE,
         leader_epoch: partition.log().epoch_at(offset).unwrap_or_else(|| unknown(offset)),
     };
-    let archive = partition.archive();
+    let remote_log = partition.remote_log();
     let time = match query {
         OffsetQuery::Earliest => return Ok(Some(at(view.start))),
         OffsetQuery::EarliestLocal => return Ok(Some(at(view.start.max(local_start)))),
         OffsetQuery::Latest => return Ok(Some(at(end))),
-        OffsetQuery::LatestArchived => {
-            let last = |it: Archive| ListedOffset {
+        OffsetQuery::LatestTiered => {
+            let last = |it: RemoteLog| ListedOffset {
                 leader_epoch: it.end_epoch,
                 ..at(Offset(it.end.0 - 1))
             };
-            return Ok(archive.filter(Archive::has_records).map(last));
+            return Ok(remote_log.filter(RemoteLog::has_records).map(last));
         }
-        OffsetQuery::EarliestUnarchived => return Ok(archive.map(|it| at(it.end.max(view.start)))),
+        OffsetQuery::EarliestPendingUpload => {
+            return Ok(remote_log.map(|it| at(it.end.max(view.start))));
+        }
         OffsetQuery::MaxTimestamp => None,
         OffsetQuery::Timestamp(time) => Some(time),
     };
@@ -53,7 +55,7 @@ pub async fn list_offset(
     if local_start < view.start {
         return Err(NotCurrent.into());
     }
-    let found = match archive {
+    let found = match remote_log {
         Some(_) => Box::pin(search_both(partition, time)).await?,
         None => search_log(partition, time).await?,
     };
@@ -75,23 +77,24 @@ async fn search_log(
     }))
 }
 
-/// The log goes first: what leaves it meanwhile is in the archive by then.
+/// The log goes first: what leaves it meanwhile is in the remote log by then.
 async fn search_both(
     partition: &Partition,
     time: Option<Timestamp>,
 ) -> Result<Option<ListedOffset>, FetchError> {
     let local = search_log(partition, time).await?;
     let local_start = partition.log().offsets().log_start();
-    let Some(archive) = partition.archive().filter(|it| it.has_records() && it.start < local_start)
+    let Some(remote_log) =
+        partition.remote_log().filter(|it| it.has_records() && it.start < local_start)
     else {
         return Ok(local);
     };
-    let (archives, id) = (archives_of(partition)?, partition.id());
-    let archived = match time {
-        Some(time) => archives.offset_for_timestamp(id, &archive, time).await,
-        None => archives.max_timestamp(id, &archive).await,
+    let (tiered_storage, id) = (tiered_storage_of(partition)?, partition.id());
+    let remote = match time {
+        Some(time) => tiered_storage.offset_for_timestamp(id, &remote_log, time).await,
+        None => tiered_storage.max_timestamp(id, &remote_log).await,
     };
-    let archived = archived.map_err(|error| FetchError::Archive(error.to_string()))?.map(|found| {
+    let remote = remote.map_err(|error| FetchError::RemoteLog(error.to_string()))?.map(|found| {
         ListedOffset {
             offset: found.offset,
             timestamp: found.timestamp,
@@ -100,5 +103,5 @@ async fn search_both(
     });
     let rank =
         |it: &ListedOffset| (time.is_none().then_some(std::cmp::Reverse(it.timestamp)), it.offset);
-    Ok(archived.into_iter().chain(local).min_by_key(rank))
+    Ok(remote.into_iter().chain(local).min_by_key(rank))
 }

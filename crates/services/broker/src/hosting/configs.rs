@@ -13,7 +13,7 @@ use thalweg_tiered_storage::Retention;
 use thalweg_tiered_storage_core::replica::LocalRetention;
 use thalweg_types::TimestampType;
 
-use crate::partition::{AppendRules, ArchivePolicy, Compression};
+use crate::partition::{AppendRules, Compression, TieringPolicy};
 
 /// A coordinator that is loading must see every tombstone, whatever is configured (K4).
 const INTERNAL_DELETE_RETENTION_MS_MIN: i64 = 3_600_000;
@@ -39,11 +39,11 @@ pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
     }
 }
 
-pub(super) fn archive_policy(config: &TopicConfig) -> Option<ArchivePolicy> {
-    let archive = config.archive?;
+pub(super) fn tiering_policy(config: &TopicConfig) -> Option<TieringPolicy> {
+    let remote_log = config.remote_log?;
     let deletes = config.cleanup_delete;
-    Some(ArchivePolicy {
-        is_copying: archive.is_copying,
+    Some(TieringPolicy {
+        is_copying: remote_log.is_copying,
         compaction: config.cleanup_compact.then(|| compaction_config(config, false)),
         span_ms_max: deletes.then_some(config.segment_ms),
         retention: Retention {
@@ -51,8 +51,8 @@ pub(super) fn archive_policy(config: &TopicConfig) -> Option<ArchivePolicy> {
             bytes: config.retention_bytes.filter(|_| deletes),
         },
         local: LocalRetention {
-            ms: archive.local_retention_ms,
-            bytes: archive.local_retention_bytes,
+            ms: remote_log.local_retention_ms,
+            bytes: remote_log.local_retention_bytes,
         },
     })
 }
@@ -69,9 +69,9 @@ pub(super) fn log_config(
         segment_jitter_ms: config.segment_jitter_ms,
         index_interval_bytes: config.index_interval_bytes,
         segment_index_bytes: config.segment_index_bytes,
-        // O4: the log of an archived topic only loses what its partition drops.
-        retention_ms: config.retention_ms.filter(|_| config.archive.is_none()),
-        retention_bytes: config.retention_bytes.filter(|_| config.archive.is_none()),
+        // O4: the log of a tiered topic only loses what its partition drops.
+        retention_ms: config.retention_ms.filter(|_| config.remote_log.is_none()),
+        retention_bytes: config.retention_bytes.filter(|_| config.remote_log.is_none()),
         max_message_bytes: config.max_message_bytes,
         timestamp_type: config.timestamp_type,
         timestamp_before_max_ms: config.timestamp_before_max_ms,
@@ -80,8 +80,8 @@ pub(super) fn log_config(
         durability: state.durability,
         cleanup_policy: CleanupPolicy {
             delete: config.cleanup_delete,
-            // O10: an archived topic is compacted in its archive only.
-            compact: config.cleanup_compact && config.archive.is_none(),
+            // O10: a tiered topic is compacted in its remote log only.
+            compact: config.cleanup_compact && config.remote_log.is_none(),
         },
         compaction: compaction_config(config, topic.name.is_internal()),
         min_in_sync_replicas: state.min_isr,

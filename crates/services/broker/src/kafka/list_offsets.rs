@@ -37,7 +37,7 @@ async fn find(
     isolation: Option<IsolationLevel>,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) = offset_query(wanted.timestamp, broker.image().has_archives())? else {
+    let Some(query) = offset_query(wanted.timestamp, broker.image().has_tiered_storage())? else {
         return Ok(None);
     };
     let index = PartitionIndex(wanted.partition_index);

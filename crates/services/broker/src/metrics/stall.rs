@@ -1,4 +1,4 @@
-//! Work on archives that keeps failing, as `thalweg doctor` shows it.
+//! Work on remote logs that keeps failing, as `thalweg doctor` shows it.
 
 use thalweg_types::Timestamp;
 
@@ -33,7 +33,7 @@ impl Stalls {
             format!(", and at this rate its disk is full in {} min", left_ms / 60_000)
         });
         Some(format!(
-            "has failed at {} of its archives for {} s, with {} MB not uploaded{outlook}: {}",
+            "has failed to tier {} of its partitions for {} s, with {} MB not uploaded{outlook}: {}",
             self.count,
             stalled_ms / 1_000,
             self.waiting_bytes / 1_000_000,

@@ -31,7 +31,7 @@ impl Drop for Reader<'_> {
 
 impl Partition {
     /// Moves the log start up to `to`, which must be committed; [`Offset::NONE`] means the high watermark. Returns the log start. May wait
-    /// for the disk. With an archive it only checks `to`, and [`Self::move_archive_start`] makes the move.
+    /// for the disk. With a remote log it only checks `to`, and [`Self::move_remote_log_start`] makes the move.
     pub(crate) fn delete_records(&self, to: Offset) -> Result<Offset, DeleteRecordsError> {
         let view = self.view(LeaderEpoch::NONE)?;
         if !view.is_current {
@@ -48,7 +48,7 @@ impl Partition {
         if stable < to && to <= high_watermark {
             return Err(DeleteRecordsError::Unstable { to, stable });
         }
-        if self.archive().is_some() {
+        if self.remote_log().is_some() {
             self.log.inspect(|log| log.decide_log_start(to)).map_err(StorageError::from)?;
             return Ok(to.max(view.start));
         }

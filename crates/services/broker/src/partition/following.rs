@@ -189,8 +189,8 @@ impl Partition {
     pub(crate) fn make_cut(&self) -> Result<(), StorageError> {
         let _cutting = self.cutting.lock();
         let Some((epoch, cut)) = self.inner.lock().due_cut() else { return Ok(()) };
-        if matches!(cut, Cut::Restart { .. }) && self.inner.lock().restarts_at_archive() {
-            self.archive_changes.send_replace(());
+        if matches!(cut, Cut::Restart { .. }) && self.inner.lock().restarts_at_remote_end() {
+            self.remote_log_changes.send_replace(());
             return Ok(());
         }
         match cut {

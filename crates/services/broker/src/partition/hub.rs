@@ -17,11 +17,11 @@ use parking_lot::Mutex;
 use thalweg_backup::Backups;
 use thalweg_env::Clock;
 use thalweg_metadata_core::config::BrokerConfig;
-use thalweg_metadata_core::{ArchiveProposal, Image, StaticConfigs};
+use thalweg_metadata_core::{Image, RemoteLogProposal, StaticConfigs};
 use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
 use thalweg_rpc::Error;
 use thalweg_storage::CleanerConfig;
-use thalweg_tiered_storage::Archives;
+use thalweg_tiered_storage::TieredStorage;
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
 use tokio::sync::{oneshot, watch};
 
@@ -57,15 +57,16 @@ pub(crate) struct PartitionHub {
     /// Followers whose log start offset has moved.
     pub(crate) log_starts: Mailbox<Arc<Partition>>,
     /// `None` without a bucket.
-    pub(crate) archives: Option<Archives>,
+    pub(crate) tiered_storage: Option<TieredStorage>,
     /// Set when the broker has its peers.
     pub(crate) backups: watch::Sender<Weak<Backups>>,
-    /// For the compaction of archives.
+    /// For the compaction of remote logs.
     pub(crate) cleaner: Mutex<CleanerConfig>,
-    /// Partitions that have got an archive, and need a task for it.
-    pub(crate) untended: Mailbox<Weak<Partition>>,
-    /// For the controller: the next revisions of archives, each with the way back for its outcome.
-    pub(crate) archive_proposals: Mailbox<(ArchiveProposal, oneshot::Sender<Result<(), Error>>)>,
+    /// Partitions that have got a remote log, and need a task for it.
+    pub(crate) awaiting_tiering_task: Mailbox<Weak<Partition>>,
+    /// For the controller: the next revisions of remote logs, each with the way back for its outcome.
+    pub(crate) remote_log_proposals:
+        Mailbox<(RemoteLogProposal, oneshot::Sender<Result<(), Error>>)>,
     pub(crate) upstreams: Upstreams,
     pub(crate) topics: TopicMetrics,
 }
@@ -86,7 +87,7 @@ impl PartitionHub {
         clock: Arc<dyn Clock>,
         trace: Arc<SlowTrace>,
         topics: TopicMetrics,
-        archives: Option<Archives>,
+        tiered_storage: Option<TieredStorage>,
     ) -> Self {
         Self {
             me,
@@ -101,11 +102,11 @@ impl PartitionHub {
             unfit: Mailbox::default(),
             cuts: Mailbox::default(),
             log_starts: Mailbox::default(),
-            archives,
+            tiered_storage,
             backups: watch::Sender::default(),
             cleaner: Mutex::default(),
-            untended: Mailbox::default(),
-            archive_proposals: Mailbox::default(),
+            awaiting_tiering_task: Mailbox::default(),
+            remote_log_proposals: Mailbox::default(),
             upstreams: Upstreams::default(),
             topics,
         }
@@ -124,8 +125,8 @@ impl PartitionHub {
     pub(crate) fn configure(&self, image: &Image, settings: &StaticConfigs) {
         let own = BrokerConfig::resolve(image, self.me.node, settings);
         self.trace.configure(own.trace_slow_ms);
-        if let Some(archives) = &self.archives {
-            archives.set_rates(own.upload_rate, own.download_rate);
+        if let Some(tiered_storage) = &self.tiered_storage {
+            tiered_storage.set_rates(own.upload_rate, own.download_rate);
         }
         let defaults = StaticConfigs::default();
         let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;

@@ -22,7 +22,7 @@ pub(crate) struct View {
     pub(crate) offsets: LogOffsets,
     /// The log start that clients see.
     pub(crate) start: Offset,
-    /// Records below this offset are read from the archive.
+    /// Records below this offset are read from the remote log.
     pub(crate) local_from: Offset,
     /// The high watermark is at least as high as any that an earlier leader has reported (R3).
     pub(crate) is_current: bool,

@@ -43,7 +43,7 @@ pub(super) async fn register(
     let meta = log_dir.meta();
     let mut registering = Registering {
         role: NodeRole::Broker,
-        has_bucket: options.archives.is_some(),
+        has_bucket: options.tiered_storage.is_some(),
         dir_id: meta.dir_id,
         incarnation,
         cluster_id: meta.cluster_id,

@@ -55,7 +55,7 @@ pub(super) async fn describe(
     _: &CallContext,
 ) -> Result<proto::DescribeBucketResponse, Error> {
     let (image, mut all) = (shared.feed.image(), proto::DescribeBucketResponse::default());
-    if !image.has_archives() || !image.topics().any(|topic| image.is_archived(topic.id)) {
+    if !image.has_tiered_storage() || !image.topics().any(|topic| image.is_tiered(topic.id)) {
         return Ok(all);
     }
     let ids = live_brokers(shared);
@@ -79,7 +79,7 @@ pub(super) async fn list(
     request: proto::ListBackupsRequest,
     _: &CallContext,
 ) -> Result<proto::ListBackupsResponse, Error> {
-    Ok(keeper(shared)?.list_backups(request).await?.into_inner())
+    Ok(backup_broker(shared)?.list_backups(request).await?.into_inner())
 }
 
 pub(super) async fn create(
@@ -87,8 +87,8 @@ pub(super) async fn create(
     request: proto::CreateBackupRequest,
     context: &CallContext,
 ) -> Result<proto::CreateBackupResponse, Error> {
-    let mut keeper = keeper(shared)?;
-    let call = async move { keeper.create_backup(request).await };
+    let mut backup_broker = backup_broker(shared)?;
+    let call = async move { backup_broker.create_backup(request).await };
     audited(shared, context, "create-backup", "on request".to_owned(), call).await
 }
 
@@ -97,11 +97,11 @@ pub(super) async fn verify(
     request: proto::VerifyBackupsRequest,
     context: &CallContext,
 ) -> Result<proto::VerifyBackupsResponse, Error> {
-    let mut keeper = keeper(shared)?;
+    let mut backup_broker = backup_broker(shared)?;
     if !request.accept_data_loss {
-        return Ok(keeper.verify_backups(request).await?.into_inner());
+        return Ok(backup_broker.verify_backups(request).await?.into_inner());
     }
-    let call = async move { keeper.verify_backups(request).await };
+    let call = async move { backup_broker.verify_backups(request).await };
     audited(shared, context, "verify-backups", "accepting data loss".to_owned(), call).await
 }
 
@@ -113,11 +113,11 @@ pub(super) async fn remove(
     let cluster = cluster_id(&request.cluster_id)?;
     // A right on this cluster is none on another.
     shared.rights(context)?.check_admin("remove another cluster's folder")?;
-    let mut keeper = keeper(shared)?;
+    let mut backup_broker = backup_broker(shared)?;
     if !request.accept_data_loss {
-        return Ok(keeper.remove_folder(request).await?.into_inner());
+        return Ok(backup_broker.remove_folder(request).await?.into_inner());
     }
-    let call = async move { keeper.remove_folder(request).await };
+    let call = async move { backup_broker.remove_folder(request).await };
     audited(shared, context, "remove-folder", format!("of cluster {cluster}"), call).await
 }
 
@@ -129,11 +129,11 @@ pub(super) async fn restore(
     let source = cluster_id(&request.cluster_id)?;
     // It adds users and admins, and even its plan shows what another cluster had.
     shared.rights(context)?.check_admin("restore a cluster")?;
-    let mut keeper = keeper(shared)?;
+    let mut backup_broker = backup_broker(shared)?;
     if !request.execute {
-        return Ok(keeper.restore_cluster(request).await?.into_inner());
+        return Ok(backup_broker.restore_cluster(request).await?.into_inner());
     }
-    let call = async move { keeper.restore_cluster(request).await };
+    let call = async move { backup_broker.restore_cluster(request).await };
     let restored =
         audited(shared, context, "restore-cluster", format!("from cluster {source}"), call).await?;
     // The caller's next call looks for the topics here.
@@ -148,8 +148,8 @@ pub(super) async fn release(
     request: proto::ReleaseHoldRequest,
     context: &CallContext,
 ) -> Result<proto::ReleaseHoldResponse, Error> {
-    let (holder, mut keeper) = (cluster_id(&request.cluster_id)?, keeper(shared)?);
-    let call = async move { keeper.release_hold(request).await };
+    let (holder, mut backup_broker) = (cluster_id(&request.cluster_id)?, backup_broker(shared)?);
+    let call = async move { backup_broker.release_hold(request).await };
     audited(shared, context, "release-hold", format!("of cluster {holder}"), call).await
 }
 
@@ -158,8 +158,8 @@ pub(super) async fn adopt(
     request: proto::AdoptSourceRequest,
     context: &CallContext,
 ) -> Result<proto::AdoptSourceResponse, Error> {
-    let (source, mut keeper) = (cluster_id(&request.cluster_id)?, keeper(shared)?);
-    let call = async move { keeper.adopt_source(request).await };
+    let (source, mut backup_broker) = (cluster_id(&request.cluster_id)?, backup_broker(shared)?);
+    let call = async move { backup_broker.adopt_source(request).await };
     audited(shared, context, "adopt-source", format!("cluster {source}"), call).await
 }
 
@@ -201,7 +201,7 @@ async fn within<T>(
     Ok(timeout(time_max, call).await.map_err(|_| Error::timed_out(time_max))??.into_inner())
 }
 
-pub(super) fn keeper(shared: &Shared) -> Result<BrokerClient<Channel>, Error> {
+pub(super) fn backup_broker(shared: &Shared) -> Result<BrokerClient<Channel>, Error> {
     let nobody = || Error::new(ErrorCode::BrokerNotAvailable, "no broker is live").not_applied();
     shared.broker.routed().client(*live_brokers(shared).first().ok_or_else(nobody)?)
 }

@@ -8,7 +8,7 @@ use thalweg_metadata_core::{ConfigResource, Image, Node, NodeRole, Partition, To
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
-use thalweg_types::{Archive, ErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+use thalweg_types::{ErrorCode, NodeId, PartitionIndex, RemoteLog, TopicIdPartition};
 
 use super::TOPICS_MAX;
 use super::changes::active_controller;
@@ -165,9 +165,9 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
     let resource = ConfigResource::Topic(topic.id);
     let has_configs = rights.allows(DescribeConfigs.on_topic(topic.name.as_str()));
     let configs = image.configs(&resource).filter(|_| has_configs);
-    let archive = |partition| {
-        let archive = image.archive(TopicIdPartition { topic_id: topic.id, partition });
-        image.is_archived(topic.id).then(|| *archive.unwrap_or(&Archive::NONE))
+    let remote_log = |partition| {
+        let remote_log = image.remote_log(TopicIdPartition { topic_id: topic.id, partition });
+        image.is_tiered(topic.id).then(|| *remote_log.unwrap_or(&RemoteLog::NONE))
     };
     proto::TopicDescription {
         name: topic.name.to_string(),
@@ -176,7 +176,7 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
         partitions: topic
             .partitions
             .iter()
-            .map(|(index, partition)| described_partition(*index, partition, archive(*index)))
+            .map(|(index, partition)| described_partition(*index, partition, remote_log(*index)))
             .collect(),
         configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         error: None,
@@ -186,7 +186,7 @@ fn description(image: &Image, rights: Rights<'_>, topic: &Topic) -> proto::Topic
 fn described_partition(
     index: PartitionIndex,
     partition: &Partition,
-    archive: Option<Archive>,
+    remote_log: Option<RemoteLog>,
 ) -> proto::PartitionDescription {
     let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     proto::PartitionDescription {
@@ -197,7 +197,7 @@ fn described_partition(
         replicas: ids(&partition.replicas),
         in_sync_replicas: ids(&partition.isr),
         eligible_leader_replicas: ids(&partition.elr),
-        archive: archive
+        archive: remote_log
             .map(|it| proto::ArchiveDescription { end_offset: it.end.0, size_bytes: it.bytes }),
     }
 }

@@ -1,4 +1,4 @@
-//! EraseDeleted: every broker clears its disk and its archives, and then the keeper gives up the older backups.
+//! EraseDeleted: every broker clears its disk and its remote logs, and then the backup task gives up the older backups.
 
 use futures_util::future::join_all;
 use thalweg_metadata_core::{Image, NodeRole};
@@ -8,7 +8,7 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::BackupStage;
 use tonic::Response;
 
-use super::backups::{audited, keeper};
+use super::backups::{audited, backup_broker};
 use crate::shared::Shared;
 
 pub(super) async fn erase(
@@ -29,7 +29,7 @@ pub(super) async fn erase(
     let request = EraseReplicasRequest { index: image.position().index.0 };
     let brokers = image.live_brokers().map(|it| (it.id, shared.broker.routed().client(it.id)));
     let brokers = Vec::from_iter(brokers);
-    let keeper = image.uses_bucket().then(|| keeper(shared)).transpose()?;
+    let backup_broker = image.uses_bucket().then(|| backup_broker(shared)).transpose()?;
     let work = async move {
         let answers = join_all(brokers.into_iter().map(|(id, client)| async move {
             let erased =
@@ -40,9 +40,9 @@ pub(super) async fn erase(
             })
         }));
         let mut remainders = answers.await.concat();
-        if let Some(mut keeper) = keeper {
+        if let Some(mut backup_broker) = backup_broker {
             remainders.extend(
-                keeper.erase_backups(EraseBackupsRequest {}).await?.into_inner().remainders,
+                backup_broker.erase_backups(EraseBackupsRequest {}).await?.into_inner().remainders,
             );
         }
         Ok(Response::new(remainders))
@@ -60,9 +60,9 @@ fn out_of_reach(image: &Image) -> Vec<Remainder> {
     let trashed = image.trash().map(|(_, it)| {
         lasting(format!("the deleted topic {}", it.name), "it can still be restored")
     });
-    let archived = image.topics().filter(|topic| image.is_archived(topic.id));
-    let leaderless = archived.filter(|it| it.partitions.values().any(|it| it.leader.is_none()));
+    let tiered = image.topics().filter(|topic| image.is_tiered(topic.id));
+    let leaderless = tiered.filter(|it| it.partitions.values().any(|it| it.leader.is_none()));
     let leaderless = leaderless
-        .map(|it| lasting(format!("the archives of {}", it.name), "a partition has no leader"));
+        .map(|it| lasting(format!("the remote logs of {}", it.name), "a partition has no leader"));
     offline.chain(trashed).chain(leaderless).collect()
 }

@@ -68,7 +68,7 @@ fn find(image: &Image, name: &str, wanted: Option<TopicId>) -> Result<TopicId, E
     let found = image.trashed_as(name).into_iter().find(|id| wanted.is_none_or(|it| it == *id));
     found.ok_or_else(|| {
         let with_id = wanted.map(|id| format!(" with the id {id}")).unwrap_or_default();
-        let why = match image.has_archives() {
+        let why = match image.has_tiered_storage() {
             true => {
                 "a deleted topic is erased after thalweg.delete.grace.ms, when a disk runs low, \
                  or when the deleted topics have too many partitions. \

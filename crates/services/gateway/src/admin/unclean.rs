@@ -42,12 +42,12 @@ pub(super) async fn elect(
 
 fn election(election: controller::UncleanElection, image: &Image) -> proto::UncleanElection {
     let partition = election.partition.map(public_name);
-    let archive = partition.as_ref().and_then(|it| {
+    let remote_log = partition.as_ref().and_then(|it| {
         let topic_id = image.topic(&it.topic)?.id;
-        image.archive(TopicIdPartition { topic_id, partition: PartitionIndex(it.partition) })
+        image.remote_log(TopicIdPartition { topic_id, partition: PartitionIndex(it.partition) })
     });
     proto::UncleanElection {
-        archive_end: archive.filter(|it| it.manifest.is_some()).map(|it| it.end.0),
+        archive_end: remote_log.filter(|it| it.manifest.is_some()).map(|it| it.end.0),
         partition,
         error: election.error,
         leader: election.leader,

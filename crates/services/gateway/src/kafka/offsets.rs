@@ -67,7 +67,8 @@ async fn listed(
     until: Instant,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) = offset_query(wanted.timestamp, backend.parts.feed.image().has_archives())?
+    let Some(query) =
+        offset_query(wanted.timestamp, backend.parts.feed.image().has_tiered_storage())?
     else {
         return Ok(None);
     };

@@ -62,7 +62,7 @@ fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partit
 
 #[test]
 fn what_all_replicas_have_dropped_is_read_from_a_bucket_that_fails() {
-    let all = run_soundly(1, &["--archive"]);
+    let all = run_soundly(1, &["--tiered"]);
     for word in ["drained", "cleaned", "gets", "deletes"] {
         let sum: u64 = all.iter().map(|ran| ran.figure(word)).sum();
         println!("{} seeds: {sum} {word}", all.len());
@@ -73,7 +73,7 @@ fn what_all_replicas_have_dropped_is_read_from_a_bucket_that_fails() {
 #[test]
 fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
     // In seed 19 a coordinator stores a commit and loses its partition, and the next one does not know the member (G4).
-    let all = [running::run(1, &["--restore"]), running::run(19, &["--restore", "--archive"])];
+    let all = [running::run(1, &["--restore"]), running::run(19, &["--restore", "--tiered"])];
     all.iter().for_each(Ran::expect_sound);
     assert!(all.iter().any(|ran| ran.figure("restored") == 1), "no disk was put back");
 }

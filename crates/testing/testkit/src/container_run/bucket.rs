@@ -1,4 +1,4 @@
-//! The cluster of `deploy/bucket.yaml`: it archives, scales, loses every volume but the bucket, and is restored.
+//! The cluster of `deploy/bucket.yaml`: it uploads, scales, loses every volume but the bucket, and is restored.
 
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ pub fn bucket(containers: &Containers) {
     ok("backup now");
     containers.run_script("scale-brokers", &["4"]).expect_success();
     assert_eq!(ok("consume orders --from earliest"), records);
-    eprintln!("the records are archived, and a fourth broker has the bucket too");
+    eprintln!("the records are uploaded, and a fourth broker has the bucket too");
 
     containers.down();
     let project = format!("label=com.docker.compose.project={}", containers.project());

@@ -136,7 +136,7 @@ fn settings(files: &Files) -> Vec<(&'static str, String)> {
 fn scrape_in_use(operator: &impl Operator, scrape: impl Fn() -> Scrapes) -> Scrapes {
     operator.ok("topic create orders --config cleanup.policy=compact");
     finish(&mut operator.command_of("produce orders --key-separator ="), b"a=b\n").expect_success();
-    operator.ok("topic create archived --config remote.storage.enable=true");
+    operator.ok("topic create tiered --config remote.storage.enable=true");
     operator.ok("group reset billing --topic orders --to earliest");
     let mut scrapes = Scrapes::new();
     wait_until("the series of the group and the topic are exported", || {

@@ -10,7 +10,6 @@ macro_rules! with {
 }
 
 mod alerts;
-mod archives;
 mod chart;
 mod clients;
 mod cluster;
@@ -30,4 +29,5 @@ mod releases;
 mod schemas;
 mod security;
 mod streams;
+mod tiered_storage;
 mod transactions;

@@ -35,12 +35,15 @@ impl Image {
         records
     }
 
-    /// Configs, archives and backups. Those of the topics that only this image has stay as they are.
+    /// Configs, tiered storage and backups. Those of the topics that only this image has stay as they are.
     pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
         let is_meant = |key: &Key| match key {
             Key::Config(ConfigResource::Topic(id), _) => source.stored_topic(*id).is_some(),
             key => {
-                matches!(key, Key::Config(..) | Key::Archive(_) | Key::Backup(_) | Key::Restoration)
+                matches!(
+                    key,
+                    Key::Config(..) | Key::RemoteLog(_) | Key::Backup(_) | Key::Restoration
+                )
             }
         };
         let mut records = self.differing_in(source, is_meant);

@@ -9,8 +9,8 @@ use super::{
     internal, static_value,
 };
 use crate::config::{
-    ARCHIVE_CONFIG, InvalidConfig, TopicConfig, check_archive, check_compaction_lags,
-    describe_topic, is_archived_by_default, topic_config,
+    InvalidConfig, REMOTE_STORAGE_CONFIG, TopicConfig, check_compaction_lags, check_tiering,
+    describe_topic, is_tiered_by_default, topic_config,
 };
 use crate::decide::{ItemResult, Policy};
 use crate::error::Error;
@@ -49,7 +49,7 @@ impl<'a> Creation<'a> {
         let mut records =
             vec![Record::TopicCreated { topic_id: request.new_topic_id, name: name.clone() }];
         records.extend(config_records(&self.image, request, self.policy)?);
-        self.settle_archive(request.new_topic_id, &mut records)?;
+        self.settle_remote_log(request.new_topic_id, &mut records)?;
         let assigned = self.replicas(request)?;
         self.reserve(assigned.len())?;
 
@@ -81,17 +81,18 @@ impl<'a> Creation<'a> {
         Ok(created)
     }
 
-    /// Checks the configs of an archive, and adds one if that is the default.
-    fn settle_archive(&self, topic_id: TopicId, records: &mut Vec<Record>) -> ItemResult<()> {
+    /// Checks the configs of a remote log, and adds one if that is the default.
+    fn settle_remote_log(&self, topic_id: TopicId, records: &mut Vec<Record>) -> ItemResult<()> {
         // A request may have thousands of topics, so the image is not copied for each.
         let (mut image, settings) = (self.image.without_topics(), &self.policy.settings);
         image.take_in(records);
-        if is_archived_by_default(&image, topic_id, settings) {
-            let (resource, name) = (ConfigResource::Topic(topic_id), ARCHIVE_CONFIG.to_owned());
+        if is_tiered_by_default(&image, topic_id, settings) {
+            let (resource, name) =
+                (ConfigResource::Topic(topic_id), REMOTE_STORAGE_CONFIG.to_owned());
             records.push(Record::ConfigSet { resource, name, value: "true".to_owned() });
             image.take_in(&records[records.len() - 1..]);
         }
-        Ok(check_archive(false, &image, topic_id, settings)?)
+        Ok(check_tiering(false, &image, topic_id, settings)?)
     }
 
     fn check_name(&mut self, given: &str) -> ItemResult<TopicName> {

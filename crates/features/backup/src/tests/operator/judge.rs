@@ -9,13 +9,13 @@ use super::*;
 pub(super) struct Judge {
     /// The paths of the objects that may be broken.
     excused: BTreeSet<String>,
-    /// The clusters whose sweeps may take what somebody else needs, because they were cloned or a hold on them was forced open.
+    /// The clusters whose garbage collections may take what somebody else needs, because they were cloned or a hold on them was forced open.
     unguarded: BTreeSet<String>,
     /// Of those, the ones that the test has broken, and the ones that it has cloned.
     damaged: BTreeSet<String>,
     cloned: BTreeSet<String>,
-    /// What sweeps have deleted. An older disk may lead to it.
-    swept: BTreeSet<String>,
+    /// What garbage collections have deleted. An older disk may lead to it.
+    collected: BTreeSet<String>,
     /// Backups that have restored since anything was last broken or deleted.
     restored: BTreeSet<(ClusterId, String)>,
 }
@@ -28,7 +28,7 @@ impl Judge {
     pub(super) fn note_clone(&mut self, cluster: ClusterId) {
         self.unguarded.insert(cluster.to_string());
         self.cloned.insert(cluster.to_string());
-        self.excused.extend(self.swept.iter().cloned());
+        self.excused.extend(self.collected.iter().cloned());
     }
 
     pub(super) fn note_broken(&mut self, path: &str) {
@@ -110,7 +110,8 @@ impl Operator {
                 && (path.contains("/topics/") || path.contains("/backups/"));
             let is_allowed = match is_data {
                 true => {
-                    folder(path) == own && matches!(step, Step::Sweep | Step::Erase | Step::Break)
+                    folder(path) == own
+                        && matches!(step, Step::CollectGarbage | Step::Erase | Step::Break)
                 }
                 false => folder(path) == own || path.ends_with(&format!("/holds/{own}")),
             };
@@ -127,7 +128,7 @@ impl Operator {
             if is_accepted || self.judge.unguarded.contains(folder(path)) {
                 self.judge.excused.insert(path.clone());
             }
-            self.judge.swept.insert(path.clone());
+            self.judge.collected.insert(path.clone());
             is_changed |= is_data;
         }
         if is_changed {
@@ -152,9 +153,9 @@ impl Operator {
             return Ok(());
         }
         let (mut read, mut stuck) = site.consume(TOPIC).await;
-        // The broker has examined the object, and mends what it can. That may show the next one.
+        // The broker has examined the object, and repairs what it can. That may show the next one.
         for _ in 0..3 {
-            if stuck.is_some() && site.backups.mend(false).await.is_ok() {
+            if stuck.is_some() && site.backups.repair(false).await.is_ok() {
                 (read, stuck) = site.consume(TOPIC).await;
             }
         }
@@ -167,7 +168,7 @@ impl Operator {
         let reached = Values::from_iter(values.range(..offset).map(|(at, it)| (*at, it.clone())));
         self.judge.same(&read, &reached).map_err(|what| format!("member {at} reads {what}"))?;
         // A cluster whose folder was removed says that it has another bucket.
-        if matches!(site.backups.prove_bucket().await, Err(Error::OtherBucket(_))) {
+        if matches!(site.backups.check_claim().await, Err(Error::OtherBucket(_))) {
             let is_removed = self.judge.excused.contains(&format!("{}/claimed", site.id));
             return is_removed
                 .then_some(())
@@ -195,7 +196,8 @@ impl Operator {
             let Err(failure) = self.try_restore(cluster, &id).await? else { continue };
             // Only its own cluster looks after a backup.
             let keeps = |it: &&Member| {
-                let is_its = it.site.image().backups().any(|it| crate::shelf::id(it.name) == id);
+                let is_its =
+                    it.site.image().backups().any(|it| crate::catalogue::id(it.name) == id);
                 it.is_running && it.site.id == cluster && is_its
             };
             if let Some(owner) = self.members.iter().find(keeps)

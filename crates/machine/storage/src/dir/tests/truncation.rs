@@ -406,12 +406,12 @@ fn producers_whose_records_retention_took_are_known_after_a_truncation() {
 }
 
 #[test]
-fn a_log_that_continues_an_archive_remembers_its_producers_after_a_power_cut() {
+fn a_log_that_continues_a_remote_log_remembers_its_producers_after_a_power_cut() {
     for is_written in [false, true] {
         let bench = Bench::new(11);
         let dir = bench.open();
-        let (archived, log) = (follower(&dir, 0), follower(&dir, 1));
-        follow(&archived, 0, 60, 0);
+        let (remote, log) = (follower(&dir, 0), follower(&dir, 1));
+        follow(&remote, 0, 60, 0);
         follow(&log, 0, 20, 0);
         let last_sequence = |log: &Log| {
             log.inspect(|core| {
@@ -419,11 +419,11 @@ fn a_log_that_continues_an_archive_remembers_its_producers_after_a_power_cut() {
             })
         };
 
-        log.restart_with(Offset(60), archived.inspect(|core| core.producers().clone())).unwrap();
+        log.restart_with(Offset(60), remote.inspect(|core| core.producers().clone())).unwrap();
         if is_written {
             dir.write_all_behind().unwrap();
         }
-        drop((dir, log, archived));
+        drop((dir, log, remote));
         bench.fs.restart_after_power_cut();
 
         let dir = bench.open();
@@ -467,23 +467,23 @@ fn a_retry_is_recognised_after_a_truncation_to_the_log_start() {
 }
 
 #[test]
-fn no_power_cut_leaves_a_log_that_continues_an_archive_without_its_producers() {
+fn no_power_cut_leaves_a_log_that_continues_a_remote_log_without_its_producers() {
     let sent = || batch(&[b"once"], 1, Some((7, 0, 0)));
     // The seed decides which of the changes that are not synced outlast the power cut.
     for seed in 0..8 {
         for step in 0.. {
             let bench = Bench::new(seed);
             let dir = bench.open();
-            let (archived, log) = (new_log(&dir, 0), new_log(&dir, 1));
-            append(&archived, sent()).unwrap();
+            let (remote, log) = (new_log(&dir, 0), new_log(&dir, 1));
+            append(&remote, sent()).unwrap();
             dir.write_all_behind().unwrap();
-            let producers = archived.inspect(|core| core.producers().clone());
+            let producers = remote.inspect(|core| core.producers().clone());
             bench.fs.inject(bench.fs.operations() + step, Fault::PowerCut);
             if log.restart_with(Offset(1), producers).is_ok() {
                 assert!(step > 8, "only {step} steps");
                 break;
             }
-            drop((dir, log, archived));
+            drop((dir, log, remote));
             bench.fs.restart_after_power_cut();
 
             let dir = bench.open();

@@ -406,7 +406,7 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: { severity: warning, job: broker, instance: b1 }
-            exp_annotations: { summary: "broker b1 cannot work on the archives of 3 partitions" }
+            exp_annotations: { summary: "broker b1 fails at tiered storage for 3 partitions" }
       - { alertname: ThalwegRecoveryPointOld, eval_time: 65m, exp_alerts: [] }
       - alertname: ThalwegRecoveryPointOld
         eval_time: 66m
