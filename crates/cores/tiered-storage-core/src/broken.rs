@@ -7,11 +7,11 @@ use thalweg_types::{ObjectId, Offset, PartitionIndex, TopicIdPartition};
 use crate::entry::Entry;
 use crate::layout::{Kind, object_path, parse_file_name};
 
-/// In order of partition and offsets.
+/// A missing or damaged object. Values sort by partition and then by offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BrokenObject {
     pub id: TopicIdPartition,
-    /// The offsets that the bucket has lost with it. There are none for a manifest or a page that can be rebuilt.
+    /// The offsets that are lost with this object. The range is empty for a manifest or a page that can be rebuilt.
     pub start: Offset,
     pub end: Offset,
     pub object: ObjectId,
@@ -39,7 +39,7 @@ impl BrokenObject {
         format!("{}/{}/{start}/{end}/{cluster}/{name}.{extension}", id.topic_id, id.partition)
     }
 
-    /// `None` for a name that is not ours.
+    /// Parses the name of a mark. Returns `None` for a name that Thalweg did not write.
     pub fn of_mark(mark_name: &str) -> Option<Self> {
         let parts: Vec<_> = mark_name.split('/').collect();
         let [topic, partition, start, end, cluster, file_name] = parts[..] else { return None };

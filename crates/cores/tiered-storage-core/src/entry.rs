@@ -11,20 +11,20 @@ use thalweg_types::{ObjectId, Offset, Timestamp};
 
 use crate::format::{FormatError, Reader, put_object, require};
 
-/// Far above what is written. They keep a wrong number from causing a huge read or an overflow.
+/// These limits are far above anything that is written. They keep a corrupt size from causing a huge read or an overflow.
 const INDEX_BYTES_MAX: u32 = 64 << 20;
 const BYTES_MAX: u64 = 1 << 50;
 
-/// A `.records` object, or the sum of the entries that still count in a `.page`.
+/// Describes one `.records` object, or sums up the unexpired entries of one `.page`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
-    /// It names its cluster, because a restored cluster continues another's manifest.
+    /// The id includes the cluster, because a restored cluster continues its source's manifest.
     pub object: ObjectId,
     pub start: Offset,
     pub end: Offset,
-    /// Of the batches. In a `.records` object the footer begins there.
+    /// The size of the batches. In a `.records` object, the footer begins at this position.
     pub bytes: u64,
-    /// Of the footer, or of the page.
+    /// The size of the footer, or of the page.
     pub index_bytes: u32,
     /// [`Timestamp::NONE`] if no record has one.
     pub max_timestamp: Timestamp,
@@ -33,7 +33,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// The line for a page of which `entries` count. `None` if there are none.
+    /// The manifest's line for a page whose unexpired entries are `entries`. Returns `None` if there are none.
     pub fn of_page(object: ObjectId, index_bytes: u32, entries: &[Self]) -> Option<Self> {
         let sum = entries.iter().copied().reduce(|sum, next| Self {
             end: next.end,
@@ -56,14 +56,14 @@ impl Entry {
         &later[..later.partition_point(|entry| entry.start < offsets.end)]
     }
 
-    /// Takes the place of the entries that have its offsets.
+    /// Replaces the entries that cover the same offsets with this entry.
     pub fn replace_in(self, entries: &mut Vec<Self>) {
         let first = entries.partition_point(|entry| entry.start < self.start);
         let end = entries.partition_point(|entry| entry.end <= self.end);
         entries.splice(first..end, [self]);
     }
 
-    /// By which its age is judged.
+    /// The time by which retention and compaction judge the object's age.
     pub fn newest_timestamp(&self) -> Timestamp {
         if self.max_timestamp > Timestamp::NONE { self.max_timestamp } else { self.appended_at }
     }

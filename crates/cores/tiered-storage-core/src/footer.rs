@@ -9,8 +9,9 @@
 //!  CRC-32C
 //! ```
 //!
-//! The aborted transactions are those with batches in this object, wherever their markers lie. So one object answers a reader of
-//! committed records. A block's checksum also covers the offsets and epochs, which those of the batches leave out.
+//! The footer lists every aborted transaction that has batches in this object, even if its marker is in a later one. So one object is
+//! enough to answer a `read_committed` consumer. A block's checksum also covers the offsets and epochs, which the batches' own checksums
+//! leave out.
 
 use std::ops::Range;
 
@@ -25,7 +26,7 @@ use crate::format::{Address, FormatError, Reader, put_list, require, seal};
 
 const MAGIC: [u8; 4] = *b"TWRF";
 
-/// Far above what is written. It keeps a wrong number from causing a huge read.
+/// This limit is far above anything that is written. It keeps a corrupt size from causing a huge read.
 pub(crate) const BLOCK_BYTES_MAX: usize = 4 * BATCH_BYTES_MAX;
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -73,7 +74,8 @@ impl Footer {
         Ok(footer)
     }
 
-    /// The entry of an object that no list leads to any more, from its last bytes. Only the list knew when it was appended.
+    /// Reconstructs an object's entry from its last bytes, after the manifest or page that listed it was lost. The footer has no append
+    /// time, so the largest timestamp stands in for it.
     pub fn find_entry(address: Address, tail: &[u8]) -> Option<Entry> {
         let beginnings = (0..tail.len()).rev().map(|at| &tail[at..]);
         // The records may have the magic too, but the footer comes after them.
@@ -169,7 +171,7 @@ impl Aborted {
         Self(ranges)
     }
 
-    /// The transaction of this batch, if it is one of these.
+    /// The aborted transaction that this batch belongs to, if any.
     pub(crate) fn of(&self, batch: &BatchHeader) -> Option<AbortedRange> {
         if !batch.attributes.awaits_marker() {
             return None;
@@ -180,7 +182,7 @@ impl Aborted {
         (found.producer_id == id && found.first_offset <= batch.last_offset()).then_some(*found)
     }
 
-    /// Those with batches in `batches`.
+    /// The transactions that have a batch in `batches`.
     pub(crate) fn among(&self, batches: &[u8]) -> Self {
         if self.0.is_empty() {
             return Self::default();

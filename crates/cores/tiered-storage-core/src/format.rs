@@ -15,7 +15,7 @@ use thalweg_types::{
 
 const VERSION: u16 = 1;
 
-/// Which object of which partition.
+/// Identifies one object of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     pub id: TopicIdPartition,

@@ -1,4 +1,4 @@
-//! Where objects lie, relative to the bucket's prefix.
+//! The paths of objects, relative to the bucket's prefix.
 //!
 //! ```text
 //!  CLUSTER-ID/topics/TOPIC-ID/PARTITION/EPOCH-NUMBER-RANDOM.records | .manifest | .page

@@ -7,8 +7,8 @@
 //!    snapshot of the producers at the end, or nothing | CRC-32C
 //! ```
 //!
-//! Pages and then entries follow each other without a gap, up to the end. A page may have any number of entries, and names need not
-//! ascend. So entries can be replaced by rewritten ones.
+//! The pages, followed by the entries, cover all offsets up to the end without a gap. A page may have any number of entries, and names need
+//! not ascend, which allows entries to be replaced by rewritten ones. An element of either list is called a *line*.
 
 use bytes::{BufMut, Bytes};
 use thalweg_log_core::ProducerStates;
@@ -25,18 +25,18 @@ const MAGIC: [u8; 4] = *b"TWMF";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
     pub end: Offset,
-    /// Of the last batch.
+    /// The leader epoch of the last batch.
     pub end_epoch: LeaderEpoch,
     /// Below this offset there is at most one record of each key.
     pub clean_end: Offset,
     /// The first tombstone or marker below the clean end.
     pub tombstone: Option<Tombstone>,
     pub pages: Vec<Entry>,
-    /// The first entry that counts in the first page. With it, retention sees that nothing is due without reading that page.
+    /// The first unexpired entry of the first page. It lets retention see that nothing is due without reading that page.
     pub oldest_paged: Option<Entry>,
     /// The newest objects.
     pub entries: Vec<Entry>,
-    /// Kept as bytes, because most uses of a manifest do not need it.
+    /// The producers' states. They stay encoded, because most users of a manifest do not need them.
     pub snapshot: Bytes,
 }
 
@@ -148,7 +148,7 @@ impl Manifest {
         bytes
     }
 
-    /// Drops what has expired at the front, as far as that needs no page. Returns the line of the page to go on with.
+    /// Drops the expired lines at the front, as far as that is possible without reading a page. Returns the line of the page to read next.
     pub fn expire(&mut self, expiry: &mut Expiry) -> Option<Entry> {
         self.pages.drain(..expiry.pass_deleted(&self.pages));
         if self.pages.is_empty() {
@@ -158,8 +158,8 @@ impl Manifest {
         self.pages.first().copied()
     }
 
-    /// Goes on with the `entries` of the page that [`expire`](Self::expire) asked for. Returns whether all of them have expired: then
-    /// `expire` must be called again.
+    /// Continues with the `entries` of the page that [`expire`](Self::expire) returned. Returns whether all of them have expired, in which
+    /// case `expire` must be called again.
     pub fn expire_page(&mut self, entries: &[Entry], expiry: &mut Expiry) -> bool {
         let left = &entries[expiry.pass(entries)..];
         self.oldest_paged = left.first().copied();

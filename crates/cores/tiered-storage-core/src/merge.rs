@@ -13,15 +13,15 @@ use crate::format::Address;
 use crate::retention::Retention;
 use crate::upload::{Object, ObjectWriter, Sizes, UploadError};
 
-/// So many small objects are merged while more may follow them.
+/// While more objects may follow, small ones are merged only once there are this many.
 const GROUP_OBJECTS_MIN: usize = 16;
-/// Each costs a request.
+/// The most objects in one merge. Reading each of them costs a request.
 const GROUP_OBJECTS_MAX: usize = 256;
-/// An object is small if so many of it fit into a full one: below 1 MiB.
+/// An object is small if this many of its size fit into a full object, which means below 1 MiB.
 const SMALL_PER_FULL: usize = 32;
-/// Whole objects expire, so a merged one has at most this part of what retention keeps.
+/// Objects expire whole, so a merged object may cover at most an eighth of the retention limit.
 const PARTS_OF_RETENTION: u8 = 8;
-/// Of an entry in a page.
+/// The size of an entry in a page.
 const ENTRY_BYTES: u32 = 80;
 
 /// Which objects of a remote log are rewritten.
@@ -29,7 +29,7 @@ const ENTRY_BYTES: u32 = 80;
 pub struct Terms {
     /// This cluster, if it was restored from another.
     pub restored: Option<ClusterId>,
-    /// `None`: objects stay apart.
+    /// `None` turns merging off.
     pub merging: Option<Merging>,
 }
 
@@ -45,13 +45,13 @@ impl Terms {
         self.restored.is_some_and(|own| own != cluster)
     }
 
-    /// Whether the page of this line is worth a request.
+    /// Whether the page behind this line may list objects to rewrite, and so is worth reading.
     pub fn may_concern(&self, line: &Entry, sizes: Sizes) -> bool {
         let mean_bytes = line.bytes / u64::from((line.index_bytes / ENTRY_BYTES).max(1));
         self.restored.is_some() || (self.merging.is_some() && is_small(mean_bytes, sizes))
     }
 
-    /// The first objects that should become one. `is_closed`: no object will be added to the list.
+    /// The first group of objects that should be rewritten as one. `is_closed` says that no object will be added to `entries`.
     pub fn next_group<'a>(
         &self,
         entries: &'a [Entry],
@@ -62,7 +62,7 @@ impl Terms {
             let group = &rest[..self.merging.map_or(0, |it| it.count(rest, sizes)).max(1)];
             let bytes = || group.iter().map(|entry| entry.bytes);
             let can_grow = group.len() == rest.len() && !is_closed;
-            // Otherwise the object that was merged last would be rewritten for each few that follow it.
+            // Without this check, the last merged object would be rewritten again whenever a few small ones follow it.
             let is_even = || bytes().max().unwrap_or(0) <= bytes().sum::<u64>() / 4;
             let is_due = match can_grow {
                 true => group.len() >= GROUP_OBJECTS_MIN && is_even(),
@@ -101,8 +101,8 @@ fn is_small(bytes: u64, sizes: Sizes) -> bool {
 
 /// One object with the group's records from `start` on. The offsets below become a hole, so that deleted records are not written again.
 ///
-/// It takes only the first object if one footer for all would change the outcome of a transaction, as it can after an unclean election.
-/// `None` if it would be the same as that object, and in the same folder.
+/// Only the first object is used if a common footer would change the outcome of a transaction, which can happen after an unclean leader
+/// election. Returns `None` if the result would equal that object and be in the same folder.
 pub fn join(
     mut group: &[Loaded],
     start: Offset,

@@ -4,7 +4,7 @@
 //!  magic "TWPG" | ... | entries 4 | entry 80 x entries | CRC-32C
 //! ```
 //!
-//! Retention does not rewrite a page. The manifest's line says from which offset on its entries count.
+//! Retention does not rewrite a page. Instead, the page's line in the manifest says at which offset its unexpired entries begin.
 
 use bytes::Bytes;
 

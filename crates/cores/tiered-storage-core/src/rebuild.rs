@@ -1,4 +1,4 @@
-//! The list of a lost manifest or page, put together again from the objects that are there.
+//! Rebuilds the list of a lost manifest or page from the objects that still exist.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use thalweg_types::Offset;
 
 use crate::entry::Entry;
 
-/// Entries that follow each other, but for the gaps.
+/// Consecutive entries, and the gaps for which no object was found.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Chain {
     pub entries: Vec<Entry>,
@@ -16,8 +16,8 @@ pub struct Chain {
 
 /// The entries that hold `offsets`. Where several end at one offset, the first of `candidates` is taken.
 ///
-/// The lost list had `bytes`, also in entries below `offsets` that had not expired yet. A chain without gaps that has another size is made of
-/// other objects, such as a clone's, and then nothing of it is trusted.
+/// `bytes` is the total size in the lost list, including entries below `offsets` that had not expired yet. A chain without gaps but with a
+/// different size must consist of other objects, such as a clone's, so none of it is trusted.
 pub fn chain(candidates: &[Entry], offsets: Range<Offset>, bytes: u64) -> Chain {
     let by_end: BTreeMap<_, _> = candidates.iter().rev().map(|entry| (entry.end, entry)).collect();
     let (mut chain, mut at, mut sum) = (Chain::default(), offsets.end, 0_u64);

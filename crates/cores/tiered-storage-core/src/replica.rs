@@ -4,7 +4,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::{EpochIndex, LogOffsets, ProducerStates, SegmentFacts};
 use thalweg_types::{Offset, RemoteLog, Timestamp};
 
-/// A follower that lacks more than this of a remote log does not copy it from the leader.
+/// A follower that lacks more than this of the remote log skips to its end, instead of copying it from the leader.
 const COPIED_BYTES_MAX: u128 = 256 << 20;
 
 /// `local.retention.ms` and `local.retention.bytes`, with their defaults resolved. `None` sets no limit.
@@ -19,9 +19,9 @@ pub fn visible_start(remote_log: &RemoteLog, local_start: Offset) -> Offset {
     if remote_log.has_records() { remote_log.start } else { remote_log.start.max(local_start) }
 }
 
-/// O10: from this offset on a replica reads its own log, and below it the remote log.
+/// O10: a replica reads its local log from this offset on, and the remote log below it.
 ///
-/// The log is not compacted. It may have a value whose tombstone is gone from the remote log by the time that the reader gets there.
+/// The local log is not compacted. It may still have a value whose tombstone has left the remote log by the time the reader gets there.
 pub fn read_locally_from(remote_log: &RemoteLog, local_start: Offset) -> Offset {
     if mutant!(Mutant::M77) { local_start } else { local_start.max(remote_log.cleaned_end) }
 }
@@ -33,7 +33,8 @@ pub fn upload_limit(offsets: &LogOffsets) -> Offset {
 
 /// O4: a replica may drop its records below this offset. `read_end` is the end of the newest manifest that it has read from its own bucket.
 ///
-/// Only for a leader, or a follower that the leader has accepted. Another log could drop the record by which O5 tells that it has diverged.
+/// This applies only to a leader, or a follower that the leader has accepted. Any other replica could drop the record by which O5 detects
+/// that its log has diverged.
 pub fn drop_limit(remote_log: &RemoteLog, read_end: Offset) -> Offset {
     let read_end = if mutant!(Mutant::M72) { remote_log.end } else { read_end };
     if remote_log.has_records() {
@@ -49,7 +50,7 @@ pub fn must_restart_to_lead(
     offsets: &LogOffsets,
     epochs: &EpochIndex,
 ) -> bool {
-    // Also if all records have expired: the manifest carries its epochs and producers forward.
+    // This matters even if all records have expired, because the manifest carries the epoch and the producers forward.
     let has_other_history = remote_log.manifest.is_some()
         && offsets.log_start() < remote_log.end
         && epochs.ending_at(remote_log.end).epoch != remote_log.end_epoch;
@@ -70,8 +71,8 @@ pub fn skips_to_end(remote_log: &RemoteLog, offsets: &LogOffsets) -> bool {
 
 /// The producers of a log that restarts at a remote log's end, from those in the manifest.
 ///
-/// Every transaction in a remote log is decided, and the footers say how. After a restore its marker never comes, and it would hold back the
-/// last stable offset for ever.
+/// Every transaction in a remote log is decided, and the footers record the outcome. Open transactions are forgotten, because after a
+/// restore their markers never come, and they would hold back the last stable offset for ever.
 pub fn restarted_producers(mut tiered: ProducerStates) -> ProducerStates {
     if !mutant!(Mutant::M76) {
         tiered.forget_open_transactions();

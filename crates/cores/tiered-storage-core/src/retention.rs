@@ -11,19 +11,19 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
-/// One walk of retention through a remote log, from its front.
+/// The state of retention while it walks through a remote log, oldest object first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expiry {
     pub retention: Retention,
     pub now: Timestamp,
     /// The remote log's start. It moves past each entry that is dropped.
     pub start: Offset,
-    /// Of the entries that are left, and of the log beyond them.
+    /// The size of the remaining entries, plus that of the local log beyond them.
     pub bytes: u64,
 }
 
 impl Expiry {
-    /// Whether the oldest entry that is left goes.
+    /// Whether retention drops `oldest`, the oldest remaining entry.
     pub fn drops(&self, oldest: &Entry) -> bool {
         let newest = oldest.newest_timestamp();
         let rest_bytes = self.bytes.saturating_sub(oldest.bytes);
@@ -32,12 +32,12 @@ impl Expiry {
             || self.retention.bytes.is_some_and(|bytes| rest_bytes >= bytes)
     }
 
-    /// Passes the entries that go, and counts them.
+    /// Advances past the entries that retention drops, and returns their number.
     pub(crate) fn pass(&mut self, entries: &[Entry]) -> usize {
         self.pass_while(entries, Self::drops)
     }
 
-    /// Passes the pages below the start. Their lines do not say enough for the other rules.
+    /// Advances past the pages that are entirely below the start. A page's line is not enough to apply the limits of time and size.
     pub(crate) fn pass_deleted(&mut self, pages: &[Entry]) -> usize {
         self.pass_while(pages, |expiry, line| line.end <= expiry.start)
     }

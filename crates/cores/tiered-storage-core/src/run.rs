@@ -1,8 +1,8 @@
 //! Checked blocks in memory, and what a consumer gets of them.
 //!
-//! The rules are those of the local log. A consumer gets no empty batches. A first batch that may have lost all records from the
-//! consumer's offset on is followed by another one. So a run that ends in such batches also holds the next one with records, and
-//! answers for each of its offsets alone.
+//! The rules are the same as for the local log. A consumer gets no empty batches. If compaction may have removed all records from the
+//! consumer's offset on out of the first batch, a second batch is added. A run that ends in such batches therefore also holds the next
+//! batch with records, so that it can answer a read at any of its offsets without another run.
 
 use bytes::Bytes;
 use thalweg_record::{Batches, surely_has_record_from, without_empty_batches};
@@ -15,7 +15,7 @@ use crate::format::FormatError;
 #[derive(Debug)]
 pub struct Run {
     pieces: Vec<Piece>,
-    /// No record lies between the run and this offset, and the next one is still missing.
+    /// Set while the run still needs the next batch with records. There is no record between the run and this offset.
     open_end: Option<Offset>,
     memory_bytes: usize,
 }
@@ -34,10 +34,10 @@ pub struct Slice {
     /// Each holds one or more whole batches.
     pub batches: Vec<Bytes>,
     pub bytes: usize,
-    /// Of exactly these batches, by first offset.
+    /// The aborted transactions of exactly these batches, ordered by first offset.
     pub aborted: Vec<AbortedRange>,
-    /// Where the reader goes on. Without batches it is the remote log's end if only empty batches are left: the next record is then in the
-    /// local log.
+    /// Where the reader continues. If only empty batches are left, this is the end of the remote log, and the next record is in the local
+    /// log.
     pub next_offset: Offset,
 }
 

@@ -3,7 +3,7 @@
 use thalweg_record::{BatchHeader, Batches, DecompressLimits, records};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp, TimestampType};
 
-/// As in the local log. A batch that unpacks to more is found as a whole.
+/// The same limit as in the local log. A search does not look inside a batch that decompresses to more.
 const UNPACKED_BYTES_MAX: usize = 16 << 20;
 
 /// A record found by time.
@@ -51,7 +51,8 @@ fn batches_from(block: &[u8], start: Offset) -> impl Iterator<Item = (BatchHeade
     batches.filter(move |(header, _)| header.next_offset() > start && !header.is_empty())
 }
 
-/// The records from `start` on. If they cannot be told apart, the first stands for all: a reader that begins there misses nothing.
+/// The offsets and timestamps from `start` on. If the batch cannot be decoded, its first offset stands for all records, so that a reader
+/// who starts there misses nothing.
 fn times(header: &BatchHeader, batch: &[u8], start: Offset) -> Vec<(Offset, Timestamp)> {
     let limits =
         DecompressLimits { output_bytes_max: UNPACKED_BYTES_MAX, ..DecompressLimits::default() };

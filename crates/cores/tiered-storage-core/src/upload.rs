@@ -13,21 +13,21 @@ use crate::footer::{Aborted, BLOCK_BYTES_MAX, Block, Footer};
 use crate::format::Address;
 use crate::time;
 
-/// The names of one leadership. None is given twice, not even after a failed upload (O2).
+/// Generates the object names of one leader epoch. No name is used twice, even after a failed upload (O2).
 #[derive(Debug)]
 pub struct Names {
     next: ObjectId,
 }
 
-/// The sizes of what is written and read. Only tests use others than the default.
+/// The sizes of what is written and read. Only tests change the defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sizes {
     /// An object and a block end before the batch that would take them past these.
     pub object_bytes: usize,
     pub block_bytes: usize,
-    /// Of one read ahead.
+    /// The size of one range that is read ahead.
     pub range_bytes: usize,
-    /// Of a page, and the most in a manifest.
+    /// The number of entries in a page, which is also the most that a manifest lists directly.
     pub page_entries: usize,
 }
 
@@ -44,7 +44,7 @@ pub struct ObjectWriter {
     bytes: usize,
     is_full: bool,
     blocks: Vec<Block>,
-    /// Of the last block.
+    /// The running checksum of the last block.
     digest: Digest,
     aborted: Vec<AbortedRange>,
     end_epoch: LeaderEpoch,
@@ -94,7 +94,8 @@ impl Names {
         taken
     }
 
-    /// O6: garbage collection may delete the names below `settled`, which an earlier leadership in the same epoch may have left.
+    /// O6: skips the names below `settled`, because garbage collection may delete them. An earlier leader in the same epoch may have set
+    /// it.
     pub fn skip_to(&mut self, settled: ObjectName) {
         if self.next.name.epoch == settled.epoch && self.next.name < settled {
             self.next.name.number = settled.number.saturating_add(1);
@@ -165,7 +166,8 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// Replicas join holes differently, so a new leader's hole may reach back into the remote log. Takes its upper part, and returns the rest.
+    /// Replicas join holes differently, so a new leader's first hole may overlap the remote log. Writes only the hole's upper part, and
+    /// returns the rest of `part`.
     fn split_first_hole(&mut self, part: Bytes) -> Result<Bytes, UploadError> {
         if let Some(Ok((first, bytes))) = Batches::new(&part).next()
             && first.is_hole()
@@ -203,7 +205,7 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// O3.
+    /// O3: each batch must begin where the previous one ended, and must end within the limit.
     fn check_place(&self, header: &BatchHeader) -> Result<(), UploadError> {
         let (found, end) = (header.base_offset, header.next_offset());
         let floor = if self.blocks.is_empty() { self.floor } else { self.next };
@@ -256,7 +258,8 @@ impl ObjectWriter {
 // ---- Producers ----
 
 impl Object {
-    /// Carries `producers` from `end`, where they stand, to this object's end. Across a gap their sequences would be wrong, so they go.
+    /// Advances `producers` from offset `end` to this object's end. If there is a gap, they are reset, because their sequences would be
+    /// wrong.
     pub fn carry(&self, producers: &mut ProducerStates, end: Offset, now: Timestamp) {
         if self.entry.start != end {
             *producers = ProducerStates::default();

@@ -1,4 +1,4 @@
-//! The backups that lie in the bucket, of any cluster. After a disaster there is no metadata to ask.
+//! Lists and reads the backups of any cluster directly in the bucket, because after a disaster there is no metadata to ask.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::format::{self, Body, Damage, HEAD_BYTES, Head};
 use crate::marks::{Marks, losses};
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id};
 
-/// Each costs a request.
+/// The most backups that are listed. Each costs a request.
 const LISTED_MAX: usize = 1_000;
 
 /// An object that is named like a backup.
@@ -55,12 +55,12 @@ impl Backups {
         Ok(newest)
     }
 
-    /// Those that have a folder in the bucket.
+    /// The clusters that have a folder in the bucket.
     pub(crate) async fn clusters(&self) -> Result<BTreeSet<ClusterId>, Error> {
         Ok(self.bucket().folders("").await?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    /// The head says enough, unless the cluster has marks.
+    /// Describes one backup for a listing. Its head is enough, unless the cluster has marks.
     pub(crate) async fn row(
         &self,
         it: BackupObject,
@@ -84,7 +84,7 @@ impl Backups {
         }
     }
 
-    /// Oldest first.
+    /// The objects in a cluster's folder of backups, oldest first.
     pub(crate) async fn backup_objects(
         &self,
         cluster: ClusterId,
@@ -132,7 +132,7 @@ pub(crate) fn path(cluster: ClusterId, name: BackupName) -> String {
     format!("{}/{name}", backups_folder(cluster))
 }
 
-/// As people type it.
+/// The backup's id, as an operator types it.
 pub(crate) fn id(name: BackupName) -> String {
     format!("{}-{:08x}", name.number, name.random >> 32)
 }

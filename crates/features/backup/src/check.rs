@@ -1,4 +1,4 @@
-//! Whether this broker reaches the bucket that the others use, and how the backups stand.
+//! Checks that this broker reaches the same bucket as the others, and reports the state of the backups.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::marks::losses;
 use crate::task::stored;
 use crate::{Backups, Error, NAMED_MAX, catalogue};
 
-/// A person waits for the result, so a bucket that hangs is given up sooner than for an upload.
+/// A person is waiting for the result, so the timeout is shorter than for an upload.
 const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 
 impl Backups {
@@ -60,7 +60,7 @@ impl Backups {
         }
     }
 
-    /// Writes nothing. The newest backup stands in for the objects of a check.
+    /// Describes the bucket without writing to it. Reading the newest backup takes the place of a check's test objects.
     pub async fn describe_bucket(&self) -> proto::DescribeBucketResponse {
         let image = self.image();
         let newest = stored(&image).next_back().map(|it| it.name);

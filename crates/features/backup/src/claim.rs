@@ -15,19 +15,19 @@ use tokio::time::Instant;
 use crate::task::stored;
 use crate::{Backups, Error};
 
-/// Known bytes also show whether this broker's reads can be trusted, before it calls an object damaged.
+/// The content is fixed, so reading it also shows whether this broker's reads can be trusted, before it declares an object damaged.
 const CLAIM: &[u8] = b"Thalweg keeps this folder. Change nothing in it.\n";
 
-/// All partitions of a broker ask again and again while the proof fails.
+/// How long a failed check is remembered. Otherwise every partition of the broker would repeat it constantly.
 const FAILURE_HOLDS: Duration = Duration::from_millis(500);
 
 impl Backups {
-    /// Callers that wait at the same time share one request.
+    /// Checks that the bucket has the cluster's claim. Concurrent callers share one request.
     pub async fn check_claim(&self) -> Result<(), Error> {
         self.check_claim_within(Duration::ZERO).await
     }
 
-    /// The same, but a proof of this age will do.
+    /// Like [`check_claim`](Self::check_claim), but accepts an earlier check that is at most `age_max` old.
     pub async fn check_claim_within(&self, age_max: Duration) -> Result<(), Error> {
         let asked = Instant::now();
         let mut last = self.claim_check.lock().await;
@@ -42,7 +42,7 @@ impl Backups {
     }
 
     async fn look_for_claim(&self) -> Result<(), Error> {
-        // A claim comes before the first backup, so the metadata must be older than the look.
+        // The claim is written before the first backup, so the metadata must be read before the claim is looked up.
         let has_backups = stored(&self.image()).next().is_some();
         match self.bucket().get(&claim_path(self.own_id())).await {
             Ok(bytes) if bytes == CLAIM => Ok(()),

@@ -1,6 +1,7 @@
-//! Copies of a cluster's disks have its id, and so write to its folder. So does a cluster whose older disks were put back.
+//! Detects clones. A copy of a cluster's disks has the cluster's id, and so writes to its folder. The same holds after older disks were put
+//! back.
 //!
-//! Each copy numbers its backups on from the last common one, and each backup lists those of its own copy before it.
+//! Each copy continues the numbering from the last common backup, and each backup lists the earlier backups of its own copy.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +12,14 @@ use crate::catalogue::{self, BackupObject};
 use crate::task::stored;
 use crate::{Backups, Error};
 
-/// Each costs the read of a backup.
+/// The most copies that are told apart. Each costs one read of a backup.
 const COPIES_MAX: usize = 8;
 
 impl Backups {
     /// O7: leaves this cluster's own hold if another copy has written a backup or a floor. Returns the listing of the backups.
     pub(crate) async fn look_for_clone(&self) -> Result<Vec<BackupObject>, Error> {
         let (own, listed) = (self.own_id(), self.backup_objects(self.own_id()).await?);
-        // Under another copy's floor, a restore would take this cluster's backups for expired.
+        // If another copy has raised the floor, a restore would consider this cluster's backups expired.
         let floor = self.floor(own).await?;
         let is_suspect = |image: &Image| {
             listed.iter().any(|it| is_of_clone(it.name, image))
@@ -79,8 +80,9 @@ impl Backups {
     }
 }
 
-/// Whether this cluster surely never began the backup. `image` must be newer than the listing that showed it. A lower number that the image
-/// lacks proves nothing: that backup was forgotten, or dropped before it was stored, and its object may land late.
+/// Whether this cluster certainly never began the backup. `image` must be newer than the listing that showed it. A lower number that is
+/// missing from the image proves nothing: that backup may have been forgotten, or dropped before it was stored, and its PUT may complete
+/// late.
 fn is_of_clone(name: BackupName, image: &Image) -> bool {
     image.backups().next_back().is_none_or(|newest| newest.name.number < name.number)
         || image.backups().any(|it| it.name.number == name.number && it.name != name)

@@ -21,9 +21,9 @@ use thalweg_types::{
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// For the controllers to commit a change, and then for this node to see it.
+/// The time for the controllers to commit a change, and for this node to see it.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
-/// What a broker has repaired by then stays repaired, and the next round goes on.
+/// The time that a broker gets for repairs. Finished repairs are not undone, and the next round continues with the rest.
 const REPAIR_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -69,10 +69,10 @@ pub trait Cluster: Send + Sync + 'static {
         request: ProbeBucketRequest,
     ) -> Result<String, Error>;
 
-    /// Has a broker repair the marked objects. Returns its problems.
+    /// Asks a broker to repair the marked objects. Returns the problems that it reports.
     async fn repair(&self, broker: NodeId, accept_data_loss: bool) -> Result<Vec<String>, Error>;
 
-    /// Metadata with every change that was committed before the call. A change without effect has the controller say how far that is.
+    /// Metadata that includes every change committed before the call. It sends a change without effect to learn the controller's position.
     async fn latest(&self) -> Result<Arc<Image>, Error> {
         self.change(BackupChange::Forget { below: 0 }).await
     }

@@ -1,4 +1,5 @@
-//! The backup task's part of `thalweg erase`: a new backup, garbage collection that keeps no older one, and where records may still be.
+//! The backup task's part of `thalweg erase`: it takes a new backup, deletes all older ones with their garbage, and reports where records
+//! may remain.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::{Backups, Error};
 impl Backups {
     pub async fn erase_backups(&self) -> Result<Remainders, Error> {
         let mut response = Remainders::default();
-        // Afterwards the folders may share no topic any more.
+        // This comes first, because after the erasure the folders may no longer have a topic in common.
         let relatives = self.relatives().await?;
         let mut name = |place: String, reason: String, pending| {
             response.remainders.push(proto::Remainder { place, reason, pending });

@@ -1,6 +1,6 @@
-//! O7: a floor is an empty object named after the oldest backup that garbage collection keeps.
+//! O7: a *floor* is an empty object named after the oldest backup that garbage collection keeps. No older backup may be restored.
 //!
-//! That a backup lies in the bucket proves nothing: its put may have landed after garbage collection deleted it, and then its objects.
+//! Finding a backup in the bucket is not enough: a late PUT may have recreated it after garbage collection deleted it and its objects.
 
 use futures_util::TryStreamExt as _;
 use futures_util::future::ready;
@@ -16,12 +16,14 @@ impl Backups {
 
     /// No backup with a lower number may be restored.
     pub(crate) async fn floor(&self, cluster: ClusterId) -> Result<u64, Error> {
-        // Release 0.3.0 left this one in an adopted folder, after it had deleted all backups there. It says nothing about later ones.
+        // Release 0.3.0 wrote the floor `u64::MAX` in an adopted folder after deleting all backups there. It says nothing about later
+        // backups.
         let floors = self.floors(cluster).await?.into_iter().filter(|number| *number != u64::MAX);
         Ok(floors.max().unwrap_or(0))
     }
 
-    /// Only after the holds were listed. A listing that began earlier could miss both these and the new floor.
+    /// Call this only after the holds were listed. A listing of the floors that began earlier could miss both the old floors and the new
+    /// one.
     pub(crate) async fn delete_floors(&self, cluster: ClusterId, below: u64) -> Result<(), Error> {
         for number in self.floors(cluster).await?.into_iter().filter(|number| *number < below) {
             self.bucket().delete(&path(cluster, number)).await?;

@@ -22,11 +22,11 @@ use thalweg_types::{Backup, BackupName, BackupStage, LeaderEpoch, RemoteLog, Top
 use crate::task::{newest_complete, stored};
 use crate::{Backups, Error, REQUESTS_AT_ONCE, shortened};
 
-/// So many fit one entry of the metadata log.
+/// This many ids fit into one entry of the metadata log.
 const FORGOTTEN_AT_ONCE: usize = 10_000;
 
 impl Backups {
-    /// Gives up the backups that are too old, and those `below` this number. Returns what went wrong, in words.
+    /// Deletes the backups that are too old or are numbered `below`, and then the garbage. Returns a description of each problem.
     pub(crate) async fn collect_garbage(&self, below: u64) -> Vec<String> {
         let (_gc_lock, mut problems) = (self.gc_lock.lock().await, Vec::new());
         let outcome = self.collect_garbage_into(below, &mut problems).await;
@@ -60,7 +60,7 @@ impl Backups {
         for ids in emptied.chunks(FORGOTTEN_AT_ONCE) {
             self.parts.cluster.change(BackupChange::ForgetRemoteLogs(ids.to_vec())).await?;
         }
-        // Another backup task has given this backup up, and may have deleted what could not be read.
+        // Another broker's backup task has given this backup up, and may have deleted the objects that could not be read.
         if !self.image().backups().any(|it| it.name == oldest.name) {
             problems.clear();
         }
@@ -106,7 +106,7 @@ impl Backups {
         id: TopicIdPartition,
         remote_log: RemoteLog,
     ) -> Result<bool, Error> {
-        // Nothing is committed while a remote log is off, and switching it on raises the epoch.
+        // Nothing is committed while tiering is off, and turning it on raises the leader epoch.
         let is_off = i32::from(!kept.is_tiered(id.topic_id));
         let epoch = kept.partition_by_id(id).map(|it| LeaderEpoch(it.leader_epoch.0 + is_off));
         let remote_log =

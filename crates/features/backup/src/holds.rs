@@ -1,4 +1,4 @@
-//! O7: a hold is an empty object in a cluster's folder, named after another cluster that needs its objects.
+//! O7: a *deletion hold* is an empty object in a cluster's folder, named after another cluster that needs the objects there.
 //!
 //! A restored cluster copies those objects into its own folder, and gives its holds up when no kept backup leads to them any more.
 
@@ -28,7 +28,7 @@ impl Backups {
         for held in [Some(own), adopted.map(|it| it.source)].into_iter().flatten() {
             found.extend(self.has_hold(held, holder).await?.then_some(held));
         }
-        // A cluster that is known here has given its hold up by itself.
+        // If the holder is a known cluster, it has already released its hold, which is not an error.
         if found.is_empty() && (holder == own || !self.clusters().await?.contains(&holder)) {
             return Err(Error::NoHold(holder));
         }
@@ -49,7 +49,7 @@ impl Backups {
         Ok(proto::ReleaseHoldResponse {})
     }
 
-    /// Deletes the other copies' backups. Otherwise the next garbage collection would find them again.
+    /// Deletes the other copies' backups. Otherwise the next garbage collection would detect the clone again.
     async fn give_up_clone(&self, accepts_loss: bool) -> Result<(), Error> {
         let mut listed = self.backup_objects(self.own_id()).await?;
         let image = self.parts.cluster.latest().await?;
@@ -93,10 +93,10 @@ impl Backups {
         Ok(proto::AdoptSourceResponse {})
     }
 
-    /// Holds the other folders in which a whole verification has found objects, and no others.
+    /// Keeps a hold in exactly those other folders in which a complete verification has found objects.
     pub(crate) async fn update_holds(&self, verified: &Verified) -> Result<(), Error> {
         let Some(restoration) = self.image().restoration() else { return Ok(()) };
-        // Whoever holds this folder may have backups that the verification does not know.
+        // A cluster that holds this folder may have backups that the verification does not know.
         let knows_all = restoration.is_finished
             && verified.problems.is_empty()
             && self.own_holds().await?.is_empty();

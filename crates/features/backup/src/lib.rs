@@ -1,4 +1,5 @@
-//! Backups, garbage collections and restores. Every broker with a bucket runs this; the live one with the lowest id, the *backup task*, does the work.
+//! Backups, garbage collection and restores. Every broker with a bucket has this code, and the live one with the lowest id runs the *backup
+//! task*.
 //!
 //! A backup is one small object: the metadata, the groups' offsets and the schemas. The records are in the remote logs that it leads to.
 //!
@@ -6,19 +7,19 @@
 //!  Begin ─► groups' offsets ─► high watermarks ─► Upload ─► the remote logs reach them ─► metadata ─► schemas ─► put ─► Store
 //! ```
 //!
-//! Each is read after what can refer to it. So no offset points past the records, and no record names a schema that is missing (O9).
+//! Each part is read after the parts that can refer to it. So no offset points past the records, and no record names a missing schema (O9).
 //!
 //! | module | job |
 //! |---|---|
-//! | `task` | when to back up, to garbage collection and to verify |
+//! | `task` | when to back up, to collect garbage and to verify |
 //! | `claim` | whether this broker has the cluster's bucket (O11) |
 //! | `take` | one backup |
 //! | `gc` | deleting old backups and garbage (O6) |
 //! | `verify` | whether the backups would restore (O12) |
 //! | `marks` | what is known to be broken |
-//! | `repair` | having replicas upload it again |
+//! | `repair` | having replicas upload broken objects again |
 //! | `holds` | what stops garbage collection (O7) |
-//! | `floors` | what stops the restore of a backup that was swept (O7) |
+//! | `floors` | what stops the restore of a backup whose objects were deleted (O7) |
 //! | `clones` | two copies of one cluster that write to the same folder |
 //! | `restore` | filling a new cluster |
 //! | `removal` | deleting another cluster's folder |
@@ -72,13 +73,13 @@ pub use repair::{Replica, Replicas};
 
 /// Requests to the bucket that one job has under way.
 const REQUESTS_AT_ONCE: usize = 16;
-/// Gaps, problems and missing objects that are named. Others are only counted.
+/// How many gaps, problems or missing objects are listed. The rest are only counted.
 const NAMED_MAX: usize = 20;
 
 /// One broker's part in backups, garbage collections and restores.
 pub struct Backups {
     parts: Parts,
-    /// Held during a backup. A second one would overtake it.
+    /// Held during a backup, because a second backup would overtake the first.
     turn: tokio::sync::Mutex<()>,
     /// An operator wants a backup, so the regular one gives way.
     wanted: Notify,
@@ -86,7 +87,7 @@ pub struct Backups {
     gc_lock: tokio::sync::Mutex<()>,
     gc_wanted: Notify,
     repair_wanted: Notify,
-    /// The last attempt to prove the bucket, and when it began.
+    /// The last check of the bucket's claim, and when it began.
     claim_check: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
     /// The last listing of this cluster's marks, and when it began.
     marks: tokio::sync::Mutex<Option<(Instant, Arc<marks::Marks>)>>,
@@ -106,7 +107,7 @@ pub struct Parts {
     pub random: Arc<dyn Random>,
 }
 
-/// What this broker has seen since it became the backup task.
+/// What this broker has seen since it took over the backup task.
 #[derive(Default)]
 struct Found {
     /// Why the last backup failed or is incomplete.
@@ -114,7 +115,7 @@ struct Found {
     hold_count: usize,
     /// Broken objects that the topics need.
     broken_count: usize,
-    /// Of the last garbage collection and the last verification.
+    /// The problems of the last garbage collection and the last verification.
     problems: Vec<String>,
 }
 

@@ -16,7 +16,7 @@ use crate::{Backups, Error, REQUESTS_AT_ONCE};
 
 const LOSSES_MAX: usize = 1_000;
 
-/// Those of one cluster.
+/// The marks of one cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Marks {
     pub(crate) objects: BTreeSet<BrokenObject>,
@@ -28,7 +28,7 @@ impl Marks {
         self.objects.is_empty() && self.backups.is_empty()
     }
 
-    /// Those that cost records or backups, but are not among the `needed` ones.
+    /// Counts the marks that affect records or backups, but are not among the `needed` ones.
     pub(crate) fn count_beyond(&self, needed: &[BrokenObject]) -> u64 {
         let is_older = |it: &&BrokenObject| it.start < it.end && needed.binary_search(it).is_err();
         (self.objects.iter().filter(is_older).count() + self.backups.len()) as u64
@@ -47,7 +47,7 @@ impl Backups {
         Ok(marks)
     }
 
-    /// This cluster's, from a listing of this age at most.
+    /// This cluster's marks, from a listing that is at most `age_max` old.
     pub(crate) async fn own_marks(&self, age_max: Duration) -> Result<Arc<Marks>, Error> {
         let asked = Instant::now();
         let mut last = self.marks.lock().await;
@@ -116,7 +116,7 @@ impl Backups {
     }
 }
 
-/// The records that clients of `image` lack for these objects, which are in their order. Adjacent offsets make one loss.
+/// The records that clients of `image` lose through these objects, which must be sorted. Adjacent offsets are joined into one loss.
 pub(crate) fn losses(image: &Image, broken: &[BrokenObject]) -> Vec<proto::Loss> {
     let loss = |it: &BrokenObject| {
         let lost = it.lost_from(image.remote_log(it.id)?.start)?;

@@ -1,6 +1,7 @@
 //! `thalweg bucket remove`, the only way in which a cluster deletes in another's folder (O7).
 //!
-//! The backups go first, and then the holds are listed once more. A restore leaves its hold before it looks for its backup again.
+//! The backups are deleted first, and then the holds are listed again. A restore writes its hold before it rechecks its backup, so one of
+//! them sees the other.
 
 use futures_util::TryStreamExt as _;
 use thalweg_metadata_core::BackupChange;
@@ -11,7 +12,7 @@ use thalweg_types::{BackupName, ClusterId};
 use crate::task::stored;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id};
 
-/// Three of the default intervals between backups.
+/// A cluster with a backup of at most this age is probably still running. This is three default backup intervals.
 const SIGN_OF_LIFE_MS: i64 = 900_000;
 
 impl Backups {
@@ -43,7 +44,7 @@ impl Backups {
         }
         self.delete_backups(self.backup_objects(cluster).await?).await?;
         self.require_unheld(cluster).await?;
-        // O11: if that cluster still runs, it writes no more.
+        // O11: without its claim, that cluster stops writing if it is still running.
         self.bucket().delete(&claim_path(cluster)).await?;
         let folder = cluster.to_string();
         self.bucket().delete_unfinished(&folder, |_| true).await?;
@@ -99,14 +100,14 @@ impl Backups {
 
     /// This cluster's backups that lead into the folder, oldest first. Fails if its topics still do.
     async fn backups_that_need(&self, cluster: ClusterId) -> Result<Vec<BackupName>, Error> {
-        // Garbage collection would delete backups that are still to be read here.
+        // Garbage collection would delete backups that this function has yet to read.
         let _gc_lock = self.gc_lock.lock().await;
         let image = self.parts.cluster.latest().await?;
         let Some(restoration) = image.restoration() else { return Ok(Vec::new()) };
         if !restoration.is_finished || self.foreign_folders(&image).await?.contains(&cluster) {
             return Err(Error::StillNeeded(cluster));
         }
-        // Objects only ever leave other folders, so the search can halve.
+        // Later backups never need more of another folder than earlier ones, so a binary search works.
         let mut names = Vec::from_iter(stored(&image).map(|it| it.name));
         let mut needing = 0;
         while needing < names.len() {

@@ -1,4 +1,4 @@
-//! O12: whoever finds a broken object marks it, and then asks the partition's brokers, one after the other, to upload it again.
+//! O12: the broker that finds a broken object marks it, and then asks the partition's brokers in turn to upload it again.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -17,9 +17,9 @@ use crate::{Backups, Error, NAMED_MAX, shortened};
 
 /// A broker that missed the call to repair learns of a mark within this time, and before it first drops anything.
 const MARKS_AGE_MAX: Duration = Duration::from_secs(300);
-/// While marks hold a replica back, it looks this often whether they are gone.
+/// While marks keep a replica from dropping records, it checks this often whether they are gone.
 const MARKS_AGE_MAX_WHILE_HELD: Duration = Duration::from_secs(2);
-/// Between two examinations, and between two rounds for an object that is marked already.
+/// The pause between two examinations, and between two rounds of repair for an object that is already marked.
 const EXAMINE_PAUSE: Duration = Duration::from_secs(1);
 const ROUND_PAUSE: Duration = Duration::from_secs(10);
 const REPAIRED_KEPT_MS: i64 = 86_400_000;
@@ -27,10 +27,10 @@ const REPAIRED_KEPT_MS: i64 = 86_400_000;
 /// The replicas on this broker.
 #[async_trait]
 pub trait Replicas: Send + Sync {
-    /// `None` if there is none, or its log may be another history than the remote log's.
+    /// `None` if this broker has no replica, or if its log may have diverged from the remote log.
     fn replica(&self, id: TopicIdPartition) -> Option<Replica>;
 
-    /// Has the leader write its remote log anew around these objects, and commit that.
+    /// Asks the leader to write and commit a new manifest without these objects.
     async fn repair_manifest(
         &self,
         id: TopicIdPartition,
@@ -60,9 +60,9 @@ impl Backups {
         Ok(self.parts.tiered_storage.confirm(id, remote_log, offsets, &marks.objects).await?)
     }
 
-    /// O4: a log that is about to be emptied first uploads again what the bucket has lost of it.
+    /// O4: before a log is emptied, this uploads again those of its records that the bucket has lost.
     ///
-    /// It is a prefix of the log that led in `epoch`, so it has the records of the objects that were named up to then (O5).
+    /// The log is a prefix of the log that led in `epoch`, so it has the records of the objects that were named up to that epoch (O5).
     pub async fn rescue(
         &self,
         id: TopicIdPartition,
@@ -93,7 +93,7 @@ impl Backups {
         broken: &BrokenObject,
         local: &Local,
     ) -> Result<bool, Error> {
-        // O7: nothing is written to another cluster's folder. Without a readable manifest, only the leader's salvage helps.
+        // O7: nothing is written to another cluster's folder. Without a readable manifest, only the leader can help, by writing a new one.
         let is_again = broken.object.cluster == self.own_id()
             && match self.parts.tiered_storage.upload_again(remote_log, broken, local).await {
                 Err(error) if error.is_broken() => false,
@@ -210,7 +210,7 @@ impl Backups {
         loop {
             let is_due = tokio::select! {
                 suspects = self.parts.tiered_storage.suspects() => {
-                    // If the bucket itself fails, those who read have said so.
+                    // A failure of the bucket itself is ignored here, because the readers have already reported it.
                     let found = self.examine(suspects).await.unwrap_or(None);
                     found.is_some_and(|is_new| is_new || next_round <= Instant::now())
                 }
@@ -227,7 +227,7 @@ impl Backups {
         }
     }
 
-    /// Marks those that are broken. Returns whether a mark is new, or `None` if none is broken.
+    /// Marks the suspects that are broken. Returns whether any mark is new, or `None` if none is broken.
     pub(crate) async fn examine(&self, suspects: BTreeSet<Address>) -> Result<Option<bool>, Error> {
         self.check_claim().await?;
         let (marks, mut found) = (self.own_marks(MARKS_AGE_MAX_WHILE_HELD).await?, None);

@@ -1,4 +1,4 @@
-//! Fills a new cluster from another one's backup. Each step passes over what is there already, so a restore can be repeated.
+//! Fills a new cluster from another cluster's backup. Each step skips what already exists, so a restore can be repeated.
 //!
 //! ```text
 //!  choose ─► look for the objects ─► holds ─► floor ─► users, rules, configs ─► topics ─► schemas ─► offsets ─► FinishRestore
@@ -26,7 +26,7 @@ use crate::format::Body;
 use crate::marks::{in_words, losses};
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id, shortened};
 
-/// For a leader or a coordinator of a topic that has just been created.
+/// How long to wait for the leader or coordinator of a topic that has just been created.
 const CALL_PATIENCE: Duration = Duration::from_secs(30);
 const SCHEMA_BATCH_BYTES: usize = 512 << 10;
 const OFFSETS_PER_COMMIT: usize = 100;
@@ -64,7 +64,8 @@ impl Backups {
         if !body.schemas.is_empty() && !here.is_reserved_topic(SCHEMAS_TOPIC) {
             return Err(Error::RegistryOff);
         }
-        // All is refused before the hold, which would stop the source's garbage collections for nothing.
+        // Every reason to refuse is checked before the hold is written, so that a refused restore does not stop the source's garbage
+        // collection.
         self.lacking_schemas(&body.schemas, begun.is_some()).await?;
         self.require_kept(chosen).await?;
         let (broken, folders) = self.look_for_objects(source, &body.image).await?;
@@ -83,7 +84,8 @@ impl Backups {
                 self.leave_hold(folder).await?;
             }
         }
-        // O7: garbage collection that began before the hold has raised the floor by now. As long as the source keeps the backup, it holds the other folders.
+        // O7: garbage collection that began before the hold has raised the floor by now. While the source keeps the backup, it holds the
+        // other folders.
         self.require_kept(chosen).await?;
         let repaired_log = self.with_repaired_manifests(&body.image, &broken).await?;
         self.execute(chosen, &body, &repaired_log, &here).await?;
@@ -94,7 +96,7 @@ impl Backups {
         &self,
         BackupObject { cluster, name, .. }: BackupObject,
     ) -> Result<(), Error> {
-        // With its own hold a cluster garbage collections nothing, and the floor may be another copy's.
+        // A cluster with its own hold collects no garbage, and the floor may belong to another copy.
         let is_collected =
             name.number < self.floor(cluster).await? && !self.has_hold(cluster, cluster).await?;
         match is_collected || !self.bucket().exists(&catalogue::path(cluster, name)).await? {
@@ -103,7 +105,7 @@ impl Backups {
         }
     }
 
-    /// The broken objects in their order, and the folders to hold.
+    /// Returns the broken objects, sorted, and the folders that need a hold.
     async fn look_for_objects(
         &self,
         source: ClusterId,
@@ -122,7 +124,7 @@ impl Backups {
         Ok((broken.into_iter().collect(), folders))
     }
 
-    /// The backup's metadata, with new manifests in this cluster's folder that lead around the broken objects.
+    /// The backup's metadata, with new manifests in this cluster's folder that do not reference the broken objects.
     async fn with_repaired_manifests(
         &self,
         backup: &Image,
@@ -179,13 +181,14 @@ impl Backups {
         }
         self.await_leaders().await;
         cluster.change(BackupChange::FinishRestore).await?;
-        // A backup in between has said that the restore is not finished.
+        // A backup that ran during the restore has reported it as unfinished, which is no longer true.
         self.found.lock().gaps.clear();
         tracing::info!(source = %chosen.cluster, backup = chosen.name.number, "cluster restored");
         Ok(())
     }
 
-    /// Clients start when the restore returns. A partition whose leader is not ready even then is like any other without one.
+    /// Waits for the leaders, because clients start when the restore returns. If a leader takes too long, clients retry as for any
+    /// partition without one.
     async fn await_leaders(&self) {
         let (image, end) = (self.image(), Instant::now() + CALL_PATIENCE);
         let partitions = facts::topics(&image).flat_map(|topic| {
@@ -198,8 +201,8 @@ impl Backups {
         waits.buffer_unordered(REQUESTS_AT_ONCE).collect::<()>().await;
     }
 
-    /// The records to append, and where the log ends. Settings that were made here stay. Once a restore has begun, so do schemas that
-    /// were registered here and contradict none of the backup.
+    /// The records to append, and where the log ends. Settings that were made in this cluster are kept. Once a restore has begun, schemas
+    /// that were registered here are kept too, unless they contradict the backup.
     async fn lacking_schemas(
         &self,
         wanted: &Schemas,

@@ -1,4 +1,4 @@
-//! One backup. Whatever cannot be read in time becomes a *gap*, and a backup with a gap is incomplete (O9).
+//! Takes one backup. Anything that cannot be read in time becomes a *gap*, and a backup with a gap is incomplete (O9).
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const STEP_TIME_MIN: Duration = Duration::from_secs(10);
 /// Calls to coordinators or leaders that are under way.
 const CALLS_AT_ONCE: usize = 64;
 
-/// Where a remote log must get to.
+/// The offset that a remote log must reach.
 struct Target {
     id: TopicIdPartition,
     name: TopicPartition,
@@ -56,12 +56,12 @@ impl Backups {
         cluster.change(BackupChange::Upload(name)).await?;
         let mut left = targets.as_slice();
         let reached = self.until(|image| {
-            // Remote logs only grow, so each change of the metadata costs a look at one of them.
+            // Remote logs only grow, so those that have reached their target need not be checked again.
             left = &left[left.iter().take_while(|it| it.gap(image).is_none()).count()..];
             left.is_empty() || newest(image) != Some(name)
         });
         let end = (start + patience).max(Instant::now() + STEP_TIME_MIN);
-        // What is still behind is named below.
+        // A timeout is not an error here. The partitions that are still behind are listed as gaps below.
         let _ = timeout_at(end, reached).await;
         let image = self.image();
         if newest(&image) != Some(name) {
@@ -89,7 +89,7 @@ impl Backups {
         self.bucket().put(&catalogue::path(cluster, name), parts).await?;
         self.parts.cluster.change(BackupChange::Store { name, at, is_complete }).await?;
 
-        // The head does not say this. A loss may be repaired later, and older backups share it.
+        // Losses are not stored in the backup's head, because they may be repaired later, and older backups share them.
         let needed = self.needed(&body.image, &*self.own_marks(Duration::ZERO).await?).await?;
         self.found.lock().broken_count = needed.len();
         if !needed.is_empty() {
@@ -101,7 +101,7 @@ impl Backups {
         Ok(proto::CreateBackupResponse { backup, gaps: [body.gaps, lost].concat() })
     }
 
-    /// Topics get their ids from `begun`, which is older than the offsets. So no offset is taken for one of a later topic with the same name.
+    /// Topic ids come from `begun`, which is older than the offsets. So an offset is never attributed to a later topic with the same name.
     async fn read_groups(
         &self,
         begun: &Image,
@@ -173,7 +173,7 @@ fn uploading(image: &Image) -> Vec<(TopicIdPartition, TopicPartition)> {
     partitions.collect()
 }
 
-/// A topic whose copying is switched off would make every backup incomplete. It counts with what it has uploaded.
+/// A topic whose uploads are switched off would make every backup incomplete, so a backup takes only what it has uploaded.
 fn uploads(image: &Image, topic: TopicId) -> bool {
     image.is_tiered(topic)
         && image.config(&ConfigResource::Topic(topic), "remote.log.copy.disable") != Some("true")

@@ -1,5 +1,5 @@
-//! When to back up, to garbage collection and to verify. Two brokers may both take themselves for the backup task for a moment, which does no harm: the controllers store
-//! only the newest backup, and garbage stays garbage (O6).
+//! The backup task decides when to back up, collect garbage and verify. Two brokers may run it at once for a moment. That is harmless,
+//! because the controllers store only the newest backup, and garbage stays garbage (O6).
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -13,13 +13,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::verify::Reading;
 use crate::{Backups, Error, Found, shortened};
 
-/// Before another attempt after a failed backup, unless the interval is shorter.
+/// The pause after a failed backup, unless the interval is shorter.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// A new backup task does not know when the last garbage collection was. If it waited a whole interval, frequent restarts would stop all garbage collections.
+/// A broker that takes over does not know when garbage was last collected. If it waited a whole interval, frequent restarts would prevent
+/// all collection.
 const FIRST_GC_AFTER: Duration = Duration::from_secs(600);
-/// Of an operator's backup. It ends well within the longest gRPC call.
+/// How long a backup that an operator asked for waits for uploads. It ends well within the longest gRPC call.
 const OPERATOR_PATIENCE: Duration = Duration::from_secs(120);
-/// How long a restored cluster puts its first backup off while it copies, and how often it looks at least.
+/// How long a restored cluster postpones its first backup while it copies objects, and the longest time between two checks.
 const COPIES_WAIT_MAX: Duration = Duration::from_secs(300);
 const COPIES_PAUSE_MIN: Duration = Duration::from_millis(200);
 /// What a verification reads whole, for each second since the last: 1 GiB in six hours.
@@ -27,7 +28,8 @@ const SAMPLE_BYTES_PER_SECOND: u64 = (1 << 30) / 21_600;
 const SAMPLE_BYTES_MIN: u64 = 32 << 20;
 
 impl Backups {
-    /// Looks after what this broker cannot read, and does the backup task's work whenever it is the backup task. Runs until it is dropped.
+    /// Examines the objects that this broker cannot read, and runs the backup task whenever this is the live broker with the lowest id.
+    /// Runs until it is dropped.
     pub async fn run(&self) -> Infallible {
         tokio::select! {
             never = Box::pin(self.watch()) => never,
@@ -40,7 +42,7 @@ impl Backups {
         loop {
             self.until(has_work).await;
             tokio::select! {
-                // The change that ends its turn also wakes the work, which must not begin.
+                // The metadata change that ends this broker's turn also wakes the work, which must not start then.
                 biased;
                 () = self.until(|image| !has_work(image)) => *self.found.lock() = Found::default(),
                 never = self.back_up_regularly() => return never,
@@ -54,7 +56,7 @@ impl Backups {
         _: proto::CreateBackupRequest,
     ) -> Result<proto::CreateBackupResponse, Error> {
         self.require_feature()?;
-        // It queues first, or the regular backup could give way and take the turn again.
+        // The operator's backup queues for the lock first. Otherwise the regular backup could give way and take the lock again.
         let (_turn, ()) =
             tokio::join!(biased; self.turn.lock(), async { self.wanted.notify_waiters() });
         self.back_up(OPERATOR_PATIENCE).await
@@ -64,7 +66,8 @@ impl Backups {
         image.live_brokers().map(|node| node.id).min() == Some(self.parts.node_id)
     }
 
-    /// A first backup that needs no other folder lets a restored cluster give its holds up at once, and not after a day.
+    /// Waits for the copying after a restore. If the first backup needs no other folder, the holds can be released at once instead of after
+    /// a day.
     async fn await_copies(&self) {
         let (since, own) = (Instant::now(), self.own_id());
         let copied = async {
@@ -90,7 +93,7 @@ impl Backups {
             self.wait(|| self.backup_due_in()).await;
             let wanted = pin!(self.wanted.notified());
             let turn = self.turn.lock().await;
-            // An operator's backup may have had the turn.
+            // An operator's backup may have run in the meantime.
             if !self.backup_due_in().is_zero() {
                 continue;
             }
@@ -174,7 +177,7 @@ impl Backups {
         shortened(problems)
     }
 
-    /// Waits until no time is `left`. That depends on configs, so it is asked again at each change of the metadata.
+    /// Waits until `left` returns zero. Its result depends on configs, so it is called again after each metadata change.
     async fn wait(&self, left: impl Fn() -> Duration) {
         let mut changes = self.parts.feed.changed();
         while let Some(left) = Some(left()).filter(|left| !left.is_zero()) {
@@ -193,14 +196,14 @@ impl Backups {
         }
     }
 
-    /// Since the newest complete backup began.
+    /// The time since the newest complete backup began.
     pub(crate) fn recovery_point_age_ms(&self) -> Option<i64> {
         let began_at = newest_complete(&self.image())?.began_at;
         Some(self.parts.clock.now().ms_since(began_at).max(0))
     }
 }
 
-/// Oldest first.
+/// The backups that are stored in the bucket, oldest first.
 pub(crate) fn stored(image: &Image) -> impl DoubleEndedIterator<Item = &Backup> {
     image.backups().filter(|it| matches!(it.stage, BackupStage::Stored { .. }))
 }

@@ -79,7 +79,7 @@ struct State {
     schemas: Schemas,
     /// The calls that fail, by name.
     down: BTreeSet<&'static str>,
-    /// Changes after so many more lose their answers.
+    /// After this many more changes, their responses are lost.
     answers_left: Option<usize>,
     /// Happens once, after the next read of offsets or of a high watermark.
     meanwhile: Option<fn(&mut State)>,
@@ -263,7 +263,7 @@ impl Site {
         self.backups.verify_backups(request).await
     }
 
-    /// Those of any cluster.
+    /// The listed backups of any cluster.
     async fn listed(&self, cluster: ClusterId) -> Vec<proto::Backup> {
         let request =
             proto::ListBackupsRequest { cluster_id: cluster.to_string(), all_clusters: false };

@@ -24,15 +24,15 @@ use crate::task::stored;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, shortened};
 pub(crate) use inventory::Inventory;
 
-/// Of one call. Repairing follows, and all must end within the longest gRPC call.
+/// The time for verification in one call. Repairs follow, and both must end within the longest gRPC call.
 const PAGE_TIME: Duration = Duration::from_secs(20);
-/// The facts of all backups are held in memory. If there are more, only every few backups are read.
+/// The facts of all backups are held in memory. Beyond this number, some backups are skipped at regular intervals.
 const FACTS_MAX: usize = 500_000;
 /// Further broken objects are marked when these are repaired or given up.
 const MARKS_MAX: usize = 10_000;
 /// An object counts for at least this much of a sample, which bounds its requests.
 const SAMPLED_BYTES_MIN: u64 = 1 << 20;
-/// Between two looks at the time.
+/// How many objects are read between two checks of the deadline.
 const OBJECTS_AT_ONCE: usize = 64;
 
 /// Which objects are read whole. All others are only looked for.
@@ -55,7 +55,7 @@ pub(crate) struct Verified {
     mark_count: usize,
 }
 
-/// For each partition, oldest first.
+/// The facts of each partition, oldest first.
 type Facts = BTreeMap<TopicIdPartition, Vec<RemoteLog>>;
 
 impl Backups {
@@ -104,7 +104,7 @@ impl Backups {
         })
     }
 
-    /// Cuts off the offsets that a leader had on its disk, and has uploaded in place of these objects.
+    /// Removes from the losses those offsets that a leader had on its disk, and has uploaded in place of the broken objects.
     async fn without_reuploaded(
         &self,
         image: &Image,
@@ -141,7 +141,7 @@ impl Backups {
         Ok((image, marks, needed))
     }
 
-    /// Brings the marks up to date. A `page` begins at an object, and ends at a time.
+    /// Updates the marks. With a `page`, verification begins at the given object and stops at the given time.
     pub(crate) async fn verify(
         &self,
         mut reading: Reading,

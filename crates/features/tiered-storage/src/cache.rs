@@ -1,7 +1,7 @@
 //! One cache for manifests, pages, footers and blocks. Its limit also counts the loads in flight.
 //!
-//! A load first claims its key, so that others share it, and then waits for room. It holds no room while it waits for more, so loads
-//! cannot block each other. Something larger than the limit is loaded alone. Objects never change, so nothing is invalidated.
+//! A load first claims its key, so that other readers share it, and then waits for memory. It holds no memory while it waits for more, so
+//! loads cannot deadlock. An item that is larger than the limit is loaded alone. Objects never change, so nothing is ever invalidated.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub(crate) use contents::{Class, History, Key};
 use readers::Readers;
 use waits::Waits;
 
-/// How often a load that waits for room looks for what abandoned readers have left.
+/// How often a load that waits for memory checks whether abandoned readers have left something to evict.
 const RECHECK: Duration = Duration::from_millis(500);
 
 pub(crate) type Item = Arc<dyn Any + Send + Sync>;
@@ -53,14 +53,14 @@ pub(crate) struct State {
     pub(crate) waits: Waits,
 }
 
-/// Who wants something.
+/// How urgently an item is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Somebody waits for it. It waits for room, and may evict what was read ahead.
+    /// A reader is waiting for the item. The load waits for memory, and may evict what was read ahead.
     Now,
-    /// It is read ahead. It evicts nothing unread, and is given up without room.
+    /// The item is read ahead. The load evicts nothing unread, and is abandoned if there is no memory.
     Ahead,
-    /// A load that holds room wants it, and so must not wait for any. It is read past the cache.
+    /// A load that already holds memory needs the item, and must not wait for more. The item bypasses the cache.
     Aside,
 }
 
@@ -75,11 +75,11 @@ pub(crate) enum Found {
 #[derive(Debug, Clone)]
 pub(crate) struct Loading(watch::Receiver<Outcome>);
 
-/// The duty to load something. If it is dropped, one of those who wait takes over.
+/// The right and duty to load one item. If the claim is dropped, one of the waiting tasks takes over.
 pub(crate) struct Claim {
     cache: Arc<Cache>,
     key: Key,
-    /// The room that it has yet to get.
+    /// The memory that the load has not reserved yet.
     lacking_bytes: Option<usize>,
     outcome: watch::Sender<Outcome>,
     is_kept: bool,
@@ -133,7 +133,7 @@ impl Cache {
         result
     }
 
-    /// What is kept under `key`, or else what `fetch` gives with its memory. `bytes` is the room to hold meanwhile.
+    /// Returns the item under `key`, and loads it with `fetch` if it is missing. `bytes` is the memory to reserve during the load.
     pub(crate) async fn load<T: Any + Send + Sync>(
         self: &Arc<Self>,
         key: Key,

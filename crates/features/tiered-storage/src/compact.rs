@@ -32,9 +32,9 @@ pub struct Compaction {
     stage: Stage,
     /// The offsets that this stage has yet to go through.
     left: Range<Offset>,
-    /// Of the objects that were mapped.
+    /// The size of the objects that were mapped.
     pub mapped_bytes: u64,
-    /// Of the objects that were filtered, and of what is left of them.
+    /// The size of the objects that were filtered, before and after.
     pub bytes_before: u64,
     pub bytes_after: u64,
     /// Records without a key. They are kept.
@@ -249,7 +249,7 @@ impl TieredStorage {
     }
 }
 
-/// On a blocking thread: a group takes up to a second of processor time.
+/// Runs `work` on a blocking thread, because a group takes up to a second of CPU time.
 pub(crate) async fn compute<T: Send + 'static>(
     id: TopicIdPartition,
     work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,

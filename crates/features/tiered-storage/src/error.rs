@@ -7,7 +7,7 @@ use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::upload::UploadError;
 use thalweg_types::{Offset, TopicIdPartition};
 
-/// Each names the object or the partition, and the cause.
+/// Each error names the object or the partition, and the cause.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum TieredStorageError {
     #[error(transparent)]
@@ -34,7 +34,7 @@ impl TieredStorageError {
         matches!(self, Self::Bucket(error) if error.is_not_found())
     }
 
-    /// Whether the bucket has answered, and an object is missing or damaged. A later release's format is no damage.
+    /// Whether the bucket answered, and an object is missing or damaged. A later release's format does not count as damage.
     pub fn is_broken(&self) -> bool {
         match self {
             Self::Unusable { cause, .. } => !matches!(cause, FormatError::Version(2..256)),

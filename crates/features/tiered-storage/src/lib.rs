@@ -57,7 +57,7 @@ pub use upload::{Pass, Source, SourceRead};
 /// The uploads of a broker hold the memory of this many full objects: 256 MiB.
 const UPLOAD_OBJECTS_MAX: usize = 8;
 
-/// The same for objects that are only read to be checked.
+/// Objects that are read only to be checked hold the memory of this many full objects.
 const EXAMINED_OBJECTS_MAX: usize = 2;
 
 /// One broker's access to all remote logs. Clones share the cache and the limits.

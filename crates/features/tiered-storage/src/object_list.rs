@@ -1,4 +1,4 @@
-//! Everything that a fact leads to, read past the cache.
+//! Lists all objects that a fact references, bypassing the cache.
 //!
 //! Objects of records describe themselves, so a lost manifest or page loses no record. Its list is rebuilt from the newest manifest before
 //! it, and from the footers of the objects that were written since. Only the producers' states and the progress of compaction are gone.
@@ -22,19 +22,19 @@ use crate::compact::DOWNLOADS_MAX;
 use crate::objects::unusable_manifest;
 use crate::{TieredStorage, TieredStorageError};
 
-/// Earlier manifests that are tried. One may be unreadable too, or of a pass that was never committed.
+/// How many earlier manifests are tried. One of them may be unreadable too, or come from a pass that was never committed.
 const BASES_MAX: usize = 3;
-/// Nearly every footer fits.
+/// How much of an object's end is read to find its footer. Nearly every footer fits.
 const TAIL_BYTES: u64 = 64 << 10;
 
-/// One remote log.
+/// The objects of one remote log.
 #[derive(Debug)]
 pub struct ObjectList {
-    /// Without pages: it lists every object of records that is known, and has gaps where `broken` names offsets.
+    /// A manifest without pages. It lists every known object of records, and has gaps at the offsets that `broken` names.
     pub manifest: Manifest,
     /// The manifest and its pages, readable or not.
     pub indexes: Vec<(ObjectId, Kind)>,
-    /// Those of them that are not. The objects of records are not looked at.
+    /// The manifest and pages that are not readable. Objects of records are not checked.
     pub broken: Vec<BrokenObject>,
 }
 
@@ -57,7 +57,7 @@ impl ObjectList {
 }
 
 impl TieredStorage {
-    /// Fails only if the bucket does.
+    /// Lists the objects of a remote log. A broken manifest or page is not an error, but a failure of the bucket is.
     pub async fn list_objects(
         &self,
         id: TopicIdPartition,
@@ -124,7 +124,8 @@ impl TieredStorage {
             .to_vec())
     }
 
-    /// The newest first. An epoch has one leader, so a file of the same epoch with another random part is a clone's.
+    /// The files that were written before `lost`, newest first. An epoch has one leader, so a file of the same epoch with another random
+    /// part is a clone's.
     async fn files_before(&self, lost: Address) -> Result<Vec<File>, TieredStorageError> {
         let (mut files, of) = (self.files(lost.object.cluster, lost.id).await?, lost.object.name);
         files.retain(|((it, _), _)| it.name < of && !mutant!(Mutant::M85));
@@ -170,7 +171,7 @@ impl TieredStorage {
         Ok(entries)
     }
 
-    /// Reads the footers of `files` until they and the `known` entries, which are older, make the list.
+    /// Reads the footers of `files` until they complete the list, together with the older `known` entries.
     async fn rebuild(
         &self,
         id: TopicIdPartition,

@@ -27,7 +27,8 @@ pub(crate) struct Located {
 impl TieredStorage {
     /// The producers at [`RemoteLog::next_offset`]. Checks the manifest against the fact (O4).
     ///
-    /// There are none if the start has passed the end, or if another cluster wrote them: `own` may have given out their ids before its restore.
+    /// There are none if the start has passed the end, or if another cluster wrote them, because cluster `own` may have assigned the same
+    /// producer ids before its restore.
     pub async fn producers(
         &self,
         own: ClusterId,
@@ -59,7 +60,7 @@ impl TieredStorage {
         Ok(entries)
     }
 
-    /// From the cache, if it is there.
+    /// The remote log's manifest, from the cache if possible.
     pub async fn manifest_of(
         &self,
         id: TopicIdPartition,
@@ -68,7 +69,7 @@ impl TieredStorage {
         self.manifest(id, remote_log, Need::Now).await
     }
 
-    /// An empty one if the remote log has none.
+    /// Returns an empty manifest if the remote log has none.
     pub(crate) async fn manifest(
         &self,
         id: TopicIdPartition,
@@ -82,7 +83,7 @@ impl TieredStorage {
             let bytes = manifest.memory_bytes();
             Ok((manifest, bytes))
         };
-        // The fact does not have its size. This is that of a very large remote log without producers.
+        // The fact does not say how large the manifest is. This estimate fits a very large remote log without producers.
         let bytes = 2 * self.0.sizes.page_entries * size_of::<Entry>();
         let manifest = self.0.cache.load(Key::Manifest(address), bytes, need, fetch).await?;
         manifest.check(remote_log).map_err(unusable_manifest(id, object))?;
@@ -162,7 +163,7 @@ impl TieredStorage {
         Ok(self.0.bucket.get_range(&path, first.position..last.positions().end).await?)
     }
 
-    /// A whole object, checked. It goes past the cache, which is for readers.
+    /// Downloads and checks a whole object. It bypasses the cache, which is for consumers.
     pub(crate) async fn fetch_whole(
         &self,
         id: TopicIdPartition,

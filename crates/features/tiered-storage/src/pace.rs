@@ -25,7 +25,7 @@ impl Pace {
         self.bytes_per_second.store(bytes_per_second.max(1), Ordering::Relaxed);
     }
 
-    /// Waits until the transfer before this one has had its time.
+    /// Waits until the previous transfer has used up its time at the current rate.
     pub(crate) async fn admit(&self, bytes: usize) {
         let mut last = self.last.lock().await;
         while let Some((began, bytes)) = *last {

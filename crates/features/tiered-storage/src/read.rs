@@ -16,7 +16,7 @@ use crate::cache::{Claim, Class, Found, History, Key, Need, State, downcast};
 use crate::objects::Located;
 use crate::{TieredStorage, TieredStorageError};
 
-/// So many small objects count as one range that is read ahead.
+/// This many small objects count as one range that is read ahead.
 const OBJECTS_PER_RANGE: usize = 8;
 
 /// One remote log, as a reader's fact describes it.
@@ -82,7 +82,7 @@ impl TieredStorage {
         let plan =
             cache.with(|state, now| reading.plan(state, from, bytes_max, takes, waker, now))?;
         if let Some(ahead) = plan.ahead {
-            // The reader meets a failure itself when it gets there.
+            // An error is ignored here, because the reader gets it when it reaches that offset.
             tokio::spawn(reading.clone().read_ahead(ahead));
         }
         if let Some(bytes) = plan.load_bytes {
@@ -204,7 +204,7 @@ impl Reading {
         Ok(())
     }
 
-    /// Starts the loads of the next objects' footers side by side. One after the other, each small object would cost a round trip.
+    /// Loads the footers of the next objects in parallel. Otherwise each small object would cost a round trip.
     async fn load_footers(
         &self,
         from: Offset,
@@ -297,7 +297,7 @@ impl Reading {
     }
 }
 
-/// What so many bytes take of a reader's depth. A whole range takes [`OBJECTS_PER_RANGE`].
+/// How many shares of a reader's read-ahead `bytes` use up. A whole range uses [`OBJECTS_PER_RANGE`].
 fn shares_of(bytes: u64, range_bytes: usize) -> usize {
     let shares = bytes.saturating_mul(OBJECTS_PER_RANGE as u64).div_ceil(range_bytes as u64);
     usize::try_from(shares).unwrap_or(usize::MAX).max(1)

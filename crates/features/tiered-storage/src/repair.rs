@@ -25,7 +25,7 @@ use crate::objects::unusable_manifest;
 use crate::upload::{continued, fill};
 use crate::{Source, TieredStorage, TieredStorageError};
 
-/// Further ones are noted when they fail again.
+/// Suspects beyond this number are ignored until they fail again.
 const SUSPECTS_MAX: usize = 64;
 
 /// Objects whose reads have failed, and that nobody has examined yet.
@@ -35,27 +35,27 @@ pub(crate) struct Suspects {
     grown: Notify,
 }
 
-/// A replica's log, and the offsets at which it surely has the remote log's records.
+/// A replica's log, and the offsets at which it is certain to have the remote log's records.
 #[derive(Clone)]
 pub struct Local {
     pub source: Arc<dyn Source>,
     pub offsets: Range<Offset>,
 }
 
-/// What is known before a remote log is written anew around its broken objects.
+/// The input for writing a new manifest that no longer references broken objects.
 pub struct ManifestRepair<'a> {
     pub id: TopicIdPartition,
     pub remote_log: RemoteLog,
     pub names: &'a mut Names,
     pub broken: &'a [BrokenObject],
-    /// Offsets of those objects that `local` lacks are given up. Without this, no record is.
+    /// Whether to give up the offsets that `local` cannot supply. Without this flag, no record is given up.
     pub accepts_loss: bool,
     pub local: Option<Local>,
     pub now: Timestamp,
 }
 
 impl TieredStorage {
-    /// Waits for objects that could not be read. The cause may have been the bucket's, and not theirs.
+    /// Waits for objects whose reads have failed. They need not be broken, because the bucket itself may have failed.
     pub async fn suspects(&self) -> BTreeSet<Address> {
         loop {
             let noted = std::mem::take(&mut *self.0.suspects.noted.lock());
@@ -157,9 +157,11 @@ impl TieredStorage {
         }
     }
 
-    /// Puts the object under its own name again, which also repairs the backups that lead to it. False if the log cannot supply it.
+    /// Uploads the object again under its old name, which also repairs the backups that reference it. Returns false if the log cannot
+    /// supply it.
     ///
-    /// O2 holds, because the name gets the batches that it had. A compacted object has others than the log.
+    /// O2 still holds, because the name gets the same batches as before. That is impossible for a compacted object, whose batches differ
+    /// from the log's.
     pub async fn upload_again(
         &self,
         remote_log: &RemoteLog,
@@ -225,13 +227,13 @@ impl TieredStorage {
                 }
                 self.put_local(&mut repair, from..gap.end, &mut manifest.entries).await?;
             }
-            // Without any time, an object that was found by its footer would expire at once.
+            // An entry that was rebuilt from a footer may have no time, and would then expire at once.
             let dated = |it: Entry| Entry { appended_at: now, ..it };
             manifest
                 .entries
                 .extend(next.map(|it| if it.appended_at.0 < 0 { dated(it) } else { it }));
         }
-        // The manifest before this one may be what is lost.
+        // The previous manifest may be the very object that is lost.
         let before = RemoteLog {
             start,
             rewrite_count: remote_log.rewrite_count + 1,

@@ -1,4 +1,5 @@
-//! A leader replaces objects by one with the same records, one group in each step. `tiered-storage-core` says which.
+//! A leader replaces a group of objects with one object that has the same records, one group in each step. `tiered-storage-core` chooses
+//! the groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::compact::compute;
 use crate::upload::continued;
 use crate::{TieredStorage, TieredStorageError};
 
-/// Until a broken object that was passed over is tried again.
+/// How long to wait before a broken object that was skipped is tried again.
 const RETRY_PAUSE: Duration = Duration::from_secs(600);
 
 /// How far a leader has gone through its remote log.
@@ -27,7 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(600);
 pub struct RewriteProgress {
     /// Nothing is to be done below this offset.
     from: Offset,
-    /// Nor anywhere, as long as the remote log has this revision.
+    /// Nothing is to be done at all while the remote log has this revision.
     done: Option<u64>,
     retry_at: Option<Instant>,
 }
@@ -138,7 +139,7 @@ impl TieredStorage {
         Ok(find(&manifest.entries, false))
     }
 
-    /// The group's objects up to the first that is broken, and the memory for them. Fails if that is the very first.
+    /// Loads the group's objects up to the first broken one, and reserves their memory. Fails if the very first is broken.
     async fn load_group(&self, group: &Group<'_>) -> Result<Held, TieredStorageError> {
         let memory = self.upload_memory(1).await;
         let (mut loads, mut loaded) = (self.loads(group.id, &group.entries), Vec::new());

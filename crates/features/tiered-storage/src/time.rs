@@ -48,7 +48,7 @@ impl TieredStorage {
         let mut largest = Timestamp::NONE;
         let line = split(&manifest.pages, start, &mut largest);
         let mut entry = split(&manifest.entries, start, &mut largest);
-        // What the start cuts through is opened, if it could have a larger one.
+        // The page or object that contains the start is read only if it could have a larger timestamp.
         if let Some(line) = line.filter(|line| line.max_timestamp > largest) {
             entry = split(&self.page(id, &line, Need::Now).await?, start, &mut largest);
         }
@@ -105,7 +105,7 @@ fn may_hold(entry: &Entry, start: Offset, at: Timestamp) -> bool {
     entry.end > start && entry.max_timestamp >= at
 }
 
-/// Raises `largest` by the entries from `start` on, and returns the one that `start` cuts through.
+/// Raises `largest` with the entries from `start` on, and returns the entry that `start` falls inside.
 fn split(entries: &[Entry], start: Offset, largest: &mut Timestamp) -> Option<Entry> {
     let whole = entries.iter().filter(|entry| entry.start >= start);
     *largest = whole.fold(*largest, |largest, entry| largest.max(entry.max_timestamp));

@@ -22,7 +22,7 @@ use crate::cache::{Key, Need};
 use crate::objects::unusable_manifest;
 use crate::{TieredStorage, TieredStorageError};
 
-/// Objects of one pass. They are uploaded side by side.
+/// The most objects in one pass. They are uploaded in parallel.
 const OBJECTS_MAX: usize = 4;
 
 /// One read of the log. Its checksums take a thread for about a millisecond.
@@ -36,12 +36,12 @@ pub struct Pass<'a> {
     pub source: Arc<dyn Source>,
     /// A batch boundary. The upload goes from [`RemoteLog::next_offset`] towards it.
     pub upload_to: Offset,
-    /// Without it, only full objects are uploaded.
+    /// Unless this is set, only full objects are uploaded.
     pub is_urgent: bool,
     /// The first upload of a log that may have been compacted. It goes all the way, and the remote log counts as cleaned up to its end (O10).
     pub is_whole: bool,
     pub retention: Retention,
-    /// Of the log beyond the remote log. They count for `retention.bytes`, and tell whether one more object would be full.
+    /// The size of the local log beyond the remote log. It counts for `retention.bytes`, and shows whether one more object would be full.
     pub unuploaded_bytes: u64,
     pub now: Timestamp,
 }
@@ -64,7 +64,7 @@ pub struct SourceRead {
 }
 
 impl TieredStorage {
-    /// Returns the fact to propose, or `None` if nothing changes. Then it has made no request, if the manifest was cached.
+    /// Returns the fact to propose, or `None` if nothing changes. In that case no request was made, provided that the manifest was cached.
     pub async fn advance(
         &self,
         mut pass: Pass<'_>,
@@ -134,7 +134,7 @@ impl TieredStorage {
         Ok(true)
     }
 
-    /// Waits for the memory of so many full objects.
+    /// Waits for the memory of `count` full objects.
     pub(crate) async fn upload_memory(&self, count: usize) -> OwnedSemaphorePermit {
         let bytes = u32::try_from(count * self.0.sizes.object_bytes).expect("less than 4 GiB");
         let memory = Arc::clone(&self.0.upload_memory).acquire_many_owned(bytes).await;
@@ -165,7 +165,7 @@ impl TieredStorage {
     ) -> Result<(), TieredStorageError> {
         let Object { entry, batches: mut parts, footer, .. } = object;
         let bytes = parts.iter().map(Bytes::len).sum();
-        // Many small objects may be under way at once.
+        // Returns the unused memory, so that many small objects can be in flight at once.
         drop(memory.split(memory.num_permits().saturating_sub(bytes)));
         parts.push(footer);
         self.0.copy_pace.admit(bytes).await;
@@ -204,20 +204,20 @@ impl TieredStorage {
         if let Some(object) = before.manifest {
             self.require_manifest(Address { id, object }).await?;
         }
-        // The next pass needs it. Without room, it reads it from the bucket.
+        // The next pass needs this manifest. If the cache has no room, that pass reads it from the bucket.
         let bytes = manifest.memory_bytes();
         let written = std::future::ready(Ok((manifest, bytes)));
         let _ = cache.load(Key::Manifest(address), bytes, Need::Ahead, written).await;
         Ok(remote_log)
     }
 
-    /// O4: without the previous manifest, this is another bucket than the one that has the remote log.
+    /// O4: if the previous manifest is missing, this broker has a different bucket from the one that holds the remote log.
     async fn require_manifest(&self, address: Address) -> Result<(), TieredStorageError> {
         let path = object_path(address.id, address.object, Kind::Manifest);
         if self.0.bucket.exists(&path).await? {
             return Ok(());
         }
-        // The next passes then fail before they upload anything.
+        // With the manifest evicted, the next passes fail before they upload anything.
         self.0.cache.with(|state, _| state.contents.evict(Key::Manifest(address)));
         self.noting(address, Err(BucketError::NotFound { path }.into()))
     }

@@ -37,7 +37,8 @@ pub(crate) use source::local;
 /// Time between two looks at a partition whose remote log has not changed.
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// O11: an older proof will do for a leader whose next manifest follows another, because it looks for that one before it commits.
+/// O11: a leader that already has a manifest may rely on a claim check of this age, because it also looks for that manifest before it
+/// commits.
 const CLAIM_CHECK_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Partitions that use the bucket at a time, apart from their readers. A backup makes all of them upload at once.
@@ -74,7 +75,7 @@ struct TieringTask {
 /// Why a step failed, for the log.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Starts a task for each partition that gets a remote log. They end with this one.
+/// Starts a task for each partition that becomes tiered. Those tasks end when this one does.
 pub(crate) async fn run_tasks(broker: Tiering) {
     let (broker, turns) = (Arc::new(broker), Arc::new(Semaphore::new(AT_WORK_MAX)));
     let (rounds, mut tasks) = (Arc::new(Semaphore::new(ROUNDS_MAX)), JoinSet::new());
@@ -168,7 +169,7 @@ impl TieringTask {
         if view.awaits_restart {
             return self.restart(partition, view).await;
         }
-        // All are tried: with a full disk, any may be what makes room.
+        // Every step is tried even if an earlier one fails, because on a full disk any of them may free space.
         let local = self.roll(partition, view).await.and(self.drop_uploaded(partition, view).await);
         match leader {
             Some(leader) => self.lead(partition, view, &leader).await.and(local),
@@ -176,7 +177,7 @@ impl TieringTask {
         }
     }
 
-    /// O5, and the start of a new replica.
+    /// Restarts the local log at the end of the remote log, for a new replica or one that has diverged (O5).
     async fn restart(&self, partition: &Arc<Partition>, view: &TieringView) -> Result<(), Failure> {
         let remote_log = view.remote_log;
         let producers = match remote_log.has_records() {
@@ -187,7 +188,7 @@ impl TieringTask {
                     backups.rescue(partition.id(), &remote_log, leftover).await?;
                 }
                 match tiered_storage.producers(own, partition.id(), &remote_log).await {
-                    // The states are lost with it, and only a leader can write the next manifest.
+                    // The producers' states are lost with the manifest, and only a leader can write the next one.
                     Err(error)
                         if error.is_broken() && backups.has_lost_manifest(&remote_log).await? =>
                     {
@@ -252,7 +253,7 @@ impl Tiering {
         Ok(backups.ok_or("the broker is stopping")?)
     }
 
-    /// O11.
+    /// O11: checks that this broker has the cluster's bucket.
     async fn check_claim(&self, age_max: Duration) -> Result<(), Failure> {
         Ok(self.backups().await?.check_claim_within(age_max).await?)
     }

@@ -20,15 +20,15 @@ use thalweg_types::{
 use super::{Cluster as _, Group, GroupOffset, Routed};
 
 const CLIENT_ID: &str = "thalweg-backup";
-/// The first that tells the type of a group.
+/// The first version of ListGroups that returns a group's type.
 const LIST_VERSION: i16 = 5;
-/// The last in which topics go by name.
+/// The last version of the offset requests that identifies topics by name.
 const OFFSETS_VERSION: i16 = 9;
 
 type Offsets = Vec<GroupOffset<TopicPartition>>;
 
-/// A coordinator lists the partitions that it serves, and says nothing of others. So the list is whole only if each partition was served
-/// before it was made, and none has moved since.
+/// A coordinator lists the groups of the partitions that it serves, and does not mention other partitions. So the list is complete only if
+/// every partition was served before it was made, and none has moved since.
 pub(super) async fn list(cluster: &Routed) -> Result<Vec<Group>, Error> {
     let image = cluster.feed.image();
     let assigned = assignments(&image);
@@ -111,7 +111,7 @@ pub(super) async fn starts(cluster: &Routed, group: &str) -> Result<Offsets, Err
     Ok(offsets)
 }
 
-/// Without a leader epoch: an offset that was lowered has none.
+/// Commits the offsets without leader epochs, because an offset that the restore has lowered has none.
 pub(super) async fn commit(
     cluster: &Routed,
     group: &str,

@@ -63,7 +63,7 @@ pub(super) async fn append(
     if cluster.feed.image().topic(SCHEMAS_TOPIC).is_none() {
         let topics = vec![NewTopic::with_defaults(SCHEMAS_TOPIC)];
         let answer = cluster.controller().create_topics(topics, false).await?;
-        // A gateway may have been faster.
+        // A gateway may have created the topic first.
         if cluster.see(answer.index).await?.topic(SCHEMAS_TOPIC).is_none() {
             answer.items.into_iter().try_for_each(|item| item.map(drop))?;
         }

@@ -70,7 +70,7 @@ impl Backups {
         Ok((chosen, warnings))
     }
 
-    /// A backup that cannot be read is an error. Passing over it would lose records without a word.
+    /// A backup that cannot be read is an error, because skipping it would silently lose records.
     async fn complete_by(
         &self,
         listed: &[BackupObject],

@@ -1,7 +1,7 @@
 //! Which facts of a backup are committed, and in which order.
 //!
-//! Rules come before topics, so that no record is ever readable without them. That cannot lock the operator out: a user who exists here keeps
-//! the password, no admin is removed, and the mode of authorization stays as it is.
+//! ACLs come before topics, so that no record is ever readable without them. That cannot lock the operator out: an existing user keeps the
+//! password, no admin is removed, and the authorization mode does not change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +17,14 @@ const FACTS_PER_CALL: usize = 2_000;
 /// Facts that are committed together, in the order of their calls.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {
-    /// With its place in the backup.
+    /// A setting, with its position in the backup.
     Setting(usize),
-    /// A repeated restore would not add the rest of a user's credentials.
+    /// A user's credentials stay together, because a repeated restore would not add the missing ones.
     User(String),
     Topic(TopicId),
 }
 
-/// At least one call, which begins the restore.
+/// Splits the facts into calls. There is at least one call, which begins the restore.
 pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
     let mut units = BTreeMap::<_, Vec<_>>::new();
     for (index, record) in backup.to_records().into_iter().enumerate() {
@@ -55,7 +55,8 @@ pub(super) fn calls(backup: &Image, here: &Image) -> Vec<Vec<Record>> {
     if calls.is_empty() { vec![Vec::new()] } else { calls }
 }
 
-/// The names of the backup's topics that were restored here and then deleted. Until the restore is finished, some have just not come yet.
+/// The names of the backup's topics that were restored here and then deleted. Until the restore is finished, a missing topic may simply not
+/// be restored yet.
 pub(super) fn deleted_here(backup: &Image, here: &Image, is_finished: bool) -> Vec<String> {
     let known = BTreeSet::from_iter(here.remote_logs().map(|(id, _)| id.topic_id));
     let was_here = |id| is_finished || here.stored_topic(id).is_some() || known.contains(&id);
@@ -63,7 +64,7 @@ pub(super) fn deleted_here(backup: &Image, here: &Image, is_finished: bool) -> V
     deleted.map(|topic| topic.name.to_string()).collect()
 }
 
-/// Those that the system does not write itself.
+/// The topics that Thalweg does not write itself.
 pub(super) fn topics(image: &Image) -> impl Iterator<Item = &Topic> {
     image.topics().map(|topic| &**topic).filter(|topic| is_of_users(image, topic))
 }

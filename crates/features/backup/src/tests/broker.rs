@@ -51,7 +51,7 @@ impl Nodes {
         self.publisher.image().partition_by_id(id).unwrap().leader_epoch
     }
 
-    /// That of a restored partition begins at the end of its remote log.
+    /// The log of a restored partition begins at the end of its remote log.
     pub(super) fn log(&self, id: TopicIdPartition) -> Log {
         let empty = || Log { end: self.remote_log(id).next_offset().0, ..Log::default() };
         self.state.lock().logs.get(&id.topic_id).cloned().unwrap_or_else(empty)
@@ -130,7 +130,8 @@ impl Site {
         )
     }
 
-    /// Of the topic `orders`, or of the cluster if the first name says so. Returns whether the controller has accepted it.
+    /// Sets configs of the topic `orders`, or of the cluster if the first name begins with `thalweg.`. Returns whether the controller
+    /// accepted them.
     pub(super) fn configure(&self, configs: &[(&str, &str)]) -> bool {
         let target = match configs[0].0.starts_with("thalweg.") {
             true => ConfigTarget::Cluster,

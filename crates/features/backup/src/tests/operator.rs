@@ -14,7 +14,7 @@ const STEPS: usize = 60;
 /// Seeds that failed once.
 const REGRESSIONS: [u64; 3] = [47, 68, 299];
 
-/// The disks of one cluster, or of one copy of it, and the records that they owe.
+/// The disks of one cluster or clone, and the records that it must be able to serve.
 struct Member {
     site: Site,
     is_running: bool,
@@ -313,7 +313,7 @@ impl Operator {
         }
     }
 
-    /// Into a new cluster, or into that of a member.
+    /// Restores into a new cluster, or into a member's cluster.
     async fn restore(
         &mut self,
         into: Option<usize>,
@@ -348,7 +348,7 @@ impl Operator {
         Ok(Ok(()))
     }
 
-    /// If there are too many, one loses all its disks.
+    /// Adds a member. If there are too many, another one loses all its disks.
     fn admit(&mut self, member: Member) {
         match self.members.len() < MEMBERS_MAX {
             true => self.members.push(member),

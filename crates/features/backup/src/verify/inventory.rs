@@ -21,7 +21,7 @@ pub(crate) struct Inventory {
     pub(crate) folders: BTreeSet<ClusterId>,
 }
 
-/// A fact whose manifest was read. Most older ones list only a part of its objects, and need not be read.
+/// A fact whose manifest was read. Most older manifests list only a subset of its objects, and need not be read.
 struct Later {
     remote_log: RemoteLog,
     has_pages: bool,
@@ -135,7 +135,7 @@ impl Backups {
         Ok(!self.parts.tiered_storage.is_intact(id, entry).await?)
     }
 
-    /// With the same care for manifests and pages.
+    /// Lists a remote log's objects, and repeats a bad read of a manifest or page in the same way.
     pub(crate) async fn list_objects(
         &self,
         id: TopicIdPartition,

@@ -17,13 +17,14 @@ use thalweg_types::{ClusterId, LeaderEpoch, Moment, ObjectId, Offset, TopicIdPar
 use super::readers::READER_MS;
 use super::{Found, Item, Loading, Need};
 
-/// Indexes count as used this much later than they were. Else one fast reader would flush the manifests of all idle partitions.
+/// Indexes count as used this much later than they were. Otherwise one fast reader would evict the manifests of all idle partitions.
 const INDEX_BONUS_MS: u64 = 600_000;
 
-/// What the maps need for one item.
+/// The memory that the maps use for one item.
 const SLOT_BYTES: usize = 400;
 
-/// The manifests of one leadership between two rewrites. They all have the same records at an offset, so a run outlives the manifest that led to it.
+/// Identifies the manifests of one leader between two rewrites. They all have the same records at an offset, so a cached run stays valid
+/// when a newer one is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct History(TopicIdPartition, ClusterId, LeaderEpoch, u64, u64);
 
@@ -32,9 +33,9 @@ pub(crate) enum Key {
     Manifest(Address),
     Page(Address),
     Footer(Address),
-    /// By its position, for a search by time.
+    /// A block by its position, for a search by time.
     Block(Address, u64),
-    /// By its end.
+    /// A run by its end offset.
     Run(History, Offset),
 }
 
@@ -58,7 +59,7 @@ pub(crate) struct Contents {
 
 #[derive(Debug)]
 struct Slot {
-    /// Of a run.
+    /// The first offset, if the item is a run.
     start: Offset,
     bytes: usize,
     class: Class,
@@ -100,7 +101,7 @@ impl Contents {
         (std::mem::take(&mut self.evicted), std::mem::take(&mut self.has_freed))
     }
 
-    /// Counts as a use.
+    /// Looks an item up, which counts as a use.
     pub(crate) fn find(&mut self, key: Key, now: Moment) -> Option<Found> {
         let slot = self.slots.get(&key)?;
         let found = match &slot.stage {
@@ -166,7 +167,7 @@ impl Contents {
     /// Ends a load.
     pub(super) fn keep(&mut self, key: Key, item: Item, bytes: usize, now: Moment) {
         self.reserve(key, bytes);
-        // It may be larger than its load expected.
+        // The item may be larger than its load expected.
         self.evict_to(self.bytes_max, Need::Now, now);
         let Some(slot) = self.slots.get_mut(&key) else { return };
         slot.stage = Stage::Ready { item, used: now };
@@ -178,7 +179,7 @@ impl Contents {
         }
     }
 
-    /// The one before stays, because it is the committed one until the next fact.
+    /// The previous manifest is kept, because it remains the committed one until the next fact.
     fn forget_manifests_before(&mut self, address: Address) {
         let older = self.slots.range(..Key::Manifest(address)).rev().map(|(key, _)| *key);
         let same = older.take_while(|key| matches!(key, Key::Manifest(it) if it.id == address.id));
@@ -209,7 +210,7 @@ impl Contents {
         true
     }
 
-    /// Leaves a load in flight alone.
+    /// Evicts an item, unless it is still being loaded.
     pub(crate) fn evict(&mut self, key: Key) {
         if self.slots.get(&key).is_some_and(|slot| matches!(slot.stage, Stage::Ready { .. })) {
             self.remove(key);

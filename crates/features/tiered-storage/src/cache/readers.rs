@@ -1,4 +1,5 @@
-//! Who is reading where. Fetches do not say who reads, so a reader is recognised by asking for a later offset of its run, or of the next.
+//! Tracks sequential readers. A fetch does not identify its reader, so a reader is recognised when it asks for a later offset in the same
+//! run or the next.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,14 +19,14 @@ const DEPTH_MAX: usize = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
-    /// By the offset that each asked for last.
+    /// The readers, by the offset that each asked for last.
     readers: BTreeMap<(History, Offset), Reader>,
     tidied: Moment,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Reader {
-    /// Of the run that it found last.
+    /// The end of the run that the reader found last.
     run_end: Offset,
     depth: usize,
     seen: Moment,

@@ -1,4 +1,4 @@
-//! The reads that have missed: whom to wake when their load ends, and its error for the next read (O8).
+//! Cache misses that wait for a load: which readers to wake when it ends, and the error to give to the next read (O8).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ const PAUSE_MS: u64 = 500;
 /// An error that no read has asked for is forgotten after this long.
 const ERROR_MS: u64 = 30_000;
 
-/// Each is a task. Further misses are refused.
+/// Each waiting miss has a task, so misses beyond this number are refused.
 const WAITS_MAX: usize = 32_768;
 
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ impl Waits {
         Ok(true)
     }
 
-    /// Ends the load that went by `manifest`, and returns whom to wake.
+    /// Ends the load that used `manifest`, and returns the readers to wake.
     pub(crate) fn end(
         &mut self,
         place: (History, Offset),

@@ -1,4 +1,4 @@
-//! Whatever befalls the bucket and the leader, the remote log reads like the log that it was made from.
+//! Whatever happens to the bucket and the leader, the remote log reads like the log that it was made from.
 
 use thalweg_record::{Batches, DecompressLimits, records};
 

@@ -52,12 +52,12 @@ pub(super) struct Tiered {
     jobs: Vec<(LeaderJob, JobAnswer)>,
 }
 
-/// What somebody asks of a remote log's leader, and waits for.
+/// Work that a caller asks the partition's leader to do, and waits for.
 #[derive(Debug)]
 pub(crate) enum LeaderJob {
     /// See [`thalweg_tiered_storage::ManifestRepair`].
     ManifestRepair { broken: Vec<BrokenObject>, accepts_loss: bool },
-    /// Leave nothing that is deleted where garbage collection would keep it.
+    /// Make sure that garbage collection can remove all deleted records.
     Erase,
 }
 
@@ -144,7 +144,7 @@ impl Partition {
         }
     }
 
-    /// Waits until the partition's task has done it.
+    /// Waits until the partition's task has done the job.
     pub(crate) async fn request_leader_job(&self, job: LeaderJob) -> Result<(), String> {
         let (answer, answered) = oneshot::channel();
         {
@@ -244,7 +244,7 @@ impl Partition {
 
     // ---- Outputs ----
 
-    /// `None` if the topic has none.
+    /// `None` if the topic is not tiered.
     pub(crate) fn remote_log(&self) -> Option<RemoteLog> {
         self.inner.lock().tiered.as_ref().map(|tiered| tiered.remote_log)
     }
@@ -253,7 +253,7 @@ impl Partition {
         self.inner.lock().tiered.as_mut()?.jobs.pop()
     }
 
-    /// The offsets at which this log has the remote log's records. `None` if it may be another history.
+    /// The offsets at which the local log has the same records as the remote log. `None` if it may have diverged.
     pub(crate) fn offsets_for_repair(&self) -> Option<Range<Offset>> {
         let (inner, offsets) = (self.inner.lock(), self.log.offsets());
         inner.is_history().then(|| offsets.log_start()..offsets.last_stable())
@@ -301,7 +301,7 @@ impl Partition {
 }
 
 impl PartitionInner {
-    /// Another log may hold records that were never committed.
+    /// Whether the local log is known to match the leader's. Otherwise it may hold records that were never committed.
     fn is_history(&self) -> bool {
         match self.replica.role() {
             Role::Leader(_) => true,
@@ -323,7 +323,8 @@ impl PartitionInner {
             .map_or(local_start, |it| rules::read_locally_from(&it.remote_log, local_start))
     }
 
-    /// The highest log start that followers may adopt. Each drops the rest by itself, or a new replica that leads would empty all disks.
+    /// The highest log start that followers may adopt. Each follower drops the rest by itself, because otherwise a new replica that becomes
+    /// leader would empty all disks.
     pub(super) fn shared_start_max(&self) -> Offset {
         self.tiered.as_ref().map_or(Offset::MAX, |tiered| tiered.remote_log.start)
     }
@@ -380,7 +381,7 @@ impl Entered<'_> {
     }
 
     fn drop_below(&mut self, to: Offset) {
-        // Moving the start of another log would call its records committed.
+        // Moving the start of a log that may have diverged would declare its records committed.
         let is_history = self.inner.is_history();
         let Some(tiered) = self.inner.tiered.as_ref().filter(|_| is_history) else { return };
         let (log, limit) =

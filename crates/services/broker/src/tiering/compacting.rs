@@ -25,7 +25,7 @@ pub(super) const ROUNDS_MAX: usize = 2;
 #[derive(Default)]
 pub(super) struct Compacting {
     running: Option<Running>,
-    /// Nothing was to be done in these circumstances. Until they change, the manifest is looked at only after a pause.
+    /// The circumstances in which there was last nothing to do. Until they change, the manifest is checked only after a pause.
     idle: Option<(Instant, Circumstances)>,
     status: Option<CompactionStatus>,
     last_round: Option<RoundReport>,

@@ -20,8 +20,8 @@ use crate::partition::{Partition, TieringView, View};
 /// The size of a full object.
 const OBJECT_BYTES: u64 = 32 << 20;
 
-/// Local retention gets an object that is not full uploaded once for each retention check, and this many times in a row after a rest.
-/// Without a limit, `local.retention.bytes=0` would cost two requests for every batch.
+/// For local retention, a partly filled object is uploaded once per retention check, or up to this many times in a row after an idle
+/// period. Without a limit, `local.retention.bytes=0` would cost two requests for every batch.
 const EARLY_UPLOADS_MAX: u32 = 8;
 
 /// What a leader remembers during one epoch.
@@ -56,7 +56,7 @@ impl TieringTask {
         };
         let outcome = if let Some((job, answer)) = partition.take_leader_job() {
             let done = Box::pin(self.do_job(job, &mut leadership, partition, view, leader)).await;
-            // Whoever asked may have given up.
+            // The caller may have stopped waiting.
             let _ = answer.send(done.map_err(|error| error.to_string()));
             partition.remote_log_changes.send_replace(());
             Ok(())
@@ -190,7 +190,7 @@ impl Leadership {
         }
     }
 
-    /// The broker cannot act as the leader now. The names stay, because it may do so again in the same epoch (O2).
+    /// Called when the broker cannot act as the leader. The names are kept, because it may lead again in the same epoch (O2).
     pub(super) fn rest(&mut self) {
         self.compacting = Compacting::default();
     }

@@ -1,4 +1,4 @@
-//! A leader's work on objects that its remote log has already: merging and copying them, and what it is asked to do.
+//! A leader's work on objects that are already uploaded: merging, copying, repairing and erasing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::{CLAIM_CHECK_AGE_MAX, Failure, TieringTask, local, turn};
 use crate::partition::{LeaderJob, Partition, TieringView, View};
 
 impl TieringTask {
-    /// One group of objects, if any is small or lies in another cluster's folder. Compaction merges those of a compacted topic.
+    /// Rewrites one group of objects, if any are small or in another cluster's folder. For a compacted topic, compaction does the merging.
     pub(super) async fn rewrite_next(
         &self,
         Leadership { epoch, names, rewrite_progress, .. }: &mut Leadership,

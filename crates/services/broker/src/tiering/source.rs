@@ -18,7 +18,7 @@ pub(crate) fn local(partition: &Partition) -> Option<Local> {
     Some(Local { source, offsets: partition.offsets_for_repair()? })
 }
 
-/// All that is stable in a log that may be another history than the remote log's, and the log's last epoch.
+/// The stable part of a log that may have diverged from the remote log, and the log's last epoch.
 pub(super) fn leftover(log: &Arc<Log>) -> Option<(Local, LeaderEpoch)> {
     let (offsets, last) = log.inspect(|log| (log.offsets(), log.epochs().latest()));
     let source = Arc::new(LogSource(Arc::clone(log)));
