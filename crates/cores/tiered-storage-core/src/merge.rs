@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use thalweg_record::{BatchError, DecompressLimits, records};
 use thalweg_types::{ClusterId, Offset};
 
-use crate::compaction::{Loaded, Remains, damaged};
+use crate::compaction::{KeptBatches, Loaded, damaged};
 use crate::entry::Entry;
 use crate::footer::Aborted;
 use crate::format::Address;
@@ -64,9 +64,10 @@ impl Terms {
             let can_grow = group.len() == rest.len() && !is_closed;
             // Without this check, the last merged object would be rewritten again whenever a few small ones follow it.
             let is_even = || bytes().max().unwrap_or(0) <= bytes().sum::<u64>() / 4;
-            let is_due = match can_grow {
-                true => group.len() >= GROUP_OBJECTS_MIN && is_even(),
-                false => group.len() > 1,
+            let is_due = if can_grow {
+                group.len() >= GROUP_OBJECTS_MIN && is_even()
+            } else {
+                group.len() > 1
             };
             (is_due || group.iter().any(|it| self.is_foreign(it.object.cluster))).then_some(group)
         })
@@ -117,28 +118,28 @@ pub fn join(
     }
     let Some((first, last)) = group.first().zip(group.last()) else { return Ok(None) };
     let sizes = Sizes { object_bytes: usize::MAX, ..sizes };
-    let writer = ObjectWriter::new(sizes, first.entry.start, first.entry.start, last.entry.end);
-    let mut remains = Remains { writer, hole: None };
+    let mut writer = ObjectWriter::new(sizes, first.entry.start, first.entry.start, last.entry.end);
     let mut is_changed = group.len() > 1 || first.entry.object.cluster != address.object.cluster;
     for loaded in group {
-        let (mut cut, mut cut_bytes) = (BytesMut::new(), 0);
+        let (mut cut, mut cut_bytes) = (KeptBatches::default(), 0);
         for (header, batch, _) in loaded.batches().take_while(|it| it.0.base_offset < start) {
             cut_bytes += batch.len();
-            let rest = match header.is_empty() || header.next_offset() <= start {
-                true => None,
-                false => records_from(batch, start).map_err(damaged(&header))?,
+            let rest = if header.is_empty() || header.next_offset() <= start {
+                None
+            } else {
+                records_from(batch, start).map_err(damaged(&header))?
             };
             is_changed |= rest.as_ref().map_or_else(|| !header.is_empty(), |rest| rest != batch);
             match rest {
-                Some(rest) => remains.push(&rest, &mut cut),
-                None => remains.push_hole(header.to_hole(), &mut cut),
+                Some(rest) => cut.push(&rest),
+                None => cut.push_hole(header.to_hole()),
             }
         }
-        remains.push(&[], &mut cut);
-        let parts = vec![cut.freeze(), loaded.batches.slice(cut_bytes..)];
-        remains.writer.push(parts, aborted_of(loaded), loaded.entry.appended_at)?;
+        cut.close_hole();
+        let parts = vec![cut.take(), loaded.batches.slice(cut_bytes..)];
+        writer.push(parts, aborted_of(loaded), loaded.entry.appended_at)?;
     }
-    Ok(remains.writer.finish(address).filter(|_| is_changed))
+    Ok(writer.finish(address).filter(|_| is_changed))
 }
 
 /// The batch without its records below `start`. `None` if no record is left.

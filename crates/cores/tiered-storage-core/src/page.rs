@@ -34,9 +34,10 @@ impl Page {
     /// The entries that `line` stands for: at least one.
     pub fn entries_of(&self, line: &Entry) -> Result<&[Entry], FormatError> {
         let entries = &self.entries[self.entries.partition_point(|it| it.start < line.start)..];
-        match Entry::of_page(line.object, line.index_bytes, entries) == Some(*line) {
-            true => Ok(entries),
-            false => Err(FormatError::Invalid("it differs from its line in the manifest")),
+        if Entry::of_page(line.object, line.index_bytes, entries) == Some(*line) {
+            Ok(entries)
+        } else {
+            Err(FormatError::Invalid("it differs from its line in the manifest"))
         }
     }
 }

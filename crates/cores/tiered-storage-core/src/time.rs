@@ -27,9 +27,12 @@ pub fn first_from(block: &[u8], start: Offset, at: Timestamp) -> Option<Timed> {
 
 /// The largest timestamp at or after `start`, or [`Timestamp::NONE`].
 pub fn largest_from(block: &[u8], start: Offset) -> Timestamp {
-    let each = batches_from(block, start).map(|(header, batch)| match header.base_offset < start {
-        true => largest_of_records(&header, batch, start),
-        false => largest_of_batch(&header, batch),
+    let each = batches_from(block, start).map(|(header, batch)| {
+        if header.base_offset < start {
+            largest_of_records(&header, batch, start)
+        } else {
+            largest_of_batch(&header, batch)
+        }
     });
     each.fold(Timestamp::NONE, Timestamp::max)
 }

@@ -54,9 +54,10 @@ impl Backups {
             let path = format!("{folder}/{name}");
             self.bucket().get(&path).map_ok(|bytes| bytes == path).await
         });
-        match promptly("read", try_join_all(reads)).await?.contains(&false) {
-            true => Err("reads other bytes than were written".to_owned()),
-            false => Ok(()),
+        if promptly("read", try_join_all(reads)).await?.contains(&false) {
+            Err("reads other bytes than were written".to_owned())
+        } else {
+            Ok(())
         }
     }
 
@@ -80,9 +81,10 @@ impl Backups {
             }
             Err(problem) => (Vec::new(), Err(problem)),
         };
-        let backups = match self.takes_backups(&image) {
-            true => Some(self.backup_status(holds, is_reachable).await),
-            false => None,
+        let backups = if self.takes_backups(&image) {
+            Some(self.backup_status(holds, is_reachable).await)
+        } else {
+            None
         };
         let broker = proto::BrokerBucket { mended: self.repaired_lately(), ..self.verdict(result) };
         proto::DescribeBucketResponse { brokers: vec![broker], backups }

@@ -136,9 +136,10 @@ impl Cluster for Routed {
     }
 
     async fn offsets(&self, group: &Group) -> Result<Vec<GroupOffset<TopicPartition>>, Error> {
-        match group.is_share_group {
-            true => groups::starts(self, &group.id).await,
-            false => groups::committed(self, &group.id).await,
+        if group.is_share_group {
+            groups::starts(self, &group.id).await
+        } else {
+            groups::committed(self, &group.id).await
         }
     }
 
@@ -147,9 +148,10 @@ impl Cluster for Routed {
         group: &Group,
         offsets: &[GroupOffset<TopicPartition>],
     ) -> Result<(), Error> {
-        match group.is_share_group {
-            true => groups::set_starts(self, &group.id, offsets).await,
-            false => groups::commit(self, &group.id, offsets).await,
+        if group.is_share_group {
+            groups::set_starts(self, &group.id, offsets).await
+        } else {
+            groups::commit(self, &group.id, offsets).await
         }
     }
 

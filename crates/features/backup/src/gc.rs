@@ -4,8 +4,8 @@
 //!  list backups ─► clone? ─► holds ─► Forget ─► floor ─► delete old backups ─► holds again ─► each partition's folder
 //! ```
 //!
-//! The order matters (O7). A restore leaves its hold before it looks at the floor. So either the garbage collection sees the hold, or the
-//! restore has a backup that the garbage collection keeps.
+//! The order matters (O7). A restore leaves its hold before it looks at the floor. So either garbage collection sees the hold, or the
+//! restore has a backup that garbage collection keeps.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;

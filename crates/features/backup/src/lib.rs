@@ -76,7 +76,7 @@ const REQUESTS_AT_ONCE: usize = 16;
 /// How many gaps, problems or missing objects are listed. The rest are only counted.
 const NAMED_MAX: usize = 20;
 
-/// One broker's part in backups, garbage collections and restores.
+/// One broker's part in backups, garbage collection and restores.
 pub struct Backups {
     parts: Parts,
     /// Held during a backup, because a second backup would overtake the first.

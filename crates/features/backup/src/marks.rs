@@ -88,9 +88,10 @@ impl Backups {
 
     async fn set_mark(&self, name: String, is_set: bool) -> Result<(), Error> {
         let path = format!("{}/{name}", broken_folder(self.own_id()));
-        match is_set {
-            true => self.bucket().put(&path, Vec::new()).await?,
-            false => self.bucket().delete(&path).await?,
+        if is_set {
+            self.bucket().put(&path, Vec::new()).await?;
+        } else {
+            self.bucket().delete(&path).await?;
         }
         *self.marks.lock().await = None;
         Ok(())

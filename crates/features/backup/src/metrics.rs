@@ -1,4 +1,4 @@
-//! The metrics of backups and garbage collections, read at each scrape.
+//! The metrics of backups and garbage collection, read at each scrape.
 
 use std::fmt;
 use std::sync::atomic::Ordering;

@@ -114,9 +114,10 @@ impl Backups {
             let middle = needing.midpoint(names.len());
             let backup = self.read(self.own_id(), names[middle]).await?.1.image;
             let is_earlier = backup.restoration().is_none_or(|it| !it.is_finished);
-            match is_earlier || self.foreign_folders(&backup).await?.contains(&cluster) {
-                true => needing = middle + 1,
-                false => names.truncate(middle),
+            if is_earlier || self.foreign_folders(&backup).await?.contains(&cluster) {
+                needing = middle + 1;
+            } else {
+                names.truncate(middle);
             }
         }
         Ok(names)

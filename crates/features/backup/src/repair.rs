@@ -194,9 +194,10 @@ impl Backups {
         let brokers = BTreeSet::from_iter(states.flat_map(|it| it.replicas.iter().copied()));
         let mut problems = Vec::new();
         for broker in brokers {
-            let repaired = match image.is_live(broker) {
-                true => self.parts.cluster.repair(broker, accept_data_loss).await,
-                false => Ok(vec!["it is offline, and may have the records".to_owned()]),
+            let repaired = if image.is_live(broker) {
+                self.parts.cluster.repair(broker, accept_data_loss).await
+            } else {
+                Ok(vec!["it is offline, and may have the records".to_owned()])
             };
             let its = repaired.unwrap_or_else(|error| vec![error.to_string()]);
             problems.extend(its.into_iter().map(|problem| format!("broker {broker}: {problem}")));

@@ -99,9 +99,10 @@ impl Backups {
         // A cluster with its own hold collects no garbage, and the floor may belong to another copy.
         let is_collected =
             name.number < self.floor(cluster).await? && !self.has_hold(cluster, cluster).await?;
-        match is_collected || !self.bucket().exists(&catalogue::path(cluster, name)).await? {
-            true => Err(Error::GarbageCollected(name.number)),
-            false => Ok(()),
+        if is_collected || !self.bucket().exists(&catalogue::path(cluster, name)).await? {
+            Err(Error::GarbageCollected(name.number))
+        } else {
+            Ok(())
         }
     }
 

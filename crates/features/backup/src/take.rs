@@ -133,9 +133,10 @@ impl Backups {
     async fn read_targets(&self, end: Instant, gaps: &mut Vec<String>) -> Vec<Target> {
         let read = stream::iter(uploading(&self.image())).map(|(id, name)| async move {
             let found = patiently(end, || async {
-                match uploads(&self.image(), id.topic_id) {
-                    true => self.parts.cluster.high_watermark(&name).await,
-                    false => Ok(Offset::ZERO),
+                if uploads(&self.image(), id.topic_id) {
+                    self.parts.cluster.high_watermark(&name).await
+                } else {
+                    Ok(Offset::ZERO)
                 }
             });
             (found.await, id, name)

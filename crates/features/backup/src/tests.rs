@@ -284,9 +284,10 @@ impl Nodes {
 
     fn reach(&self, call: &'static str) -> Result<parking_lot::MutexGuard<'_, State>, RpcError> {
         let state = self.state.lock();
-        match state.down.contains(call) {
-            true => Err(RpcError::new(ErrorCode::CoordinatorNotAvailable, "it is down")),
-            false => Ok(state),
+        if state.down.contains(call) {
+            Err(RpcError::new(ErrorCode::CoordinatorNotAvailable, "it is down"))
+        } else {
+            Ok(state)
         }
     }
 

@@ -81,7 +81,7 @@ impl Backups {
         let (_, _, found) = self.standing().await?;
         let mut unrepaired = self.repair(false).await?;
         let (mut image, mut marks, mut left) = self.standing().await?;
-        let (mended_count, mut dropped) =
+        let (repaired_count, mut dropped) =
             (found.len().saturating_sub(left.len()) as u64, Vec::new());
         if accept_data_loss && next.is_none() && !left.is_empty() {
             unrepaired = self.repair(true).await?;
@@ -95,7 +95,7 @@ impl Backups {
             backup_count,
             object_count,
             read_bytes,
-            mended_count,
+            mended_count: repaired_count,
             losses: losses(&image, &left),
             dropped,
             older_broken_count: marks.count_beyond(&left),
@@ -112,13 +112,8 @@ impl Backups {
     ) -> Result<Vec<BrokenObject>, Error> {
         for its in gone.chunk_by_mut(|one, other| one.id == other.id) {
             let Some(remote_log) = image.remote_log(its[0].id) else { continue };
-            let mut entries = self
-                .parts
-                .tiered_storage
-                .list_objects(its[0].id, remote_log)
-                .await?
-                .manifest
-                .entries;
+            let listed = self.parts.tiered_storage.list_objects(its[0].id, remote_log).await?;
+            let mut entries = listed.manifest.entries;
             // A hole is one batch without records.
             entries.retain(|entry| entry.bytes > HEADER_BYTES as u64);
             for broken in its {

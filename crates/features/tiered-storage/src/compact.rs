@@ -255,9 +255,10 @@ pub(crate) async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, UploadError> + Send + 'static,
 ) -> Result<T, TieredStorageError> {
     let failed = |cause: String| TieredStorageError::Compaction { id, cause };
-    let done = match thalweg_env::simulation::is_on() {
-        true => work(),
-        false => spawn_blocking(work).await.map_err(|error| failed(error.to_string()))?,
+    let done = if thalweg_env::simulation::is_on() {
+        work()
+    } else {
+        spawn_blocking(work).await.map_err(|error| failed(error.to_string()))?
     };
     done.map_err(|error| failed(error.to_string()))
 }

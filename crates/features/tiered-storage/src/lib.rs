@@ -3,18 +3,18 @@
 //! `tiered-storage-core` has the formats and the rules. This crate moves the bytes, within the limits of one broker.
 //!
 //! ```text
-//!  upload.rs    a leader's pass: retention, objects, the manifest, the fact to propose
-//!  compact.rs   a round of compaction, one group of objects at a time
-//!  rewrite.rs   a leader merges small objects, copies those of other clusters, and cuts off deleted records
-//!  survey.rs    all that a fact leads to, also through a manifest or a page that is lost
-//!  mend.rs      finding broken objects, uploading them again, and going on without them
-//!  read.rs      reads that never wait, and the loads behind them
-//!  time.rs      offsets by time
-//!  objects.rs   manifest -> page -> footer -> blocks, each checked on arrival
-//!  cache.rs     the memory for all that is read
+//!  upload.rs       a leader's pass: retention, objects, the manifest, the fact to propose
+//!  compact.rs      a round of compaction, one group of objects at a time
+//!  rewrite.rs      a leader merges small objects, copies those of other clusters, and cuts off deleted records
+//!  object_list.rs  all objects that a fact references, even if a manifest or a page is lost
+//!  repair.rs       finding broken objects, uploading them again, and going on without them
+//!  read.rs         reads that never wait, and the loads behind them
+//!  time.rs         offsets by time
+//!  objects.rs      manifest -> page -> footer -> blocks, each checked on arrival
+//!  cache.rs        the memory for all that is read
 //! ```
 //!
-//! O8: whatever cannot be read or fails its check is an [`TieredStorageError`]. No read skips it.
+//! O8: anything that cannot be read or fails its check gives a [`TieredStorageError`]. No read skips it.
 
 mod cache;
 mod compact;

@@ -119,9 +119,10 @@ impl TieredStorage {
         let fetch = async {
             let path = object_path(id, entry.object, Kind::Records);
             let bytes = self.0.bucket.get_range(&path, entry.footer_positions()).await?;
-            let footer = match bytes.len() < entry.index_bytes as usize {
-                true => Err(FormatError::Truncated),
-                false => Footer::decode(id, entry, &bytes),
+            let footer = if bytes.len() < entry.index_bytes as usize {
+                Err(FormatError::Truncated)
+            } else {
+                Footer::decode(id, entry, &bytes)
             };
             let footer = footer.map_err(TieredStorageError::unusable(address, Kind::Records))?;
             let bytes = footer.memory_bytes();

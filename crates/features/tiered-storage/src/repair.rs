@@ -110,9 +110,10 @@ impl TieredStorage {
         let address = Address { id, object };
         let manifest = self.noting(address, self.fetch_manifest(address).await)?;
         manifest.check(remote_log).map_err(unusable_manifest(id, object))?;
-        let entries = match mutant!(Mutant::M82) {
-            true => Vec::new(),
-            false => self.entries_in(id, &manifest, &offsets).await?,
+        let entries = if mutant!(Mutant::M82) {
+            Vec::new()
+        } else {
+            self.entries_in(id, &manifest, &offsets).await?
         };
         let looks = stream::iter(entries).map(|entry| async move {
             let broken = BrokenObject::records(id, &entry);

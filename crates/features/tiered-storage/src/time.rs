@@ -55,9 +55,10 @@ impl TieredStorage {
         if let Some(entry) = entry.filter(|entry| entry.max_timestamp > largest) {
             let located = self.footer(id, &entry, Need::Now).await?;
             for block in located.footer.blocks_from(start).iter().rev() {
-                largest = largest.max(match block.start < start && block.max_timestamp > largest {
-                    true => time::largest_from(&self.block(located.address, block).await?, start),
-                    false => block.max_timestamp,
+                largest = largest.max(if block.start < start && block.max_timestamp > largest {
+                    time::largest_from(&self.block(located.address, block).await?, start)
+                } else {
+                    block.max_timestamp
                 });
             }
         }

@@ -180,24 +180,23 @@ impl TieringTask {
     /// Restarts the local log at the end of the remote log, for a new replica or one that has diverged (O5).
     async fn restart(&self, partition: &Arc<Partition>, view: &TieringView) -> Result<(), Failure> {
         let remote_log = view.remote_log;
-        let producers = match remote_log.has_records() {
-            true => {
-                let (tiered_storage, _turn) = turn(&self.broker, &self.turns).await?;
-                let (own, backups) = (self.broker.cluster_id()?, self.broker.backups().await?);
-                if let Some(leftover) = source::leftover(partition.log()) {
-                    backups.rescue(partition.id(), &remote_log, leftover).await?;
-                }
-                match tiered_storage.producers(own, partition.id(), &remote_log).await {
-                    // The producers' states are lost with the manifest, and only a leader can write the next one.
-                    Err(error)
-                        if error.is_broken() && backups.has_lost_manifest(&remote_log).await? =>
-                    {
-                        ProducerStates::default()
-                    }
-                    read => read?,
-                }
+        let producers = if remote_log.has_records() {
+            let (tiered_storage, _turn) = turn(&self.broker, &self.turns).await?;
+            let (own, backups) = (self.broker.cluster_id()?, self.broker.backups().await?);
+            if let Some(leftover) = source::leftover(partition.log()) {
+                backups.rescue(partition.id(), &remote_log, leftover).await?;
             }
-            false => ProducerStates::default(),
+            match tiered_storage.producers(own, partition.id(), &remote_log).await {
+                // The producers' states are lost with the manifest, and only a leader can write the next one.
+                Err(error)
+                    if error.is_broken() && backups.has_lost_manifest(&remote_log).await? =>
+                {
+                    ProducerStates::default()
+                }
+                read => read?,
+            }
+        } else {
+            ProducerStates::default()
         };
         let partition = Arc::clone(partition);
         Ok(blocking(move || partition.restart_at_remote_end(&remote_log, producers)).await?)
@@ -237,9 +236,10 @@ impl TieringTask {
 
     /// A disk that runs low keeps nothing that the bucket can have.
     fn local_retention(&self, view: &TieringView) -> LocalRetention {
-        match *self.broker.disk_low.borrow() {
-            true => LocalRetention { ms: None, bytes: Some(0) },
-            false => view.policy.local,
+        if *self.broker.disk_low.borrow() {
+            LocalRetention { ms: None, bytes: Some(0) }
+        } else {
+            view.policy.local
         }
     }
 }

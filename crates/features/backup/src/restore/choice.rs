@@ -19,9 +19,10 @@ impl Backups {
         let begun = here.restoration().filter(|it| it.source == source);
         let choice = choice.or_else(|| begun.map(|it| Choice::Id(catalogue::id(it.backup))));
         let listed = self.backup_objects(source).await?;
-        let copies = match self.may_have_copies(source, &listed).await? && !mutant!(Mutant::M84) {
-            true => self.newest_of_each_copy(&listed).await?,
-            false => Vec::new(),
+        let copies = if self.may_have_copies(source, &listed).await? && !mutant!(Mutant::M84) {
+            self.newest_of_each_copy(&listed).await?
+        } else {
+            Vec::new()
         };
         let several = || Error::SeveralCopies { cluster: source, choices: copies.join(" or ") };
         let lacks = |wanted: &str| Error::NoBackup { cluster: source, wanted: wanted.to_owned() };

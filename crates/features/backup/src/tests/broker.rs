@@ -133,9 +133,10 @@ impl Site {
     /// Sets configs of the topic `orders`, or of the cluster if the first name begins with `thalweg.`. Returns whether the controller
     /// accepted them.
     pub(super) fn configure(&self, configs: &[(&str, &str)]) -> bool {
-        let target = match configs[0].0.starts_with("thalweg.") {
-            true => ConfigTarget::Cluster,
-            false => ConfigTarget::Topic("orders".to_owned()),
+        let target = if configs[0].0.starts_with("thalweg.") {
+            ConfigTarget::Cluster
+        } else {
+            ConfigTarget::Topic("orders".to_owned())
         };
         let set = |(name, value): &(&str, &str)| ConfigChange::Set {
             name: (*name).into(),

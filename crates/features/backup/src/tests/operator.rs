@@ -350,9 +350,10 @@ impl Operator {
 
     /// Adds a member. If there are too many, another one loses all its disks.
     fn admit(&mut self, member: Member) {
-        match self.members.len() < MEMBERS_MAX {
-            true => self.members.push(member),
-            false => self.members[MEMBERS_MAX - 1] = member,
+        if self.members.len() < MEMBERS_MAX {
+            self.members.push(member);
+        } else {
+            self.members[MEMBERS_MAX - 1] = member;
         }
     }
 

@@ -175,9 +175,10 @@ impl TieringTask {
             let is_ended = remote_log.next_offset() < active.base_offset;
             cleanable.obstacle = if is_ended { Wait::Uncommitted } else { Wait::ActiveSegment };
         }
-        let planned = match remote_log.has_records() {
-            true => compaction::plan_for(config, &backlog, &cleanable, &occasion),
-            false => Err(cleanable.obstacle),
+        let planned = if remote_log.has_records() {
+            compaction::plan_for(config, &backlog, &cleanable, &occasion)
+        } else {
+            Err(cleanable.obstacle)
         };
         (backlog, planned)
     }

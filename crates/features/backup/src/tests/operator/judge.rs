@@ -49,9 +49,10 @@ impl Judge {
             (path.ends_with(".manifest") || path.ends_with(".page"))
                 && self.cloned.contains(folder(path))
         };
-        match read == expected || found == wanted && self.damaged.iter().any(is_cloned_list) {
-            true => Ok(()),
-            false => Err(format!("other records at {found:?} than {wanted:?}")),
+        if read == expected || found == wanted && self.damaged.iter().any(is_cloned_list) {
+            Ok(())
+        } else {
+            Err(format!("other records at {found:?} than {wanted:?}"))
         }
     }
 
@@ -62,11 +63,12 @@ impl Judge {
                 || self.unguarded.contains(folder(&loss.path))
                 || self.excused.iter().any(|it| it.ends_with(".records"))
         };
-        match self.excused.contains(&loss.path)
+        if self.excused.contains(&loss.path)
             && (loss.path.ends_with(".records") || has_other_cause())
         {
-            true => Ok(()),
-            false => Err(format!("this is lost without a cause: {loss:?}")),
+            Ok(())
+        } else {
+            Err(format!("this is lost without a cause: {loss:?}"))
         }
     }
 }
@@ -108,12 +110,11 @@ impl Operator {
         for path in before.iter().filter(|path| after.binary_search(path).is_err()) {
             let is_data = !path.contains("/broken/")
                 && (path.contains("/topics/") || path.contains("/backups/"));
-            let is_allowed = match is_data {
-                true => {
-                    folder(path) == own
-                        && matches!(step, Step::CollectGarbage | Step::Erase | Step::Break)
-                }
-                false => folder(path) == own || path.ends_with(&format!("/holds/{own}")),
+            let is_allowed = if is_data {
+                folder(path) == own
+                    && matches!(step, Step::CollectGarbage | Step::Erase | Step::Break)
+            } else {
+                folder(path) == own || path.ends_with(&format!("/holds/{own}"))
             };
             if !is_allowed && !is_accepted {
                 return Err(format!("{path} was deleted unasked"));
