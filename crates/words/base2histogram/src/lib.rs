@@ -1,8 +1,9 @@
 //! Histograms over all of `u64` with four buckets to every power of two, in 2 KiB and without tables.
 //!
-//! openraft counts its batches in histograms of a crate of this name, which computes the bounds of the buckets of sixteen widths when the
-//! first one is made: 26 MiB, more than all the rest of an idle process, for one width that is used. This crate stands in its place (see
-//! `[patch.crates-io]` in the workspace's manifest and docs/internals/adr/0008-a-dependency-of-openraft-is-replaced.md). It has what openraft calls, no more.
+//! openraft counts its batches with a crate of this name. When the first histogram is created, that crate computes bucket bounds for
+//! sixteen widths, of which one is used. They take 26 MiB, more than the rest of an idle process. This crate replaces it and has only what
+//! openraft calls (see `[patch.crates-io]` in the workspace's manifest and
+//! docs/internals/adr/0008-a-dependency-of-openraft-is-replaced.md).
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -15,7 +16,7 @@ const BUCKETS: usize = QUARTERS + 62 * QUARTERS;
 
 /// How many values of which size were recorded, to a quarter of a power of two.
 ///
-/// `T` stands where the crate replaced has labels for periods of time; nothing of that kind is kept.
+/// The original crate uses `T` to label periods of time. This one keeps no such labels.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: Box<[u64; BUCKETS]>,
@@ -23,7 +24,7 @@ pub struct Histogram<T = ()> {
     label: PhantomData<T>,
 }
 
-/// The values below which the named share of a histogram's values lies, in permille or percent; all 0 where there are none.
+/// The percentiles of a histogram, named in percent or permille. All are 0 if the histogram is empty.
 ///
 /// Each is the least value of its bucket: up to a quarter less than the exact one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +71,7 @@ impl<T> Histogram<T> {
         self.total
     }
 
-    /// The least value of the bucket in which the value at `share` (0 to 1) of all values in order lies; 0 where there are none.
+    /// The lower bound of the bucket that holds the quantile `share` (0 to 1). Returns 0 if the histogram is empty.
     #[must_use]
     #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
     pub fn percentile(&self, share: f64) -> u64 {

@@ -1,10 +1,10 @@
 //! The named invariants, and the macro that checks them.
 //!
-//! One catalogue, used four times: specification, model, simulator and running system. A broken invariant is a bug in this project,
-//! never bad input: input is refused with typed errors long before. [`check!`] therefore stops the process's current task at the
-//! place where the lie is first seen, before it can reach a disk or a peer, in every build profile.
+//! The specification, the model, the simulator and the running system all use this one catalogue. A broken invariant is a bug in
+//! this project, never bad input, which is refused with typed errors much earlier. [`check!`] therefore stops the current task,
+//! in every build profile, where the violation is first seen and before it can reach a disk or a peer.
 //!
-//! The tests of the tests are here too: [`mutant!`] marks the place of a rule that a test can switch off, to see whether it is found out.
+//! The crate also supports mutation tests: [`mutant!`] marks a rule that a test can switch off, to see whether the tests notice.
 
 mod mutants;
 

@@ -1,6 +1,6 @@
 //! Planted bugs: rules that a test can switch off, one at a time, to learn whether the tests would notice.
 //!
-//! [`mutant!`](crate::mutant) stands in the condition of the rule itself, so a planted bug is exactly the rule's absence:
+//! [`mutant!`](crate::mutant) is part of the rule's own condition, so planting a bug removes exactly that rule:
 //!
 //! ```
 //! use thalweg_invariants::{Mutant, mutant};
@@ -24,8 +24,8 @@ macro_rules! catalogue {
             /// Every bug that code in this repository lets a test plant.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
-            /// Whether it is a bug of coordinators: planted, and to be found, in the tests of `coordinator-runtime` and its cores, and in
-            /// simulated clusters that have coordinators.
+            /// Whether the bug is in a coordinator. Such bugs are planted, and must be found, in the tests of
+            /// `coordinator-runtime` and its cores, and in simulated clusters that have coordinators.
             pub fn is_of_coordinators(self) -> bool {
                 matches!(self, Self::M14 | Self::M15 | Self::M21 | Self::M27)
             }
@@ -147,8 +147,8 @@ catalogue! {
     M87 "A backup is listed as complete although it leads to a broken object.",
 }
 
-/// Whether the given bug is planted on this thread: a rule's condition, or'ed or and'ed with its absence. Constant `false` in the
-/// product.
+/// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`
+/// or `&&`, to switch the rule off. It is the constant `false` in the product.
 #[macro_export]
 macro_rules! mutant {
     ($mutant:expr) => {

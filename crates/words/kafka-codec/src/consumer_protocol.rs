@@ -7,7 +7,7 @@
 //!   assignment     version: i16   [topic: string, partitions: [i32]]   user data: bytes or null
 //! ```
 //!
-//! Later versions add at the end, so what is left over is not looked at.
+//! Later versions only append fields, so trailing bytes are ignored.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub struct Subscription {
     pub topics: Vec<TopicName>,
     /// For the assignors; each has a form of its own.
     pub user_data: Option<Bytes>,
-    /// Empty before version 1, when members gave everything up to join.
+    /// Empty before version 1, in which members revoked all partitions before joining.
     pub owned: NamedPartitions,
     /// The generation in which it got `owned`. `None` before version 2, and if it owns nothing yet.
     pub generation: Option<GenerationId>,
@@ -59,7 +59,7 @@ impl Subscription {
         Ok(Self { version, topics, user_data, owned, generation, rack })
     }
 
-    /// In [`SUBSCRIPTION_VERSION`], whatever it was read in.
+    /// Always encodes in [`SUBSCRIPTION_VERSION`], regardless of the version that was decoded.
     pub fn encode(&self) -> Bytes {
         self.encode_in(SUBSCRIPTION_VERSION)
     }

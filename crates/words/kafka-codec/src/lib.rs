@@ -1,7 +1,7 @@
 //! The messages of the Kafka protocol, for servers and clients.
 //!
-//! They are generated from the files in `schema/`. Record batches pass through without being looked at: a request's are split off its frame,
-//! and a response's are sent from where they lie. The crate does no I/O.
+//! They are generated from the files in `schema/`. Record batches pass through unparsed: a request's are
+//! split off its frame, and a response's are sent without a copy. The crate does no I/O.
 
 // The samples name this crate as its tests do.
 #[cfg(feature = "fuzzing")]

@@ -28,7 +28,7 @@ impl Reason<'_> {
 }
 
 impl Request {
-    /// The response with `code` for everything that the request names; `None` if the schema gives the code no place.
+    /// The response with `code` for every item of the request. `None` if the schema has no field for the code.
     pub fn refuse(&self, code: ErrorCode, version: i16) -> Option<Response> {
         Refused::refused(self, &Reason::new(code, version))
     }

@@ -1,4 +1,4 @@
-//! What a [`CompactionState`] means, the same for the broker that reports it and the tools that show it.
+//! The meaning of each [`CompactionState`], shared by the broker that reports it and the tools that show it.
 
 use crate::admin::v1::CompactionState;
 

@@ -28,8 +28,8 @@ mod generated {
 
 pub use generated::thalweg::*;
 
-/// Descriptors of every file under `proto/thalweg` and of what they import, encoded as one `FileDescriptorSet`: what server
-/// reflection answers from.
+/// Descriptors of every file under `proto/thalweg` and of what they import, encoded as one
+/// `FileDescriptorSet`. Server reflection answers from it.
 pub const FILE_DESCRIPTOR_SET: &[u8] =
     include_bytes!(concat!(env!("OUT_DIR"), "/thalweg.descriptors.bin"));
 

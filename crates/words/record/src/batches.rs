@@ -3,8 +3,8 @@
 use crate::error::BatchError;
 use crate::header::{BatchHeader, LENGTH_PREFIX_BYTES};
 
-/// Iterator over whole batches at the front of a slice. Yields each batch's header and bytes; the CRC is not checked. Bytes that are
-/// no batch, or only the beginning of one ([`BatchError::Truncated`]), are yielded once as an error, and then it ends.
+/// Iterator over whole batches at the front of a slice. Yields each batch's header and bytes; the CRC is not checked. Bytes that
+/// are not a batch, or only the beginning of one ([`BatchError::Truncated`]), are yielded once as an error, and then it ends.
 #[derive(Debug, Clone)]
 pub struct Batches<'a> {
     rest: &'a [u8],

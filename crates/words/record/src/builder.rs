@@ -126,7 +126,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Goes on in `buffer`, whose content is dropped. For a caller that decides itself how the batch grows.
+    /// Continues the batch in `buffer`, whose content is dropped. This lets the caller control how the batch grows.
     pub fn move_to(&mut self, mut buffer: BytesMut) {
         buffer.clear();
         buffer.extend_from_slice(&self.bytes);

@@ -21,7 +21,7 @@ pub fn verify_crc(batch: &[u8], header: &BatchHeader) -> Result<(), BatchError> 
     }
 }
 
-/// The checksum that belongs into `batch`, one whole batch.
+/// Computes the checksum of `batch`, which is one whole batch.
 pub(crate) fn compute(batch: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(batch.get(COVERED_FROM..).unwrap_or_default())
 }

@@ -20,7 +20,7 @@ use crate::error::BatchError;
 mod encode;
 mod snappy;
 
-/// How much of the output is made at a time; the buffer never grows by more than its own size beyond what was made.
+/// The output is produced in chunks of this size. The buffer never grows by more than its own size beyond the output so far.
 const CHUNK_BYTES: usize = 32 * 1024;
 
 /// Bounds of one batch's decompression.
@@ -30,13 +30,13 @@ pub struct DecompressLimits {
     pub output_bytes_max: usize,
     /// Most output per byte of input...
     pub ratio_max: usize,
-    /// ...but this much may come out of any batch, because repetitive records honestly compress far beyond any sensible ratio.
+    /// ...but this much may come out of any batch, because repetitive records legitimately compress far beyond any sensible ratio.
     pub ratio_free_bytes: usize,
     /// Largest zstd window as a power of two: memory the decoder allocates because the stream says so.
     pub zstd_window_log_max: u32,
 }
 
-/// A codec's own measure of effort; `None`: its default. snappy has no levels, and lz4 is written at one only.
+/// The compression level on the codec's own scale, or `None` for its default. snappy has no levels, and lz4 is written at only one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Level(pub(crate) Option<i32>);
 
@@ -47,7 +47,7 @@ impl Default for DecompressLimits {
             // gzip cannot exceed 1032; lz4 and snappy stay below that too.
             ratio_max: 1100,
             ratio_free_bytes: 32 * 1024 * 1024,
-            // Clients that stream at level 22 declare this much. The decoder touches only as much of it as it puts out.
+            // Clients that stream at level 22 declare this window. The decoder touches only as much of it as it has output.
             zstd_window_log_max: 27,
         }
     }
@@ -75,7 +75,7 @@ pub(crate) fn decompress(
     Ok(output)
 }
 
-/// Compresses `records` behind what `target` already holds.
+/// Compresses `records` and appends the result to `target`.
 pub(crate) fn compress(
     codec: CompressionType,
     level: Level,

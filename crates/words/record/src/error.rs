@@ -63,7 +63,7 @@ pub enum BatchError {
 }
 
 impl BatchError {
-    /// What a Kafka client is told.
+    /// The error code that a Kafka client receives.
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::Truncated { .. } | Self::Length(_) | Self::Checksum { .. } => {

@@ -63,9 +63,9 @@ pub struct Attributes(pub i16);
 // ---------------------------------------------------------------- BatchHeader
 
 impl BatchHeader {
-    /// Reads the header at the front of `bytes`, of which only [`HEADER_BYTES`] need to be there: compare
-    /// [`size_bytes`](Self::size_bytes) with what is. Fails on another record format, on a length below a header's, on counts that
-    /// contradict each other and on offsets that leave the number space. The CRC is not looked at.
+    /// Reads the header at the front of `bytes`. Only [`HEADER_BYTES`] need to be present, so compare
+    /// [`size_bytes`](Self::size_bytes) with the bytes available. Fails on another record format, on a length smaller
+    /// than a header, on counts that contradict each other and on offsets that overflow. The CRC is not checked.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let header = Self::decode(bytes)?;
         if header.magic != MAGIC {
@@ -228,7 +228,7 @@ impl Attributes {
         self.is_transactional() && !self.is_control()
     }
 
-    /// Whether the base timestamp is the moment from which tombstones of this batch may go (KIP-534).
+    /// Whether the base timestamp is the time from which this batch's tombstones may be removed (KIP-534).
     pub fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }

@@ -23,8 +23,8 @@
 //!        61      -  records, as one compressed stream if a codec is set
 //! ```
 //!
-//! All numbers are big-endian; inside records they are zigzag varints. What comes from outside is never trusted: every length is
-//! compared with the bytes that are there before it is used, and no error path panics or allocates by a number that was sent.
+//! All numbers are big-endian; inside records they are zigzag varints. Input is never trusted: every length is compared with the
+//! available bytes before it is used, and no error path panics or sizes an allocation by a number from the input.
 //!
 //! The checks before an append are in `produce`.
 

@@ -1,8 +1,8 @@
-//! What must hold for a batch that a client sends, before the log looks at it.
+//! Validates a batch that a client sends, before it reaches the log.
 //!
-//! Checked here is everything the header and the length tell, the CRC, and the form of the records, compressed or not: what is stored as
-//! it came must be readable (docs/internals/adr/0012). What depends on the log (sequences, epochs, allowed clock difference, the topic's size limit) is
-//! given in or decided there.
+//! This module checks the header, the length, the CRC and the form of the records, compressed or not, because a batch
+//! that is stored unchanged must be readable (docs/internals/adr/0012). Checks that depend on the log (sequences,
+//! epochs, allowed clock difference, the topic's size limit) get their limits as arguments or are made by the log.
 
 use thalweg_types::CompressionType;
 
@@ -24,7 +24,7 @@ pub struct ProduceLimits {
 /// A client's batch that has passed the checks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Produced {
-    /// As it was sent. Clients leave anything in its max timestamp: the log stamps that of `records`.
+    /// The header as it was sent. Its max timestamp is unreliable, so the log stamps the one from `records`.
     pub header: BatchHeader,
     pub records: RecordSummary,
 }

@@ -1,7 +1,7 @@
-//! The same batch under another codec: what a broker stores when its topic, not the producer, chooses the codec.
+//! Recompresses a batch with another codec. A broker does this when the topic, not the producer, chooses the codec.
 //!
-//! Unlike a batch that is stored as it came, one that is compressed anew is read whole: from then on the checksum is the broker's, so
-//! nothing malformed may pass under it. Producer identity, sequence, flags and every record's bytes stay as they were.
+//! Unlike a batch that is stored unchanged, a recompressed batch is parsed in full. The broker computes its new checksum, which
+//! must not cover malformed data. Producer identity, sequence, flags and every record's bytes stay as they were.
 
 use bytes::{BufMut, BytesMut};
 use thalweg_types::{CompressionType, TimestampType};
@@ -31,7 +31,7 @@ impl Records<'_> {
         assemble(header, Level(level), self.bytes())
     }
 
-    /// Reads every record; the newest timestamp, where records have timestamps of their own.
+    /// Reads every record. Returns the newest timestamp, if the records have timestamps of their own.
     fn check_all(&self) -> Result<Option<thalweg_types::Timestamp>, BatchError> {
         let BatchHeader { record_count, last_offset_delta, attributes, .. } = *self.header();
         let mut newest = None;
@@ -40,7 +40,7 @@ impl Records<'_> {
             newest = newest.max(Some(record?.timestamp));
             count += 1;
         }
-        // The records' own offsets ascend within the batch, so as many of them as offsets leave no gap.
+        // Offsets ascend within the batch, so there is no gap if there are as many records as offsets.
         if i64::from(count) != i64::from(last_offset_delta) + 1 {
             return Err(BatchError::Counts { record_count, last_offset_delta });
         }

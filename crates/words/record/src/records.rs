@@ -144,7 +144,7 @@ impl<'a> Iterator for RecordsIter<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        // The count in the header is not to be believed: each record takes at least one byte.
+        // The count in the header cannot be trusted, but each record takes at least one byte.
         (0, Some(self.rest.len().saturating_add(1)))
     }
 }
@@ -213,7 +213,7 @@ impl<'a> RecordsIter<'a> {
 fn take_headers<'a>(body: &mut &'a [u8]) -> Result<Headers<'a>, &'static str> {
     let count = varint::take_i32(body).ok_or("its header count is malformed")?;
     let count = usize::try_from(count).map_err(|_| "its header count is negative")?;
-    // Each header takes at least two bytes; a count beyond that is refused before counting to it.
+    // Each header takes at least two bytes, so a larger count is refused before the loop starts.
     if count > body.len() / 2 {
         return Err("its header count exceeds its length");
     }

@@ -1,4 +1,4 @@
-//! What is written into a finished batch, in place: by the log, or by a producer that numbers it again.
+//! Changes the header of a finished batch in place, for the log or for a producer that assigns new sequence numbers.
 
 use thalweg_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
@@ -15,7 +15,7 @@ pub fn stamp(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
 }
 
 /// Replaces the client's timestamps by the log's (`message.timestamp.type=LogAppendTime`, KIP-32): sets the attribute and the max
-/// timestamp and computes the CRC anew. `batch` is one whole batch. Readers take the max timestamp for every record.
+/// timestamp and recomputes the CRC. `batch` is one whole batch. Readers take the max timestamp for every record.
 ///
 /// # Panics
 /// As [`stamp`].
@@ -23,8 +23,8 @@ pub fn stamp_log_append_time(batch: &mut [u8], now: Timestamp) {
     stamp_time(batch, Attributes::LOG_APPEND_TIME, now);
 }
 
-/// Says that the records' own timestamps count, and which is the largest. Most clients have said so: only for the others is the CRC
-/// computed again.
+/// Sets the timestamp type to CreateTime, and sets the max timestamp. Most clients have already set
+/// both, and the CRC is recomputed only for the others.
 ///
 /// # Panics
 /// As [`stamp`].

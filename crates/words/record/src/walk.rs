@@ -1,4 +1,4 @@
-//! One pass over the records of a client's batch: checks every length, delta and count, and finds what the header cannot be trusted for.
+//! One pass over the records of a client's batch. It checks every length, delta and count, and recomputes the untrusted header values.
 //!
 //! Every produced batch passes through here, so nothing is built and no record is kept: compressed records are dropped chunk by chunk,
 //! however large they are. The walk must accept exactly what [`Records`](crate::Records) can read.
@@ -14,13 +14,13 @@ mod input;
 
 use input::{Decompressed, Input, Plain};
 
-/// Bytes from which on a byte of a varint says that another one follows.
+/// The continuation bit of a varint: a byte of at least this value is followed by another.
 const MORE: u8 = 0x80;
 
 /// The length of a null key or value: -1 in zigzag.
 const NULL: u32 = 1;
 
-/// What the records of a batch say of themselves.
+/// A summary of a batch, computed from its records and not from its header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordSummary {
     /// The smallest timestamp of the records that have one; `NONE` if none has.
@@ -50,7 +50,7 @@ pub fn visit_records(
             let decoder = Decoder::new(codec, bytes, &DecompressLimits::default())?;
             let mut input = Decompressed::new(decoder);
             let walked = walk(&mut input, header, visit);
-            // A stream that breaks off makes a record look malformed: name the cause.
+            // A truncated stream makes a record look malformed, so report the stream's error first.
             input.finish().and(walked)
         }
     }
@@ -123,7 +123,7 @@ fn skip_nullable(input: &mut impl Input) -> Option<bool> {
     }
 }
 
-/// Takes a 32-bit number as it is written: twice its value, or less than twice it when it is negative.
+/// Takes a 32-bit varint without undoing its zigzag encoding.
 #[inline(always)]
 fn take_raw(rest: &mut &[u8]) -> Option<u32> {
     match **rest {
@@ -151,7 +151,7 @@ fn take_i64(rest: &mut &[u8]) -> Option<i64> {
     }
 }
 
-/// A call that is given the address of `rest` would keep it out of registers for the whole walk.
+/// Calls `take` on a copy of `rest`. Passing its address would keep `rest` out of registers for the whole walk.
 #[inline(always)]
 fn on_copy<T>(rest: &mut &[u8], take: fn(&mut &[u8]) -> T) -> T {
     let mut copy = *rest;

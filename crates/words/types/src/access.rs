@@ -1,11 +1,11 @@
-//! The words of authorisation: what a client asks to do, and to what. The numbers are Kafka's.
+//! The types of authorization: the operation that a client asks for, and its resource. The numbers are Kafka's.
 
 use std::fmt;
 
 /// The only name of the resource [`ResourceType::Cluster`].
 pub const CLUSTER_RESOURCE_NAME: &str = "kafka-cluster";
 
-/// The kind of thing that a rule protects.
+/// The kind of resource that an ACL protects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ResourceType {
@@ -17,7 +17,7 @@ pub enum ResourceType {
     User = 7,
 }
 
-/// What a rule allows or denies. Only rules name [`Operation::All`].
+/// The operation that an ACL allows or denies. Only ACLs name [`Operation::All`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum Operation {

@@ -23,11 +23,11 @@ pub struct Identity {
     /// Further principals from a token's claims, each `Group:name`.
     pub groups: Vec<Arc<str>>,
     pub proof: Proof,
-    /// When the certificate, token or session ends.
+    /// When the certificate, token or session expires.
     pub end: Option<Timestamp>,
 }
 
-/// How a client proved its name.
+/// How a client authenticated.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proof {
     /// The client is anonymous, or another node has checked it and passed on its name (S7).

@@ -14,7 +14,7 @@ pub enum ScramMechanism {
     Sha512 = 2,
 }
 
-/// Enough to check a password, but not to log in. Its `Debug` text hides the keys (S8).
+/// Enough to check a password, but not to authenticate. Its `Debug` text hides the keys (S8).
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     pub salt: Vec<u8>,

@@ -1,4 +1,4 @@
-//! Fencing numbers: each rises when authority changes hands, and the lower one loses.
+//! Fencing numbers. Each rises when authority changes hands, and the holder of a lower number is fenced.
 
 use std::fmt;
 
@@ -43,7 +43,7 @@ epoch! {
 }
 
 epoch! {
-    /// A time of one active controller: the log index of its first entry. Higher for every later one.
+    /// The term of one active controller: the log index of its first entry. Every later controller has a higher epoch.
     ControllerEpoch(i64)
 }
 
@@ -53,12 +53,13 @@ epoch! {
 }
 
 epoch! {
-    /// One round of the classic group protocol: raised when everybody has joined anew.
+    /// One round of the classic group protocol. It is raised when all members have rejoined.
     GenerationId(i32)
 }
 
 epoch! {
-    /// Version of what a group of the consumer protocol wants (KIP-848): raised when a subscription or a topic in it changes.
+    /// The version of a group's subscriptions in the consumer protocol (KIP-848). It is raised when a subscription or a subscribed topic
+    /// changes.
     GroupEpoch(i32)
 }
 

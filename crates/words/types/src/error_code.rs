@@ -2,7 +2,7 @@
 //!
 //! Each code also says whether the refused write definitely did not happen ([`Outcome`]) and whether trying again can help. The
 //! numbers and retry flags are facts of the Kafka protocol's error table; the outcomes are our promise (R4.1, R4.3 and I10 in
-//! docs/internals/rules.md). A place that knows better than its code (an error raised before anything was appended) says so itself.
+//! docs/internals/rules.md). A caller that knows more (for example, that nothing was appended yet) sets the outcome itself.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use std::fmt;
 pub enum Outcome {
     /// Definitely nothing was changed.
     NotApplied,
-    /// It may have been applied, now or later; only reading tells.
+    /// The request may have been applied, or may be applied later. Only a read can tell.
     Unknown,
 }
 

@@ -1,4 +1,4 @@
-//! Groups: who they are, who is in them, and which coordinator has them.
+//! The ids of groups and their members, and the rule that maps a group to its coordinator.
 
 use crate::name::name_identity;
 
@@ -8,7 +8,7 @@ name_identity! {
 }
 
 name_identity! {
-    /// One life of a member in a group; empty where a request says "not yet known".
+    /// A member's id for one period of membership. It is empty in a request from a member that has no id yet.
     MemberId
 }
 
@@ -17,8 +17,8 @@ name_identity! {
     InstanceId
 }
 
-/// The partition of an internal topic, of so many partitions, that has the group or transaction of this id: Kafka's rule, the
-/// lower 31 bits of Java's hash of the id, modulo the number of partitions. `None` when there is no partition.
+/// The partition of an internal topic that stores the group or transaction with this id. As in Kafka, it is the lower
+/// 31 bits of Java's hash of the id, modulo the number of partitions. `None` if there is no partition.
 pub fn coordinator_partition(id: &str, partitions: i32) -> Option<crate::PartitionIndex> {
     let hash = id
         .encode_utf16()

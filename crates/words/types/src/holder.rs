@@ -46,7 +46,7 @@ impl Holder {
 }
 
 impl Claim {
-    /// The member whose place this one may take. A Kafka client's member is never one: it would go on reading.
+    /// The member that this one may replace. It is never a Kafka client's member, because that client would go on reading.
     pub fn predecessor(&self) -> Option<&MemberId> {
         self.resumes.as_ref().filter(|member| Holder::of(member).is_some())
     }

@@ -1,4 +1,4 @@
-//! Who is who: clusters, nodes, processes and disks.
+//! The identities of clusters, nodes, processes and disks.
 
 use std::fmt;
 use std::str::FromStr;
@@ -71,6 +71,6 @@ uuid_identity! {
 }
 
 uuid_identity! {
-    /// One life of a process: made anew at every start.
+    /// Identifies one run of a process. A new id is generated at every start.
     IncarnationId
 }

@@ -1,4 +1,4 @@
-//! Choices that clients and operators make, with their wire values and config spellings.
+//! Modes that clients and operators choose, with their wire values and config spellings.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! Wall-clock time as records carry it, and monotonic time as rules measure it.
+//! Wall-clock time for records, and monotonic time for timeouts and deadlines.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ impl Timestamp {
     /// "No timestamp" on the wire and in a batch without records.
     pub const NONE: Self = Self(-1);
 
-    /// This moment moved by `ms`, held within the number space.
+    /// This moment moved by `ms`, saturating on overflow.
     #[must_use]
     pub fn saturating_add_ms(self, ms: i64) -> Self {
         Self(self.0.saturating_add(ms))
@@ -35,7 +35,7 @@ impl fmt::Display for Timestamp {
 pub struct Moment(pub u64);
 
 impl Moment {
-    /// This moment moved by `ms`, held within the number space.
+    /// This moment moved by `ms`, saturating on overflow.
     #[must_use]
     pub fn saturating_add_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))

@@ -14,7 +14,7 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 pub const BATCH_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 uuid_identity! {
-    /// Identity of one life of a topic: a topic deleted and created again under the same name has another one (KIP-516).
+    /// A topic's unique id. A topic that is deleted and created again under the same name gets a new id (KIP-516).
     TopicId
 }
 
@@ -61,8 +61,8 @@ impl TopicName {
         matches!(&*self.0, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
     }
 
-    /// The same for names that collide. Kafka's rule: metric names replace `.` by `_`, so two names that differ only there may not both
-    /// exist.
+    /// A form that is equal for names that collide. As in Kafka, metric names replace `.` by `_`,
+    /// so two names that differ only there may not both exist.
     pub fn folded(&self) -> String {
         self.0.replace('.', "_")
     }

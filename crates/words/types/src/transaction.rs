@@ -1,4 +1,4 @@
-//! Transactions (KIP-98, KIP-890): their names, their ends, and what readers must skip.
+//! Transactions (KIP-98, KIP-890): their ids, their markers, and the aborted ranges that readers must skip.
 
 use std::fmt;
 
@@ -13,12 +13,12 @@ name_identity! {
     TransactionalId
 }
 
-/// The transaction protocol that a client speaks. The version of its request tells; a batch does not.
+/// The transaction protocol that a client uses. It follows from the request's version, and cannot be seen in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TransactionProtocol {
     /// KIP-98. The client adds partitions itself, and its transactions share one epoch.
     V1,
-    /// KIP-890. The first batch adds its partition, and every end raises the epoch.
+    /// KIP-890. The first batch adds its partition, and every commit or abort raises the epoch.
     V2,
 }
 
@@ -38,7 +38,8 @@ pub struct Marker {
     /// Of the sender's partition of `__transaction_state`. [`CoordinatorEpoch::NONE`] if an operator aborts without a coordinator.
     pub coordinator_epoch: CoordinatorEpoch,
     pub result: TransactionResult,
-    /// `V2`: the end raised the epoch, so the marker ends only a transaction of a lower one. `V1`: also one of its own epoch.
+    /// With `V2`, the epoch was raised, so the marker ends only a transaction of a lower epoch. With `V1`, it also ends one of its own
+    /// epoch.
     pub protocol: TransactionProtocol,
 }
 

@@ -1,4 +1,4 @@
-//! What can be wrong with bytes from the wire, and with values that are to be put on it.
+//! Errors in decoding bytes from the wire, and in encoding values for it.
 
 use thalweg_types::ErrorCode;
 
@@ -30,7 +30,7 @@ impl DecodeError {
     }
 }
 
-/// The value cannot be said in that version: a fault of the program, not of its peer.
+/// The value cannot be encoded in that version. This is a bug in the program, not a fault of its peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     #[error("{field} is set but does not exist in version {version}")]

@@ -1,16 +1,16 @@
 //! Reads one frame from its front to its end.
 //!
-//! Two bounds hold for every input. A count is believed only when that many elements can stand in the bytes that are left. And all
-//! lists, strings and copied bytes together may take at most
+//! Two bounds hold for every input. A count is accepted only if that many elements can fit in the
+//! bytes that are left. And all lists, strings and copied bytes together may take at most
 //!
 //! ```text
 //! 7 x frame + 48 KiB + the smaller of 25 x frame and 4 MiB
 //! ```
 //!
-//! because a structure of two bytes on the wire can be fifty in memory. Most requests need one to five times their size. What needs
-//! more is a list of very short names: one of two letters is 4 bytes on the wire and 58 here, and a client may well ask for ten
-//! thousand of them. Such a request is small, so the steep part of the bound ends at 4 MiB: a frame of a hundred megabytes
-//! that holds nothing but empty names is an attack, and does not get thirty-two times its size.
+//! because a structure of two bytes on the wire can take fifty in memory. Most requests need one to five times their
+//! size. Lists of very short names need more: a name of two letters is 4 bytes on the wire and 58 here, and a client
+//! may well ask for ten thousand of them. Such a request is small, so the extra allowance is capped at 4 MiB. A frame
+//! of a hundred megabytes that holds nothing but empty names is an attack, and does not get thirty-two times its size.
 
 use bytes::{Bytes, BytesMut};
 
@@ -21,14 +21,14 @@ use super::{DecodeError, KafkaString};
 /// Memory that a frame of any size may turn into, as a multiple of its size. With the frame itself that makes eight.
 const EXPANSION_MAX: usize = 7;
 
-/// What a small frame may take besides, as a multiple of its size: enough for lists of names of one letter (3 bytes become
-/// 57), with room to spare.
+/// The extra memory that a small frame may take, as a multiple of its size. It is more than enough
+/// for lists of one-letter names (3 bytes become 57).
 const SMALL_EXPANSION_MAX: usize = 25;
 
-/// Where that ends: frames that use it up are above 160 KiB, 40,000 names of two letters.
+/// The cap on that extra memory. Only frames above 160 KiB (40,000 names of two letters) reach it.
 const SMALL_EXPANSION_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What any frame may turn into, however small it is.
+/// The memory that any frame may take when it is decoded, however small it is.
 const EXPANSION_BASE_BYTES: usize = 48 * 1024;
 
 /// Heap cost of a string besides its text: two reference counts, and rounding up to whole words.
@@ -174,7 +174,7 @@ impl Reader {
         }
     }
 
-    /// The next `bytes`, in a buffer that is not much larger. The caller has checked that they are there.
+    /// Takes the next `bytes`, in a buffer that is not much larger than they are. The caller has checked that they are there.
     fn take(&mut self, bytes: usize) -> Result<BytesMut, DecodeError> {
         if bytes > self.frame_bytes / 2 {
             return Ok(self.split(bytes));
@@ -209,7 +209,7 @@ impl Reader {
             self.spend(length + STRING_OVERHEAD_BYTES)?;
         }
         let bytes = self.frame.get(self.position..self.position + length).unwrap_or_default();
-        // As Kafka reads text: what is not UTF-8 is replaced, by a character that no name may contain.
+        // As in Kafka, invalid UTF-8 is replaced. No valid name contains the replacement character.
         let text = String::from_utf8_lossy(bytes);
         let grown_bytes = text.len().saturating_sub(length);
         let text = KafkaString::from(&*text);
@@ -222,7 +222,7 @@ impl Reader {
         self.nullable_string(flexible, false)?.ok_or(DecodeError::Null)
     }
 
-    /// Record batches of a request, writable, so that offsets are stamped where they lie.
+    /// Reads the record batches of a request. They are writable, so that offsets can be stamped in place.
     pub fn nullable_records(
         &mut self,
         flexible: bool,
@@ -301,14 +301,14 @@ impl Reader {
         nullable: bool,
         item: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<T>, DecodeError> {
-        // Only a version in which it may be null has the byte.
+        // The presence byte exists only in versions in which the structure is nullable.
         if nullable && self.i8()? < 0 {
             return Ok(None);
         }
         item(self).map(Some)
     }
 
-    /// Tagged fields (KIP-482): in any order. `known` reads those that it knows; what it leaves of a field is skipped.
+    /// Reads tagged fields (KIP-482) in any order. `known` reads the fields that it knows, and any bytes that it leaves are skipped.
     pub fn tagged_fields(
         &mut self,
         mut known: impl FnMut(u32, &mut Self) -> Result<(), DecodeError>,

@@ -1,7 +1,7 @@
 //! Reads one key or value from its front to its end.
 //!
-//! A count is believed only when that many elements can stand in the bytes that are left, so a value takes memory in proportion to its size.
-//! Text is copied out, byte fields share the buffer they came in.
+//! A count is accepted only if that many elements can fit in the remaining bytes, so a value takes
+//! memory in proportion to its size. Text is copied, while byte fields share the input buffer.
 
 use std::sync::Arc;
 

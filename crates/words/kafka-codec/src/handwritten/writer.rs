@@ -21,12 +21,12 @@ impl Writer {
         Self { bytes, flexible: false }
     }
 
-    /// Begins something without either.
+    /// Begins an encoding that has no kind or version in front.
     pub fn bare() -> Self {
         Self { bytes: BytesMut::with_capacity(64), flexible: false }
     }
 
-    /// The same, for a value with compact lengths and tagged fields.
+    /// Begins a value of this version that has compact lengths and tagged fields.
     pub fn flexible(version: i16) -> Self {
         Self { flexible: true, ..Self::new(version) }
     }
@@ -73,7 +73,7 @@ impl Writer {
             (true, None) => self.unsigned_varint(0),
             (true, Some(text)) => self.unsigned_varint(text.len() + 1),
             (false, None) => self.bytes.put_i16(-1),
-            // Within 15 bits: it has been cut.
+            // The text was truncated, so its length fits in 15 bits.
             (false, Some(text)) => self.bytes.put_u16(text.len() as u16),
         }
         self.bytes.put_slice(text.unwrap_or_default().as_bytes());

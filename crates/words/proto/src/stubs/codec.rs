@@ -1,4 +1,4 @@
-//! Between messages and the bytes of a call.
+//! Encodes and decodes the messages of a call.
 
 use std::marker::PhantomData;
 
@@ -16,11 +16,11 @@ pub(crate) trait Encode: Send + Sync + 'static {
 
 /// A message that a call can receive. Its `bytes` fields are slices of what it is decoded from.
 pub trait Decode: Sized + Send + Sync + 'static {
-    /// Its place in the table of what messages take in memory. `None` if it is not decoded here.
+    /// The message's index in the table of memory costs. `None` if it is not decoded here.
     #[doc(hidden)]
     const SHAPE: Option<usize>;
 
-    /// For a response, which comes from a server that the caller has chosen.
+    /// Decodes a response. Its memory is not checked, because it comes from a server that the caller has chosen.
     fn decode_response(bytes: Bytes) -> Result<Self, Status>;
 
     /// Refuses a request that would take too much memory, by itself or beside those of other calls.

@@ -1,4 +1,4 @@
-//! What a request will take in memory, found out before it is decoded.
+//! Estimates the memory that a request will take, before it is decoded.
 //!
 //! An empty item of a list has two bytes on the wire, and may have two hundred in memory. So the size of a request bounds nothing. This
 //! walks its bytes without allocating, guided by a table that the build makes of all messages.
@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::codec::undecodable;
 
-/// Of the lists of one request. The largest produce request has room for about a million headers.
+/// The limit for all lists of one request. The largest produce request has room for about a million headers.
 pub const DECODED_BYTES_MAX: usize = 96 << 20;
 
 /// As in prost.
@@ -58,7 +58,7 @@ fn walk(
     bytes: &mut usize,
     depth: usize,
 ) -> Result<(), DecodeError> {
-    // A list whose items are not adjacent counts as several, which is never less than it takes.
+    // A list whose items are not adjacent counts as several lists. That can only overestimate its memory.
     let (mut list_tag, mut item_count) = (0, 0);
     while !shape.is_empty() && !rest.is_empty() && *bytes <= DECODED_BYTES_MAX {
         let (tag, wire_type) = decode_key(&mut rest)?;

@@ -1,4 +1,4 @@
-//! Writing gzip, lz4 and zstd, where no level is given at the settings Kafka's clients default to.
+//! Writes gzip, lz4 and zstd. If no level is given, it uses the defaults of Kafka's clients.
 
 use std::io::{self, Write};
 

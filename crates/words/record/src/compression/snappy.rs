@@ -19,8 +19,8 @@ const HEADER_BYTES: usize = 16;
 /// What goes into one chunk before compression: the size the Java library uses.
 const CHUNK_INPUT_BYTES: usize = 32 * 1024;
 
-/// A raw block's densest element is a copy of 64 bytes in 3. A block that declares more than this many bytes per byte of itself cannot be
-/// honest, and is refused before its output is allocated.
+/// A raw block's densest element is a copy of 64 bytes in 3. A block that declares more than this
+/// many bytes per byte of itself cannot be valid, and is refused before its output is allocated.
 const BLOCK_RATIO_MAX: usize = 22;
 
 /// The blocks of a stream in either form that are not decompressed yet.
@@ -37,8 +37,8 @@ impl<'a> Blocks<'a> {
         Ok(Self { rest, is_framed })
     }
 
-    /// Decompresses the next block that holds anything behind `output` and returns its size; 0 at the end. A block larger than `room` is
-    /// only measured.
+    /// Decompresses the next non-empty block, appends it to `output` and returns its size, or 0 at
+    /// the end. A block larger than `room` is only measured.
     pub(super) fn append_next(&mut self, output: &mut Vec<u8>, room: usize) -> io::Result<usize> {
         while !self.rest.is_empty() {
             let block = self.take_block()?;

@@ -31,7 +31,7 @@ pub(super) struct Decompressed<'a> {
     /// The decoder's last answer: whether more may follow.
     has_more: Result<bool, BatchError>,
     chunk: Vec<u8>,
-    /// Bytes passed of `chunk`, and before it.
+    /// The bytes consumed in `chunk`, and the bytes consumed before it.
     at: usize,
     dropped_bytes: usize,
 }
@@ -82,7 +82,7 @@ impl<'a> Decompressed<'a> {
         self.chunk.len() - self.at
     }
 
-    /// Replaces what was passed by the next chunk; false when there is none.
+    /// Replaces the consumed bytes with the next chunk. Returns false if there is none.
     #[cold]
     fn refill(&mut self) -> bool {
         if self.has_more == Ok(true) {
