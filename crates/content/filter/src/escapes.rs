@@ -1,4 +1,4 @@
-//! JSON's escapes. Writers differ in what they escape: Python all but ASCII, PHP slashes, and Go `&`, `<` and `>`.
+//! Decodes JSON escapes. Writers differ in what they escape: Python everything but ASCII, PHP slashes, and Go `&`, `<` and `>`.
 
 use memchr::memchr;
 

@@ -33,13 +33,13 @@ const EXPRESSION_BYTES_MAX: usize = 2048;
 /// Processor time for the loops over one record.
 const LOOP_TIME_MAX: Duration = Duration::from_millis(20);
 
-/// Steps between two looks at the clock, which cost a system call.
+/// The number of steps between two readings of the clock, each of which costs a system call.
 const STEPS_PER_LOOK: u32 = 8;
 
 /// No expression can spell this name.
 const IN_BUDGET: &str = "@in_budget";
 
-/// Of a reason, which may quote the record.
+/// The longest reason for an error. A reason may quote the record.
 const REASON_CHARACTERS_MAX: usize = 200;
 
 static ENVIRONMENT: LazyLock<Arc<Env>> = LazyLock::new(|| {
@@ -159,7 +159,7 @@ impl VariableResolver for Variables<'_> {
 }
 
 impl LoopBudget {
-    /// False from the moment it is spent.
+    /// Counts one step. Returns false once the budget is spent.
     fn step(&self) -> bool {
         if (self.steps.fetch_add(1, Ordering::Relaxed) + 1).is_multiple_of(STEPS_PER_LOOK) {
             // The thread's own time, so that a busy machine changes no result.

@@ -1,4 +1,4 @@
-//! What a search asks of a record: text, a key, or a CEL expression within a budget.
+//! The filter of a record search: text, a key, or a CEL expression that runs within a budget.
 //!
 //! | module | job |
 //! |---|---|
@@ -47,7 +47,7 @@ pub enum Invalid {
 impl Filter {
     /// An empty `text` and a blank `expression` set no condition.
     pub fn new(key: Option<&[u8]>, text: &str, expression: &str) -> Result<Self, Invalid> {
-        // Pasted from a file, it may begin with a byte-order mark.
+        // An expression that was pasted from a file may begin with a byte-order mark.
         let expression = expression.trim_start_matches('\u{feff}').trim();
         Ok(Self {
             key: key.map(<[u8]>::to_vec),

@@ -1,4 +1,4 @@
-//! What the bytes of a key or value say. Binary formats are turned into JSON.
+//! Decodes the bytes of a key or value. Binary formats are turned into JSON.
 
 mod message_pack;
 
@@ -9,7 +9,7 @@ use thalweg_schema::framing::{Framed, Part};
 
 /// Reads keys and values by the schemas that they name.
 pub trait Schemas: Send + Sync {
-    /// The error says why not. `None` if the bytes only look as if they named a schema.
+    /// The error says why the bytes cannot be decoded. `None` if they only look as if they named a schema.
     fn decode(
         &self,
         topic: &str,
@@ -43,7 +43,7 @@ impl Decoders {
         Self { schemas: self.schemas.clone(), topic: topic.into() }
     }
 
-    /// `None` for null, for text, and for bytes of an unknown format. An error is told only if no guess fits.
+    /// `None` for null, for text, and for bytes of an unknown format. A schema's error is returned only if no guessed format fits.
     pub fn decode(&self, part: Part, record: &Record<'_>) -> Option<Result<Decoded, String>> {
         match self.by_schema(part, record) {
             Some(Ok(decoded)) => Some(Ok(decoded)),

@@ -1,4 +1,4 @@
-//! Finds text in a record, in any letter case, behind JSON's escapes too, and in linear time.
+//! Finds text in a record in linear time. It ignores letter case, and also matches text that JSON has escaped.
 
 use memchr::memchr;
 use regex::bytes::{Regex, RegexBuilder};

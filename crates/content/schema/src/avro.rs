@@ -106,7 +106,7 @@ fn list<T: AsRef<str>>(items: impl ExactSizeIterator<Item = T>, word: &str) -> S
     }
 }
 
-/// One step of the way to a value.
+/// One step of the path to a value.
 #[derive(Clone, Copy)]
 enum Step<'a> {
     Field(&'a str),

@@ -1,6 +1,6 @@
 //! JSON that keeps the order of its members and the spelling of its numbers.
 //!
-//! `serde_json::Value` sorts the one and rounds the other. People read a schema in their own order, and a decimal must keep its digits.
+//! `serde_json::Value` sorts members and rounds numbers. People read a schema in their own order, and a decimal must keep its digits.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write};
@@ -31,7 +31,7 @@ impl Json {
         Ok(Self::parse_schema(text, Strictness::Strict)?.0)
     }
 
-    /// If it is lenient, the last of two members with one name counts, as in other parsers. Then the text comes too, without its comments.
+    /// In lenient mode, the last of two members with one name counts, as in other parsers. The text is then returned too, without comments.
     pub(crate) fn parse_schema(
         text: &str,
         strictness: Strictness,
@@ -121,7 +121,7 @@ impl Json {
 
     pub(crate) fn indented(&self) -> String {
         let mut out = String::new();
-        // A string accepts every write.
+        // Writing to a `String` cannot fail.
         let _ = self.write(&mut out, Some(0));
         out + "\n"
     }

@@ -36,7 +36,7 @@ const STEPS_PER_BYTE: usize = 16;
 
 pub(crate) struct Schema {
     json: Json,
-    /// Its text, if that has a member twice.
+    /// The schema's original text, kept if it has a duplicate member.
     flawed: Option<String>,
     model: Model,
     /// Kept only if the model leaves a dynamic reference open: then equal models do not prove equal schemas.
@@ -167,7 +167,7 @@ enum Step<'a> {
 }
 
 impl Step<'_> {
-    /// Returns the length that takes the step back.
+    /// Returns the previous length of `path`, so that the caller can undo the step.
     fn append_to(self, path: &mut String) -> usize {
         let before = path.len();
         match self {

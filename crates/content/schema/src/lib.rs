@@ -45,7 +45,7 @@ pub struct Source<'a> {
 pub enum Strictness {
     /// For a new schema.
     Strict,
-    /// For one that is stored or imported: faults that do not change what data means, such as a bad default, pass.
+    /// For a schema that is stored or imported. Faults that do not change the meaning of data, such as a bad default, are accepted.
     Lenient,
 }
 
@@ -54,9 +54,10 @@ pub enum Strictness {
 pub enum Form {
     /// What is stored and served. It keeps the author's order, but not the comments. A text with a flaw that printing would remove stays as it is.
     Stored,
-    /// Equal for schemas that differ only in spelling, such as the order of a JSON object's members. Ids are given by it, so it must never change.
+    /// Equal for schemas that differ only in spelling, such as the order of a JSON object's members. Ids depend on it, so it must never
+    /// change.
     Identity,
-    /// As `Identity`, and whatever else has no order is sorted.
+    /// Like `Identity`, but all other unordered parts are sorted too.
     Normalized,
 }
 
@@ -220,7 +221,7 @@ impl Format {
     }
 }
 
-/// `text` in which a carriage return without a line feed, as classic Mac OS ends a line, is a line feed.
+/// `text` with each lone carriage return (the line ending of classic Mac OS) replaced by a line feed.
 fn with_line_feeds(text: &str) -> Cow<'_, str> {
     match text.contains('\r') {
         true => text.replace("\r\n", "\n").replace('\r', "\n").into(),

@@ -1,4 +1,4 @@
-//! Whether a text that a client sends means a stored schema, although their fingerprints differ.
+//! Decides whether a schema that a client sends is equivalent to a stored schema, although their fingerprints differ.
 //!
 //! An imported schema has the text that the old registry made of it, and its producers still send their own. Generated Avro classes have the
 //! types of their references written out. Nothing here is stored, so these rules may change.
@@ -13,7 +13,7 @@ use crate::{Format, Invalid, Source, avro, json_schema, limits, protobuf};
 pub struct Likeness {
     /// Without and with `normalize`.
     pub(crate) spellings: [u64; 2],
-    /// The spellings of what a registry that loses parts of this schema has kept of it.
+    /// The spellings of this schema as a registry that drops parts of it would have stored it.
     pub(crate) remains: Vec<[u64; 2]>,
     pub(crate) places: Places,
 }
@@ -22,7 +22,7 @@ pub struct Likeness {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Places {
     pub(crate) hash: u64,
-    /// The sender counts maps just where they stand. In other texts, a printer may have moved them.
+    /// The sender counts each map exactly where it is declared. In other texts, a printer may have moved the maps.
     pub(crate) are_certain: bool,
     /// Some message follows a map.
     pub(crate) are_disputed: bool,
@@ -32,7 +32,7 @@ pub(crate) struct Places {
 #[derive(Debug, Clone, Copy)]
 pub struct Search {
     pub normalizes: bool,
-    /// The text cannot become a new version, so one will do that lacks what other registries lose, such as custom options.
+    /// The text cannot be registered as a new version, so accept a match that lacks what other registries drop, such as custom options.
     pub is_last_resort: bool,
 }
 

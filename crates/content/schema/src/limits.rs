@@ -3,13 +3,14 @@
 use crate::{Invalid, Source};
 
 pub const SCHEMA_BYTES_MAX: usize = 1_000_000;
-/// Direct and indirect ones together.
+/// The limit for direct and indirect references together.
 pub const REFERENCES_MAX: usize = 1000;
 /// A schema with all its references. They are parsed together.
 pub const LINKED_BYTES_MAX: usize = 8_000_000;
-/// Of schemas and of data. Every walk at this depth fits a thread's stack.
+/// The nesting limit for schemas and for data. Every recursion to this depth fits a thread's stack.
 pub const DEPTH_MAX: usize = 100;
-/// Decoded JSON may have this size for each byte of its data, plus [`DECODED_BYTES_BASE`]. Empty items cost no bytes, so the data is no bound.
+/// Decoded JSON may have this size for each byte of its data, plus [`DECODED_BYTES_BASE`]. The limit is needed because empty items take no
+/// bytes.
 const DECODED_BYTES_PER_BYTE: usize = 32;
 const DECODED_BYTES_BASE: usize = 256 << 10;
 const DECODED_BYTES_MAX: usize = 32 << 20;

@@ -1,15 +1,15 @@
 //! A user's regular expression, matched within a budget.
 //!
-//! The time of a match is linear in the text, but the factor grows with the pattern: a short one can take a minute for a megabyte. A price
-//! for that worst case would also refuse ordinary patterns on long texts. So this walks the automaton itself, which is built as the text
-//! needs it. A known transition costs a few nanoseconds, and only a new one is paid for.
+//! The time of a match is linear in the text, but the factor grows with the pattern: a short one can take a minute for a
+//! megabyte. Charging for that worst case would also refuse ordinary patterns on long texts. So this module steps through a
+//! lazily built automaton itself. A known transition costs a few nanoseconds, and only a new one is charged to the budget.
 
 use regex_automata::Input;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
 use regex_automata::util::syntax;
 
-/// The automaton that is kept between matches. Beyond this it starts again.
+/// The size of the automaton that is cached between matches. Beyond this size, the cache is cleared.
 const CACHE_BYTES: usize = 512 << 10;
 
 /// Building a state takes about a step, a microsecond, for this many of its bytes.
@@ -79,7 +79,7 @@ impl Pattern {
             state = automaton.next_state(cache, state, *byte).ok()?;
             *state_bytes = cache.memory_usage().saturating_sub(bytes_before).max(*state_bytes);
         }
-        // The automaton tells of a match one byte late.
+        // The automaton reports a match one byte late.
         Some(state.is_match() || automaton.next_eoi_state(cache, state).ok()?.is_match())
     }
 }

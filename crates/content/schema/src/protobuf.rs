@@ -54,7 +54,7 @@ pub(crate) struct Schema {
 struct Read {
     linked: Linked,
     stored: String,
-    /// These three are of the text as it was given.
+    /// These three fields describe the original text.
     counts_maps: bool,
     is_descriptor: bool,
     lacked_meta: bool,

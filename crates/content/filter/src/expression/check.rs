@@ -1,4 +1,4 @@
-//! Admits an expression: every name is known, nothing in it can grow, and its loops count their steps. Notes what it reads of a record.
+//! Validates an expression: all names are known, no value can grow, and loops count their steps. Notes which parts of a record it reads.
 
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, operators};
 use cel::common::types::{CelBool, CelDouble, CelInt, CelString, CelUInt};
@@ -11,7 +11,7 @@ use crate::Invalid;
 /// The interpreter recurses, so this bounds its stack.
 pub(super) const DEPTH_MAX: u16 = 32;
 
-/// Each may read a whole record.
+/// The number of calls is limited because each call may read a whole record.
 const CALLS_MAX: usize = 64;
 
 const VARIABLES: [&str; 6] = ["key", "value", "headers", "partition", "offset", "timestamp_ms"];
@@ -52,7 +52,7 @@ struct Walk<'a> {
     functions: &'a mut Context<'static, 'static>,
     patterns: &'a Patterns,
     reads: Reads,
-    /// Of the loops around the present node.
+    /// The variables of the loops that enclose the current node.
     loop_variables: Vec<String>,
     depth: u16,
     call_count: usize,

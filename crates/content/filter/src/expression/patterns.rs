@@ -11,7 +11,7 @@ use crate::Invalid;
 /// Of one compiled pattern. A `.` takes about 400 bytes.
 const PATTERN_BYTES_MAX: usize = 512 << 10;
 
-/// About 20 ms. Ordinary patterns need a few of them for the first records, and none later.
+/// About 20 ms. Ordinary patterns need a few steps for the first records, and none later.
 const STEPS_PER_RECORD: usize = 20_000;
 
 /// Cheap to clone.
@@ -26,7 +26,7 @@ struct Shared {
 }
 
 impl Patterns {
-    /// Returns its number. Classes such as `\w`, and `(?i)`, cover ASCII only.
+    /// Compiles a pattern and returns its number. Classes such as `\w`, and `(?i)`, cover ASCII only.
     pub(super) fn add(&self, text: &str) -> Result<usize, Invalid> {
         let pattern = Pattern::new(&by_characters(text), Alphabet::Ascii, PATTERN_BYTES_MAX);
         let pattern = pattern.map_err(|why| Invalid::Pattern {

@@ -1,4 +1,4 @@
-//! MessagePack as JSON, with its members in their order. Binary data becomes a string of hex, and a key that is no string becomes one.
+//! Converts MessagePack to JSON and keeps the order of members. Binary data becomes a hex string, and all keys become strings.
 
 use std::fmt::{self, Write as _};
 use std::io::Cursor;
@@ -21,7 +21,7 @@ struct Json<'a> {
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Option<Decoded> {
-    // Only maps and arrays: almost any byte is some other value.
+    // Only maps and arrays are recognised, because almost any byte is a valid value of some other type.
     if bytes.len() > BYTES_MAX || !matches!(bytes.first()?, 0x80..=0x9f | 0xdc..=0xdf) {
         return None;
     }
@@ -90,7 +90,7 @@ impl<'de> Visitor<'de> for Json<'_> {
         self.plain(value)
     }
 
-    /// By its shortest digits, so that 0.1 equals 0.1.
+    /// Writes the shortest decimal form, so that the float 0.1 equals the constant 0.1.
     fn visit_f32<E: Error>(self, value: f32) -> Result<(), E> {
         self.plain(value.to_string().parse::<f64>().map_err(E::custom)?)
     }

@@ -57,7 +57,7 @@ impl Decimal {
         }
         let mut digits = groups.pop().map(|it| it.to_string()).unwrap_or_default();
         for group in groups.iter().rev() {
-            // A string accepts every write.
+            // Writing to a `String` cannot fail.
             let _ = write!(digits, "{group:016}");
         }
         Ok(Self { is_negative, digits, scale })
@@ -81,7 +81,7 @@ impl Decimal {
             count if count > DIGITS_MAX => return Err(too_long()),
             _ => {}
         }
-        // The lowest byte comes first until the end.
+        // The bytes are in little-endian order until the last step.
         let mut bytes: Vec<u8> = Vec::new();
         for group in [digits, &"0".repeat(zeros)].concat().as_bytes().chunks(16) {
             let factor = 10_u64.pow(group.len() as u32);
@@ -106,7 +106,7 @@ impl Decimal {
         Ok(bytes)
     }
 
-    /// The same text for all spellings of a number. Ids are given by it, so it must never change.
+    /// The same text for all spellings of a number. Schema ids depend on it, so it must never change.
     pub(super) fn canonical(mut self) -> String {
         let length = self.digits.trim_end_matches('0').len();
         if length == 0 {

@@ -41,7 +41,7 @@ struct Decoder<'a> {
     data: Bytes<'a>,
     out: String,
     out_bytes_max: usize,
-    /// Filled only while an error returns.
+    /// The path to the value that failed. It is filled only while an error is being returned.
     way_back: Vec<Step<'a>>,
 }
 
@@ -200,7 +200,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn write(&mut self, value: impl Display) {
-        // A string accepts every write.
+        // Writing to a `String` cannot fail.
         let _ = write!(self.out, "{value}");
     }
 }

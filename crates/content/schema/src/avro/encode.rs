@@ -21,7 +21,7 @@ const BYTES_PER_STEP: usize = 8;
 
 pub(super) fn encode(model: &Model, value: &Json, json_bytes: usize) -> Result<Vec<u8>, String> {
     let steps = STEPS_BASE + json_bytes * STEPS_PER_JSON_BYTE;
-    // Two records of a union may differ only deep inside, where one would round a number. So the first try takes only what decoding gives.
+    // Two records of a union may differ only deep inside, where one would round a number. So the first attempt accepts only exact fits.
     let mut encoder = Encoder { is_exact: true, ..Encoder::new(model, steps) };
     if encoder.any(model.root, value, Spelling::Plain).is_err() {
         encoder = Encoder::new(model, steps);
@@ -63,9 +63,9 @@ struct Encoder<'a> {
     fault: Option<(Vec<Step<'a>>, String)>,
     /// Branches, and the addresses of the values that they failed on.
     misfits: HashSet<(Id, *const Json)>,
-    /// Where in `out` the first branch is that was named without need. It gives away Avro's own JSON.
+    /// The position in `out` of the first union branch that was named needlessly. This suggests that the input is Avro's own JSON.
     needless_name: Option<usize>,
-    /// Where in `out` the first string is that would be other bytes in Avro's own JSON, and the way to it.
+    /// The position in `out`, and the path, of the first string that would stand for different bytes in Avro's own JSON.
     text_for_bytes: Option<(usize, Vec<Step<'a>>)>,
 }
 
@@ -276,7 +276,7 @@ impl<'a> Encoder<'a> {
             }
             attempts.extend(fit(branch, value).map(|fit| (fit, index, value)));
         }
-        // A default is of the first branch that it fits.
+        // A default belongs to the first branch that it fits.
         if spelling == Spelling::Plain {
             attempts.sort_by_key(|it| it.0);
         }
@@ -289,7 +289,7 @@ impl<'a> Encoder<'a> {
 enum Fit {
     /// It names the branch, as Avro's own JSON encoding does.
     Wrapped,
-    /// Decoding could have given it.
+    /// Decoding this branch could have produced the value.
     Exact,
     Loose,
     /// It would lose digits.

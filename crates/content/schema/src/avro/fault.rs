@@ -1,4 +1,4 @@
-//! The ways in which a reader's type can fail to read a writer's, and the words for each.
+//! The ways in which a reader's type can fail to read a writer's type, and the message for each.
 
 use super::model::{Field, Id, Model};
 use super::{Step, list, path};
@@ -20,7 +20,7 @@ pub(super) enum Fault<'a> {
     Branch,
     Size(usize, usize),
     Scale(u32, u32),
-    /// Those that only the writer has.
+    /// The enum symbols that only the writer has.
     Symbols(Vec<&'a String>),
     /// The writer lacks a field that the reader needs.
     Default(&'a Field),

@@ -31,7 +31,7 @@ pub(super) struct Model {
     /// The types before it come from references.
     pub first_own: Id,
     pub root: Id,
-    /// The schema's own text, if that has a member twice.
+    /// The schema's original text, kept if it has a duplicate member.
     pub flawed: Option<String>,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Type {
     /// Records, enums and fixed types have one.
     pub name: Option<Name>,
     pub aliases: Vec<Name>,
-    /// None also if it is unknown or invalid: the specification has those ignored.
+    /// Also `None` if the logical type is unknown or invalid, because the specification says to ignore those.
     pub logical: Option<Logical>,
     pub properties: Properties,
 }
@@ -162,7 +162,7 @@ impl Index<Id> for Model {
 }
 
 impl Type {
-    /// What tells it from the other branches of a union.
+    /// The label that distinguishes this type from the other branches of a union.
     pub(super) fn label(&self) -> &str {
         self.name.as_ref().map_or_else(|| self.kind.word(), |name| &name.0)
     }

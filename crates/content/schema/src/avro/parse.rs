@@ -9,7 +9,7 @@ use crate::json::{Json, quote};
 use crate::limits::LINKED_BYTES_MAX;
 use crate::{Source, Strictness};
 
-/// Of a full name, a field, a symbol or an alias. So comparing two of them is one step of a check.
+/// The limit for a full name, a field, a symbol or an alias. It lets a check count the comparison of two names as one step.
 const NAME_BYTES_MAX: usize = 1000;
 
 pub(super) fn parse(
@@ -35,9 +35,9 @@ pub(super) fn parse(
 struct Parser {
     model: Model,
     is_strict: bool,
-    /// The outermost record, and the fields from there to here. An error leaves it as it is.
+    /// The outermost record, and the fields from there to the current position. After an error, it shows where the error is.
     place: Vec<String>,
-    /// Of all full names so far. Each repeats its namespace, so the text is no bound.
+    /// The total size of all full names so far. Each name repeats its namespace, so the size of the text does not bound this.
     name_bytes: usize,
 }
 
@@ -305,7 +305,7 @@ impl Members {
         }
     }
 
-    /// Any string will do: an alias is how a schema gets away from an invalid name.
+    /// Any string is accepted, because an alias is the way to migrate from an invalid name.
     fn aliases(&mut self) -> Result<Vec<String>, String> {
         match find(&self.0, "aliases") {
             Some(_) => texts(self.array("aliases")?, "an alias"),

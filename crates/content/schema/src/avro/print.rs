@@ -135,7 +135,7 @@ impl Printer<'_> {
     }
 
     fn mention(&self, name: &Name, namespace: &str) -> Json {
-        // Few parsers know the leading dot, so a name gets it only if it would mean another type without.
+        // Few parsers support the leading dot, so a name gets one only if it would otherwise refer to another type.
         let is_hidden = || {
             let other = self.model.named.get(&Name::new(&name.0, namespace).0);
             other.is_some_and(|it| self.is_defined[*it] || self.model.first_own > 0)

@@ -1,4 +1,4 @@
-//! Whether a reader's schema resolves all that a writer's can write.
+//! Checks whether a reader's schema can resolve every value that a writer's schema can write.
 //!
 //! The verdicts are those of `SchemaCompatibility` in Java's Avro, except where Java accepts a reader that goes wrong. Here a decimal must keep
 //! its scale, an invalid default counts as none, and a fault in a recursive type counts in every branch of a union that leads to it.
@@ -49,9 +49,9 @@ struct Pair<'a> {
     writer: Id,
     faults: Vec<Fault<'a>>,
     parts: Vec<(usize, Option<Step<'a>>)>,
-    /// The pairs that it is a part of.
+    /// The pairs that contain this pair.
     wholes: Vec<usize>,
-    /// How many of its parts may still fail. Only a reader's union has any to spare.
+    /// How many of its parts may still fail before the pair fails. Only a reader's union tolerates any.
     spare: usize,
     has_failed: bool,
 }
@@ -71,7 +71,7 @@ impl<'a> Check<'a> {
         writer: Id,
         step: Option<Step<'a>>,
     ) -> Result<(), Exhausted> {
-        // A pair takes some hundred bytes, so the price also bounds memory.
+        // A pair takes a few hundred bytes, so this charge also bounds memory.
         self.budget.spend(4)?;
         let part = self.pair(reader, writer);
         self.pairs[part].wholes.push(at);
@@ -210,7 +210,7 @@ impl<'a> Check<'a> {
         found.retain(|it| promotes(&readers[*it].kind, &writer.kind));
         found.sort_by_key(|it| (readers[*it].label() != writer.label(), *it));
         found.dedup();
-        // No reader promotes a value whose own type it has.
+        // A reader never promotes a value if it has a branch of the value's own type.
         if writer.name.is_none() {
             found.truncate(1);
         }

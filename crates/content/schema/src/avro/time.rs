@@ -59,9 +59,9 @@ impl Clock {
         }
     }
 
-    /// None if `text` says more or less than the type holds, such as a finer time or no zone.
+    /// `None` if `text` does not match the type's precision or parts, for example with a finer time or without a zone.
     pub(super) fn count(self, text: &str) -> Option<i64> {
-        // The parsers of dates and times would drop an offset in silence.
+        // The date and time parsers would silently drop an offset.
         let local = |text: &str| {
             let moment = text.parse::<DateTime>().ok()?;
             let has_offset = text.get(10..).is_some_and(|time| time.contains(['+', '-', '[']));

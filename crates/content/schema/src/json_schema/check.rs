@@ -40,7 +40,7 @@ struct Check<'a> {
 
 /// A node of one of the two models.
 type Place = (usize, Id);
-/// What is valid for all of the first is valid for the second.
+/// The claim that every value that is valid for all of the writer's nodes is valid for the reader's node.
 type Claim = (Vec<Place>, Place);
 type Proof = Result<bool, Exhausted>;
 
@@ -165,7 +165,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// The few ways in which the remaining rules follow from others than themselves.
+    /// The few cases in which one of the remaining rules follows from a different rule.
     fn implies(&mut self, case: &Case<'a>, reader: Placed<'a>) -> Proof {
         match &reader.rule.test {
             Test::Format { name, optional: true } => {
@@ -240,7 +240,7 @@ impl<'a> Check<'a> {
         self.trial || self.faults.len() >= FAULTS_MAX
     }
 
-    /// Always false. `word` is given the names of the reader and the writer.
+    /// Records a fault and always returns false. `word` gets the names of the reader and the writer.
     fn fault(&mut self, word: impl FnOnce(&str, &str) -> Fault) -> bool {
         if self.is_done() || self.meter.spend(weight(&self.path)).is_err() {
             return false;

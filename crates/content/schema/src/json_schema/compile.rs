@@ -76,7 +76,7 @@ impl<'a> Compiler<'a> {
                 Target::Metaschema(url) => leaf(keyword, Test::Metaschema(url)),
                 Target::Dynamic => leaf(keyword, Test::Dynamic),
             });
-            // The older drafts ignore all that stands beside a `$ref`.
+            // The older drafts ignore all siblings of a `$ref`.
             if draft < Draft::V2019 {
                 return Ok(applied);
             }

@@ -8,7 +8,7 @@ use super::{clip, show};
 use crate::Strictness;
 use crate::limits::LINKED_BYTES_MAX;
 
-/// Each relative URL repeats its base, so the size of the text is no bound.
+/// Each relative URL repeats its base, so the size of the text does not bound the size of the URLs.
 const URL_BYTES_MAX: usize = 2 * LINKED_BYTES_MAX;
 
 pub(super) struct Index<'a> {
@@ -16,7 +16,7 @@ pub(super) struct Index<'a> {
     documents: &'a [(String, Value)],
     strictness: Strictness,
     resources: Vec<Resource<'a>>,
-    /// The resource that a document calls by a URL. `None` if it calls several so.
+    /// The resource that a URL names in a document. `None` if the URL is ambiguous there.
     urls: BTreeMap<(String, usize), Option<usize>>,
     /// By resource and name.
     anchors: BTreeMap<(usize, &'a str), Option<&'a Value>>,
@@ -40,7 +40,7 @@ struct Resource<'a> {
 pub(super) enum Target<'a> {
     Schema(&'a Value),
     Metaschema(String),
-    /// It depends on the way by which validation came.
+    /// The target depends on the path that validation took.
     Dynamic,
 }
 
@@ -83,7 +83,7 @@ impl<'a> Index<'a> {
         self.resources[self.home(schema)].draft
     }
 
-    /// What `link`, the value of `keyword` in `schema`, names.
+    /// Resolves `link`, which is the value of `keyword` in `schema`.
     pub(super) fn resolve(
         &mut self,
         schema: &Value,
@@ -257,7 +257,7 @@ impl<'a> Index<'a> {
         (document + 1 < self.documents.len()).then(|| self.documents[document].0.as_str())
     }
 
-    /// References are stored already.
+    /// References are already stored, so they are parsed leniently.
     fn strictness_in(&self, resource: usize) -> Strictness {
         self.reference(resource).map_or(self.strictness, |_| Strictness::Lenient)
     }

@@ -11,11 +11,11 @@ use crate::pattern::{Alphabet, Pattern, Unusable};
 /// Each level of data may pass through a few combinations of schemas.
 const NESTING_MAX: usize = 4 * DEPTH_MAX;
 const PATTERN_BYTES_MAX: usize = 10_000;
-/// The library does not tell a compiled pattern's size. The first of these limits that it fits sets its price.
+/// The library does not report a compiled pattern's size. The first of these limits that the pattern fits sets its cost.
 const COMPILED_BYTES: [usize; 5] = [16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20];
-/// For the automata of all patterns together. It does not grow with the data, because ordinary patterns soon have theirs.
+/// The steps for the automata of all patterns together. The limit does not grow with the data, because ordinary automata stay small.
 const PATTERN_STEPS: usize = 200_000;
-/// Of a text that an automaton reads.
+/// One step pays for this many bytes of text that an automaton reads.
 const BYTES_PER_STEP: usize = 128;
 const BLANKS: &str =
     r"\t-\r \xA0\x{1680}\x{2000}-\x{200A}\x{2028}\x{2029}\x{202F}\x{205F}\x{3000}\x{FEFF}";

@@ -33,7 +33,7 @@ pub(super) struct Rule {
     pub(super) weight: usize,
 }
 
-/// What the kind of a value alone decides.
+/// What a rule decides from the kind of a value alone.
 #[derive(Default, Clone, Copy, PartialEq)]
 pub(super) struct Reach {
     /// No value of another kind passes.

@@ -14,7 +14,7 @@ const FAULTS_MAX: usize = 5;
 struct Validator<'a, 'm> {
     model: &'a Model,
     meter: &'m mut Meter<'a>,
-    /// Validators differ on formats, so a comparison of schemas must not rely on this one's opinion.
+    /// Validators disagree about formats, so a comparison of schemas must not rely on this validator's result.
     judges_formats: bool,
     /// In a trial, faults are not noted and the first one ends it.
     trial: bool,

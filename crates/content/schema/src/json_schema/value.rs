@@ -6,7 +6,7 @@ use std::fmt;
 use super::{clip, show};
 use crate::json::Json;
 
-/// Significant ones. This keeps every operation on a number within about one step.
+/// The limit on significant digits. It keeps every operation on a number within about one step.
 const DIGITS_MAX: usize = 100;
 
 /// A set of kinds of value. Each value has exactly one kind.

@@ -4,7 +4,7 @@ use prost_reflect::DescriptorPool;
 
 use super::read::{File, Reading};
 
-/// It declares what options are, so no reference replaces it.
+/// This file defines the options themselves, so no reference may replace it.
 pub(super) const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
 
 /// It declares the options in which Kafka Connect describes a type, such as the scale of a decimal.

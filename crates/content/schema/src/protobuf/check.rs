@@ -1,4 +1,4 @@
-//! Finds what a reader cannot read of a writer's data.
+//! Finds the parts of a writer's data that a reader cannot read.
 //!
 //! Messages are matched by full name, fields by number. A rule's name says how the reader differs from the writer, whichever of them is new.
 
@@ -212,7 +212,7 @@ impl Check<'_> {
     }
 }
 
-/// The types of one family are written alike.
+/// The types of one family have the same wire encoding.
 fn family(scalar: Type) -> Type {
     match scalar {
         Type::Int32 | Type::Uint32 | Type::Uint64 | Type::Bool | Type::Enum => Type::Int64,

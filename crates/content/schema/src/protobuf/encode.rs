@@ -34,7 +34,7 @@ pub(super) fn record(types: &Types, json: &str, name: Option<&str>) -> Result<Ve
     Ok(out)
 }
 
-/// A full name wins over a name without the package, and that over the end of a name.
+/// A full name is preferred to a name without the package, which is preferred to the end of a name.
 fn choose<'a>(types: &'a Types, name: Option<&str>) -> Result<(&'a Message, Vec<usize>), String> {
     let Some(name) = name.map(|it| it.trim_start_matches('.')) else {
         let first = types.roots.first().ok_or("the schema has no message")?;

@@ -95,7 +95,7 @@ fn escape(text: impl Iterator<Item = char>, in_octal: fn(char) -> bool) -> Strin
         match it {
             '"' | '\\' => out.extend(['\\', it]),
             '\n' => out.push_str("\\n"),
-            // A string accepts every write.
+            // Writing to a `String` cannot fail.
             _ if in_octal(it) => drop(write!(out, "\\{:03o}", u32::from(it))),
             _ => out.push(it),
         }

@@ -1,4 +1,4 @@
-//! A record names its message by its place among its siblings. Clients disagree on whether a map, whose entry is a nested message, takes a place.
+//! A record names its message by its index among its siblings. Clients disagree on whether a map's nested entry message takes an index.
 //!
 //! | client | counts a map |
 //! |---|---|
@@ -20,7 +20,7 @@ use super::types::{Message, Types};
 
 /// The name of a placeholder is this and the name of its entry.
 const PLACEHOLDER: &str = "PlaceOf";
-/// Each is tried on the record's data.
+/// The limit on candidate messages, each of which is tried on the record's data.
 const MEANINGS_MAX: usize = 16;
 pub(super) const CURE: &str = "declare it at the top level of the file";
 
@@ -126,7 +126,7 @@ pub(super) fn follows_map(types: &Types, indexes: &[usize]) -> bool {
     })
 }
 
-/// The messages that some client names by `indexes`.
+/// The messages that `indexes` can stand for, depending on the client.
 pub(super) fn meanings<'a>(types: &'a Types, indexes: &[i64]) -> Result<Vec<&'a Message>, String> {
     let (mut levels, mut found) = (vec![&types.roots], Vec::new());
     for index in indexes {

@@ -1,6 +1,6 @@
 //! Prints a linked file as .proto text. Stored fingerprints depend on every byte of this.
 //!
-//! Records name their message by its place among its siblings, and maps and groups each take a place. So no form moves a message.
+//! Records name their message by its index among its siblings, and maps and groups each take an index. So no form reorders messages.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,7 +34,7 @@ struct Printer<'a> {
 /// What Confluent's registry does not keep of a file.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Loss {
-    /// It loses those of a descriptor, except for its own.
+    /// The registry drops the custom options of a descriptor, except for Confluent's own.
     pub(super) custom_options: bool,
     /// Its `normalize` sorts also the first value of an enum and aliases, and rounds a default to three decimals.
     pub(super) by_normalizing: bool,
@@ -342,7 +342,7 @@ impl Printer<'_> {
         Ok(format!("service {} {}", service.name(), block(&body)))
     }
 
-    /// Both ends of a range belong to it.
+    /// Ranges include both ends.
     fn reserved(&self, mut ranges: Vec<(i32, i32)>, names: &[String], max: i32) -> String {
         let mut names: Vec<_> = names.iter().map(|it| quote(it)).collect();
         if self.form == Form::Normalized {

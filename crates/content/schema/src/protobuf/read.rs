@@ -11,7 +11,7 @@ use crate::with_line_feeds;
 
 /// Of brackets, and of the parts of a name. Their sum stays below the depth to which `prost` decodes an option.
 const NESTING_MAX: usize = 40;
-/// Between two punctuation marks. The parser copies the name after `extend` for each field.
+/// The limit on text between two punctuation marks. The parser copies the name after `extend` for each field.
 const PHRASE_BYTES_MAX: usize = 2000;
 /// The parser copies the options of an `extensions` statement for each of its ranges.
 const RANGES_WITH_OPTIONS_MAX: usize = 16;
@@ -91,7 +91,7 @@ impl File {
         let broken = |_| "it is neither .proto text nor a file descriptor in base64".to_owned();
         let file = FileDescriptorProto::decode(bytes).map_err(broken)?;
         let mut dynamic = DynamicMessage::decode(file.descriptor(), bytes).map_err(broken)?;
-        // They hold text that no check of depth has seen, and compilers leave none.
+        // Uninterpreted options hold text whose depth was never checked. Compilers leave none, so refuse them.
         let mut resolved = true;
         retain_unresolved(&mut dynamic, &mut |_| {
             resolved = false;

@@ -13,7 +13,7 @@ use prost_reflect::prost_types::{
 use super::read::Reading;
 
 pub(super) const NO_EDITIONS: &str = "editions are not supported: use proto2 or proto3";
-/// Of imports, of extensions, of the ranges of one type, and of the fields of one oneof.
+/// The limit for imports, for extensions, for the ranges of one type, and for the fields of one oneof.
 pub(super) const LIST_MAX: usize = 1000;
 const ENUM_VALUES_MAX: usize = 10_000;
 /// The linker copies a message's full name for each of its fields.
@@ -135,7 +135,7 @@ fn enumeration(scope: &str, it: &EnumDescriptorProto, reading: Reading) -> Check
     it.value.iter().try_for_each(|it| join(scope, it.name()).map(drop))
 }
 
-/// Both ends of a range belong to it.
+/// Ranges include both ends.
 fn disjoint(owner: &str, ranges: impl Iterator<Item = (i64, i64)>) -> Checked {
     let mut ranges: Vec<_> = ranges.collect();
     at_most(LIST_MAX, ranges.len(), owner, "ranges")?;

@@ -25,7 +25,7 @@ pub(super) struct Types {
 pub(super) struct Message {
     /// With the package.
     pub(super) name: String,
-    /// In the author's order, then the extensions. The next four hold places in it.
+    /// In the author's order, followed by the extensions. The next four fields hold indexes into this list.
     pub(super) fields: Vec<Field>,
     pub(super) numbers: BTreeMap<u32, usize>,
     /// Both the names and the JSON names.

@@ -41,7 +41,7 @@ impl WellKnown {
             }
             _ => return None,
         };
-        // A reference can give the name to something else.
+        // A reference can define a different message under a well-known name, so compare the layouts.
         let layout = |it: &MessageDescriptor| {
             let fields = it.descriptor_proto().field.iter();
             let fields = fields.map(|it| (it.number, it.label(), it.r#type, it.type_name.clone()));

@@ -1,4 +1,4 @@
-//! Encodes the values that hold no others.
+//! Encodes scalar values.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -1,4 +1,4 @@
-//! What is known of a writer's value, and the proof that no such value exists.
+//! The known facts about a writer's value, and the proof that no such value exists.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -24,7 +24,7 @@ pub(super) struct Case<'a> {
     pub(super) unions: Vec<Placed<'a>>,
     /// The value is valid for no child of these rules, except the one at the given position.
     pub(super) excluded: Vec<(Placed<'a>, Option<usize>)>,
-    /// The position of the branch chosen last. The reader's counterpart is probably at the same.
+    /// The position of the branch that was chosen last. The reader's counterpart probably has the same position.
     pub(super) branch: usize,
 }
 
@@ -128,7 +128,7 @@ impl<'a> Check<'a> {
         Ok(case)
     }
 
-    /// A listed value that may occur and may not pass `reader`. Without a reader, any that may occur.
+    /// Finds an enumerated value that the writer might produce and `reader` might reject. Without a reader, any possible value will do.
     pub(super) fn stray(
         &mut self,
         case: &Case<'a>,

@@ -8,7 +8,7 @@ use crate::json_schema::value::weight;
 use crate::json_schema::{Step, show};
 use crate::limits::Exhausted;
 
-/// A member or an item, by the sides that have a schema of its own for it.
+/// Which of the two sides declares a schema for a member or an item.
 #[derive(Clone, Copy)]
 enum Declared {
     Both,
@@ -169,7 +169,7 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// A claim about a member or an item. Where one side is open or closed, that is the fault to name.
+    /// Proves a claim about a member or an item. If one side allows any value or none, that is reported as the fault.
     fn part(
         &mut self,
         writers: Vec<Place>,

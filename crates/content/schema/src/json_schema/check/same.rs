@@ -1,4 +1,4 @@
-//! Whether two schemas have the same rules, with all that they refer to. This is what lets unchanged keywords pass that the check does not understand.
+//! Checks whether two schemas, with all that they refer to, have the same rules. This lets unknown keywords pass if they are unchanged.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;
