@@ -48,7 +48,7 @@ impl Client {
         Self::builder(bootstrap).connect().await
     }
 
-    /// Begins a client with other settings, such as TLS or a login.
+    /// Begins a client with other settings, such as TLS or authentication.
     pub fn builder(bootstrap: &str) -> ClientBuilder {
         ClientBuilder {
             bootstrap: bootstrap.to_owned(),
@@ -69,8 +69,8 @@ impl ClientBuilder {
         Ok(self)
     }
 
-    /// Opens connections with `connect` instead of TCP, for example through a tunnel or a pipe. It gets the node's `host:port`.
-    /// TLS and the login run on the stream that it returns.
+    /// Opens connections with `connect` instead of TCP, for example through a tunnel or a pipe. It
+    /// gets the node's `host:port`. TLS and authentication run on the stream that it returns.
     pub fn connector<F, R, S>(mut self, connect: F) -> Self
     where
         F: Fn(String) -> R + Send + Sync + 'static,
@@ -84,7 +84,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Logs in with OAUTHBEARER. `provide` is called for every login, so it should keep a token while it is valid.
+    /// Authenticates with OAUTHBEARER. `provide` is called for every authentication, so it should cache a token while it is valid.
     pub fn token_provider<F, R, E>(mut self, provide: F) -> Self
     where
         F: Fn() -> R + Send + Sync + 'static,

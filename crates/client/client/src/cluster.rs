@@ -110,7 +110,7 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Call this when the coordinator cannot be reached or says that it is none.
+    /// Call this when the coordinator cannot be reached or says that it is not the coordinator.
     pub(crate) fn forget_coordinator(&self, key: &CoordinatorKey<'_>) {
         self.0.coordinators.lock().remove(&coordinator_entry(key));
     }

@@ -57,7 +57,7 @@ pub struct Consumer {
     listener: Option<RebalanceListener>,
     /// The rebalance that a dropped poll left unfinished. The lock only makes the consumer `Sync`.
     rebalancing: Mutex<Option<BoxFuture<'static, ()>>>,
-    /// Of the last poll, as a guess for the next.
+    /// The number of records in the last poll, as an estimate for the next.
     last_count: usize,
 }
 
@@ -154,7 +154,7 @@ impl Consumer {
         let closing = async {
             self.finish_rebalance().await;
             let mut committed = Ok(());
-            // The listener hears every change, so that it ends with no partition.
+            // The rebalance listener gets every remaining event, so that it ends with no partition.
             while let Some(event) = self.session.last_event() {
                 committed = committed.and(self.rebalance(event).await);
             }

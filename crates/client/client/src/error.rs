@@ -30,7 +30,7 @@ pub struct Error {
 pub enum Operation {
     /// Reading settings or arguments.
     Configure,
-    /// Opening a connection, which includes TLS and the login.
+    /// Opening a connection, which includes TLS and authentication.
     Connect,
     /// Looking up nodes, topics or coordinators.
     Metadata,

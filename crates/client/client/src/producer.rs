@@ -54,7 +54,7 @@ pub use unsent::Unsent;
 #[derive(Clone)]
 pub struct Producer(Arc<Handle>);
 
-/// The sender keeps [`Shared`] alive, so this is what notices the last clone's end.
+/// The sender keeps [`Shared`] alive, so this wrapper detects when the last clone is dropped.
 struct Handle(Arc<Shared>);
 
 impl Producer {

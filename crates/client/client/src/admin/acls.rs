@@ -14,7 +14,7 @@ use crate::Error;
 /// In a filter, the code that matches every value.
 const ANY: i8 = 1;
 
-/// One rule: who may or may not do what with which resources.
+/// One ACL: it allows or denies a principal an operation on some resources.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Acl {
     /// The kind of resource.
@@ -33,7 +33,7 @@ pub struct Acl {
     pub permission: Permission,
 }
 
-/// How the name in a rule is compared with a resource's.
+/// How the name in an ACL is compared with a resource's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PatternType {
     /// It is the whole name.
@@ -42,7 +42,7 @@ pub enum PatternType {
     Prefixed = 4,
 }
 
-/// What a rule says. A denial wins.
+/// Whether an ACL allows or denies. A denial wins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Permission {
     /// It forbids.
@@ -51,7 +51,7 @@ pub enum Permission {
     Allow = 3,
 }
 
-/// Selects the rules that have all given fields. The default selects every rule.
+/// Selects the ACLs that have all given fields. The default selects every ACL.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AclFilter {
     /// As [`Acl::resource`].
@@ -141,7 +141,7 @@ impl AclFilter {
 }
 
 impl From<Acl> for AclFilter {
-    /// Selects exactly this rule.
+    /// Selects exactly this ACL.
     fn from(acl: Acl) -> Self {
         Self {
             resource: Some(acl.resource),
@@ -156,7 +156,7 @@ impl From<Acl> for AclFilter {
 }
 
 impl Admin {
-    /// Adds rules. Adding one that exists changes nothing.
+    /// Adds ACLs. Adding an ACL that exists changes nothing.
     pub async fn create_acls(&self, acls: &[Acl]) -> Results<Acl> {
         self.each(
             Effect::Write,
@@ -174,7 +174,7 @@ impl Admin {
         .await
     }
 
-    /// The rules that the filter selects, sorted.
+    /// The ACLs that the filter selects, sorted.
     pub async fn describe_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, Error> {
         let request = |_| {
             let filter = filter.on_the_wire();
@@ -204,7 +204,7 @@ impl Admin {
         .await
     }
 
-    /// Deletes the rules that each filter selects, and returns them.
+    /// Deletes the ACLs that each filter selects, and returns them.
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Results<AclFilter, Vec<Acl>> {
         self.each(
             Effect::Write,

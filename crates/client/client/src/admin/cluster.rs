@@ -1,4 +1,4 @@
-//! The cluster itself: its nodes, its feature levels and its controller quorum.
+//! The cluster itself: its nodes, its feature versions and its controller quorum.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -49,9 +49,9 @@ pub struct NodeDescription {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Feature {
-    /// The levels that the answering node can run.
+    /// The feature versions that the answering node supports.
     pub supported: RangeInclusive<i16>,
-    /// The cluster's level; 0 is off.
+    /// The cluster's feature version; 0 is off.
     pub level: i16,
 }
 
@@ -134,7 +134,7 @@ impl Admin {
         .await
     }
 
-    /// Changes feature levels. Clusters from Kafka 4.0 on apply all changes or none.
+    /// Changes feature versions. Clusters from Kafka 4.0 on apply all changes or none.
     pub async fn update_features(&self, changes: &[(&str, FeatureChange)]) -> Results<String> {
         self.each(
             Effect::Write,

@@ -16,7 +16,7 @@ use super::rounds::{Effect, Target};
 use super::{Admin, Results};
 use crate::Error;
 
-/// Where a group goes on in a partition.
+/// The offset at which a group resumes reading a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommittedOffset {
@@ -53,7 +53,7 @@ impl Admin {
         .await
     }
 
-    /// Sets where a group goes on. The group must have no members.
+    /// Sets the offsets at which a group resumes reading. The group must have no members.
     pub async fn alter_group_offsets(
         &self,
         group: &str,

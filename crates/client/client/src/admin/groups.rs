@@ -68,7 +68,7 @@ pub struct MemberDescription {
     pub client_id: String,
     /// The address that it connects from.
     pub host: String,
-    /// The partitions that it owns. Empty for members that are no consumers, such as those of Kafka Connect.
+    /// The partitions that it owns. Empty for members that are not consumers, such as those of Kafka Connect.
     pub assignment: Vec<TopicPartition>,
 }
 

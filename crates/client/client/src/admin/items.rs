@@ -85,7 +85,7 @@ impl Admin {
         results.await.into_iter().next().expect("each item has a result").1
     }
 
-    /// The same question to every node. It fails unless all answer, because a part of a list would pass for the whole.
+    /// Sends the same request to every node. It fails unless all answer, because a partial list would be mistaken for the whole.
     pub(super) async fn of_all_nodes<R: Call, T: Send>(
         &self,
         request: impl Fn() -> R + Send + Sync,
@@ -106,7 +106,7 @@ impl Admin {
 
 type Distinct<K, I, T> = (Vec<(K, I)>, BTreeMap<K, Result<T, Error>>);
 
-/// Sorts the items and drops repetitions. A key with two different wishes gets an error instead.
+/// Sorts the items and drops duplicates. A key that occurs with two different contents gets an error instead.
 fn distinct<K: Ord + Clone, I: PartialEq, T>(items: Vec<(K, I)>) -> Distinct<K, I, T> {
     let (mut kept, mut refused) = (BTreeMap::new(), BTreeMap::new());
     for (key, item) in items {

@@ -42,7 +42,7 @@ impl OffsetSpec {
             Self::Latest => -1,
             Self::Earliest => -2,
             Self::MaxTimestamp => -3,
-            // A negative time would stand for one of the others.
+            // On the wire, a negative time would select one of the other variants.
             Self::Time(time) => time.0.max(0),
         }
     }

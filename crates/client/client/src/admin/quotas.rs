@@ -31,7 +31,7 @@ pub struct QuotaEntity {
 /// One part of a [`QuotaEntity`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaName {
-    /// Everybody who has no quota of their own.
+    /// The default for all that have no quota of their own.
     Default,
     /// Exactly this one.
     Named(String),

@@ -1,4 +1,4 @@
-//! Takes the items of a call to their nodes, in rounds, until each has a final result or the time is over.
+//! Sends the items of a call to their nodes, in rounds, until each has a final result or the call times out.
 //!
 //! Items are numbers here, so that this code exists once for all calls. `items.rs` adds the types.
 

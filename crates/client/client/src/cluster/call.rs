@@ -13,7 +13,7 @@ use crate::{Error, ErrorKind, Operation};
 pub(crate) trait Call: Message + Send + 'static {
     type Response: Message + Send + 'static;
     const KEY: ApiKey = Self::API_KEY.expect("every request has a key");
-    /// What errors of this call say that the client was doing.
+    /// The operation that errors of this call report.
     const OPERATION: Operation;
 
     /// How long the server wants no further request on the connection (KIP-219).

@@ -48,7 +48,7 @@ impl Connection {
         self.peer.version::<R>()
     }
 
-    /// The cluster's level of a feature, such as `group.version`, when the connection was opened. 0 if it has none.
+    /// The cluster's version of a feature, such as `group.version`, when the connection was opened. 0 if it has none.
     pub(crate) fn feature(&self, name: &str) -> i16 {
         let mut features = self.peer.versions.finalized_features.iter();
         features.find(|feature| feature.name == name).map_or(0, |it| it.max_version_level)
@@ -56,7 +56,7 @@ impl Connection {
 
     /// Queues `request` at once, in the highest common version. Dropping the future does not withdraw it.
     ///
-    /// The outcome of an error is unknown once any of the request has been written. Error codes in the response are the caller's.
+    /// The outcome of an error is unknown once any of the request has been written. The caller checks the error codes in the response.
     pub(crate) fn call<R: Call>(
         &self,
         request: R,

@@ -1,4 +1,4 @@
-//! Opening a connection: TCP, TLS, ApiVersions, and the login.
+//! Opens a connection: TCP, TLS, ApiVersions, and authentication.
 
 use std::future::poll_fn;
 use std::io;
@@ -35,7 +35,7 @@ pub(crate) struct Dialer {
     connector: Option<Connector>,
 }
 
-/// A connection during a login: one call at a time.
+/// A connection during authentication. It carries one call at a time.
 pub(crate) struct Handshake<'a> {
     wire: &'a mut Wire,
     peer: &'a Peer,
@@ -62,7 +62,7 @@ impl Dialer {
         self.in_time(address, Box::pin(opening)).await
     }
 
-    /// Logs in again, and says when that is due next.
+    /// Re-authenticates, and returns when that is next due.
     pub(super) async fn renew_login(
         &self,
         wire: &mut Wire,
@@ -71,7 +71,8 @@ impl Dialer {
         let login =
             self.in_time(&peer.address, self.security.login(Handshake { wire, peer })).await;
         login.map_err(|error| match error.code {
-            // Apache Kafka allows one renewal a second, and a token near its end gives shorter sessions. A new connection may log in.
+            // Apache Kafka allows one re-authentication a second, and an expiring token gives shorter sessions. A new connection may
+            // succeed.
             Some(ErrorCode::IllegalSaslState) => {
                 wire.error(ErrorKind::Network, "refused to renew the login so soon")
             }
@@ -149,7 +150,7 @@ async fn exchange<R: Call>(
         request.encode(version, to)
     })?);
     let written = poll_fn(|cx| wire.poll_flush(cx)).await;
-    // After a failed write, the server's last words may still say why.
+    // After a failed write, the server's last response may still give the reason.
     let frame = poll_fn(|cx| wire.poll_frame(cx)).await?;
     written?;
     if !frame.starts_with(&HANDSHAKE_ID.to_be_bytes()) {

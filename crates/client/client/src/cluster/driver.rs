@@ -1,4 +1,4 @@
-//! The task of one connection: writes requests, matches responses, watches time limits and renews the login.
+//! The task of one connection: writes requests, matches responses, watches time limits and re-authenticates.
 //!
 //! A server answers in order, so a request that times out closes the connection: nothing behind it could be answered.
 
@@ -34,7 +34,7 @@ pub(super) struct Driver {
     peer: Arc<Peer>,
     dialer: Arc<Dialer>,
     jobs: mpsc::UnboundedReceiver<Job>,
-    /// Taken from `jobs`, but held back by a throttle or a login.
+    /// Taken from `jobs`, but held back by a throttle or re-authentication.
     next: Option<Job>,
     /// Begun and not answered, oldest first. A job without a response stays until it is written.
     begun: VecDeque<Job>,
@@ -119,7 +119,7 @@ impl Driver {
                     break;
                 }
                 if self.login_due.is_some_and(|due| due <= now) {
-                    // The login needs the connection for itself (KIP-368).
+                    // Re-authentication needs exclusive use of the connection (KIP-368).
                     if self.begun.is_empty() {
                         return Poll::Ready(Ok(Stop::LoginDue));
                     }

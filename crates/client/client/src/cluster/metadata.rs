@@ -72,7 +72,7 @@ impl Metadata {
         }
     }
 
-    /// The view with a leader that a refusal named (KIP-951). `None` if that is no news.
+    /// The view with the leader that an error response named (KIP-951). `None` if the view would not change.
     pub(super) fn with_leader(
         &self,
         partition: &TopicPartition,
@@ -107,7 +107,7 @@ impl TopicMetadata {
         let id = TopicId(topic.topic_id);
         let unknown =
             PartitionMetadata { leader: None, leader_epoch: LeaderEpoch::NONE, replicas: vec![] };
-        // Without an id, a topic that was created again cannot be told from an old view of it.
+        // Without an id, a re-created topic cannot be distinguished from a stale view of the topic.
         let known = known.filter(|known| known.id == id && !id.is_zero());
         let mut partitions = known.map(|known| known.partitions.clone()).unwrap_or_default();
         partitions.resize(partitions.len().max(topic.partitions.len()), unknown);

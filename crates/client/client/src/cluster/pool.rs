@@ -86,7 +86,7 @@ impl Pool {
             }
             match tokio::time::timeout(NEXT_ADDRESS_AFTER, trying.next()).await {
                 Ok(Some(Ok(connection))) => return Ok(connection),
-                // A refused login says more than a node that is down.
+                // An authentication failure is a more useful error than a node that is down.
                 Ok(Some(Err(error))) => {
                     worst = worst.filter(|worst| !worst.retriable).or(Some(error));
                 }

@@ -59,7 +59,7 @@ impl Cluster {
         self.add_interest(Interest::All)
     }
 
-    /// Metadata that was asked for after this call began. Concurrent callers share one request.
+    /// Returns metadata that was requested after this call began. Concurrent callers share one request.
     pub(crate) async fn refresh(&self) -> Result<Arc<Metadata>, Error> {
         let refresh = &self.0.refresh;
         let begun_before = refresh.begun.load(Ordering::SeqCst);
@@ -72,12 +72,12 @@ impl Cluster {
         last.1.clone().map_or_else(|| Ok(self.metadata()), Err)
     }
 
-    /// Has the metadata refreshed in the background, at most once every `retry.backoff.ms`, and retried until it succeeds.
+    /// Requests a refresh in the background. It runs at most once every `retry.backoff.ms`, and is retried until it succeeds.
     pub(crate) fn refresh_soon(&self) {
         self.0.refresh.wanted.notify_one();
     }
 
-    /// Takes over the leader that a refusal named. Returns whether that was news.
+    /// Adopts the leader that an error response named. Returns whether the metadata changed.
     pub(crate) fn learn_leader(
         &self,
         partition: &TopicPartition,
@@ -124,7 +124,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A listener with SASL answers ApiVersions, and closes the connection at the next request if that is no login.
+    /// A listener with SASL answers ApiVersions, and closes the connection if the next request does not begin authentication.
     fn explain_missing_login(&self, error: Error) -> Error {
         let is_first = self.metadata().nodes.is_empty();
         if is_first && error.kind == ErrorKind::Network && !self.settings().protocol.has_sasl() {
@@ -143,7 +143,7 @@ async fn keep_fresh(shared: Weak<Shared>) {
         return;
     };
     loop {
-        // Asked or aged: both call for a refresh.
+        // Refresh in both cases: when a caller asks for it, and when the metadata is too old.
         let _ = tokio::time::timeout(age_max, wanted.notified()).await;
         let Some(cluster) = shared.upgrade().map(Cluster) else { return };
         match cluster.refresh().await {

@@ -22,7 +22,7 @@ use super::shared::{Shared, State, closed};
 use crate::progress::Commit;
 use crate::{Error, ErrorKind, Operation, Progress};
 
-/// Each offset with the number of the latest assignment when its progress was made.
+/// Each offset, with the number of the assignment that was current when its `Progress` was created.
 type Offsets = BTreeMap<TopicPartition, (Commit, u64)>;
 type Failures = BTreeMap<TopicPartition, Error>;
 
@@ -113,7 +113,7 @@ pub(super) async fn run(shared: &Shared) {
         }
         if let Some((_, error)) = unheard.pop_first() {
             tracing::warn!(%error, "a commit in the background failed");
-            // A partition that has moved is no fault, and the rebalance listener hears of it.
+            // A partition that has moved is not an error here. The rebalance listener reports it.
             if error.kind != ErrorKind::NotAssigned {
                 shared.report(error);
             }
@@ -176,7 +176,7 @@ async fn send(shared: &Shared, coordinator: &Coordinator<'_>, mut offsets: Offse
     failures
 }
 
-/// In the member's current name, without the partitions that it no longer has. `None` if nothing is left.
+/// Builds the request with the member's current identity, without the partitions that it has lost. `None` if nothing is left.
 fn request(
     shared: &Shared,
     offsets: &mut Offsets,

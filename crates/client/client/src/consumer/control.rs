@@ -1,4 +1,4 @@
-//! Steering a consumer from beside its polls.
+//! Controls a consumer from outside its poll loop.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -109,7 +109,7 @@ impl Control {
         .await
     }
 
-    /// The offsets behind all records that were handed out. Commit it when they are finished.
+    /// The next offsets after all records that were handed out. Commit them when those records are finished.
     pub fn progress(&self) -> Progress {
         self.shared.progress(&self.shared.state.lock())
     }

@@ -15,11 +15,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The protocol's strings have a 15-bit length.
 const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 
-/// The way to one group's coordinator, with a connection of its own. It is for one call at a time.
+/// A dedicated connection to one group's coordinator. It carries one call at a time.
 pub(crate) struct Coordinator<'a> {
     cluster: &'a Cluster,
     group: &'a GroupId,
-    /// Taken out during a call, so that a call that is given up closes it and blocks no later one.
+    /// Taken out during a call, so that a cancelled call closes the connection and does not block later calls.
     idle: Mutex<Option<(NodeId, Connection)>>,
 }
 

@@ -1,4 +1,4 @@
-//! Drives the fetches: sends their requests, and tells them who leads.
+//! Drives the fetch core: sends its requests, and passes it the partitions' leaders.
 
 use std::collections::BTreeMap;
 
@@ -122,7 +122,7 @@ async fn fetch(
     let version = connection.version::<FetchRequest>()?.min(version_max);
     let response = connection.call_at(version, request, shared.settings.fetch_wait_max).await?;
     connections.lock().insert(node, connection);
-    // A lost session is mended by the next request. Other errors of the whole response are the user's to know.
+    // The next request replaces a lost fetch session. Other errors of the whole response are reported to the user.
     if let Err(error) = Error::check(Operation::Fetch, response.error_code, None) {
         shared.report(error);
     }

@@ -119,7 +119,7 @@ async fn look_up(cluster: &Cluster, names: Option<BTreeSet<TopicName>>) -> Resul
     Ok(Answer::Topics(described.collect()))
 }
 
-/// The call is repeated in any case, because a right or a password may be granted at any moment. The user hears why it fails.
+/// The call is always retried, because a permission or a password may be granted at any moment. The error is reported to the user.
 fn without_answer(shared: &Shared, error: Error) -> Answer {
     shared.report(error.during(Operation::Group));
     Answer::Lost

@@ -1,4 +1,4 @@
-//! The settings of consumers and listeners, and what the cores get of them.
+//! The settings of consumers and listeners, and the parts of them that the cores get.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -58,7 +58,7 @@ impl Forwarder {
             return Ok(None);
         }
         create_missing(client, &names).await?;
-        // Whatever the source topic took must be able to leave. The target's own limit still applies.
+        // Any record that fitted the source topic must be sendable. The target's own size limit still applies.
         let producer = client
             .producer()
             .set("max.request.size", "33554432")?
@@ -112,7 +112,7 @@ impl Forwarder {
             let mut copy = target
                 .encoded(record.key.as_deref(), record.value.as_deref())
                 .headers_of(&record.headers);
-            // A record from a retry topic names its origin already.
+            // A record from a retry topic already has the headers that name its origin.
             if self.earlier_failures(record) == 0 {
                 copy = copy
                     .header(TOPIC, record.partition.topic.as_str())
@@ -134,7 +134,7 @@ impl Forwarder {
     }
 }
 
-/// Looks first, so that a user without the right to create topics can use existing ones.
+/// Checks for the topics first, so that a user without permission to create topics can use existing ones.
 async fn create_missing(client: &Client, names: &BTreeSet<TopicName>) -> Result<(), Error> {
     let cluster = &client.cluster;
     let _tracked: Vec<_> = names.iter().map(|name| cluster.track(name, false)).collect();

@@ -67,7 +67,7 @@ pub(super) struct Lease {
 #[error("the ledger's row has changed, or cannot be reached")]
 pub(super) struct Fenced;
 
-/// A ledger without its type.
+/// A type-erased ledger.
 pub(super) trait Books: Send + Sync {
     fn lease<'a>(
         &'a self,
@@ -75,7 +75,7 @@ pub(super) trait Books: Send + Sync {
         partition: &'a TopicPartition,
     ) -> BoxFuture<'a, Result<Arc<Lease>, WorkError>>;
 
-    /// Whether the row is still as the lease has it. If not, the record may have been applied after all.
+    /// Whether the row still matches the lease. If not, the record may have been applied after all.
     fn holds<'a>(&'a self, lease: &'a Lease, offset: Offset) -> BoxFuture<'a, bool>;
 
     /// Moves the position past a record that has become a dead letter.

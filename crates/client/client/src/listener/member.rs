@@ -30,10 +30,10 @@ use tasks::{Report, Tasks};
 /// Unfinished records of one partition, unless there are more workers. One key can hold up the others only by filling this.
 const UNFINISHED_MAX: usize = 10_000;
 
-/// What an unfinished record takes beside its key, value and headers, roughly.
+/// The approximate memory of an unfinished record, apart from its key, value and headers.
 const RECORD_BYTES: usize = 400;
 
-/// Before a claim is tried again. It also keeps two members from taking a partition from each other in a tight loop.
+/// The pause before a claim is retried. It also keeps two members from taking a partition from each other in a tight loop.
 const CLAIM_PAUSE: Duration = Duration::from_secs(1);
 
 struct Member {
@@ -45,7 +45,8 @@ struct Member {
     last_window: u64,
     tasks: Tasks,
     revocation: Option<Revocation>,
-    /// Without offsets, as of the last event. So a partition that was lost and assigned again in the meantime is not committed.
+    /// The member's progress at the last event, without offsets. It keeps a partition that was since lost and reassigned from being
+    /// committed.
     progress: Progress,
     commits: FuturesUnordered<BoxFuture<'static, Result<(), Error>>>,
     uncommitted_count: usize,
@@ -57,9 +58,9 @@ struct Partition {
     /// `None` until the position is known.
     window: Option<KeyOrder<Record>>,
     lease: Option<Arc<Lease>>,
-    /// Where the window stood when its lease was given up. It counts while the ledger has no position.
+    /// The window's position when its lease was given up. It is used while the ledger has no position.
     interrupted_at: Option<Offset>,
-    /// With [`Order::Partition`], what a worker has now. The retry of an unacknowledged record must wait for it.
+    /// With [`Order::Partition`], the ticket that a worker is running. The retry of an unacknowledged record must wait for it.
     at_work: Option<Ticket>,
     is_revoked: bool,
     is_held: bool,
@@ -91,7 +92,7 @@ pub(super) async fn run(plan: Arc<Plan>, session: Session) {
 }
 
 impl Member {
-    /// Until the listener is to stop.
+    /// Runs until the listener must stop.
     async fn work(&mut self) -> Instant {
         let shared = Arc::clone(&self.session);
         let mut orders = self.plan.board.orders.subscribe();
@@ -121,7 +122,7 @@ impl Member {
     }
 
     async fn stop(mut self, stop_by: Instant) {
-        // A claim may be retried for ever, and has no work to finish.
+        // A claim may be retried indefinitely, and has no work to finish.
         self.tasks.cancel(|name| self.partitions.get(name).is_none_or(|one| one.window.is_none()));
         while self.tasks.has_any(|_| true)
             && let Ok(ended) = timeout_at(stop_by, self.tasks.next()).await
@@ -140,7 +141,7 @@ impl Member {
     }
 
     fn next_deadline(&self, now: Moment) -> Option<Moment> {
-        // What is due already waits for a worker or a commit, whose end wakes the member.
+        // Work that is already due needs no timer. It waits for a worker or a commit, whose end wakes the member.
         let retries =
             self.partitions.values().filter_map(|one| one.window.as_ref()?.next_deadline());
         let revocation = self.revocation.as_ref().map(|revocation| revocation.deadline);
@@ -149,7 +150,7 @@ impl Member {
 
     // ---- From the session ----
 
-    /// All under one lock, so that each record meets the window of its own assignment.
+    /// Runs under one lock, so that each record goes to the window of the assignment in which it was fetched.
     fn receive(&mut self, state: &mut State, now: Moment) {
         while let Some(event) = state.next_event().transpose() {
             match event {
@@ -221,7 +222,7 @@ impl Member {
     fn on_start(&mut self, name: &TopicPartition, start: &Stored) {
         let Some(partition) = self.partitions.get_mut(name) else { return };
         let is_unclaimed = matches!(self.plan.form, Form::InLedger(_)) && partition.lease.is_none();
-        // A jump ahead only leaves a gap. After a jump back, the offsets name other records.
+        // A jump ahead only leaves a gap. After a jump back, the same offsets may refer to different records.
         if is_unclaimed
             || partition.window.as_ref().is_some_and(|window| window.end() <= start.cursor.offset)
         {
@@ -269,7 +270,7 @@ impl Member {
         };
         let delay =
             self.plan.forwarder.as_ref().and_then(|forwarder| forwarder.remaining_delay(&record));
-        // It may wait for long, and a slice would keep its whole response in memory, uncounted.
+        // The record may wait for long, and a slice would keep its whole response in memory without being counted.
         let record = record.detach();
         let (key, size_bytes) = (record.key.clone(), RECORD_BYTES + record.size_bytes());
         let due = delay.map(|delay| now.saturating_add_ms(millis(delay)));

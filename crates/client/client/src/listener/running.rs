@@ -1,4 +1,4 @@
-//! A listener that runs: stopping it, pausing it, and its figures.
+//! A running listener: stopping it, pausing it, and its metrics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::{Error, ErrorKind, Operation};
 /// How long work may go on when its partition is revoked, or when the listener stops by itself.
 pub(super) const DRAIN: Duration = Duration::from_secs(10);
 
-/// Of the time for a stop, a quarter is kept for committing and leaving, up to this much.
+/// A quarter of the time allowed for a stop is reserved for committing and leaving, up to this limit.
 const FAREWELL_MAX: Duration = Duration::from_secs(5);
 
 /// A listener at work. Dropping it stops the listener in the background.
@@ -40,7 +40,7 @@ pub struct Figures {
     pub cancelled: u64,
 }
 
-/// Where the user and the members meet.
+/// The state that the user's handle and the members share.
 #[derive(Default)]
 pub(super) struct Board {
     pub(super) orders: watch::Sender<Orders>,
@@ -126,7 +126,7 @@ impl Board {
         self.stop(DRAIN);
     }
 
-    /// Logs an error, and stops the listener if waiting will not mend it.
+    /// Logs an error, and stops the listener if waiting will not fix it.
     pub(super) fn judge(&self, error: Error) {
         use ErrorKind as Kind;
         match error.kind {

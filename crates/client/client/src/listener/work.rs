@@ -48,7 +48,7 @@ pub(super) struct Plan {
     pub(super) board: Board,
 }
 
-/// The user's work without its types.
+/// The user's work, with its types erased.
 pub(super) trait Work: Send + Sync {
     fn run(&self, input: Input) -> BoxFuture<'_, Result<(), WorkError>>;
 }
@@ -69,7 +69,7 @@ pub(super) struct Input {
 /// Records for one worker.
 pub(super) struct Attempt {
     pub(super) records: Vec<Record>,
-    /// Of the first record, in this place.
+    /// How often the first record has failed in this topic.
     pub(super) failures: u32,
     pub(super) lease: Option<Arc<Lease>>,
 }
@@ -93,7 +93,7 @@ pub(super) enum Verdict {
 }
 
 impl WorkError {
-    /// A failure that no retry can mend. The record is given up at once.
+    /// A failure that no retry can fix. The record is given up at once.
     pub fn permanent(cause: impl Into<Cause>) -> Self {
         Self { cause: cause.into(), is_permanent: true }
     }

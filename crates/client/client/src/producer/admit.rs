@@ -32,7 +32,7 @@ impl Shared {
         record: Outgoing<'_, K, V>,
         scope: Scope,
     ) -> Result<Delivery, Error> {
-        // A loop of sends never waits while there is memory, so it would keep the sender off this thread.
+        // A loop of sends never waits while there is memory, so it would starve the sender task on this thread.
         if self.should_yield.load(Ordering::Relaxed) {
             self.should_yield.store(false, Ordering::Relaxed);
             tokio::task::yield_now().await;

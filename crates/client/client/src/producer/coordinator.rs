@@ -31,7 +31,7 @@ const INIT_VERSION_MAX: i16 = 5;
 /// Later versions of AddPartitionsToTxn are for brokers.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
 
-/// What the coordinator knows this producer by, and what the producer owes it.
+/// The producer's identity at the coordinator, and the steps that it must still take there.
 pub(super) struct Session {
     pub(super) identity: Identity,
     pub(super) phase: Phase,
@@ -77,7 +77,7 @@ impl Shared {
         Ok(if is_v2 { TransactionProtocol::V2 } else { TransactionProtocol::V1 })
     }
 
-    /// Tells the coordinator the partitions that wait for that, in protocol version 1. A failure dooms the transaction.
+    /// Adds the pending partitions to the transaction, in protocol version 1. After a failure, the transaction can only be aborted.
     pub(super) async fn enlist(&self) {
         let session = self.session.lock().await;
         let mut partitions: Vec<_> = self.state.lock().accumulator.unenlisted().cloned().collect();
@@ -145,7 +145,7 @@ impl Shared {
         };
         let response =
             self.ask(self.key(), version_max(protocol), request, |it| it.error_code).await?;
-        // In version 2, every end raises the epoch.
+        // In version 2, every commit or abort raises the epoch.
         if response.producer_id != ProducerId::NONE.0 {
             self.take_identity(session, response.producer_id, response.producer_epoch);
         }
@@ -210,7 +210,7 @@ impl Shared {
         connection.map_err(|error| error.with_outcome(Outcome::NotApplied))
     }
 
-    /// Has the coordinator looked up again if `error` may mean that it has moved.
+    /// Forgets the cached coordinator if `error` may mean that it has moved.
     fn distrust(&self, key: Option<CoordinatorKey<'_>>, error: &Error) {
         use ErrorCode::{CoordinatorNotAvailable, NotCoordinator, RequestTimedOut};
         if let Some(key) = key
@@ -281,7 +281,7 @@ pub(super) async fn retry<T, F: Future<Output = Result<T, Error>>>(
     }
 }
 
-/// Of EndTxn and TxnOffsetCommit. The version tells the coordinator which protocol the producer speaks.
+/// The highest version of EndTxn and TxnOffsetCommit. It tells the coordinator which protocol the producer uses.
 fn version_max(protocol: TransactionProtocol) -> i16 {
     match protocol {
         TransactionProtocol::V1 => 4,
@@ -293,7 +293,7 @@ fn wire(identity: Identity) -> (i64, i16) {
     (identity.id.0, identity.epoch.0)
 }
 
-/// The code that decides about a call with one for each partition: a final one before a retriable one.
+/// Picks the overall code of a call from its partitions' codes. A final error takes precedence over a retriable one.
 fn worst(codes: impl Iterator<Item = i16>) -> i16 {
     let rank = |code: &i16| match ErrorCode::from_code(*code) {
         Some(ErrorCode::None) => 0,

@@ -31,7 +31,7 @@ use crate::Error;
 pub struct Delivery {
     ticket: Arc<Ticket>,
     position: u32,
-    /// Its place among the ticket's wakers.
+    /// This delivery's index among the ticket's wakers.
     waker: Option<u32>,
     timestamp: Timestamp,
 }
@@ -50,7 +50,7 @@ pub struct Receipt {
 /// The end of one batch.
 pub(super) struct Ticket {
     pub(super) partition: TopicPartition,
-    /// With the number of records.
+    /// The batch's result, and its number of records.
     pub(super) result: OnceLock<(Result<Stored, Error>, u32)>,
     /// The result is set, and the callbacks have run.
     has_ended: AtomicBool,

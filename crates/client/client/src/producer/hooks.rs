@@ -48,7 +48,7 @@ pub struct Sent<'a> {
     pub partition: &'a TopicPartition,
     /// How many records it has.
     pub record_count: u32,
-    /// The offset of its first record, if the leader told it.
+    /// The offset of its first record, if the leader reported it.
     pub result: Result<Option<Offset>, &'a Error>,
 }
 

@@ -117,7 +117,7 @@ impl Sender {
     fn send_request(&mut self, node: NodeId, now: Moment) -> bool {
         let link = self.links.entry(node).or_default();
         let Some(connection) = link.connection.as_ref().filter(|it| !it.is_closed()) else {
-            // All attempts on the old connection are answered first, so that they go again in order.
+            // Wait until all attempts on the old connection have ended, so that they are retried in order.
             if link.in_flight == 0 && !std::mem::replace(&mut link.is_connecting, true) {
                 self.pending.push(connect(&self.shared, node, link.failure.is_some()).boxed());
             }
@@ -166,7 +166,7 @@ impl Sender {
     fn handle(&mut self, event: Event) {
         match event {
             Event::Connected(node, result) => {
-                // A refused login or certificate does not get better by waiting.
+                // Waiting does not fix an authentication failure or a refused certificate.
                 if let Some(error) = result.as_ref().err().filter(|error| !error.retriable) {
                     self.shared.state.lock().accumulator.give_up(Some(node), error);
                 }

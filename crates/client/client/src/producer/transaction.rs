@@ -8,7 +8,7 @@
 //!        └───────────────────────────┴──────────────────────────────┴─► Ready
 //! ```
 //!
-//! A step that fails in another way stays owed, and the next `begin` takes it again.
+//! A step that fails in another way stays pending, and the next `begin` retries it.
 //!
 //! Apache Kafka aborts an open transaction at any InitProducerId, before it looks at the caller's epoch. So a producer that was replaced
 //! would fence its successor with that call. It is made only right after the answer to an abort has shown that the epoch still holds.
@@ -47,7 +47,7 @@ pub struct Transaction<'a> {
     runtime: Handle,
 }
 
-/// What the producer owes the coordinator before the next transaction.
+/// The step that the producer must still take at the coordinator before the next transaction.
 #[derive(Debug, Clone)]
 pub(super) enum Phase {
     Ready,
@@ -204,7 +204,7 @@ impl Shared {
         }
         let outcome = refusal.as_ref().map_or(Outcome::NotApplied, |refusal| refusal.outcome);
         match (failure.or(refusal), settled) {
-            // The commit is still owed, so it may yet happen.
+            // The commit is still pending, so it may yet happen.
             (None, settled) => settled.map_err(|error| error.with_outcome(Outcome::Unknown)),
             (Some(_), Err(fenced)) if fenced.kind == ErrorKind::Fenced => {
                 Err(fenced.with_outcome(outcome))
@@ -216,7 +216,7 @@ impl Shared {
         }
     }
 
-    /// Takes the steps that are owed. `refusal` gets the coordinator's refusal of a commit.
+    /// Takes the pending steps. If the coordinator refuses a commit, `refusal` gets the error.
     async fn settle(
         &self,
         session: &mut Session,
@@ -249,7 +249,7 @@ impl Shared {
             Err(error) if error.retriable => return Err(error),
             Err(error) => refusal.insert(error),
         };
-        // Apache Kafka can say this between a successor's abort and its new epoch. An abort would take that epoch away from it.
+        // Apache Kafka can return this between a successor's abort and its new epoch. An abort would take that epoch from the successor.
         let was_ended = protocol == V2 && error.code == Some(ErrorCode::InvalidTxnState);
         if (was_ended || is_replaced(error)) && !self.may_have_timed_out(session) {
             return Ok(Phase::fenced(error.clone()));
@@ -265,7 +265,7 @@ impl Shared {
         self.await_answers().await;
         let mut aborted = self.end_transaction(session, protocol, Abort).await;
         if aborted.is_ok() && protocol == V1 {
-            // The repetition waits for the markers. InitProducerId would wait too, but would not notice a successor meanwhile.
+            // Repeating the abort waits for the markers. InitProducerId would wait too, but would not notice a successor meanwhile.
             aborted = self.end_transaction(session, protocol, Abort).await;
         }
         match aborted {
@@ -315,7 +315,7 @@ fn is_replaced(error: &Error) -> bool {
     matches!(error.code, Some(ProducerFenced | InvalidProducerEpoch | InvalidProducerIdMapping))
 }
 
-/// Dooms the transaction when it is dropped with an error.
+/// If this is dropped with an error, the transaction can only be aborted.
 struct Doom<'a> {
     shared: &'a Shared,
     error: Option<Error>,
@@ -343,7 +343,7 @@ fn error(kind: ErrorKind, message: &str) -> Error {
 impl Drop for Transaction<'_> {
     fn drop(&mut self) {
         if self.turn.is_some() {
-            // A failure leaves the abort owed, and the next `begin` reports it.
+            // After a failure the abort stays pending, and the next `begin` reports it.
             drop(self.end(Abort));
         }
     }

@@ -1,4 +1,4 @@
-//! Failed records that the program has not heard of, so that none is lost in silence.
+//! Tracks failed records that were not yet reported to the program, so that none is lost silently.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -19,7 +19,7 @@ const LENGTH_BYTES_MAX: usize = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Bare {
     Always,
-    /// Bytes that begin with the length of their rest count as having a length. So a value that happens to begin so keeps its own.
+    /// Bytes that begin with the length of their remainder count as length-prefixed. A value that happens to begin so keeps its prefix.
     OrWithLength,
 }
 

@@ -84,7 +84,7 @@ impl Endpoint {
         let stream = TokioIo::new(self.security.encrypt(&self.address, socket).await?);
         let opened = hyper::client::conn::http1::handshake(stream).await;
         let (mut sender, connection) = opened.map_err(|error| self.broken(error))?;
-        // It owns the sender, whose end closes the connection.
+        // This future owns the sender, and dropping the sender closes the connection.
         let response = async move {
             let (head, body) = sender.send_request(request).await?.into_parts();
             Ok((head.status, Limited::new(body, BODY_BYTES_MAX).collect().await?.to_bytes()))

@@ -75,7 +75,7 @@ pub(super) enum Action {
 enum Failure {
     /// The registry itself says that there is no such usable schema.
     Final(Error),
-    /// Says nothing about the schema.
+    /// The call failed for another reason, so the schema may still exist.
     Other(Error),
 }
 
@@ -175,7 +175,7 @@ impl SchemaRegistry {
         self.0.schemas.read().by_id.get(&id).cloned()
     }
 
-    /// Waits out every failure that is not the record's fault. Otherwise an outage would send good records to a dead-letter topic.
+    /// Retries every failure that is not the record's fault. Otherwise an outage would send good records to a dead-letter topic.
     pub(super) async fn fetch(&self, id: u32) -> Result<(), CodecError> {
         let _turn = self.0.fetching.lock().await;
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
