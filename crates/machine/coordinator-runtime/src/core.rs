@@ -8,7 +8,7 @@ use thalweg_types::coordination;
 pub use thalweg_types::coordination::{Now, Token};
 use thalweg_types::{ErrorCode, Moment};
 
-/// A record of the internal topic. Without a value: what the key names is gone.
+/// A record of the internal topic. A record without a value is a tombstone for its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyValue {
     pub key: Bytes,
@@ -43,7 +43,7 @@ pub fn decode_record<T, E: Display>(
 #[error("unreadable record: {0}")]
 pub struct CorruptRecord(pub String);
 
-/// Everything that is decided about the contents of one partition. Deterministic; a new one is made for every load.
+/// The deterministic state machine that makes all decisions about one partition. Every load creates a new one.
 pub trait Core {
     type Request;
     type Response;
@@ -58,7 +58,7 @@ pub trait Core {
     /// Takes in a stored record. Kinds it does not know are skipped.
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord>;
 
-    /// The replay is over and the partition is this coordinator's.
+    /// Called when the replay has finished and this coordinator owns the partition.
     fn start(&mut self, now: Now) -> Effects<Self::Response, Self::Order>;
 
     fn handle(
@@ -81,8 +81,8 @@ pub trait Core {
     /// Nobody waits for this answer any more.
     fn cancel(&mut self, token: Token);
 
-    /// Whether the answer must show everything that any coordinator has answered before the request came. Otherwise an answer that is
-    /// older by less than a lease will do. Asked for calls that turn out to need no record.
+    /// Whether the answer must reflect everything that any coordinator answered before the request arrived. If not, the answer may be stale
+    /// by less than a lease. The runtime asks this only for calls that write no record.
     fn must_be_current(request: &Self::Request) -> bool;
 
     /// Whether the call is cheap enough to be decided on the caller's thread.

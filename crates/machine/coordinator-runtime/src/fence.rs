@@ -11,7 +11,7 @@
 //!           8 bytes  chain of appends that it begins
 //! ```
 //!
-//! All numbers are big-endian. Nothing is decided by what the record says: that it was appended is what counts.
+//! All numbers are big-endian. The contents decide nothing: it only matters that the record was appended.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use thalweg_record::{BatchBuilder, BatchError};

@@ -1,4 +1,4 @@
-//! Hosts a deterministic core on one partition of an internal topic, whose only writer it is.
+//! Hosts a deterministic core on one partition of an internal topic. The core is that partition's only writer.
 //!
 //! A coordinator is not the leader of its partition's log: it reaches it over the network, and another coordinator may believe that the
 //! partition is its own. What makes it the single writer is the log itself. Every append names the leader epoch, the end of the log it
@@ -14,23 +14,23 @@
 //!     └── an append failed: throw the core away ◄── serve: decide ─► append ─► park the answer ─► committed ─► answer
 //! ```
 //!
-//! A fence that is committed proves that the replay was complete, and that no append of anybody else, sent earlier and still on its
-//! way, can ever land: it would have to name the end before the fence, or a chain that the fence has ended. Appends are then pipelined,
-//! each on the end that the one before it will make. If one is refused or its outcome is not known, everything decided after the last
-//! committed record is void: the core is dropped, nothing is undone, and the partition is reloaded. Where the log knows a later
-//! coordinator, it is over for this one: only the metadata can give it the partition again, in a new epoch.
+//! A committed fence proves that the replay was complete, and that no other writer's delayed append can still land: it would have to name
+//! the log end before the fence, or a chain that the fence has ended. Appends are then pipelined, each expecting the log end that the
+//! previous one will produce. If an append is refused or its outcome is unknown, every decision after the last committed record is void:
+//! the core is dropped, nothing is undone, and the partition is reloaded. If the log knows a later coordinator, this one stops. Only the
+//! metadata can give it the partition again, in a new epoch.
 //!
-//! An answer leaves when everything decided before it is committed. One that must be current needs more: proof that nobody else has
-//! served since the question came. That is any append sent later, or a check at the leader, which all waiting questions share. For
-//! answers that may be a moment old (heartbeats), the coordinator's own lease is enough.
+//! An answer is sent once all earlier decisions are committed. An answer that must be current also needs proof that no other coordinator
+//! has served since the request arrived: any append sent later, or a check at the leader, which all waiting requests share. For answers
+//! that may be slightly stale (heartbeats), the coordinator's own lease is enough.
 //!
 //! An order is work outside the partition. Like an answer it waits until everything decided before it is committed; then an [`OrderPort`]
 //! carries it out, and the core receives the result as an event. When the core is dropped, its waiting orders never start, its running ones
 //! are cancelled, and no result reaches the next core.
 //!
-//! [`machine`](Machine) is all of this without a clock, a task or a socket; [`Shell`] drives one in a task, and on the threads of
-//! those who ask what is decided in a moment; [`LogPort`] is the way to the
-//! log. What is decided is the [`Core`]'s; nothing here knows what groups or transactions are.
+//! [`machine`](Machine) implements all of this without a clock, a task or a socket. [`Shell`] drives it in a task, or on the caller's
+//! thread for light calls. [`LogPort`] gives access to the log. The [`Core`] makes the decisions: this crate knows nothing about groups or
+//! transactions.
 
 mod core;
 mod fence;

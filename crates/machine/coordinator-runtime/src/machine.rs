@@ -1,7 +1,7 @@
 //! One partition as a machine: inputs come in, actions are taken out; no clock, no task, no socket.
 //!
-//! Every question to the log carries a ticket. An answer whose ticket is not waited for (late, repeated, of a load given up) changes
-//! nothing.
+//! Every request to the log carries a ticket. A response whose ticket is not awaited (late, repeated, or from an abandoned load) is
+//! ignored.
 
 mod batches;
 mod loading;
@@ -32,7 +32,7 @@ pub struct Ticket(pub u64);
 pub struct Limits {
     /// Appends without an answer; what is decided meanwhile shares the next batch.
     pub appends_max: usize,
-    /// Of one batch; below what the topic takes, and no record may be larger.
+    /// The largest batch. It is below the topic's limit, and no record may be larger.
     pub batch_bytes_max: usize,
     /// Records that wait for their turn to be appended; beyond it calls are refused.
     pub waiting_bytes_max: usize,
@@ -53,7 +53,7 @@ impl Default for Limits {
             calls_max: 50_000,
             // One for each call that may wait.
             orders_max: 50_000,
-            // A flush that stalls takes less. A member with the shortest session needs the rest of it to find the next coordinator.
+            // A stalled flush takes less than this. A member with the shortest session needs the rest of it to find the next coordinator.
             silence_ms_max: 1_500,
         }
     }
@@ -69,7 +69,7 @@ pub enum Action<R, O = Infallible> {
         ticket: Ticket,
         from: Offset,
     },
-    /// In the order they are taken out. An empty batch is a check.
+    /// Appends must be sent in the order in which they are taken out. An empty batch is a check.
     Append {
         ticket: Ticket,
         condition: Condition,
@@ -98,7 +98,7 @@ pub enum Report {
     },
     /// A load was held up, or has to begin again.
     LoadFailed(String),
-    /// What was decided after the last committed record is void.
+    /// The core was dropped, and every decision after the last committed record is void.
     Dropped(String),
     /// A later coordinator is known. Nothing more is tried in this epoch.
     Deposed(String),
@@ -109,14 +109,14 @@ pub struct Machine<C: Core, F> {
     limits: Limits,
     node: NodeId,
     epoch: CoordinatorEpoch,
-    /// Random: makes this machine's chains others than everybody's.
+    /// A random base, so that this machine's chains differ from those of all other machines.
     chain_base: u64,
     phase: Phase<C>,
     /// Until when no other coordinator can have been given the partition by a controller that waits for this one's session to end.
     lease_until: Moment,
     tickets: u64,
     pause_ms: u64,
-    /// Calls that the core has taken and nobody has been answered.
+    /// Calls that the core has accepted and not answered yet.
     calls: BTreeSet<Token>,
     actions: VecDeque<Action<C::Response, C::Order>>,
 }
@@ -171,7 +171,7 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
     pub fn handle_call(&mut self, token: Token, request: C::Request, now: Now) {
         let has_lease = now.moment < self.lease_until;
         let refusal = match &self.phase {
-            // Clients wait for what is being loaded. Somebody who may have been replaced has to send them on.
+            // Clients wait for a coordinator that is loading. One that may have been replaced must send them elsewhere instead.
             Phase::Pausing { .. } | Phase::Loading(_) if !has_lease => {
                 Some(Refusal::NotCoordinator)
             }
@@ -304,8 +304,8 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
         }
     }
 
-    /// The partition is another coordinator's now, or this one stops: nothing is decided any more. What is on its way may still land, before
-    /// the other one's fence.
+    /// Stops deciding, because another coordinator has the partition or this one shuts down. Appends in flight may still land before the
+    /// next coordinator's fence.
     pub fn stop(&mut self) {
         self.phase = Phase::Stopped;
         self.refuse_all(Refusal::NotCoordinator);
@@ -354,7 +354,7 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
         }
     }
 
-    /// For an answer that the lease alone does not allow.
+    /// The proof needed for an answer that the lease alone does not allow.
     fn proof(&self, now: Now) -> Proof {
         match now.moment < self.lease_until {
             true => Proof::Check,
@@ -406,11 +406,11 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
         }
     }
 
-    /// The log has not done what a load asked of it. What was read stays true, since it is committed: the load goes on from there.
+    /// Handles a failed log request during a load. The records read so far are committed, so the load continues after them.
     fn hold_up(&mut self, error: PortError, now: Now) {
         match error {
-            // Another writer was there, the leader has changed or cannot be reached. An unknown fence is found, or it is refused for ever once
-            // another one stands where it should have.
+            // Another writer appended, or the leader has changed or is unreachable. A fence with an unknown outcome is either read back
+            // later, or can never land once another fence has taken its offset.
             PortError::Refused(_) | PortError::Unknown(_) => {
                 self.actions.push_back(Action::Report(Report::LoadFailed(error.to_string())));
                 self.go_on_loading(Ok(loading::Next::Pause), now);

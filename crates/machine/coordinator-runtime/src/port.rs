@@ -29,10 +29,9 @@ pub struct Condition {
     pub expected_end: Offset,
     /// No higher one is known to the broker for the partition.
     pub coordinator_epoch: CoordinatorEpoch,
-    /// What was appended last belongs to this chain: offsets are only counts, and an append that was delayed may find its end right by
-    /// chance.
+    /// The last append must belong to this chain. The offset alone is not enough: a delayed append may match the log end by chance.
     pub chain: u64,
-    /// The append follows upon anything, and begins the chain.
+    /// The append starts the chain, so it may follow an append of any chain.
     pub opens_chain: bool,
 }
 
@@ -62,7 +61,7 @@ pub trait LogPort: Send + Sync + 'static {
     ) -> impl Future<Output = Result<Vec<Bytes>, PortError>> + Send + 'static;
 
     /// Appends one batch on a condition, or checks the condition if it is empty, and waits until everything below the resulting end is
-    /// committed. Is on its way, behind those called before, when the call returns; the future is for the answer.
+    /// committed. When the call returns, the append is already queued behind earlier ones; the future only delivers the response.
     fn append(
         &self,
         condition: Condition,

@@ -27,7 +27,7 @@ use crate::core::{Core, Now, Refusal, Token};
 use crate::machine::{Action, Limits, Machine, Report, Ticket};
 use crate::port::{Condition, LogEnds, LogPort, OrderPort, PortError};
 
-/// Inputs taken in before what they led to is sent: what they decide shares batches.
+/// How many inputs are processed before their records are sent, so that the records share batches.
 const INPUTS_AT_ONCE: usize = 256;
 
 /// How often a light call looks whether the driver is free, and how long it pauses in between: some ten microseconds together.
@@ -73,10 +73,10 @@ pub enum Standing {
     Broken,
 }
 
-/// What has happened since the process began, to be looked at from anywhere.
+/// Counters since the process started. Any thread may read them.
 #[derive(Debug, Default)]
 pub struct Counts {
-    /// Loads begun, times that one was held up or had to begin again, and the time of those that got to their end.
+    /// The loads started, the times that a load was delayed or restarted, and the duration of the completed loads.
     pub loads: AtomicU64,
     pub loads_failed: AtomicU64,
     pub loaded_ms: AtomicU64,
@@ -124,11 +124,11 @@ struct Driver<C: Core> {
     machine: Machine<C, Box<dyn Fn() -> C + Send>>,
     options: ShellOptions,
     callers: HashMap<Token, oneshot::Sender<Answer<C>>>,
-    /// Whose call is being decided on its own thread, and its answer.
+    /// The call that is being decided on its caller's thread, and its answer.
     here: Option<(Token, Option<Answer<C>>)>,
     /// For the task to start, in this order.
     jobs: Vec<Job<C::Order>>,
-    /// For what is due then, the task wakes up by itself.
+    /// The time at which the task will wake up without a notification.
     wakes_for: Moment,
     /// Loads that failed since the last one that did not.
     failures: u32,
@@ -265,7 +265,7 @@ impl<C: Core> Shared<C> {
         self.news.notify_one();
     }
 
-    /// The driver, if it is free within the time of a light call or two: to hand a call over wakes two threads.
+    /// Locks the driver if it becomes free within a light call or two. That is cheaper than a hand-over, which wakes two threads.
     fn driver_soon(&self) -> Option<MutexGuard<'_, Driver<C>>> {
         (0..DRIVER_TRIES).find_map(|_| {
             let driver = self.driver.try_lock();
@@ -276,7 +276,7 @@ impl<C: Core> Shared<C> {
         })
     }
 
-    /// Decides a light call at once, unless others wait or somebody is busy with more than a light one.
+    /// Decides a light call at once, unless other inputs are queued or the driver is busy with heavier work.
     fn decide_here(&self, token: Token, request: C::Request) -> Here<C> {
         if !C::is_light(&request) {
             return Here::NotDecided(request);
@@ -325,7 +325,7 @@ impl<C: Core> Shared<C> {
         for input in some {
             driver.take(input);
         }
-        // Not only after a pause: a busy partition has none.
+        // Check deadlines in every round, because a busy partition never pauses.
         if driver.next_due() <= driver.now().moment {
             driver.take_deadline();
         }
@@ -337,7 +337,7 @@ impl<C: Core> Shared<C> {
         Some((std::mem::take(&mut driver.jobs), Duration::from_millis(pause_ms)))
     }
 
-    /// Nothing more is taken in. Those who wait for an answer see that nobody will give it.
+    /// Stops accepting inputs and drops the queued ones, so that their callers stop waiting.
     fn close(&self) {
         {
             let mut inputs = self.inputs.lock();
@@ -347,12 +347,12 @@ impl<C: Core> Shared<C> {
         self.news.notify_one();
     }
 
-    /// The same when nobody is there who could answer those whose calls were taken in.
+    /// Closes the shell and also drops the accepted calls, because no task is left to answer them.
     fn abandon(&self) {
         self.close();
         self.driver.lock().callers.clear();
         let standing = if std::thread::panicking() { Standing::Broken } else { Standing::Stopped };
-        // The task ends in order after a panic on another thread.
+        // After a panic on another thread the task ends normally, which must not overwrite `Broken`.
         self.standing.fetch_max(standing as u8, Ordering::Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! Taking a partition over: what is committed is replayed, until a fence proves that this was all.
+//! Takes a partition over: replays the committed records until a committed fence proves that there were no more.
 
 use bytes::Bytes;
 use thalweg_invariants::{Mutant, mutant};
@@ -11,7 +11,7 @@ use crate::core::{Core, Now, Refusal};
 use crate::fence::{Fence, is_fence};
 use crate::port::{Condition, LogEnds};
 
-/// Between two looks at a log whose end is not committed yet.
+/// The pause before checking again on a log whose end is not committed yet.
 const LOOK_AGAIN_MS_MIN: u64 = 5;
 const LOOK_AGAIN_MS_MAX: u64 = 500;
 
@@ -81,7 +81,7 @@ impl<C: Core> Loading<C> {
         Ok(self.after_progress(next, ends))
     }
 
-    /// Whether a leader has begun below what was committed before it: an unclean election, after which other records may stand there.
+    /// Whether the leader's epoch starts below records that were committed earlier. An unclean leader election may have replaced them.
     fn has_lost(&self, ends: &LogEnds) -> bool {
         self.ends.is_some_and(|before| {
             before.leader_epoch < ends.leader_epoch
@@ -96,7 +96,7 @@ impl<C: Core> Loading<C> {
         }
         let next = self.next.unwrap_or(before);
         if next == before {
-            // What was committed a moment ago is not there to be read: a new leader may know less, for a while.
+            // Records that were just committed cannot be read: a new leader's high watermark may lag for a while.
             return Ok(Next::Pause);
         }
         self.pauses = 0;
@@ -139,7 +139,7 @@ impl<C: Core> Loading<C> {
         let records = records(batch, &DecompressLimits::default()).map_err(|e| e.to_string())?;
         for record in &records {
             let record = record.map_err(|error| error.to_string())?;
-            // A record without a key is none of ours: nothing writes such a one to an internal topic.
+            // Skip records without a key: no coordinator writes them to an internal topic.
             let Some(key) = record.key.filter(|key| record.offset >= next && !is_fence(key)) else {
                 continue;
             };

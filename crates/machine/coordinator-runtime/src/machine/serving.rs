@@ -22,7 +22,7 @@ pub(super) struct Serving<C: Core> {
     pub(super) core: C,
     pub(super) orders: Orders<C::Order>,
     leader_epoch: LeaderEpoch,
-    /// As it was taken over. Said again, it proves that it still is.
+    /// The fence that took the partition over. Appending it again proves that this coordinator still owns the partition.
     fence: Fence,
     ends: Ends,
     waiting: Batches,
@@ -44,12 +44,12 @@ pub(super) enum Proof {
     Nothing,
     /// The log still ends where it should.
     Check,
-    /// The log takes one more record. Who has lost the controllers may find a leader that has lost them too, and vouches for no end while that
-    /// lasts; what the followers accept is true nevertheless.
+    /// The log accepts one more record. A coordinator that has lost the controllers may find that the leader has lost them too. Such a
+    /// leader confirms no log end, but an append that the followers accept is still proof.
     Append,
 }
 
-/// How far the log is this coordinator's; each at or after the one before it.
+/// Positions in the log of this coordinator. Each is at or after the previous one.
 #[derive(Debug, Clone, Copy)]
 struct Ends {
     committed: Offset,
@@ -112,7 +112,7 @@ impl<C: Core> Serving<C> {
         limits: &Limits,
     ) -> Result<Vec<(Token, C::Response)>, Failure> {
         let Effects { mut records, answers, orders } = effects;
-        // Whatever is not sent yet proves it as well.
+        // A record that has not been sent yet serves as proof too.
         let has_unsent = !self.waiting.is_empty() || !records.is_empty();
         if proof == Proof::Append && !answers.is_empty() && !has_unsent {
             records.push(self.fence.record());
@@ -128,7 +128,7 @@ impl<C: Core> Serving<C> {
             if proof == Proof::Check && self.waiting.is_empty() {
                 self.questions.push_back((token, response));
             } else if self.ends.committed < self.ends.decided {
-                // Where proof is needed, some of what is waited for is yet to be sent.
+                // If proof is needed, some of the awaited records have not been sent yet, so their append provides it.
                 self.parked.push_back(Parked { end: self.ends.decided, token, response });
             } else {
                 free.push((token, response));
@@ -140,8 +140,8 @@ impl<C: Core> Serving<C> {
         Ok(free)
     }
 
-    /// When to wait no longer for a log that does not answer. While the lease holds, nobody else can have been given the partition, and
-    /// whoever asks has nowhere better to go.
+    /// When to give up on a log that does not answer. While the lease holds, no other coordinator can have been given the partition, so
+    /// callers have nowhere better to go.
     pub(super) fn gives_up_at(&self, lease_until: Moment, limits: &Limits) -> Option<Moment> {
         let since = self.silent_since?;
         Some(since.saturating_add_ms(limits.silence_ms_max).max(lease_until))
@@ -171,7 +171,7 @@ impl<C: Core> Serving<C> {
             None => self.in_flight.iter().find(|a| a.ticket == ticket).map(|append| append.end),
         };
         let Some(end) = end else { return answers };
-        // One that is accepted follows upon all that were sent before it: these are committed as well, whenever their answers come.
+        // An accepted append follows all earlier ones, so those are committed too, even if their responses have not arrived.
         while self.in_flight.front().is_some_and(|append| append.end <= end) {
             self.in_flight.pop_front();
         }
