@@ -1,4 +1,4 @@
-//! Time as an argument: what the wall says, and how much time has passed.
+//! Injectable clocks: wall-clock time and monotonic time.
 
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! Files as a seam: the few operations a log needs, on the real disk or on a simulated one.
+//! A file system abstraction: the few operations that a log needs, on the real disk or on a simulated one.
 //!
 //! The contract is POSIX's, not what one file system happens to do: written bytes are durable only after a successful
 //! [`File::sync_data`] or [`File::sync_all`] on that file; a created, renamed or removed name only after a successful
@@ -96,8 +96,8 @@ pub trait Fs: Debug + Send + Sync + 'static {
     /// Locks a directory against other processes (and other opens in this one); `WouldBlock` when it is held.
     fn lock_dir(&self, path: &Path) -> io::Result<Box<dyn DirLock>>;
 
-    /// The file system that holds this directory, to sync very many files at once; `None` where that would not wait for the disk or report every failure.
-    /// Failures are told from this call on.
+    /// The file system that holds this directory, to sync very many files at once; `None` where that would not wait for the disk or report
+    /// every failure. It reports the failures that happen after this call.
     fn volume(&self, _path: &Path) -> io::Result<Option<Box<dyn Volume>>> {
         Ok(None)
     }
@@ -105,8 +105,8 @@ pub trait Fs: Debug + Send + Sync + 'static {
 
 /// A whole file system.
 pub trait Volume: Debug + Send + Sync {
-    /// Makes the bytes of every file durable, as [`File::sync_data`] does for one. Names are for [`Fs::sync_dir`], as ever. Waits for what
-    /// other programs have written there, too.
+    /// Makes the bytes of every file durable, as [`File::sync_data`] does for one. Names still need [`Fs::sync_dir`]. Waits for what other
+    /// programs have written there, too.
     fn sync_files(&self) -> io::Result<()>;
 
     /// The same, and the names in every directory.
@@ -125,14 +125,14 @@ pub trait File: Debug + Send + Sync {
     /// Writes all slices back to back at `position`.
     fn write_all_vectored_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
 
-    /// Like [`File::write_all_vectored_at`], but past the page cache where the file system lets us: for large amounts that are
-    /// written once and not read soon. Just as little durable before a sync; readable at once.
+    /// Like [`File::write_all_vectored_at`], but past the page cache where the file system lets us: for large amounts that are written once
+    /// and not read soon. The bytes are readable at once, but durable only after a sync.
     fn write_all_uncached_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         self.write_all_vectored_at(slices, position)
     }
 
     /// Writes whole blocks past the page cache where the file system lets us: `position`, the length of `blocks` and its address are
-    /// multiples of [`BLOCK_BYTES`]. Just as little durable before a sync; readable at once.
+    /// multiples of [`BLOCK_BYTES`]. The bytes are readable at once, but durable only after a sync.
     fn write_blocks_at(&self, blocks: &[u8], position: u64) -> io::Result<()> {
         self.write_all_at(blocks, position)
     }
@@ -152,8 +152,8 @@ pub trait File: Debug + Send + Sync {
         Ok(filled)
     }
 
-    /// Has the disk begin with what was written, and does not wait. Several files are then written side by side, before each is synced. The
-    /// sync reports what fails.
+    /// Starts writeback without waiting for it, so that several files can be written in parallel before each is synced. The sync reports
+    /// any failure.
     fn start_writeback(&self) {}
 
     /// Waits for the writes that have begun. One commit of the file system then covers all files that were waited for. Nothing is durable

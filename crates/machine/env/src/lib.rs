@@ -1,4 +1,4 @@
-//! The seams to the machine: clock, randomness and files, real and simulated, and memory that the kernel may take back.
+//! Abstractions of the machine: clock, randomness and files, real and simulated, and memory that the kernel may take back.
 //!
 //! Everything that touches time, chance or a disk takes one of these traits, so that the same code runs on the real machine and
 //! on a simulated one that loses power at a chosen write. The traits are synchronous: the threads that use them may block.

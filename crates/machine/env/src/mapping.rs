@@ -45,7 +45,7 @@ impl Mapping {
 impl Drop for Mapping {
     fn drop(&mut self) {
         #[expect(unsafe_code, reason = "gives back what `new` took")]
-        // SAFETY: exactly the pages of `new`; whoever borrowed them borrowed this.
+        // SAFETY: these are exactly the pages that `new` mapped, and every borrow of them is a borrow of `self`.
         let _ = unsafe { munmap(self.start.as_ptr().cast(), self.bytes) };
     }
 }

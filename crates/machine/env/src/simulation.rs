@@ -1,8 +1,8 @@
-//! Whether this thread runs a simulation of whole services, and the chance of one.
+//! Tells whether this thread runs a simulation of whole services, and provides the simulation's randomness.
 //!
-//! A simulation runs every host on one thread, in an order that follows from a seed. What would bring in another order is asked here
-//! first: libraries' randomness ([`entropy`]), and threads of our own, whose work is done in the caller's thread instead ([`is_on`]). The
-//! product never begins one; for it both are constants but for a look at a thread-local.
+//! A simulation runs every host on one thread, in an order that follows from a seed. Code that could disturb this order asks here first:
+//! libraries take their randomness from [`entropy`], and our own threads are replaced by work on the caller's thread ([`is_on`]). The
+//! product never starts a simulation, so there the check only costs a read of a thread-local.
 
 use std::cell::RefCell;
 use std::marker::PhantomData;
@@ -34,12 +34,12 @@ impl Drop for Simulation {
     }
 }
 
-/// Whether nothing may happen beside this thread.
+/// Whether this thread runs a simulation, in which no other thread may do any work.
 pub fn is_on() -> bool {
     CHANCE.with_borrow(Option::is_some)
 }
 
-/// Random bits for whoever cannot be given a [`Random`]: of the simulation, or else of the operating system.
+/// Random bits for code that cannot be given a [`Random`]. They come from the simulation, or else from the operating system.
 pub fn entropy() -> u64 {
     let simulated = CHANCE.with_borrow(|chance| chance.as_ref().map(Random::next_u64));
     simulated.unwrap_or_else(|| OsRandom.next_u64())

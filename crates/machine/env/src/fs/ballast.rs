@@ -1,4 +1,4 @@
-//! Disk space that is taken while there is some, to be given up for the few writes that must succeed on a full disk.
+//! Disk space that is reserved in advance, and released for the few writes that must succeed on a full disk.
 //!
 //! A node has to write a little in order to start and to delete anything. The ballast is a folder of files without content. They are many
 //! and small, because other writers take whatever is freed beyond the need, and because btrfs frees nothing of a file that is only shortened.
@@ -32,7 +32,7 @@ impl Ballast {
         Self { fs, folder, piece_count: bytes.div_ceil(Self::PIECE_BYTES) }
     }
 
-    /// Takes the space that is missing, if the disk has plenty. One look at a name while nothing is.
+    /// Reserves the missing ballast if the disk has plenty of space. If none is missing, this costs one file name lookup.
     pub fn replenish(&self) {
         // The next call tries again, and those who write to a broken disk report it.
         let _ = self.try_replenish();

@@ -1,4 +1,4 @@
-//! Memory for direct I/O: blocks that begin where the disk's driver wants them to.
+//! Memory for direct I/O, aligned as the disk's driver requires.
 //!
 //! Large buffers lie in memory of their own, in huge pages where the system has some: a write of a MiB from small pages costs twice as
 //! much, because the kernel looks up and hands to the disk each of 256 pages.

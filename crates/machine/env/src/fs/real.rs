@@ -54,7 +54,7 @@ impl DirLock for RealDirLock {
     }
 }
 
-/// First Linux whose `syncfs` reports what failed to be written; each open file is told once.
+/// The first Linux version whose `syncfs` reports write errors. It reports an error once to each open file.
 const SYNCFS_REPORTS_SINCE: (u32, u32) = (5, 8);
 
 /// File systems whose `syncfs` waits for the disk and reports its failures, by the type in `statfs`: ext2 to ext4, xfs, btrfs. FUSE, overlays

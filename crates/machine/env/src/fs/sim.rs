@@ -50,7 +50,7 @@ struct Disk {
     random: SeededRandom,
     nodes: BTreeMap<u64, Node>,
     next_node: u64,
-    /// Counts the starts of the machine or process: handles and locks of an earlier one are dead.
+    /// Counts the starts of the machine or process. Handles and locks from an earlier start are invalid.
     life: u64,
     operations: u64,
     faults: BTreeMap<u64, Fault>,
@@ -77,7 +77,7 @@ struct FileNode {
     cached: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
-    /// How often a sync failed to save something. Each handle is told once, as by Linux.
+    /// How often a sync has lost data. As on Linux, each handle reports a loss once.
     losses: u64,
 }
 
@@ -95,7 +95,7 @@ struct SimFile {
     node: u64,
     life: u64,
     writable: bool,
-    /// Of the file's losses, those it knows.
+    /// How many of the file's losses this handle already knows about.
     losses_told: AtomicU64,
 }
 
@@ -153,7 +153,7 @@ impl SimFs {
         self.disk.lock().read_faults.insert(read);
     }
 
-    /// Whether an injected power cut has happened and the disk waits for a restart.
+    /// False from an injected power cut until the restart.
     pub fn is_powered(&self) -> bool {
         self.disk.lock().powered
     }
@@ -255,7 +255,7 @@ impl Disk {
     }
 
     fn settle_power_cut(&mut self) {
-        // Whole-disk moods make the extremes (all lost, all kept) as common as the mixtures.
+        // One random mode for the whole disk makes the extremes (all lost, all kept) as common as the mixtures.
         let mood = self.random.below(4);
         let random = &self.random;
         let keep = || match mood {
@@ -440,7 +440,7 @@ impl DirectoryNode {
             self.cached.keys().chain(self.durable.keys()).cloned().collect();
         let mut kept: BTreeMap<OsString, bool> =
             names.into_iter().map(|name| (name, keep())).collect();
-        // Later renames may touch names of earlier ones: what one keeps, all that hang together keep.
+        // A later rename may involve the names of an earlier one. Renames that are linked in this way are kept together.
         for _ in 0..self.renamed.len() {
             for (source, target) in &self.renamed {
                 let both = kept.get(source).or_else(|| kept.get(target)).copied().unwrap_or(false);

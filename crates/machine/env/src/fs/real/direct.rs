@@ -1,7 +1,7 @@
 //! Reading and writing past the page cache.
 //!
-//! Fresh pages of the page cache are the dearest thing on the way of written-once data: on a virtual machine they cost ten times the
-//! copy. Direct I/O needs none, but asks for blocks: position, length and memory must be multiples of 4096. So a write is cut in three:
+//! For data that is written once, fresh page cache pages are the largest cost: on a virtual machine, ten times that of the copy. Direct I/O
+//! needs none, but position, length and memory must be multiples of 4096. So a write is split in three:
 //!
 //! ```text
 //!   position        first boundary                      last boundary      end
