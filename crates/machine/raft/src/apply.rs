@@ -35,7 +35,7 @@ pub(crate) struct Applier<M> {
     progress: Progress,
 }
 
-/// Whose entry was applied last, for those who look at it from outside. At least as new as what the library says it has applied.
+/// The leader of the last applied entry, for other tasks to read. It is at least as new as the library's own applied position.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress(Arc<Mutex<Option<(LeaderId, LogIndex)>>>);
 
@@ -50,7 +50,7 @@ impl Progress {
     }
 }
 
-/// A snapshot in the making. What it will contain is decided when it is asked for, not when it is written.
+/// A snapshot that is being built. Its contents are fixed when it is requested, not when it is written.
 pub(crate) struct SnapshotBuilder {
     contents: Result<PendingEntries, KvError>,
     snapshots: Arc<SnapshotStore>,

@@ -165,7 +165,7 @@ pub(crate) fn entry_from_proto(entry: proto::Entry) -> Result<Entry, CodecError>
 
 // ---- Snapshots ----------------------------------------------------------------------------------------------------------------
 
-/// `epoch` is known to whoever reads or writes the file; zero where a snapshot is only offered.
+/// `epoch` is known only where the file is read or written. It is zero where a snapshot is only offered.
 pub(crate) fn snapshot_header_to_proto(
     meta: &SnapshotMeta,
     epoch: LogIndex,

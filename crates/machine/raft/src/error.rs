@@ -68,7 +68,7 @@ pub enum StartError {
     )]
     IdentityLost { dir: PathBuf },
 
-    /// The quorum knows this node id with another disk: what that disk has promised is not here.
+    /// The quorum knows this node id with another disk, whose votes and entries this disk lacks.
     #[error(
         "node {node_id} is a member of the quorum with disk {known}, but this disk is {found}. \
          Votes are stored on disk, so a node id cannot be reused with another disk. Restore the \
@@ -198,7 +198,7 @@ pub enum PeerError {
     Stopped(String),
 }
 
-/// A member has stopped, because its leader's history is not its own (C8).
+/// A member has stopped because its leader's log contradicts its own (C8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "controller {leader} leads with another history of the metadata than this controller has \

@@ -1,4 +1,4 @@
-//! Whose disk this is: the small file that binds a directory to one voter.
+//! The small file that binds a directory to one voter.
 //!
 //! ```text
 //! quorum.meta         version=1
@@ -7,9 +7,9 @@
 //!                     checksum=<CRC-32C of the lines above, 8 hexadecimal digits>
 //! ```
 //!
-//! A voter's promises are on its disk. So the disk has an identity of its own, which the membership carries and every message between
-//! members names: the same node id on another disk is another voter, and is refused (C2). The file is written once, before the first
-//! vote; it is never made anew beside a log that has held one.
+//! A voter's promises are stored on its disk. So the disk has its own identity, which the membership records and every message between
+//! members carries: the same node id on another disk is another voter, and is refused (C2). The file is written once, before the first
+//! vote, and is never recreated beside a log that has held a vote.
 
 use std::io;
 use std::path::Path;
@@ -45,7 +45,7 @@ pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Option<Identity>, StartError> {
     identity.map(Some).ok_or_else(damaged)
 }
 
-/// Durable on return; cut short, it leaves no identity.
+/// The file is durable on return. An interrupted write leaves no identity.
 pub(crate) fn write(fs: &dyn Fs, dir: &Path, identity: Identity) -> Result<(), StartError> {
     let path = dir.join(FILE);
     replace_whole(fs, &path, identity.to_text().as_bytes()).map_err(StartError::io("write", &path))

@@ -1,8 +1,8 @@
-//! Where the materialised state lives: keys and values that a snapshot and the log behind it can always rebuild.
+//! The store of the materialised state: keys and values that can always be rebuilt from a snapshot and the log after it.
 //!
-//! Nothing here decides what is true. The log, the vote and the snapshot are; a store of this kind only saves a restart from applying
-//! the whole log again. It may therefore lose its latest batches in a crash, as long as it loses them as a suffix: each batch names
-//! the position it brings the state to, and both arrive together or not at all.
+//! The log, the vote and the snapshot are the source of truth; a store of this kind only saves a restart from applying the whole log again.
+//! It may therefore lose its latest batches in a crash, as long as it loses them as a suffix: each batch names the position it brings the
+//! state to, and both arrive together or not at all.
 
 mod guarded;
 mod memory;
@@ -24,7 +24,7 @@ pub(crate) use thread::{KvHandle, KvThread, PendingEntries, start};
 
 use crate::machine::KvChange;
 
-/// An ordered, rebuildable store of keys and values with one mark that says how far it was brought.
+/// An ordered, rebuildable key-value store with a mark that records the log position of its contents.
 ///
 /// Calls may block on a disk: they belong on a thread that may wait, never on a runtime's.
 pub trait MetaKv: Send + Sync + 'static {
@@ -39,7 +39,7 @@ pub trait MetaKv: Send + Sync + 'static {
     /// Every key and value, in order of key. Not a snapshot in time: the caller keeps writers away.
     fn scan(&self) -> Result<Vec<(Bytes, Bytes)>, KvError>;
 
-    /// Drops everything and takes this instead. Cut short, it leaves no mark.
+    /// Replaces all contents. If it is interrupted, the store has no mark.
     fn replace_all(&self, entries: &[(Bytes, Bytes)], mark: &Bytes) -> Result<(), KvError>;
 
     /// Returns when everything written before is on disk.
@@ -79,7 +79,7 @@ pub(crate) fn open(kind: KvKind, dir: &std::path::Path) -> Result<Box<dyn MetaKv
     })
 }
 
-/// Moves damaged state out of the way, for a person to look at; an earlier one makes room.
+/// Moves damaged state aside for an operator to inspect, replacing any state that was moved aside earlier.
 pub(crate) fn set_aside(kind: KvKind, dir: &std::path::Path) -> Result<(), KvError> {
     if kind == KvKind::Memory {
         return Ok(());

@@ -1,8 +1,8 @@
 //! The Raft log and vote: our own checksummed, flushed files under the consensus library.
 //!
-//! Safety rests on three promises (C1): a vote is on disk before it is spoken, an entry is on disk before it
-//! counts, and nothing overtakes. One thread writes everything in order ([`flusher`]); the files tell a torn tail from damage
-//! ([`files`]); a purge is on disk before a file is deleted. Entries are also kept in memory, where all reads come from ([`contents`]).
+//! Safety rests on three promises (C1): a vote is on disk before it is sent, an entry is on disk before it counts, and writes are never
+//! reordered. One thread writes everything in order ([`flusher`]); the files tell a torn tail from damage ([`files`]); a purge is on disk
+//! before a file is deleted. Entries are also kept in memory, where all reads come from ([`contents`]).
 
 mod contents;
 mod files;

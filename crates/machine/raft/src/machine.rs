@@ -1,8 +1,8 @@
-//! What the quorum agrees on, seen from the state that the agreement is about.
+//! The interface of the state machine that the quorum replicates.
 //!
-//! The quorum orders and stores *facts*: opaque bytes that say what has happened. Whoever owns their meaning implements
-//! [`StateMachine`]; applying is deterministic and cannot fail, because every voter must come to the same state. What it keeps is
-//! mirrored as keys and values, from which a restart and a snapshot rebuild it.
+//! The quorum orders and stores *facts*: opaque bytes that say what has happened. The crate that defines them implements [`StateMachine`];
+//! applying is deterministic and cannot fail, because every voter must come to the same state. Its state is mirrored as keys and values,
+//! from which a restart and a snapshot rebuild it.
 
 use bytes::Bytes;
 use thalweg_types::LogIndex;

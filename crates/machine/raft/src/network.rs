@@ -1,4 +1,4 @@
-//! What one member of the quorum says to another: the library's calls, turned into our messages and handed to a transport.
+//! Calls between members of the quorum: converts the library's calls to our messages and hands them to a transport.
 //!
 //! Every message names the sender and the receiver it means, each with its disk, because a node id on an empty disk is not the voter
 //! it claims to be. Pre-vote and leader transfer are passed through: the library's defaults would quietly switch them off. A call
@@ -29,8 +29,8 @@ use crate::types::{Entry, Peer, Snapshot, TypeConfig, Vote, facts_bytes};
 /// Facts in one message to a follower, unless one entry alone has more.
 const ENTRIES_BYTES_MAX: usize = 1024 * 1024;
 
-/// What a link carries at least. A message that is given up is sent again from its beginning, and nothing behind its entries is committed
-/// meanwhile: the largest ones must get through on a slow link, too.
+/// The lowest bandwidth assumed for a link. A message that times out is sent again from its beginning, and no later entry commits
+/// meanwhile, so even the largest messages must get through on a slow link.
 const LINK_BYTES_PER_MS_MIN: u64 = 1024;
 
 /// A member, as another one knows it.
@@ -159,7 +159,7 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Connection<T> {
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut request = request;
         let rest_count = cut_to_size(&mut request.entries);
-        // The library's own is a heartbeat's.
+        // The library's own deadline is only long enough for a heartbeat.
         let deadline = option.soft_ttl() + transfer_time(&request.entries);
         let last = request.entries.last().map(|entry| entry.log_id);
         let request = convert::append_entries_request(self.envelope(), request);

@@ -1,8 +1,8 @@
-//! One member of the controller quorum: what its owner sees of it.
+//! The public interface of one member of the controller quorum.
 //!
-//! Start finds the vote, the log, the snapshot and the stored state, checks that they belong together, and campaigns. Nothing is served
-//! from what was found: only when a leader of this life has applied an entry of its own term is it known what was committed before (C3),
-//! and only then does [`Leadership`] say so.
+//! A start loads the vote, the log, the snapshot and the stored state, checks that they belong together, and campaigns. Nothing is served
+//! yet: which entries were committed is known only once a leader elected since the start has applied an entry of its own term (C3). Only
+//! then does [`Leadership`] report a leader.
 
 mod change;
 mod contradiction;
@@ -92,9 +92,9 @@ pub struct QuorumOptions {
     pub snapshot_after_entries: u64,
     /// Entries kept behind a snapshot, so that a member slightly behind need not load it.
     pub entries_kept: u64,
-    /// Facts in all entries together at which a snapshot is taken and entries go, however few they are.
+    /// The total size of the entries at which a snapshot is taken and entries are purged, however few they are.
     pub log_bytes_max: usize,
-    /// How often a leader lets itself be heard.
+    /// How often a leader sends a heartbeat.
     pub heartbeat_interval: Duration,
     /// A leader that is not heard of for this long, or up to twice as long, is replaced.
     pub election_timeout: Duration,
@@ -152,14 +152,14 @@ pub enum Leadership {
 pub struct Quorum {
     node_id: NodeId,
     own: Member,
-    /// Proposals go through a closure, so that the type of the state machine does not spread to whoever holds a quorum.
+    /// A trait object, so that the owner of a quorum need not be generic over the state machine.
     engine: Box<dyn Engine>,
     metrics: Metrics,
     progress: Progress,
     snapshots: Arc<SnapshotStore>,
     /// One snapshot is received at a time.
     receiving: Arc<Semaphore>,
-    /// And one change of the membership is made.
+    /// Only one membership change runs at a time.
     changing: Semaphore,
     /// Senders that were refused, and logged once.
     refused: parking_lot::Mutex<BTreeSet<(u64, DirId)>>,
@@ -200,8 +200,8 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Starts a member and returns at once: it answers other members from now on, takes part in what its disk knows it to be a member
-    /// of, and otherwise waits to be made one ([`Quorum::form`]).
+    /// Starts a member and returns at once. From now on it answers other members. It joins the quorum that its disk belongs to, or else
+    /// waits to be made a member ([`Quorum::form`]).
     pub async fn open<M: StateMachine, T: Transport>(
         options: QuorumOptions,
         machine: M,
@@ -250,7 +250,7 @@ impl Quorum {
         Ok(quorum)
     }
 
-    /// Only now may it campaign: what the log says about this member is what its disk says.
+    /// Allows elections, after checking that the membership in the log does not know this member with another disk.
     async fn take_part(&self, dir: &std::path::Path) -> Result<(), StartError> {
         let known =
             self.engine.members().await?.into_iter().find(|it| it.node_id == self.own.node_id);
@@ -309,7 +309,7 @@ impl Quorum {
         self.engine.propose(facts).await
     }
 
-    /// Who leads. A value may be skipped, the latest never.
+    /// Watches who leads. Intermediate values may be skipped, but never the latest.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
     }
@@ -355,7 +355,7 @@ impl Quorum {
         self.engine.unconfirmed_for().is_some_and(|silence| silence < timeout)
     }
 
-    /// Whether the leader was heard of lately, by one who follows it. While nobody is elected in its place, the last one counts as leader.
+    /// Whether this follower has heard from its leader recently. The last leader counts as the leader until another is elected.
     pub fn hears_leader(&self) -> bool {
         let silence_max = self.election_timeout * LEADER_SILENCE_MAX;
         self.heard.lock().is_some_and(|heard| heard.elapsed() < silence_max)
@@ -395,7 +395,7 @@ fn config(options: &QuorumOptions) -> Result<Arc<Config>, StartError> {
         election_timeout_max: milliseconds(options.election_timeout * 2),
         install_snapshot_timeout: INSTALL_SNAPSHOT_TIMEOUT_MS,
         max_payload_entries: ENTRIES_SENT_MAX,
-        // Until it is known that the disk is the one the log speaks of.
+        // Elections stay off until the disk is known to be the one that the log's membership names.
         enable_elect: false,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_after_entries),
         max_in_snapshot_log_to_keep: options.entries_kept,

@@ -1,4 +1,4 @@
-//! The runtime of the consensus library: tokio, with chance that a simulation can follow from its seed.
+//! The runtime of the consensus library: tokio, with randomness that a simulation can derive from its seed.
 //!
 //! The library draws election timeouts and the phase of its clock from the runtime. Here every draw has a generator of its own, seeded
 //! by [`entropy`](thalweg_env::simulation::entropy): a handful in the life of a leader.

@@ -55,7 +55,7 @@ pub struct SnapshotFile {
 #[derive(Debug)]
 pub(crate) struct Incoming(SnapshotFile);
 
-/// The temporary name of a received snapshot: removed by whoever lets go of it last, which may be long after the sender has gone.
+/// The temporary name of a received snapshot. The last owner removes it on drop, which may be long after the sender has gone.
 #[derive(Debug)]
 struct Received {
     fs: Arc<dyn Fs>,
@@ -112,7 +112,7 @@ impl SnapshotStore {
                 }
             }
         }
-        // One whole snapshot and nothing else is how the last life left it: durably. A start is to be quick.
+        // If there is only one whole snapshot, the last process left the directory durable. Skipping the sync keeps the start quick.
         if found_count > 1 || store.current().is_none() && found_count > 0 {
             store.sync()?;
         }
@@ -182,7 +182,7 @@ impl SnapshotStore {
         let mut current = self.current.lock();
         if let Some((newest, file)) = current.as_ref() {
             if newest.last > applied.last {
-                // Built before a newer one was installed: it serves whoever asked for it, and nobody else.
+                // A newer snapshot was installed meanwhile. This one goes to its requester, but does not become the current one.
                 return Ok(snapshot);
             }
             if file.path == snapshot.path && newest == applied {
@@ -300,7 +300,7 @@ impl SnapshotFile {
         read.and_then(|()| contents.finish()).map_err(|error| self.damaged(error.to_string()))
     }
 
-    /// Whoever offers a snapshot says what it holds; the file has the last word.
+    /// Checks that the file holds what the sender announced when it offered the snapshot.
     pub(crate) fn expect_meta(
         &self,
         expected: &SnapshotMeta,

@@ -1,8 +1,8 @@
-//! The materialised state with a check on it: beside the keys and values stands a digest over all of them.
+//! The materialised state, guarded by a digest over all its keys and values.
 //!
 //! A store may be damaged in ways it does not notice itself: a lost page, a stale one. The digest is a sum over the checksum of every
-//! entry, so that it follows each change without reading the rest, and a restart that reads everything anyway can compare it. What
-//! does not match is damage; the state is then rebuilt from snapshot and log.
+//! entry, so that it follows each change without reading the rest, and a restart that reads everything anyway can compare it. A mismatch
+//! means damage; the state is then rebuilt from snapshot and log.
 
 use bytes::Bytes;
 use crc_fast::CrcAlgorithm;
@@ -15,7 +15,7 @@ use crate::codec;
 use crate::machine::KvChange;
 use crate::types::{LogId, SnapshotMeta, StoredMembership};
 
-/// How far the state was brought, by whom, and by which membership.
+/// The last applied entry, its leader, and the membership at that point.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct AppliedState {
     pub(crate) last: Option<LogId>,

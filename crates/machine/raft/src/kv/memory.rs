@@ -1,4 +1,4 @@
-//! A store that forgets: for simulation, where no real file may be touched, and as the model the durable one is compared with.
+//! An in-memory store: for simulations, which may touch no real file, and as the model that the durable store is compared with.
 
 use std::collections::BTreeMap;
 

@@ -55,7 +55,7 @@ impl SledKv {
     /// In batches, because sled keeps a batch in memory until it is written.
     fn remove_all(&self) -> Result<(), KvError> {
         let mut batch = sled::Batch::default();
-        // The mark first: what is cut short after this has none.
+        // Remove the mark first, so that a store whose clearing is interrupted has none.
         batch.remove(MARK_KEY);
         self.apply(batch)?;
         loop {
@@ -148,7 +148,7 @@ fn prefixed(key: &[u8]) -> Vec<u8> {
     prefixed
 }
 
-/// Runs one sled call; what it reports or panics with about its own files is damage, the rest is the disk's answer.
+/// Runs one sled call. Errors and panics about sled's own files count as damage, and all other errors as I/O errors.
 fn guard<T>(path: &Path, call: impl FnOnce() -> sled::Result<T>) -> Result<T, KvError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),

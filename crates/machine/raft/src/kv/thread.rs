@@ -1,8 +1,8 @@
 //! The thread that owns the materialised state, so that no runtime thread ever waits for its disk.
 //!
-//! Batches are handed over in the order of the log and written in that order; who asks for the entries gets them as they were after
-//! everything handed over before. A failed write is final: the state in memory and on disk have parted, so all that follows is
-//! refused and the quorum stops. A restart then rebuilds.
+//! Batches are handed over in the order of the log and written in that order; a request for the entries sees all batches handed over before
+//! it. A failed write is final: the state in memory and on disk now differ, so later jobs are refused and the quorum stops. A restart then
+//! rebuilds.
 
 use std::io;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(crate) struct KvHandle {
     failure: Arc<Mutex<Option<KvError>>>,
 }
 
-/// The thread itself, for whoever must see it end.
+/// The handle with which the owner waits for the thread to end.
 pub(crate) struct KvThread {
     jobs: mpsc::Sender<Job>,
     ends: Ends,

@@ -1,8 +1,8 @@
-//! What the log says, in memory: the vote, how far it was purged, and every entry behind that.
+//! The log in memory: the vote, the purged position, and every entry after that position.
 //!
-//! Recovery replays the frames of the files into this, live operation goes through the same methods, so both come to the same log.
-//! Entries stay in memory because every reader wants the latest ones. A snapshot every few thousand entries bounds their number; what
-//! must go when few of them are already too large is said here ([`Relief`]).
+//! Recovery replays the files' frames through the same methods that live operation uses, so both arrive at the same log. Entries stay in
+//! memory because every reader wants the latest ones. A snapshot every few thousand entries bounds their number. If a few entries are
+//! already too large, [`Relief`] says what to do.
 
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};

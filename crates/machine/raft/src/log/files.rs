@@ -1,4 +1,4 @@
-//! The files of the log: which there are, what they say together, and the one that is written.
+//! The files of the log: listing and replaying them, and writing to the last one.
 //!
 //! ```text
 //! 00000000000000000000.log   header | frame | frame | ...          named by the stream position of their first byte
@@ -118,7 +118,7 @@ impl Files {
         match Self::create(fs, &self.dir, segments, self.position, summary) {
             Ok(next) => *self = next,
             Err(error) if is_out_of_space(&error) => {
-                // A file that stays would say that this one ends here.
+                // A leftover file would tell recovery that the current file ends here.
                 remove_file_if_there(self.fs.as_ref(), &path_of(&self.dir, self.position))?;
                 self.fs.sync_dir(&self.dir)?;
             }
@@ -127,8 +127,8 @@ impl Files {
         Ok(())
     }
 
-    /// Writes the records behind each other and flushes them. After an error nobody knows what is durable: write no more. But for one that
-    /// says that there was no space: then nothing counts of it, and the same may be written again.
+    /// Writes the records in order and flushes them. After an error it is unknown what is durable, so nothing more may be written. The
+    /// exception is a full disk: then none of the records count, and they may be written again.
     pub(super) fn write<'a>(
         &mut self,
         records: impl Iterator<Item = &'a Record>,
@@ -297,7 +297,7 @@ impl Recovery<'_> {
     }
 }
 
-/// A failed flush is never a matter of space alone, whatever it says.
+/// Keeps a failed flush from being taken for a full disk, after which the write would be retried.
 fn failed_sync(error: std::io::Error) -> std::io::Error {
     if is_out_of_space(&error) { std::io::Error::other(format!("flush: {error}")) } else { error }
 }

@@ -83,7 +83,7 @@ impl LogCounters {
 
 /// Where jobs are handed over. Clones share it.
 ///
-/// It has no bound of its own: whoever hands over an entry waits for it, and their number is bounded.
+/// The queue is unbounded, because each caller waits for its entry and the number of callers is bounded.
 #[derive(Clone)]
 pub(super) enum Jobs {
     Thread(Sender<Order>),
@@ -91,13 +91,13 @@ pub(super) enum Jobs {
     Inline(Arc<Mutex<Option<Inline>>>),
 }
 
-/// A log that is written in the thread of whoever hands over: in a simulation, where no other may run. It is sealed at its end only.
+/// A log that is written on the caller's thread, for simulations, where no other thread may run. It is sealed only when it is closed.
 pub(crate) struct Inline {
     flusher: Flusher,
     _guard: Box<dyn DirLock>,
 }
 
-/// What writes, for whoever must see it end.
+/// The handle with which the owner waits for the writer to end.
 pub(crate) enum LogWriter {
     Thread {
         messages: Sender<Order>,

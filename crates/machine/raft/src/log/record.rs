@@ -1,4 +1,4 @@
-//! One thing the log remembers, and its frame: entries, votes, and what was cut off at either end.
+//! The records of the log and their frames: entries, votes, truncations and purges.
 //!
 //! A record becomes the payload of one [`storage::frame`](thalweg_storage::frame); the frame's kind says which message it is.
 
@@ -50,7 +50,7 @@ pub(crate) enum Found {
     Seal,
 }
 
-/// All that a file must tell about the files before it.
+/// The state that a file's header must repeat from the files before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Summary {
     pub(crate) vote: Option<Vote>,

@@ -1,8 +1,7 @@
-//! The calls between members, between the library's types and our messages, in both directions: what a connection sends, a member
-//! reads.
+//! Converts the calls between members from the library's types to our messages, and back.
 //!
-//! The library trusts a request to come from one like it: entries without gaps, of leaders that do not go back, under the vote of a
-//! leader. What is read here is checked for that first.
+//! The library assumes that requests are well formed: entries have no gaps, their leader ids never decrease, and the vote is a leader's.
+//! Incoming requests are checked for that first.
 
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
@@ -107,7 +106,7 @@ pub(super) fn append_entries_request(
         previous: optional_log_id_to_proto(request.prev_log_id.as_ref()),
         entries: request.entries.iter().map(entry_to_proto).collect(),
         leader_committed: optional_log_id_to_proto(request.leader_commit.as_ref()),
-        // The rest is the owner's, whose transport adds it.
+        // The owner's transport fills in the other fields.
         ..Default::default()
     }
 }

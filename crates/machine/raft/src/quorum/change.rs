@@ -1,4 +1,4 @@
-//! Who votes: looking at it, adding and removing a voter, handing over the lead.
+//! Describes the membership, adds and removes voters, and transfers leadership.
 //!
 //! A new member first follows as a learner, and votes only when it has nearly everything; so an empty disk never counts for a majority.
 //! One change at a time, and none that would leave the quorum without a majority of voters that answer.
@@ -196,7 +196,7 @@ impl Quorum {
         }
     }
 
-    /// If this member leads, records the certificates of the members that are known by none: those that began without TLS.
+    /// If this member leads, records the certificates of the members that joined without TLS and so have none recorded.
     pub async fn learn_fingerprints(&self) -> Result<(), ChangeError> {
         if !matches!(*self.leadership.borrow(), Leadership::Leading { .. }) {
             return Ok(());
@@ -216,7 +216,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Tells the quorum where this leader is reached and by which certificate, if it knows otherwise.
+    /// Updates this leader's endpoint and certificate in the membership, if they have changed.
     pub async fn announce_endpoint(&self) -> Result<(), ChangeError> {
         let own = &self.own;
         let known = self.describe().members.into_iter().map(|known| known.member);
@@ -297,7 +297,7 @@ fn with_new_fingerprint(known: &Member, answer: &Answer) -> Option<Member> {
     (member != *known && member == answer.member).then_some(member)
 }
 
-/// Whether whoever answered may become a voter.
+/// Checks that the node that answered may become a voter.
 fn check_new_voter(state: &QuorumState, node_id: u64, answer: &Answer) -> Result<(), ChangeError> {
     let (endpoint, found) = (&answer.endpoint, &answer.member);
     if found.node_id != node_id {

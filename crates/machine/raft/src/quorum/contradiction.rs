@@ -1,7 +1,8 @@
 //! C8: a member stops when its leader contradicts what it has applied.
 //!
 //! Raft rules that out unless disks go back in time. Voters that were restored from older copies can elect each other without the one that
-//! survived. The library would cut that one's log or skip what it takes for known, and go on with a state that no other voter has.
+//! survived. The library would cut the survivor's log or skip entries that it seems to have, and go on with a state that no other voter
+//! has.
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;
@@ -35,7 +36,7 @@ impl Quorum {
         PeerError::Stopped(contradicted.to_string())
     }
 
-    /// What any leader has committed must agree with what is applied here, and so must the whole log of one that is not deposed.
+    /// Any leader's commit position must agree with the entries applied here. So must all entries of a leader that is not deposed.
     pub(super) fn is_contradicted_by(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (applied, vote) = {
             let metrics = self.metrics.borrow_watched();

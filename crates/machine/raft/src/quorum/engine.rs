@@ -1,4 +1,4 @@
-//! The library's handle, whatever the state machine's and the transport's types: everything a quorum asks of it.
+//! The calls that a quorum makes to the consensus library, with the types of the state machine and the transport erased.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

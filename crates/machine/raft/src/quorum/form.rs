@@ -97,7 +97,7 @@ impl Quorum {
         }
     }
 
-    /// All first voters with their disks, if it is for this member to make the quorum, now.
+    /// All initial voters with their disks, if this member is to create the quorum now.
     fn voters_to_begin_with(&self, first: &[Voter], answers: &[Answer]) -> Option<Vec<Member>> {
         let lowest = first.iter().map(|voter| voter.node_id).min()?;
         if lowest != self.own.node_id {

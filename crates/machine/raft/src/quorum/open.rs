@@ -80,8 +80,8 @@ pub(crate) fn open<M: StateMachine>(
     })
 }
 
-/// Durably. A directory that is there may have been made by a life that ended before its name was flushed: as long as the log is empty,
-/// nothing has been promised and the names are flushed (again).
+/// Creates the directories durably. An earlier process may have created one and died before its name was flushed. So the names are flushed
+/// again as long as the log is empty, when nothing has been promised yet.
 fn create_dirs(options: &QuorumOptions, log: &Path, snapshots: &Path) -> Result<(), StartError> {
     let fs = options.fs.as_ref();
     create_dir_all(fs, &options.dir).map_err(StartError::io("create", &options.dir))?;
@@ -168,7 +168,7 @@ fn give_identity(options: &QuorumOptions) -> Result<DirId, StartError> {
     Ok(identity.dir_id)
 }
 
-/// Refuses what cannot come from this member's own life.
+/// Refuses a combination of log, snapshot and state that this member cannot have produced.
 fn check_consistent(
     dir: &Path,
     log: &LogExtent,

@@ -1,4 +1,4 @@
-//! What other members ask of this one.
+//! Serves the calls of other members.
 //!
 //! Every call is checked before the library sees it (C2): it must be meant for this very member, by node id and disk, and a sender that
 //! the membership knows must come with the disk and, over TLS, the certificate it is known by.
@@ -25,7 +25,7 @@ use crate::network::{Member, convert};
 use crate::snapshot::{Incoming, SnapshotError};
 use crate::types::{Snapshot, SnapshotMeta, Vote};
 
-/// Refused senders that are remembered, so that each is logged once. More than this are no mistake of an operator.
+/// How many refused senders are remembered, so that each is logged once. An operator's mistake would not produce more.
 const REFUSED_MAX: usize = 64;
 
 /// Largest snapshot that is received. Metadata of this size does not fit into memory.
@@ -34,7 +34,7 @@ const SNAPSHOT_BYTES_MAX: u64 = 16 << 30;
 /// Tells the files of one life apart.
 static INCOMING_COUNT: AtomicU64 = AtomicU64::new(0);
 
-/// A snapshot on its way in. Let go of, it leaves nothing behind.
+/// A snapshot that is being received. Dropping it leaves nothing behind.
 pub struct SnapshotReceiver {
     incoming: Option<Incoming>,
     vote: Vote,
@@ -161,7 +161,7 @@ impl Quorum {
         Ok(convert::write_snapshot_response(&response))
     }
 
-    /// The library takes a snapshot that contradicts what is committed here for its own damage, and stops.
+    /// Protects the library, which stops as if it were damaged when a snapshot contradicts the entries committed here.
     fn check_snapshot_position(&self, meta: &SnapshotMeta) -> Result<(), PeerError> {
         let committed = self.metrics.borrow_watched().local_committed;
         match (committed, meta.last_log_id) {
