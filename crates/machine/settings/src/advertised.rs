@@ -1,4 +1,4 @@
-//! The host clients are told to connect to when nobody names one.
+//! The host that is advertised to clients when none is configured.
 
 use std::net::SocketAddr;
 

@@ -54,7 +54,7 @@ pub enum Kind {
     Choices(&'static [&'static str]),
     /// IP address and port to listen on; port 0 lets the system choose.
     Address,
-    /// A host name or IP address that clients are told to connect to.
+    /// A host name or IP address that is advertised to clients.
     Host,
     /// A path of the file system.
     Path,
@@ -176,7 +176,7 @@ impl Key {
         self
     }
 
-    /// Whether `service` does anything with it. What another service reads may be set all the same, so that one file serves them all.
+    /// Whether `service` reads this key. The keys of other services may be set too, so that one file serves all services.
     pub fn is_read_by(&self, service: Service) -> bool {
         let section = self.path.split('.').next().unwrap_or_default();
         match (service, section) {

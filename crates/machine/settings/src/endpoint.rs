@@ -7,7 +7,7 @@ use std::str::FromStr;
 /// A list longer than this is a mistake: quorums have three or five members.
 const ITEMS_MAX: usize = 64;
 
-/// Host and port of a process, as others are told to connect to it. IPv6 addresses stand in brackets.
+/// The advertised host and port of a process. IPv6 addresses are in brackets.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
     pub host: String,

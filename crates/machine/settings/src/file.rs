@@ -23,7 +23,7 @@ pub(crate) fn read(path: &Path) -> Result<HashMap<String, Value>, String> {
     File::from_str(&text, FileFormat::Toml).collect().map_err(|error| error.to_string())
 }
 
-/// A comment in a legacy code page does no harm. A path would become another path.
+/// Accepts a legacy code page only in comments, where it does no harm. In a path, it would change the path.
 fn only_in_comments(first_line: usize, lossy: String) -> Result<String, ReadError> {
     let without_comments = lossy.parse::<toml::Table>().map(|table| table.to_string());
     if without_comments.is_ok_and(|text| !text.contains(REPLACEMENT_CHARACTER)) {

@@ -157,7 +157,7 @@ impl Loaded {
         self.values.get(key).map(|(_, source)| source)
     }
 
-    /// A controller that is none of the voters would wait for ever.
+    /// Refuses a controller that is not among the voters, because it would wait indefinitely.
     fn not_a_voter(&self) -> Option<Problem> {
         let controller = &self.settings.controller;
         let is_voter = controller.voters.iter().any(|voter| voter.node_id == controller.node_id);
@@ -173,7 +173,7 @@ impl Loaded {
         })
     }
 
-    /// What the operator has set, rather than left to its default, of the broker configs that Kafka knows, under their names there.
+    /// The Kafka broker configs that the operator has set explicitly, under Kafka's names.
     pub fn broker_configs(&self) -> Vec<(&'static str, String)> {
         KEYS.iter()
             .filter_map(|key| {
@@ -248,7 +248,7 @@ fn flatten(
         let path = if prefix.is_empty() { name } else { format!("{prefix}.{name}") };
         match value.kind {
             ValueKind::Table(inner) if !inner.is_empty() => flatten(&path, inner, source, into)?,
-            // To TOML, a key in quotes differs from the same key in its section. Chance would choose between the values.
+            // TOML treats a quoted dotted key and the same key in its section as different keys. Either value could win here.
             _ if into.get(&path).is_some_and(|(other, _)| other.kind != value.kind) => {
                 return Err(format!("`{path}` is set twice, once with its dots in quotes"));
             }
@@ -353,7 +353,7 @@ fn fit_defaults(values: &mut BTreeMap<&'static str, (Checked, Source)>, memory_b
     }
 }
 
-/// What a key says that must be set, but not here.
+/// The placeholder value of a key that only other services require.
 fn nothing(key: &Key) -> Checked {
     match key.kind {
         Kind::Integer { .. } => Checked::Integer(0),

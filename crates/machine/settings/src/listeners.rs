@@ -71,7 +71,7 @@ impl Protocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients must log in.
+    /// Whether clients must authenticate with SASL.
     pub fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }

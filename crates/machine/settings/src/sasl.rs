@@ -1,4 +1,4 @@
-//! How clients log in on listeners whose protocol has SASL.
+//! How clients authenticate on listeners whose protocol has SASL.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use crate::error::Problem;
 use crate::listeners::file;
 use crate::sections::list;
 
-/// Logins on all listeners of a process.
+/// The authentication settings of all listeners of a process.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Sasl {

@@ -18,7 +18,7 @@ use crate::listeners::{Listeners, Protocol, Tls, networks};
 use crate::sasl::Sasl;
 use crate::security::Security;
 
-/// Everything that can be configured. What must be set, but for another service than the one that was loaded, is empty or 0.
+/// All settings. A key that only another service requires may be empty or 0.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
@@ -94,7 +94,7 @@ pub struct Internal {
     pub address: SocketAddr,
 }
 
-/// The same where others are told the address.
+/// A gRPC listener for other services, with an advertised address.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AdvertisedInternal {
@@ -362,7 +362,7 @@ impl FromStr for GroupAssignor {
     }
 }
 
-/// Ways from one protocol to the other for groups with members.
+/// The directions in which a group with members may migrate between the two protocols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupMigration {
     Disabled,

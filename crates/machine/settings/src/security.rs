@@ -1,4 +1,4 @@
-//! The `security` section: TLS between nodes, the first user, and listeners that strangers can use.
+//! The `security` section: TLS between nodes, the first user, and listeners that are open to unauthenticated clients.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -46,7 +46,7 @@ pub enum OpenListeners {
     Accept,
 }
 
-/// A listener beyond loopback that lacks TLS, or does not ask who connects.
+/// A listener beyond loopback that lacks TLS or authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenListener {
     pub name: String,

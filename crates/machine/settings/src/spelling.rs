@@ -25,7 +25,7 @@ pub(crate) fn nearest(path: &str) -> Option<&'static str> {
         .map(|key| key.path)
 }
 
-/// The variable that `name` is but for underscores and letter case. Other names are left alone: Kubernetes, for one, sets
+/// The known variable that differs from `name` only in underscores and letter case. Other names are left alone: Kubernetes, for one, sets
 /// `THALWEG_BROKER_PORT` for a service of that name.
 pub(crate) fn variable_meant(name: &str) -> Option<String> {
     let letters =
