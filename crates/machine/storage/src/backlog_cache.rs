@@ -1,4 +1,4 @@
-//! The batches that were written last, in memory that nobody else needs (ADR 43).
+//! Caches the most recently written batches in memory that the kernel may take back (ADR 43).
 //!
 //! The segment writer copies what it has written into *regions*, and offers each full one to the kernel. The oldest region goes when the
 //! cache is at its bound, and the kernel takes any of them when memory is short. A reader that finds its batches gone reads the disk.

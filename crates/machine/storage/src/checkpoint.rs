@@ -1,4 +1,4 @@
-//! The log dir's checkpoint: how far each log's segments hold what the journal holds.
+//! The log dir's checkpoint: for each log, the journal position up to which its segments are complete.
 //!
 //! One file for all logs of the dir, replaced as a whole after every pass of writing behind, and when high watermarks have moved.
 //! Recovery without it scans the last segment of each log and replays all of the journal, and finds the same records. With it, recovery
@@ -27,7 +27,7 @@ const VERSION: u8 = 3;
 const ALL_HERE: i64 = -2;
 
 const KIND: u8 = 1;
-/// A log's own, written where its end is taken back; see `cut.rs`.
+/// The frame kind of a log's `truncation` file; see `cut.rs`.
 const CUT_KIND: u8 = 2;
 const SETTLED_CUT_KIND: u8 = 3;
 
@@ -40,7 +40,7 @@ pub(crate) struct LogCheckpoint {
     pub(crate) log_start: Offset,
     /// May lie beyond `active`, among flushed records that only the journal has.
     pub(crate) high_watermark: Offset,
-    /// The newest the log was told of, even when it wrote nothing.
+    /// The newest leader epoch that the log has seen, even if nothing was written in it.
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) producers: ProducersAt,
     pub(crate) epochs: EpochIndex,
@@ -55,7 +55,7 @@ pub(crate) enum ProducersAt {
     Empty,
     /// Here: they are few. As [`ProducerStates::snapshot`] gave them.
     Checkpoint(Bytes),
-    /// In the `.snapshot` file of the offset `at`, but for those that wrote since: these are few, and here.
+    /// In the `.snapshot` file of the offset `at`, except for the few producers that have written since, which are in `since`.
     Snapshot { at: Offset, since: Bytes },
 }
 

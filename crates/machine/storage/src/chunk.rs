@@ -1,4 +1,4 @@
-//! What a read hands out: batches in memory, or a place in a file.
+//! The results of a read: batches in memory, or a range of a file.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::segment::{Miss, Patience, Segment, check_batch};
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// Reads of this size and more go past the page cache and fill the [`ReadCache`]: who asks for so much reads on and on. Smaller ones are
-/// better served by the kernel, which reads ahead for them.
+/// Reads of this size and more go past the page cache and fill the [`ReadCache`]: a reader that asks for so much will keep reading. Smaller
+/// ones are better served by the kernel, which reads ahead for them.
 const DIRECT_BYTES_MIN: usize = 128 << 10;
 
 /// Read beyond what was asked for: batches between the index entry and the offset wanted.
@@ -44,9 +44,9 @@ pub enum Chunk {
 #[derive(Debug, Clone)]
 pub struct FileRange {
     pub(crate) segment: Arc<Segment>,
-    /// Of the segment when this was made; it holds `from`.
+    /// The segment's size when this range was created. That part of the segment contains `from`.
     pub(crate) written_bytes: u64,
-    /// Which leader wrote what: no checksum covers a batch's own word.
+    /// The log's leader epochs, to check batches against. No checksum covers the epoch in a batch's header.
     pub(crate) epochs: EpochIndex,
     pub(crate) from: Offset,
     /// Where the batch with `from` begins in the file, if an earlier read has shown that.
@@ -133,7 +133,7 @@ impl FileRange {
     /// Reads, waiting for the disk as needed.
     pub fn read(&self) -> Result<FileSlice, ReadError> {
         match self.read_waiting() {
-            // Cut off while it was read: what is there now is another history's.
+            // The segment was truncated during the read, so the bytes there now belong to other batches.
             Err(_) if self.segment.is_cut() => Ok(self.nothing()),
             read => read.inspect_err(|error| self.segment.note_damage(error)),
         }
@@ -266,7 +266,7 @@ impl FileRange {
         let (memory_bytes, readable) = (buffer.len(), (positions.end - start) as usize);
         let bytes = self.cache.buffers.lend(buffer).slice(..read.min(readable));
         let Some((at, first)) = self.find_first(&bytes, skipped as usize) else { return Ok(None) };
-        // The index may have led to a place where no batch begins: whether there is damage is for the slow way to say.
+        // The index may point to a place where no batch begins. The slow path decides whether there is damage.
         let position = start + at as u64;
         let checked = self.check_batches(&bytes[at..], position).ok();
         Ok(checked.filter(|(kept, _)| *kept > 0).map(|(kept, next_offset)| Run {
@@ -299,7 +299,7 @@ impl FileRange {
     fn read_with(&self, patience: Patience) -> Result<FileSlice, Miss> {
         let nothing = self.nothing();
         let Some(first) = self.segment.locate(self.from, patience)? else {
-            // Cut off meanwhile, or lost: then an empty answer would be given for ever.
+            // The bytes were truncated meanwhile, or lost. If they are lost, every read would come back empty unless this fails.
             let end = self.segment.written_bytes();
             if end < self.written_bytes {
                 return Ok(nothing);
@@ -335,8 +335,8 @@ impl FileRange {
         Ok(FileSlice { bytes: bytes.freeze(), next_offset })
     }
 
-    /// Checks the whole batches below the end: how many bytes they are, and the offset after them. Damage behind sound batches ends them;
-    /// who reads on from there is told.
+    /// Checks the whole batches below the end: how many bytes they are, and the offset after them. Damage after sound batches only ends the
+    /// result; the next read, which starts there, gets the error.
     fn check_batches(&self, bytes: &[u8], position: u64) -> Result<(usize, Offset), ReadError> {
         let (mut kept, mut next_offset) = (0, self.from);
         for batch in Batches::new(bytes) {

@@ -1,19 +1,19 @@
-//! Taking back a log's end on disk: what the folder is to hold is written down, durably, before anything of it goes.
+//! Truncates a log on disk. The folder's intended state is written durably before anything is removed.
 //!
-//! What is written down is the log's checkpoint as it will be, in a file of the folder's own, `truncation`, in one frame. From the moment
-//! it is durable the log ends there; until then it ends where it did. It speaks for the log until the dir's checkpoint covers more of the
-//! journal than it does:
+//! That state is the log's future checkpoint, stored as one frame in the folder's `truncation` file. The truncation takes effect at the
+//! moment when the file is durable. The file overrides the dir's checkpoint until that checkpoint covers more of the journal than the file
+//! does:
 //!
 //! ```text
 //!   journal   ... 20 21 22 | truncation to 10 | 10' 11' ...
 //!                          |<- covered position of the file
 //! ```
 //!
-//! Whatever the journal has about this log below its covered position counts no more, or the batches that were cut would come back. What
-//! is in segments beyond its facts is cut again at a start: either it was cut off and is still there, or it came later, and then the
-//! journal has it, which keeps everything until the dir's checkpoint covers it. Once that does, the file says no more than where in the
-//! journal the log's present history begins. If the dir's checkpoint is lost, nobody knows whether it did: the file is *settled*, that is,
-//! replaced by one that says no more than this for good, and what is in segments is taken as it is.
+//! Journal entries of this log below the file's covered position are ignored, or the truncated batches would come back. A start cuts the
+//! segments back to the file's facts again. Bytes beyond them were either truncated and not removed yet, or appended later, and then the
+//! journal keeps them until the dir's checkpoint covers them. From then on, the file only says where in the journal the log's current
+//! history begins. If the dir's checkpoint is lost, it is unknown whether that point was reached. The file is then *settled*: it is
+//! replaced by one that only marks that journal position, and the segments are taken as they are.
 
 use std::cmp::Ordering;
 use std::io;
@@ -55,7 +55,7 @@ pub(crate) fn read(fs: &dyn Fs, folder: &Path) -> io::Result<Found> {
     Ok(cut.map_or(Found::Damaged, |(to, is_settled)| Found::Cut { to: Box::new(to), is_settled }))
 }
 
-/// Decides, durably on return, that the log is what `to` says. A full disk is reported as such only if nothing is decided.
+/// Commits the truncation to `to`, durably on return. A full disk is reported as such only if nothing was committed.
 pub(crate) fn decide(place: Place<'_>, to: &LogCheckpoint) -> io::Result<()> {
     write(place, layout::TRUNCATION, &checkpoint::encode_cut(to, false))
 }
@@ -76,8 +76,8 @@ pub(crate) fn write(place: Place<'_>, name: &str, contents: &[u8]) -> io::Result
     place.fs.sync_dir(place.folder).map_err(failed_sync)
 }
 
-/// Brings the folder to what was decided, durably on return. May be done again, whatever of it was done before. Gives the segment that is
-/// the active one then, if it has a file.
+/// Makes the folder match the committed truncation, durably on return. It is safe to repeat after an interruption. Returns the new active
+/// segment, if it has a file.
 pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Option<Arc<Segment>>> {
     let active_base = to.active.base_offset;
     let names: Vec<String> =
@@ -87,7 +87,7 @@ pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Opti
     for base_offset in bases.iter().rev().filter(|base| **base > active_base) {
         remove_segment(place, *base_offset)?;
     }
-    // A new beginning has no history before it.
+    // A log that restarts empty keeps no earlier segments.
     let is_anew = is_anew(to);
     for base_offset in bases.iter().filter(|base| is_anew && **base < active_base) {
         remove_segment(place, *base_offset)?;
@@ -109,7 +109,7 @@ pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Opti
     let has_file = match bases.contains(&active_base) {
         true => cut_segment(&segment, to).map(|()| true)?,
         false if to.active.is_empty() => begin_segment(place, &segment)?,
-        // For the opening of the folder to judge.
+        // Recovery judges this case when it opens the folder.
         false => false,
     };
     place.fs.sync_dir(place.folder).map_err(failed_sync)?;

@@ -1,10 +1,9 @@
-//! Damage that readers or the scrubber met: which places of which segments cannot be served.
+//! Records the places in segments that readers or the scrubber found damaged, and that cannot be served.
 //!
-//! A batch whose bytes on disk are not what was written there is never given out (D2), and its log is *suspect* from then on: one line in
-//! the server's log per place, not per reader, and a figure for operators. What is whole before and behind the place goes on being
-//! served, and so do appends: what is acknowledged now is whole, durable and readable at its offset, and does not depend on older
-//! batches. Refusing it would add the loss of service to that of a batch. With other replicas this is for the broker to act on: it can
-//! have the range repaired, or resign.
+//! A batch whose bytes on disk differ from those written is never served (D2), and its log is *suspect* from then on. Each place is logged
+//! once, not once per reader, and counted in a metric. Whole batches before and after the place are still served, and appends continue: a
+//! newly acknowledged batch is whole, durable and readable, and does not depend on older batches. Refusing it would add an outage to the
+//! loss of a batch. If there are other replicas, the broker can have the range repaired, or resign.
 //!
 //! A reader knows only where damage begins. The scrubber then reads the segment to find the [`DamagedRange`]s.
 
@@ -17,7 +16,7 @@ use thalweg_types::Offset;
 
 use crate::error::ReadError;
 
-/// Places remembered; a disk that has more is beyond telling them apart.
+/// How many places are remembered. On a disk with more damage, the single places no longer matter.
 const PLACES_MAX: usize = 1024;
 
 /// A place that cannot be read.

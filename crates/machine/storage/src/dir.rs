@@ -70,12 +70,12 @@ pub struct LogDirOptions {
     pub reserve: Reserve,
     /// Size of the [`Ballast`](fs::Ballast) that lets the dir open and delete on a full disk. Default: none.
     pub ballast_bytes: u64,
-    /// Whether the dir flushes, writes behind, compacts and scrubs on its own threads. If not, somebody calls the steps, and is told by the observer when
-    /// there is need: tests, and simulations of whole services, where nothing may happen beside one thread.
+    /// Whether the dir flushes, writes behind, compacts and scrubs on its own threads. If not, the owner calls the step methods when the
+    /// observer asks for them. That is for tests, and for simulations of whole services, which run on a single thread.
     pub threads: bool,
 }
 
-/// Who hears of progress. Called without the lock of any log held; must not create or delete logs.
+/// Receives a log dir's progress reports. It is called without any log's lock held, and must not create or delete logs.
 pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
     /// A flush made everything of this log below `durable_end` durable. Called once per log and flush, from the thread that flushed:
     /// keep it short.
@@ -104,10 +104,10 @@ pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
         Offset(i64::MAX)
     }
 
-    /// Somebody waits for [`LogDir::step_flush`], of a dir without threads. Locks of logs may be held here: only wake whoever calls it.
+    /// A dir without threads needs a call of [`LogDir::step_flush`]. Locks of logs may be held here, so only wake the task that calls it.
     fn flush_wanted(&self) {}
 
-    /// The same of [`LogDir::step_write_behind`].
+    /// Likewise for [`LogDir::step_write_behind`].
     fn write_behind_wanted(&self) {}
 }
 
@@ -120,7 +120,7 @@ pub struct TimedFlush {
     pub beside_segment_writes: bool,
 }
 
-/// For tools and tests that look for themselves.
+/// An observer that ignores everything, for tools and tests that poll.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct NoObserver;
 
@@ -156,17 +156,17 @@ pub(crate) struct Inner {
     /// Serialises creation and deletion of folders.
     folders: Mutex<()>,
     suspects: Vec<Suspect>,
-    /// What the last checkpoint said of them, for the next ones, until they are set aside.
+    /// The last checkpoint's entries for the suspects. Later checkpoints repeat them until the suspects are set aside.
     suspect_checkpoints: Mutex<BTreeMap<TopicIdPartition, LogCheckpoint>>,
     was_clean: bool,
-    /// In the mark that the last owner left.
+    /// The session in the clean-shutdown mark that the last owner left.
     clean_session: Option<BrokerEpoch>,
     /// The present owner's.
     session: Mutex<Option<BrokerEpoch>>,
     meta: Mutex<StorageMeta>,
-    /// Held by whoever flushes, so that groups are reported in order.
+    /// Held during a flush, so that groups are reported in order.
     flushing: Mutex<flush::Flushing>,
-    /// Held by whoever writes behind.
+    /// Held while writing behind.
     writing: Mutex<work::Writing>,
     /// Folders of deleted partitions, to be removed.
     trash: Mutex<Vec<PathBuf>>,
@@ -315,12 +315,12 @@ impl LogDir {
         self.inner.was_clean
     }
 
-    /// The session in which the last user had this dir, if it stopped cleanly: what proves that nothing of that session was lost.
+    /// The session of the last owner, if it stopped cleanly. This proves that nothing of that session was lost.
     pub fn clean_session(&self) -> Option<BrokerEpoch> {
         self.inner.clean_session
     }
 
-    /// The session in which this dir is had from now on, for the mark of a clean stop.
+    /// Sets the broker's current session, which a clean stop writes into its mark.
     pub fn begin_session(&self, session: BrokerEpoch) {
         *self.inner.session.lock() = Some(session);
     }

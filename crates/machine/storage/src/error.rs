@@ -200,7 +200,7 @@ impl ReadError {
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
-            // Kafka's clients tell their callers of this one; they would try again for ever after a storage error.
+            // Kafka clients report this code to the application. They would retry a storage error indefinitely.
             Self::Corrupt { .. } => ErrorCode::CorruptMessage,
             Self::Io { .. } | Self::Outdated { .. } => ErrorCode::KafkaStorageError,
         }

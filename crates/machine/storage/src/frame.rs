@@ -1,4 +1,4 @@
-//! Checksummed frames in an append-only stream of bytes, and the verdict on a stream that was found after a crash.
+//! Checksummed frames in an append-only byte stream, and how to tell a torn tail from corruption after a crash.
 //!
 //! A frame says what it is, where it belongs and what was known to be durable when it was written:
 //!

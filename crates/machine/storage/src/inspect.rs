@@ -3,8 +3,8 @@
 //! For copies, for backups, and beside a running server, whose newest records may then be in its journal only. Memory is bounded by one
 //! batch. A file that retention removes while it is looked at is left out.
 //!
-//! [`SegmentScan`] walks one segment's batches, over damaged stretches too; [`verify_folder`] holds a partition's files against each
-//! other and says what does not fit.
+//! [`SegmentScan`] walks one segment's batches, over damaged stretches too; [`verify_folder`] checks a partition's files against each other
+//! and reports inconsistencies.
 
 use std::collections::HashMap;
 use std::io;

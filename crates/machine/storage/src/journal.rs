@@ -125,7 +125,7 @@ struct Inner {
     stage: Option<Stage>,
     /// Whether the active file holds a batch that nobody waits to be flushed.
     holds_unawaited: bool,
-    /// What was appended since the last flush began.
+    /// The frames appended since the last flush began.
     gathering: Gathering,
     /// Files of the group that is being flushed.
     syncing: Vec<Arc<dyn File>>,
@@ -334,7 +334,7 @@ impl Journal {
         while !inner.syncing.is_empty() {
             self.synced.wait(inner);
         }
-        // Whoever waited as well may have done it.
+        // Another waiting thread may have done it already.
         let Some(mut stage) = inner.stage.take() else { return Ok(()) };
         let mut pieces = stage.take();
         if let Err(error) = pieces.iter_mut().try_for_each(Piece::write) {

@@ -72,7 +72,7 @@ pub struct Log {
     files: Mutex<Files>,
     /// Stream position of the oldest journal frame that the folder and the checkpoint do not cover; `u64::MAX` when they cover all.
     oldest_uncovered: AtomicU64,
-    /// Taken before `state` by who must not wait for a truncation, and by a truncation only while it has no other lock.
+    /// Taken before `state` by threads that must not wait for a truncation. A truncation takes it only while it holds no other lock.
     cuts: Mutex<Cuts>,
     deleted: AtomicBool,
     /// A [`Claim`] exists.
@@ -94,7 +94,7 @@ struct State {
     journal_end: u64,
     /// The newest log start that the journal has noted.
     noted_log_start: Option<Offset>,
-    /// Stream position after the newest truncation: a flush that reaches no further covers nothing of what the log is now.
+    /// The stream position after the newest truncation. A flush that reaches no further covers nothing of the current log.
     truncated_at: u64,
     /// Base offset and true age of the segment that retention has kept although its headers call it expired.
     understated: Option<(Offset, Timestamp)>,
@@ -118,7 +118,7 @@ struct Files {
     durable_active_base: Offset,
     /// A log start that no crash can take back.
     durable_log_start: Offset,
-    /// What was written of the log since the newest snapshot file.
+    /// The bytes written to the log since the newest snapshot file.
     bytes_since_snapshot: u64,
     /// Segments that retention gave up and whose files may still be there.
     doomed: Vec<Weak<Segment>>,
@@ -143,7 +143,7 @@ pub struct Appended {
     pub awaited_end: Offset,
 }
 
-/// What a log is opened or created with.
+/// The parts from which a log is opened or created.
 #[derive(Debug)]
 pub(crate) struct LogParts {
     pub(crate) id: TopicIdPartition,
@@ -167,7 +167,7 @@ impl State {
         (!states.is_empty()).then(|| (log_end, states.snapshot(log_end)))
     }
 
-    /// The rules and the tail take a batch. See [`Shared::arrival`].
+    /// Applies a batch to the core and adds it to the tail. See [`Shared::arrival`].
     fn apply(
         &mut self,
         (batch, header, control): (Bytes, &BatchHeader, Option<ControlRecord>),
@@ -342,7 +342,7 @@ impl Log {
         Ok(state.core.offsets().log_end())
     }
 
-    /// Journal, rules, tail: in this order, so that a failed write leaves the log as it was.
+    /// Updates the journal, the core and the tail in this order, so that a failed write leaves the log unchanged.
     fn append_decided(
         &self,
         state: &mut State,
@@ -407,7 +407,7 @@ impl Log {
                 };
                 Err(AppendError::TooLarge { size_bytes })
             }
-            // Its blocks are allocated; a file system that needs others to write them again may not have them. Nothing counts of it.
+            // The journal's blocks are allocated, but a copy-on-write file system needs new ones. The failed write has no effect.
             Err(JournalError::Io(_, error)) if is_out_of_space(&error) => {
                 Err(self.shared.no_space())
             }
@@ -540,7 +540,7 @@ impl Log {
         }
     }
 
-    /// The newest leader epoch the log was told of; [`LeaderEpoch::NONE`] before the first.
+    /// The newest leader epoch that the log has seen; [`LeaderEpoch::NONE`] before the first.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.state.lock().core.leader_epoch()
     }

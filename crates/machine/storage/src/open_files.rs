@@ -22,7 +22,7 @@ pub(crate) struct OpenFiles {
     uses: AtomicU64,
     /// What readers of these files met.
     pub(crate) damages: Damages,
-    /// By address; also some that were closed since. No lock of a place is held by who waits for this one.
+    /// Keyed by address, and may include files that were closed since. A thread that waits for this lock holds no place's lock.
     open: Mutex<HashMap<usize, Weak<Place>>>,
 }
 
@@ -77,11 +77,11 @@ impl OpenFiles {
             .map(|other| (other.used.load(Ordering::Relaxed), other))
             .collect();
         by_use.sort_unstable_by_key(|(used, _)| *used);
-        // A few more than must be: each look is as dear as there are files.
+        // Close a few more than necessary, because each search costs time in proportion to the number of files.
         for (_, oldest) in by_use.into_iter().take(surplus + 1 + self.files_max / SPARE_SHARE) {
             open.remove(&Arc::as_ptr(&oldest).addr());
             let mut file = oldest.file.lock();
-            // Under the lock: whoever keeps a file does so before its name goes, and opens it again if need be.
+            // Checked under the lock. A file is marked as kept before its name is removed, and is reopened then if necessary.
             if !oldest.kept.load(Ordering::Acquire) {
                 *file = None;
             }

@@ -1,5 +1,5 @@
-//! The same work for each of very many logs, by several threads: what it waits for is the disk, which serves several at a time in little
-//! more time than one.
+//! Runs the same work for very many logs on several threads. The work waits for the disk, which serves several requests almost as fast as
+//! one.
 
 use std::io;
 

@@ -1,7 +1,7 @@
 //! Batches that were read from segments and verified, kept for the readers that will want them next (ADR 27).
 //!
-//! A large read takes a [`Run`] from the disk, past the page cache. Readers of the same offsets share that read and its check, and
-//! whoever comes while it is under way waits for it. The `log-read` threads load the next run before a reader asks for it.
+//! A large read takes a [`Run`] from the disk, past the page cache. Readers of the same offsets share that read and its check, and one that
+//! arrives during the read waits for it. The `log-read` threads load the next run before a reader asks for it.
 //!
 //! Runs belong to a [`Segment`](crate::segment::Segment), whose bytes never change: a truncation, compaction or repair makes a new one.
 //! So nothing is ever invalidated. `contents.rs` decides what stays.

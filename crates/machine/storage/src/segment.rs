@@ -1,8 +1,8 @@
 //! One segment on disk: its file of batches, its indexes, and how a place in it is found.
 //!
-//! Files are opened when needed, as many at a time as [`OpenFiles`] allows, and stay readable for whoever holds them, even while retention deletes their names. Only the
-//! segment writer writes; readers see what [`Segment::written_bytes`] covers. The indexes are caches in Kafka's formats: a damaged or
-//! missing one is rebuilt from the batches.
+//! Files are opened when needed, as many at a time as [`OpenFiles`] allows, and stay readable for readers that hold them, even while
+//! retention deletes their names. Only the segment writer writes; readers see what [`Segment::written_bytes`] covers. The indexes are
+//! caches in Kafka's formats: a damaged or missing one is rebuilt from the batches.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ pub(crate) struct Segment {
     /// Bytes of whole batches in the file.
     written_bytes: AtomicU64,
     abandoned: AtomicBool,
-    /// The log's end was taken back over it.
+    /// A truncation has replaced or removed this segment.
     is_cut: AtomicBool,
     /// Its file names belong to another segment now. Held while the index files are replaced.
     is_replaced: Mutex<bool>,
@@ -158,10 +158,10 @@ impl Segment {
         Ok(file)
     }
 
-    /// The folder is deleted and its name free for another one: whoever has not opened the file yet must not do so any more.
+    /// Forbids opening the file from now on, because the folder is deleted and another folder may take its name.
     pub(crate) fn abandon(&self) {
         self.log.keep();
-        // Whoever opens it now has done so before the name goes.
+        // The lock makes sure that an open in progress ends before the name is removed.
         let _opening = self.log.file.lock();
         self.abandoned.store(true, Ordering::Release);
     }
@@ -170,7 +170,7 @@ impl Segment {
         self.abandoned.load(Ordering::Acquire)
     }
 
-    /// The log's end is taken back over this segment: another one takes its place, or none. Readers find nothing here any more.
+    /// Marks the segment as replaced or removed by a truncation. Readers find nothing here any more.
     pub(crate) fn cut_off(&self) {
         self.is_cut.store(true, Ordering::Release);
         self.set_written_bytes(0);
@@ -189,7 +189,7 @@ impl Segment {
         self.time_index.write().get_or_insert(loaded);
     }
 
-    /// Whether what a reader finds here, or fails to find, means nothing.
+    /// Whether the segment was truncated, so that the results and errors of reading it must be ignored.
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut.load(Ordering::Acquire)
     }
@@ -219,7 +219,7 @@ impl Segment {
 
     /// Gives all files a name that says they are on their way out, and returns those names.
     pub(crate) fn mark_deleted(&self) -> io::Result<Vec<PathBuf>> {
-        // Whoever reads on does so through an open file.
+        // Keep the file open for readers that are still using the segment.
         self.log.keep();
         let _ = self.log_file();
         let mut marked = Vec::new();

@@ -3,9 +3,9 @@
 //! Readers that keep up are served from here without touching a file. A batch must stay until it is in its segment; after that, only the
 //! dir's most recent batches stay.
 //!
-//! The budget is shared by all logs of the dir and counts batches, so a batch must not keep a
-//! much larger buffer alive: with spare room behind it, it is copied into one of its own size. What lies before it, or was split off, is not
-//! seen from here; whoever takes batches out of requests sees to that.
+//! The budget is shared by all logs of the dir and counts batches, so a batch must not keep a much larger buffer alive: with spare room
+//! behind it, it is copied into one of its own size. The tail cannot see memory that precedes the batch or was split off, so the code that
+//! takes batches out of requests must take care of that.
 
 use std::collections::VecDeque;
 use std::ops::Range;

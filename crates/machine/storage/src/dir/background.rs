@@ -1,4 +1,4 @@
-//! Work that nobody waits for: how its threads sleep, and how it gives way to producers (K8).
+//! Background work: how its threads sleep, and how it gives way to producers (K8).
 //!
 //! The segment writer (`pace.rs`) speeds up as appends pile up. Compaction, repairs and the scrubber do the opposite. They run at full
 //! speed only while nothing is appended.

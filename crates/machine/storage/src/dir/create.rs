@@ -1,7 +1,7 @@
 //! Creating logs, many with the same few syncs.
 //!
-//! A folder is filled under a provisional name, made durable, and only then gets its own: one that has its name and no sound
-//! `partition.metadata` was damaged, not cut short.
+//! A folder is filled under a provisional name, made durable, and only then renamed. So a folder with its final name and no valid
+//! `partition.metadata` was damaged, and is not left from an interrupted creation.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -106,12 +106,12 @@ impl LogDir {
     /// Makes the provisional folders, whole and durable.
     fn fill_folders(&self, logs: &[Placed<'_>], position: u64) -> Vec<Outcome<()>> {
         let shared = &self.inner.shared;
-        // Not the segment writer's handle: each is told of a failure only once.
+        // Use a separate handle from the segment writer's, because each handle reports a failure only once.
         if logs.len() >= FEW_LOGS
             && let Ok(Some(volume)) = shared.fs.volume(&shared.path)
         {
             let filled = logs.iter().map(|new| self.fill_folder(new, position, false)).collect();
-            // What failed may be another program's: then each folder is made again, and synced by itself.
+            // The failure may concern another program's files. In that case each folder is created again and synced separately.
             if volume.sync_files_and_names().is_ok() {
                 return filled;
             }

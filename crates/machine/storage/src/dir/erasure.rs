@@ -40,7 +40,7 @@ pub(super) struct Sweep {
 pub(super) struct SweepCounts {
     begun: AtomicU64,
     ended: AtomicU64,
-    /// Somebody waits for so many to have ended, so they do not wait for appends.
+    /// The number of completed sweeps that a caller waits for. Until it is reached, sweeps do not wait for appends.
     awaited: AtomicU64,
 }
 
@@ -51,7 +51,7 @@ impl Default for SweepCounts {
     }
 }
 
-/// A request that no file keep what the logs have given up so far.
+/// A request to remove from all files the records that the logs have deleted so far.
 #[derive(Debug, Clone, Copy)]
 pub struct Erasure {
     sweep_count: u64,

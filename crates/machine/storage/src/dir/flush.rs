@@ -26,7 +26,7 @@ const JOURNAL_INTERVAL_NS: u64 = 10_000_000;
 /// A flush of fewer bytes may have nothing but marks.
 const MARKS_BYTES_MAX: u64 = 1024;
 
-/// What ended flushes cover and their logs have not heard of yet: up to which offset, and the stream position that the flush reached to.
+/// Completed flushes that have not been reported to their logs yet: the offset covered, and the stream position that the flush reached.
 type Unreported = BTreeMap<TopicIdPartition, (Offset, u64)>;
 
 /// What the flusher remembers from one flush to the next.
@@ -91,7 +91,7 @@ impl Inner {
         }
         self.report_flushed(&mut flushing.unreported)?;
         journaled?;
-        // What was staged for this flush is not any more.
+        // The flush has emptied the stage, which may have made room.
         shared.report_room();
         Ok(bytes.is_some())
     }
@@ -162,7 +162,7 @@ impl Inner {
         Ok(Some(group.bytes))
     }
 
-    /// Tells logs how far they are flushed, and their observer. Those that are being cut are told by the next call.
+    /// Reports the flushed offsets to the logs and the observer. A log that is being truncated gets its report from the next call.
     fn report_flushed(&self, unreported: &mut Unreported) -> Result<(), DirFailed> {
         for (id, (end_offset, position)) in std::mem::take(unreported) {
             // A writer may have failed while the flush ran: what it would cover is not certain any more.

@@ -1,4 +1,4 @@
-//! What the owner of a log dir notes about its cluster, in the folder `cluster`. What an entry means is the owner's business.
+//! Notes that the owner of a log dir keeps about its cluster, in the folder `cluster`. Their entries are opaque to this crate.
 //!
 //! ```text
 //!  file   = entry*

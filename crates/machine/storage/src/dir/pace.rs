@@ -1,4 +1,4 @@
-//! How hard segments are written: as gently as there is room for.
+//! Paces the segment writer: it writes as gently as the room in memory and in the journal allows.
 //!
 //! Producers wait for flushes, and a flush waits for what the disk has begun before it. So as long as memory and the journal have room, segments
 //! are written in small pieces with rests between them, and flushes go first. The more is waiting, the shorter the rests; when it is much, or
@@ -24,10 +24,10 @@ const SHARE_MIN: f64 = 0.1;
 /// Bytes a second that the writer may always reach. That is a quarter of a usual cloud volume's rate.
 const RATE_MIN: u64 = 32_000_000;
 
-/// A disk that stood still for a while is not to be left alone for longer still.
+/// Caps the rest, so that a disk stall is not followed by an even longer pause.
 const REST_MAX: Duration = Duration::from_millis(20);
 
-/// Who writes much asks it before each piece.
+/// Paces a large write. The writer asks it before each piece.
 #[derive(Debug)]
 pub(crate) struct Pacer<'a> {
     shared: &'a Shared,
@@ -47,11 +47,11 @@ pub(super) struct Pace {
     period: Duration,
 }
 
-/// How many wait for a writer to let go of a log, or of the dir.
+/// The number of threads that wait for a writer to release a log or the dir.
 #[derive(Debug, Default)]
 pub(super) struct Waiting(AtomicU32);
 
-/// One of them; until it is dropped nothing rests.
+/// One waiting thread. Writers do not rest until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Hurry<'a>(&'a Waiting);
 

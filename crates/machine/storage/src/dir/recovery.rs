@@ -1,4 +1,4 @@
-//! Opening a log dir: what the segments hold, then what the journal holds beyond them.
+//! Opens a log dir: loads the segments, and then replays the newer entries of the journal.
 //!
 //! The order matters. The mark of a clean stop is read and durably removed before any log is opened, so that it can never lie later.
 //! Logs are brought to what their checkpoint and segments show; then the journal's entries are replayed above that; and before
@@ -224,7 +224,7 @@ fn open_meta(fs: &dyn Fs, options: &LogDirOptions) -> Result<StorageMeta, OpenEr
             .to_owned();
         return Err(OpenError::Corrupt { path, reason });
     }
-    // It is there from now on: a missing one was lost.
+    // Create the checkpoint now, so that a missing checkpoint always means a lost one.
     fs::replace_whole(fs, &options.path.join(layout::CHECKPOINT), &checkpoint::encode(&[]))
         .map_err(at("write the initial checkpoint"))?;
     let dir_id = DirId(Uuid::from_random_bits(options.random.next_u128()));
@@ -267,11 +267,11 @@ struct Replay {
     checkpoints: Option<HashMap<TopicIdPartition, LogCheckpoint>>,
     was_clean: bool,
     logs: BTreeMap<TopicIdPartition, Log>,
-    /// First segments that are not there, and of which the journal has not yet told that they need not be.
+    /// Logs whose first segments are missing, until the journal shows that the log start has moved past them.
     missing: BTreeMap<TopicIdPartition, folder::Missing>,
     /// See [`folder::Opened::torn`].
     torn: BTreeMap<TopicIdPartition, Arc<Segment>>,
-    /// Log ends that the journal says were taken back, and of which the folder does not know.
+    /// Truncations that the journal records but the log's folder does not.
     undecided: BTreeMap<TopicIdPartition, Offset>,
     suspects: Vec<Suspect>,
 }
@@ -287,7 +287,7 @@ impl Replay {
             }
             let path = dir.join(&entry.name);
             if entry.name.ends_with(layout::NEW_FOLDER_SUFFIX) {
-                // Not later with the trash: its partition is about to be created again, under this very name.
+                // Remove it now and not later with the trash, because its partition is about to be created again under the same name.
                 fs::remove_dir_all(&*self.shared.fs, &path)?;
             } else if entry.name.ends_with(layout::DELETED_FOLDER_SUFFIX) {
                 trash.push(path);
@@ -389,7 +389,7 @@ impl Replay {
         in_parallel(&torn, self.shared.workers, cut)?.into_iter().collect()
     }
 
-    /// Sets aside the logs whose first segments nobody gave up.
+    /// Sets aside the logs whose first segments are missing although they were never deleted.
     fn judge_missing(&mut self) {
         for (id, folder::Missing { log_start, first }) in std::mem::take(&mut self.missing) {
             let Some(log) = self.logs.remove(&id) else { continue };
@@ -407,8 +407,8 @@ impl Replay {
     }
 }
 
-/// After a truncation that was never decided, the log goes on where it ended. If it goes on below, with other batches than it has there, its
-/// folder has lost what it knew.
+/// After a truncation that was never committed, the log continues at its old end. If the journal continues it lower down with different
+/// batches, the folder has lost its record of the truncation.
 fn note_undecided(
     undecided: &mut BTreeMap<TopicIdPartition, Offset>,
     log: &Log,
@@ -451,7 +451,7 @@ fn replay_entry(log: &Log, found: &FoundEntry<'_>, now: Timestamp) -> Result<(),
             })
         }
         EntryKind::EpochStart { epoch, start_offset } => {
-            // Below the log end, the batches themselves have told.
+            // Below the log end, the epochs are already known from the batches.
             if start_offset == log_end && epoch > log.leader_epoch() {
                 log.replay_epoch(epoch);
             }
@@ -461,7 +461,7 @@ fn replay_entry(log: &Log, found: &FoundEntry<'_>, now: Timestamp) -> Result<(),
         EntryKind::SegmentFlush { end } if log_end < end => {
             Err(format!("the log ends at offset {log_end}, but was durable up to {end}"))
         }
-        // Of a truncation the folder does not say so: it was never decided.
+        // The folder has no record of this truncation, so it was never committed.
         EntryKind::Truncation { .. } | EntryKind::SegmentFlush { .. } => {
             log.note_replayed(position, end_position);
             Ok(())

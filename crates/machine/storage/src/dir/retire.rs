@@ -36,7 +36,7 @@ impl LogDir {
             }
             Ok(())
         });
-        // Also if the sync failed: it may have lacked the very space that these hold.
+        // Do this even if the sync failed, because it may have needed the space that these folders take.
         for Retired { folder, segments } in renamed {
             self.inner.reclaim_folder(folder, segments);
         }
@@ -46,7 +46,7 @@ impl LogDir {
     /// Sets a log aside of which the cluster does not know: as [`LogDir::delete`], but its folder, brought up to date, stays, under a
     /// name that ends in `-stray`. Returns where. Waits for the disk.
     pub fn set_aside(&self, id: &TopicIdPartition) -> Result<PathBuf, StorageError> {
-        // What only the journal has would be lost with the log's place in it.
+        // Batches that are only in the journal would be lost once the log is retired.
         self.inner.write_all_behind()?;
         let rename = |log: Retired, target: PathBuf| {
             self.rename_folder(&log.folder, &target).map(|()| target)
@@ -80,8 +80,8 @@ impl LogDir {
         }
     }
 
-    /// Sets the folder of a damaged partition aside, like [`LogDir::set_aside`], so that its replica can begin anew. Returns where it is;
-    /// `None` when no folder of that partition was found damaged, or it is set aside already. Waits for the disk.
+    /// Sets the folder of a damaged partition aside, like [`LogDir::set_aside`], so that its replica can start again empty. Returns where
+    /// it is; `None` when no folder of that partition was found damaged, or it is set aside already. Waits for the disk.
     pub fn set_suspect_aside(
         &self,
         id: &TopicIdPartition,

@@ -1,4 +1,4 @@
-//! Whether the disk is too slow to write everything twice, and which way each flush then takes (ADR 28).
+//! Detects a disk that is too slow to write everything twice, and then chooses journal or segments for each flush (ADR 28).
 //!
 //! The disk is saturated when the segment writer stays behind and flushes queue. A flush in the journal is quick, but its bytes are written
 //! twice. A flush in the segments writes them once, but is slow however little it has, so that small ones leave the disk idle. The two
@@ -149,7 +149,7 @@ impl Mixture {
 }
 
 impl Sample {
-    /// The differences. It is behind if both were.
+    /// The differences between two samples. The result counts as behind only if both samples were.
     fn since(self, earlier: Self) -> Self {
         Self {
             at_ns: self.at_ns.saturating_sub(earlier.at_ns),

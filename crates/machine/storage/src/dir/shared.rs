@@ -76,7 +76,7 @@ pub(crate) struct Shared {
     pub(super) sweeps: SweepCounts,
     pub(super) flush_wanted: AtomicBool,
     pub(super) write_wanted: AtomicBool,
-    /// Who waits for the segment writer to let go of something.
+    /// The threads that wait for the segment writer to release something.
     pub(super) waiting: Waiting,
     pub(super) stop: AtomicBool,
     /// Whether flushing and writing behind are threads of the dir, or steps that others call.
@@ -133,7 +133,7 @@ impl Shared {
         self.failed.get().map_or(Ok(()), |failed| Err(failed.clone()))
     }
 
-    /// A frame was written: wakes whoever has to act on it.
+    /// Wakes the threads that must act on a newly written frame.
     pub(crate) fn appended(&self, written: &Written) {
         if written.flush_wanted {
             self.wake_flusher();
@@ -141,7 +141,7 @@ impl Shared {
         self.watch_memory(written.switched);
     }
 
-    /// A batch bypasses the journal: wakes whoever has to act on it.
+    /// Wakes the threads that must act on a batch that bypasses the journal.
     pub(crate) fn deferred(&self, id: TopicIdPartition, bytes: usize) {
         self.deferred_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         self.deferring.lock().insert(id);
@@ -247,7 +247,7 @@ impl Shared {
         self.tail_budget.unwritten_bytes() > 3 * self.pass_bytes() || self.is_short()
     }
 
-    /// For whoever writes segments or journal files in advance.
+    /// A pacer for writing segments, or for preparing journal files.
     pub(crate) fn pacer(&self) -> Pacer<'_> {
         Pacer::new(self)
     }
@@ -279,7 +279,7 @@ impl Shared {
         if !has_room {
             self.room_wanted.store(true, Ordering::Release);
             self.wake_writer();
-            // The writer may have made room just before it was told that somebody waits.
+            // The writer may have made room just before it could see that somebody waits.
             return self.has_room();
         }
         has_room

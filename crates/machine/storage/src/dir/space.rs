@@ -15,7 +15,7 @@ use thalweg_env::fs::{Fs, Space};
 const AUTOMATIC_PERCENT: u64 = 2;
 const AUTOMATIC_PERCENT_MAX: u64 = 5;
 
-/// Space has come back when there is this much more than the reserve, in percent of it: else every deleted file would be news.
+/// Space counts as available again at this many percent above the reserve. Without a margin, every deleted file would flip the state.
 const BACK_PERCENT: u64 = 10;
 
 /// How much of the file system is left free.
@@ -119,7 +119,7 @@ impl Room {
         self.below_reserve.load(Ordering::Acquire) || self.is_exhausted()
     }
 
-    /// Whether a log may be written to; one of the system itself longer than others.
+    /// Whether a log may be written to. Internal logs stay writable longer than others.
     pub(crate) fn admits(&self, is_internal: bool) -> bool {
         let below = if is_internal { &self.below_half } else { &self.below_reserve };
         !below.load(Ordering::Acquire) && !self.is_exhausted()

@@ -231,7 +231,7 @@ impl Inner {
         };
         let written = in_parallel(logs, workers, |log| log.write_unsynced())?;
         let begun_ns = self.shared.clock.monotonic_ns();
-        // What failed may be another program's: then each file is asked.
+        // The failure may concern another program's files. In that case each file is synced separately.
         let is_durable = volume.sync_files().is_ok();
         let took_ns = self.shared.clock.monotonic_ns().saturating_sub(begun_ns);
         if took_ns > TOGETHER_MAX.as_nanos() as u64 {
@@ -282,7 +282,7 @@ impl Inner {
         &self,
         doomed: Vec<(TopicIdPartition, Arc<Segment>)>,
     ) -> Result<(), StorageError> {
-        // One after the other let go of: deleting thousands keeps open only what readers hold.
+        // Drop each segment in turn, so that deleting thousands keeps open only the files that readers hold.
         for (id, segment) in doomed {
             let log = self.logs.read().get(&id).cloned();
             let removed = log.map_or(Ok(()), |log| log.remove_doomed(&segment));

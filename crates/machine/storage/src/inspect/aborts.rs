@@ -1,4 +1,4 @@
-//! A segment's index of aborts held against its seal and against the markers, all read once from front to back.
+//! Checks a segment's index of aborts against its seal and the transaction markers, reading each once from front to back.
 //!
 //! An index without a seal is not looked at: the server does not use it, and rebuilds it when a reader needs it.
 

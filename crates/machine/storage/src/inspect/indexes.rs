@@ -1,4 +1,4 @@
-//! Index files held against the batches that they point to, both read once from front to back.
+//! Checks index files against the batches that they point to, reading both once from front to back.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::layout;
 /// Entries read at a time.
 const ENTRIES_AT_A_TIME: usize = 4096;
 
-/// No more than this many misfits of one file are told; by then nothing in it is right.
+/// At most this many mismatches are reported for one file. With more, the whole file is wrong.
 const MISFITS_MAX: usize = 1000;
 
 /// A problem and the byte of the index file that it is at.

@@ -1,8 +1,8 @@
-//! Holds a partition's files against each other.
+//! Checks a partition's files against each other.
 //!
-//! Damage is told from what a crash, or a server that is writing now, leaves behind: what lies beyond the durable end that the dir's
-//! checkpoint knows is *unfinished*; the next start cuts it and has it from the journal. Without a checkpoint, only a batch that the
-//! file's end cuts off, or blank room, at the end of the last segment is taken for that.
+//! Damage is distinguished from the traces of a crash or of a running server. Bytes beyond the durable end in the dir's checkpoint
+//! are *unfinished*: the next start cuts them and restores them from the journal. Without a checkpoint, only an incomplete batch or zeros
+//! at the end of the last segment count as unfinished.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,7 @@ pub struct Finding {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Severity {
-    /// What was durable once is not right any more.
+    /// Data that was durable is now wrong.
     Damage,
     /// The end of a write that a crash cut short or that is under way: no loss.
     Unfinished,
@@ -422,7 +422,7 @@ impl Check<'_> {
     fn durable_end(&mut self) {
         let Some(active) = self.durable.filter(|active| !active.is_empty()) else { return };
         let found = self.verified.offsets.map_or(Offset::ZERO, |(_, end)| end);
-        // Damage that hides the end was told already.
+        // Damage that hides the end has already been reported.
         if found < active.next_offset && self.verified.damage == 0 {
             let durable = active.next_offset;
             self.damage(self.folder.to_owned(), None, Problem::EndsEarly { found, durable });

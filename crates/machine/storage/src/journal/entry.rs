@@ -48,7 +48,7 @@ pub(crate) enum EntryKind<'a> {
     SegmentFlush { end: Offset },
     /// Records below are no longer readable.
     LogStart { to: Offset },
-    /// What came before this entry may count no more: the log is to end at `to`, whatever this log's earlier entries say.
+    /// A truncation to `to`, which overrides this log's earlier entries.
     Truncation { to: Offset },
 }
 

@@ -1,4 +1,4 @@
-//! Group commit: what has gathered becomes durable together.
+//! Group commit: one flush makes all gathered frames durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -106,7 +106,7 @@ impl Journal {
             return Ok(());
         }
         inner.durable_position = inner.durable_position.max(group.position);
-        // The next frame says as much.
+        // A mark that finds no space can be skipped, because the next frame carries the durable position too.
         inner.mark().or_else(|error| if is_out_of_space(&error) { Ok(()) } else { Err(error) })
     }
 
@@ -129,7 +129,7 @@ impl Inner {
             stage.put_back(std::mem::take(&mut group.pieces));
         }
         for (id, covers) in &group.covered {
-            // What a log has appended since is its newest word.
+            // If the log has appended since, its newer offset stays.
             self.gathering.covered.entry(*id).or_insert(*covers);
         }
         group.files.iter().for_each(|file| self.gathering.add_file(file));

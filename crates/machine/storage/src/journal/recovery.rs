@@ -1,4 +1,4 @@
-//! Finding the journal's stream again: which files belong to it, in which order, and where it ends.
+//! Recovers the journal's stream: which files belong to it, in which order, and where it ends.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -74,8 +74,8 @@ pub(crate) fn scan(
     }
     let chain = chain(&files);
 
-    // Entries are handed on as they are read: whether the stream ends where it may is known only when all files were looked at, and if
-    // it does not, all was for nothing.
+    // Entries are passed on as they are read. Whether the stream's end is valid is known only after the last file. If it is not, the whole
+    // recovery fails.
     let last = chain.last().map(|(generation, _)| generation.number);
     let mut durable_position = marks_beyond(&files, last).map_err(io_error("scan the journal"))?;
     let mut live = VecDeque::new();
@@ -107,7 +107,7 @@ pub(crate) fn scan(
         live.push_back(generation.clone());
         stream_end = (end != Some(found.position)).then_some(found.position);
     }
-    // Without any generation it ends before it begins: a journal that was ever used has one.
+    // Without any generation the stream ends at 0. A journal that was ever used has at least one generation.
     let end = stream_end.unwrap_or(0);
     if end < durable_position {
         return Err(corrupt(format!(
@@ -154,7 +154,7 @@ fn read_headers(fs: &dyn Fs, dir: &Path) -> io::Result<Files> {
             fs.remove_file(&dir.join(&found.name))?;
             continue;
         }
-        // What a failed flush of an earlier life left in memory is not in the journal.
+        // A failed flush in an earlier process may have left bytes that are only in the page cache. Drop them.
         file.sync_and_forget()?;
         let mut start = [0; FILE_HEADER_BYTES as usize];
         file.read_exact_at(&mut start, 0)?;

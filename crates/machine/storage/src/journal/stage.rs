@@ -24,7 +24,7 @@ const SMALL_BUFFER_BYTES: usize = 64 << 10;
 /// Buffers kept for use again: more than a flush takes at usual rates.
 const SPARE_BUFFERS_MAX: usize = 4;
 
-/// What was staged and not yet taken for writing, in stream order.
+/// The staged frames that have not been taken for writing yet, in stream order.
 #[derive(Debug)]
 pub(super) struct Stage {
     full: Vec<Piece>,
@@ -98,7 +98,7 @@ impl Stage {
             + self.open.bytes
     }
 
-    /// What must be written next. Bring the pieces back with [`Stage::bring_back`].
+    /// Takes the pieces to write next. Return them with [`Stage::bring_back`].
     pub(super) fn take(&mut self) -> Vec<Piece> {
         if self.open.has_news() {
             let whole = self.open.bytes / BLOCK_BYTES * BLOCK_BYTES;
@@ -135,7 +135,7 @@ impl Stage {
 
     fn keep_spare(&mut self, buffer: BlockBuffer) {
         if self.spare.len() == SPARE_BUFFERS_MAX {
-            // Sizes that are not asked for any more do not stay for ever.
+            // Drop the oldest, so that buffers of sizes that are no longer used do not pile up.
             self.spare.remove(0);
         }
         self.spare.push(buffer);

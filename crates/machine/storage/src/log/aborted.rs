@@ -98,7 +98,7 @@ impl Log {
         patience: Patience,
     ) -> Result<Aborted, Miss> {
         let mut found = Vec::new();
-        // The tail first: what has left it by now is in the segments.
+        // Look in the tail first, because any batch that has left it by now is in the segments.
         let mut next = {
             let state = self.state.lock();
             state.tail.find_aborted(offsets, &mut found);

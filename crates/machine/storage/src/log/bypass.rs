@@ -233,7 +233,7 @@ impl SegmentWrite<'_> {
         let bypass = &mut state.bypass;
         bypass.stored_to = end;
         bypass.deferred_from = bypass.deferred_from.filter(|_| !is_all).map(|from| from.max(end));
-        // If later batches were journaled meanwhile, they say as much. Without room in the journal, the next checkpoint does.
+        // If later batches were journaled meanwhile, they imply this frame. If the journal is full, the next checkpoint records it.
         if (is_all || bypass.deferred_from == Some(end))
             && let Err(AppendError::Failed(failed)) =
                 log.write_frame(&mut state, EntryKind::SegmentFlush { end }, end, false)
@@ -248,8 +248,8 @@ impl SegmentWrite<'_> {
 // ---- Choosing ----
 
 impl Log {
-    /// Decides the way of the next batches from those that the segment writer is about to write. A log keeps bypassing the journal down
-    /// to half of what it takes to begin, so that it does not change back and forth.
+    /// Decides whether the next batches bypass the journal, based on those that the segment writer is about to write. A log keeps bypassing
+    /// the journal down to half of what it takes to begin, so that it does not change back and forth.
     pub(super) fn choose_way(&self) {
         let Some(bytes_min) = self.shared.bypass_bytes_min else { return };
         let State { tail, bypass, .. } = &mut *self.state.lock();

@@ -1,4 +1,4 @@
-//! Giving up old records: retention, DeleteRecords, deletion of the whole log.
+//! Deletes old records: retention, DeleteRecords, and deletion of the whole log.
 
 use std::io;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Log {
         let mut plan = state.core.plan_retention(verified_end, now);
         if plan.roll_active && !is_full {
             if state.tail.unwritten().next().is_some() {
-                // Somebody appended in between: not so old after all, or next time.
+                // An append came in between. The next run of retention decides again whether the segment has expired.
                 return Ok(done);
             }
             match self.begin_empty_segment(&mut files, &mut state) {
@@ -62,7 +62,7 @@ impl Log {
             }
         }
         if is_full {
-            // What is in files may go all the same: that is what makes space.
+            // Segments that are already in files can still be deleted, which is what frees space.
             plan.delete.retain(|expired| expired.base_offset < files.durable_active_base);
             plan.roll_active = false;
         }
@@ -229,7 +229,7 @@ impl Log {
 pub(super) fn append_error(error: AppendError) -> StorageError {
     match error {
         AppendError::Failed(failed) => StorageError::Failed(failed),
-        // The rules are not asked and the frame is small, so it can only be room.
+        // The core does not check this frame and it is small, so the only possible cause is a lack of room.
         _ => StorageError::Throttled,
     }
 }

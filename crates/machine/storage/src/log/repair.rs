@@ -1,4 +1,4 @@
-//! Repairing a segment: its whole batches are copied, and each damaged range is filled with another replica's batches.
+//! Repairs a segment: copies its whole batches, and fills each damaged range with another replica's batches.
 //!
 //! The result is swapped in like a compacted segment, so it lies on other blocks of the disk, and a crash cannot make the damage worse.
 //! The caller fetches the batches, because this crate knows no network.

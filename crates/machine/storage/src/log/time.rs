@@ -1,7 +1,7 @@
 //! Finding records by time (Kafka's ListOffsets by timestamp).
 //!
-//! Which record of a compressed batch it is, only the unpacked batch tells. Producers decide what it unpacks to, and anybody may ask: so it is
-//! unpacked up to a limit, and by few at a time. A batch that cannot be unpacked so is found as a whole.
+//! Finding the record in a compressed batch requires decompressing it. Producers control the decompressed size and anybody may ask, so both
+//! the size and the number of concurrent look-ups are limited. A batch that exceeds the limit is matched as a whole.
 //!
 //! Release 0.1.0 stored batches whose largest timestamp the client had left out, and indexed them so. A segment that begins or ends with such
 //! batches is searched without its time index.
@@ -136,7 +136,7 @@ fn is_max_unset(header: &BatchHeader) -> bool {
         && header.max_timestamp < header.base_timestamp
 }
 
-/// By the first batch and the last few. Damage there is left to those who read there.
+/// Judges by the first batch and the last few. Damage in them is left for readers to report.
 fn has_unset_timestamps(segment: &Segment) -> bool {
     let first = segment.walk_from(0, |_| true);
     let last = segment
@@ -149,8 +149,8 @@ fn header_of(batch: &Bytes) -> BatchHeader {
     BatchHeader::parse(batch).expect("the log has whole batches only")
 }
 
-/// The first record at or after both of a batch that reaches `target`. If the records cannot be told apart, it is the first of all: whoever
-/// reads from there on misses nothing.
+/// The first record that is at or after both `target` and `log_start`, in a batch that reaches `target`. If the records cannot be decoded,
+/// it is the batch's first, so that a reader who starts there misses nothing.
 fn record_from(batch: &Bytes, target: Timestamp, log_start: Offset) -> Option<(Timestamp, Offset)> {
     let header = header_of(batch);
     if header.next_offset() <= log_start {
@@ -181,7 +181,7 @@ pub(crate) struct Unpacking {
 struct Turn<'a>(&'a Unpacking);
 
 impl Unpacking {
-    /// Waits until fewer than the most do, and is one of them while the turn lives.
+    /// Waits for a free slot, and holds it until the returned turn is dropped.
     fn enter(&self) -> Turn<'_> {
         let mut running = self.running.lock();
         self.ended.wait_while(&mut running, |running| *running >= UNPACKING_MAX);

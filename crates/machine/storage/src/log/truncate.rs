@@ -1,4 +1,4 @@
-//! Taking back the log's end (R2), beginning anew elsewhere, and following the leader's log start: what a follower needs.
+//! The operations that a follower needs: truncating the log (R2), restarting it at another offset, and following the leader's log start.
 //!
 //! A truncation is one critical section: everything up to the log end is brought to segments first, then, under the log's lock, the cut is
 //! decided and carried out (`cut.rs`). So the journal has nothing below the cut that the folder lacks, and no append or read meets
@@ -134,7 +134,7 @@ impl Cuts {
 }
 
 impl Log {
-    /// To be called without any lock of this log, and to end so.
+    /// The caller must hold no lock of this log, neither now nor when it drops the guard.
     pub(crate) fn begin_cut(&self) -> Cutting<'_> {
         self.cuts.lock().running += 1;
         Cutting(self)
@@ -179,7 +179,7 @@ fn find_cut(
     if offset == to || offset <= core.offsets().log_start() {
         return Ok(Some(CutPlace { offset, position, plan }));
     }
-    // The guard holds for what really goes.
+    // Check the guard against the offset at which the log will really be cut.
     let plan = core.plan_truncation(offset, &files.snapshots, unclean)?;
     Ok(plan.map(|plan| CutPlace { offset, position, plan }))
 }
@@ -370,8 +370,8 @@ impl Log {
         }
     }
 
-    /// The cut was not decided, if for want of space; else nobody knows. The log stays what it is, and the group that is gathering covers
-    /// its end again.
+    /// Handles a failure to commit a truncation. On a full disk it was not committed; otherwise the outcome is unknown. The log stays
+    /// unchanged, and the gathering group covers its end again.
     fn not_decided(
         &self,
         state: &mut State,
@@ -388,7 +388,7 @@ impl Log {
         }
     }
 
-    /// Kafka's own file must not tell of epochs that are gone; without space it goes itself.
+    /// Updates Kafka's epoch file, which must not list truncated epochs. On a full disk the file is removed instead.
     fn note_epochs(
         &self,
         checkpoint: &crate::checkpoint::LogCheckpoint,

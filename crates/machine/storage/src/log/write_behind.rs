@@ -1,4 +1,4 @@
-//! Writing behind: what the tail has and the segments lack goes to the segment files, in large writes, and is synced.
+//! Write-behind: copies the tail's unwritten batches to the segment files in large writes, and syncs them.
 //!
 //! The rules have already said where each batch belongs ([`Placement`]); this executes it. Everything that a checkpoint of the log must
 //! say is taken in the same moment as the batches, so that the two agree. The journal may forget the frames only after that checkpoint
@@ -45,7 +45,7 @@ const SNAPSHOT_INTERVAL_BYTES: u64 = 64 << 20;
 /// Producer snapshots larger than this are damage.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
-/// What is to be written, as it was at one moment.
+/// A consistent snapshot of the work to write.
 #[derive(Debug)]
 struct Work {
     batches: Vec<TailBatch>,
@@ -62,12 +62,12 @@ struct Work {
     epochs_changed: bool,
 }
 
-/// What was written for one log and is not known to be durable.
+/// A write to one log that is not known to be durable yet.
 #[derive(Debug)]
 pub(crate) struct Unsynced {
     work: Work,
     segment: Arc<Segment>,
-    /// The handle it was written by: it is told of failures that a later one would not hear of.
+    /// The handle that did the write. It reports failures that a handle opened later would miss.
     file: Arc<dyn File>,
     end_position: u64,
     /// [`Files::passes`] at that time.
@@ -161,7 +161,7 @@ impl Log {
         let Unsynced { work, segment, file, end_position, pass } = unsynced;
         let mut files = self.files.lock();
         if files.passes != pass {
-            // Somebody else has written the same since, or taken it back.
+            // Another thread has written the same batches since, or truncated them.
             return Ok(());
         }
         let synced = if is_durable { Ok(()) } else { file.sync_data().map_err(failed_sync) };
@@ -188,7 +188,7 @@ impl Log {
     pub(crate) fn covered(&self, checkpoint: &LogCheckpoint) -> io::Result<()> {
         let mut files = self.files.lock();
         if checkpoint.covered_position < self.state.lock().truncated_at {
-            // The log's end was taken back meanwhile, durably: this tells of what is gone.
+            // The log was truncated durably meanwhile, so this checkpoint describes records that are gone.
             return Ok(());
         }
         match checkpoint.producers {
@@ -315,7 +315,7 @@ impl Log {
         let mut rest: VecDeque<&[u8]> = batches.iter().map(|batch| &batch.bytes[..]).collect();
         let (mut pacer, mut piece) = (self.shared.pacer(), Vec::new());
         while position < end {
-            // Up to where a block ends: what is left of one goes through the page cache.
+            // End the piece at a block boundary, because a partial block goes through the page cache.
             let piece_end = (position + pacer.next_piece() as u64) / BLOCK * BLOCK;
             let piece_end = piece_end.min(end);
             piece.clear();
@@ -427,8 +427,8 @@ impl Log {
     }
 }
 
-/// Where the checkpoint has the producer states: in itself if they are few. Else in the sound snapshot file, if those that changed since are
-/// few; they are in the checkpoint then. Else in a new file at the log end. `is_near` says whether the sound one is still near enough.
+/// Decides where the producer states are stored. A few go into the checkpoint itself. Otherwise the sound snapshot file is reused if
+/// `is_near` and few have changed, and those go into the checkpoint. Otherwise a new snapshot file is written at the log end.
 fn place_producers(
     core: &PartitionLog,
     sound_snapshot: Option<Offset>,

@@ -1,5 +1,4 @@
-//! Memory for reading segments past the page cache: used again and again, because memory touched for the first time costs more than
-//! the read.
+//! Reusable buffers for reading segments past the page cache. Touching fresh memory would cost more than the read.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -49,7 +48,7 @@ impl ReadBuffers {
         let mut spare = self.spare.lock();
         spare.push(buffer);
         let mut bytes: usize = spare.iter().map(|buffer| buffer.len()).sum();
-        // The longest unused goes first: sizes nobody asks for any more do not stay for ever.
+        // Drop the longest unused buffer first, so that sizes that are no longer requested do not pile up.
         while bytes > SPARE_BYTES_MAX {
             bytes -= spare.remove(0).len();
         }

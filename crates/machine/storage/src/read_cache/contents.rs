@@ -38,7 +38,7 @@ pub(super) struct Contents {
     memory_bytes: usize,
 }
 
-/// What is known of one segment. Times are on the monotonic clock.
+/// The cached runs and the readers of one segment. Times are on the monotonic clock.
 #[derive(Debug, Default)]
 struct Cached {
     /// By their next offset, with the time at which each was loaded. They may overlap.
@@ -49,7 +49,7 @@ struct Cached {
 
 #[derive(Debug)]
 struct Reader {
-    /// What it got last. It usually goes on at the end, but one that had no room for all of it comes back for the rest.
+    /// The offsets that it read last. It usually continues at their end, but comes back for the rest if it had no room for all.
     got: Range<Offset>,
     read_ns: u64,
 }

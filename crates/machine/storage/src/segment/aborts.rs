@@ -324,7 +324,7 @@ impl Segment {
         self.install_aborts(index)
     }
 
-    /// Makes the files durable, if it has any. A lost index loses its seal: what a crash has torn must not look like damage for ever.
+    /// Syncs the files, if there are any. A lost index loses its seal, so that a write torn by a crash does not keep looking like damage.
     pub(super) fn sync_aborts(&self) -> io::Result<()> {
         let mut aborts = self.aborts.lock();
         let _ = self.read_aborts(&mut aborts);

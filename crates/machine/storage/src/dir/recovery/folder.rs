@@ -69,8 +69,8 @@ pub(super) struct Opened {
     pub(super) torn: Option<Arc<Segment>>,
 }
 
-/// The log begins, by the checkpoint, before the first of its segments. That is right only if the journal tells that it was moved behind
-/// the gap since: else what was there is lost.
+/// The checkpoint's log start lies before the first segment. That is valid only if the journal shows that the log start has since moved
+/// past the gap. Otherwise the records in the gap are lost.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Missing {
     pub(super) log_start: Offset,
@@ -178,10 +178,10 @@ pub(super) fn cut_torn_end(segment: &Segment) -> io::Result<()> {
     file.sync_all()
 }
 
-/// What the log is known to be no less than, when there is no checkpoint.
+/// The known lower bounds of a log that has no checkpoint.
 #[derive(Debug, Clone, Copy)]
 struct Begins {
-    /// What the journal says about this log below is of another folder, or was cut.
+    /// Journal entries of this log below this position belong to an earlier folder, or were truncated.
     position: u64,
     log_start: Offset,
     leader_epoch: LeaderEpoch,
@@ -348,8 +348,8 @@ impl Opening<'_> {
         Ok(segment)
     }
 
-    /// Whether the next segment is the next one: if this one ends, whole, before it, there was another between them, or more of this one.
-    /// Gives the largest timestamp of its last few batches.
+    /// Checks that no records are missing before the next segment, which they are if this one is whole and ends earlier. Returns the
+    /// largest timestamp of its last few batches.
     fn require_next(
         &self,
         segment: &Segment,
@@ -358,7 +358,7 @@ impl Opening<'_> {
         let (end, newest) = match segment.last_batches() {
             Ok(last) => last,
             Err(error @ ReadError::Io { .. }) => return Err(FolderError::reading(self.id, error)),
-            // For those who read it: what is around the damage is served.
+            // Readers report this damage, and the batches around it are still served.
             Err(_) => return Ok(Timestamp::NONE),
         };
         if end < next_offset {
@@ -417,7 +417,7 @@ impl Opening<'_> {
             known.unwrap_or_else(|| SegmentFacts::empty_at(base_offset, self.shared.clock.now()));
         let is_covered = known.is_some_and(|known| known.size_bytes == segment.written_bytes());
         if !is_covered {
-            // What a failed sync of an earlier life left in memory is not in the segment; the journal has it.
+            // A failed sync in an earlier process may have left bytes that are only in the page cache. Drop them: the journal has them.
             let file = segment.log_file()?;
             file.sync_and_forget()?;
             segment.set_written_bytes(file.len()?);
@@ -487,7 +487,7 @@ impl Opening<'_> {
             let Some((header, control)) = whole_batch(&mut window, &*file, position, end)? else {
                 break;
             };
-            // Of the last record, as for appends: a newer one in which this log led, and wrote nothing, is none of its history.
+            // Use the last record's epoch, as appends do. A newer epoch in which this log led but wrote nothing is not in its history.
             let last = scanned.facts.next_offset.0.checked_sub(1).map(Offset);
             let newest = last.and_then(|last| self.found.epochs.epoch_at(last));
             let newest = newest.unwrap_or(LeaderEpoch::NONE);
@@ -529,7 +529,7 @@ impl Opening<'_> {
             extended => extended?,
         }
         segment.sync_indexes()?;
-        // What an earlier process wrote, or named, but did not sync counts as durable from now on.
+        // Sync the bytes and names that an earlier process left unsynced, because they count as durable from now on.
         file.sync_all()?;
         Ok(self.shared.fs.sync_dir(&self.path)?)
     }
@@ -563,7 +563,7 @@ impl Opening<'_> {
         first: Option<Offset>,
     ) -> Result<Option<Offset>, FolderError> {
         let Some(checkpoint) = checkpoint else {
-            // All batches will be applied; of those that retention took, this tells.
+            // All batches will be replayed. This snapshot stands in for those that retention has deleted.
             let first = first.filter(|first| snapshots.contains(first));
             let states = first.and_then(|first| read_snapshot(&*self.shared.fs, &self.path, first));
             self.found.producers = states.unwrap_or_default();

@@ -9,8 +9,8 @@
 //!   from-journal/00000000000000000042.log      the batches that only the journal had, named and laid out as a segment
 //! ```
 //!
-//! and the dir's checkpoint keeps what it says of the partition. Whoever repairs the folder, puts the batches behind its last segment and
-//! removes `suspect` has the whole log again. Setting the folder aside takes all of it along.
+//! and the dir's checkpoint keeps what it says of the partition. To get the whole log back, repair the folder, put the batches after its
+//! last segment and remove `suspect`. Setting the folder aside takes all of it along.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -39,7 +39,7 @@ pub(super) fn noted_reason(fs: &dyn Fs, folder: &Path) -> io::Result<String> {
 }
 
 impl Replay {
-    /// Has the folders that were found damaged at this start remember it, with what the journal has of them.
+    /// Marks the folders that this start found damaged, and saves the journal's batches for them.
     pub(super) fn note_suspects(&self, journal_dir: &Path) -> Result<(), OpenError> {
         let fs = &self.shared.fs;
         let mut new = Vec::new();
@@ -89,7 +89,7 @@ fn io_error(folder: &Path, source: io::Error) -> OpenError {
     OpenError::Io { path: folder.to_owned(), operation: "mark a log as damaged", source }
 }
 
-/// What the journal has of a partition below either of these is in its folder, or was before its present history.
+/// Journal entries of a partition below either of these bounds are already in its folder, or precede its current history.
 #[derive(Debug, Default)]
 struct Held {
     position: u64,

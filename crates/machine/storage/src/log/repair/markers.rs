@@ -1,4 +1,4 @@
-//! Writing the markers again that are lost with damaged batches.
+//! Rewrites the transaction markers that were lost with damaged batches.
 //!
 //! Without its marker, a transaction stays open on every replica that copies the log, or takes the outcome of its producer's next one. The
 //! index of aborts still tells how it ended, and where if it was aborted. The place of a commit is unknown, so a committed transaction that is
