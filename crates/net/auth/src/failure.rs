@@ -1,9 +1,9 @@
-//! Why a login failed, in words that may be logged and sent to the client.
+//! Why authentication failed, in words that may be logged and sent to the client.
 
 use crate::Mechanism;
 use crate::token::TokenError;
 
-/// None tells whether a user exists, or repeats what the client sent.
+/// No variant reveals whether a user exists, or repeats what the client sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     #[error("this listener requires a login: send a user name and password, or a token")]
@@ -27,7 +27,7 @@ pub enum Failure {
     Subject,
     #[error("a connection cannot change its user or mechanism when it logs in again")]
     Changed,
-    /// No verdict: the same login may succeed later.
+    /// The credentials could not be checked. The same attempt may succeed later.
     #[error("cannot check the login now: {0}")]
     Unavailable(&'static str),
 }
@@ -41,7 +41,7 @@ impl Failure {
     }
 }
 
-/// What `text` has that usually comes from copying and pasting.
+/// Describes a flaw in `text` that usually comes from copying and pasting.
 pub(crate) fn flaw(text: &str) -> Option<&'static str> {
     let is_within = |quote| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
     match text {

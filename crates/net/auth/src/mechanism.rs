@@ -41,7 +41,7 @@ impl Mechanism {
         }
     }
 
-    /// Whether an eavesdropper could log in with what the client sends.
+    /// Whether an eavesdropper could authenticate with what the client sends.
     pub const fn sends_secret(self) -> bool {
         !matches!(self, Self::Scram(_))
     }

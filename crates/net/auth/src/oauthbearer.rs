@@ -43,7 +43,7 @@ impl<'a> Bearer<'a> {
     }
 }
 
-/// What the server sends before it fails the login.
+/// The challenge that the server sends before it fails the authentication.
 pub fn error_challenge(failure: &Failure) -> Vec<u8> {
     let error =
         serde_json::json!({ "status": "invalid_token", "error_description": failure.to_string() });

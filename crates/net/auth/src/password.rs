@@ -1,4 +1,4 @@
-//! Logins that reveal the password: PLAIN (RFC 4616) and HTTP's `Basic` (RFC 7617).
+//! Mechanisms that reveal the password: PLAIN (RFC 4616) and HTTP's `Basic` (RFC 7617).
 //!
 //! The cluster keeps only SCRAM credentials, so a check derives the credential again. That takes milliseconds.
 

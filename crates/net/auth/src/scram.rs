@@ -19,7 +19,7 @@ pub use server::Challenged;
 /// Kafka's default. Unknown users seem to have it too.
 pub const ITERATIONS_DEFAULT: u32 = 4096;
 
-/// The controller knows the credentials that were made here by this length.
+/// The controller recognises the credentials that were made here by this salt length.
 pub(crate) const SALT_BYTES: usize = 32;
 
 /// With a new random salt. Takes about a millisecond for every 4096 iterations.
@@ -48,7 +48,7 @@ pub fn credential_from_salted_password(
     }
 }
 
-/// As good as the password for logging in with SCRAM.
+/// The result is as good as the password for authenticating with SCRAM.
 pub fn salted_password(
     mechanism: ScramMechanism,
     password: &str,
@@ -65,7 +65,7 @@ pub fn salted_password(
     salted
 }
 
-/// The secret that a login with SCRAM proves. A credential holds only its hash. As slow as [`salted_password`].
+/// The secret that a SCRAM client proves it knows. A credential holds only its hash. As slow as [`salted_password`].
 pub fn client_key_of_password(
     mechanism: ScramMechanism,
     password: &str,

@@ -18,7 +18,7 @@ pub use keys::{Keys, KeysError};
 
 use crate::failure::flaw;
 
-/// Each is kept with the connection and looked up for every first decision.
+/// Each group is kept with the connection, and looked up for every first authorization decision.
 const GROUPS_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 255;
 
@@ -62,7 +62,7 @@ pub enum TokenError {
 }
 
 impl Expectations {
-    /// Refuses a claim's name that could never be found, so that no rule for a group lapses unnoticed.
+    /// Refuses a claim name that could never match, so that no ACL for a group is silently ignored.
     pub fn check(&self) -> Result<(), PathError> {
         self.groups_claim.iter().chain([&self.name_claim]).try_for_each(|it| claims::check(it))
     }
@@ -108,7 +108,7 @@ impl Expectations {
         Err(TokenError::Signature)
     }
 
-    /// A group that cannot be read fails the login, because a rule may deny something to it.
+    /// An unreadable group fails the authentication, because an ACL may deny that group something.
     fn groups<'a>(&self, claims: &'a Value) -> Result<Vec<&'a str>, TokenError> {
         let Some(path) = self.groups_claim.as_deref() else { return Ok(Vec::new()) };
         let groups: Option<Vec<_>> = match claims::find(claims, path) {

@@ -23,7 +23,7 @@ pub struct Accounts {
     pub(crate) key: hmac::Key,
 }
 
-/// What a login is checked against. For an unknown user it takes the same steps, and never succeeds.
+/// The credential that a client is checked against. For an unknown user the check takes the same steps, and never succeeds.
 pub(crate) struct Account {
     pub(crate) mechanism: ScramMechanism,
     pub(crate) credential: Arc<ScramCredential>,
