@@ -1,4 +1,4 @@
-//! Which calls, in which versions, a listener answers.
+//! The APIs and versions that a listener serves.
 
 pub use thalweg_kafka_codec::VersionRange;
 
@@ -48,9 +48,9 @@ impl ApiTable {
     }
 }
 
-/// What is said to clients. Produce is offered from version 0 although 0-2 are refused: librdkafka takes a higher minimum for a
-/// server without message format 2 and drops features (KAFKA-18659). AddPartitionsToTxn ends at version 3: later ones are between
-/// nodes, which do not use a Kafka listener.
+/// The versions advertised to clients. Produce is offered from version 0 although 0-2 are refused: librdkafka takes a higher minimum for a
+/// server without message format 2 and drops features (KAFKA-18659). AddPartitionsToTxn ends at version 3: later ones are between nodes,
+/// which do not use a Kafka listener.
 fn advertised(key: ApiKey) -> VersionRange {
     let versions = key.versions();
     match key {

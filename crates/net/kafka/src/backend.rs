@@ -1,4 +1,4 @@
-//! What a listener needs from the service behind it.
+//! The interface between a listener and the service behind it.
 
 use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use crate::messages::{ApiKey, Request, Response};
 use crate::permit::Permit;
 use crate::throttle::Answering;
 
-/// Who asks what, and where. Cheap to clone.
+/// The client, connection and listener of a request. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct RequestContext {
     pub api_key: ApiKey,
@@ -80,14 +80,14 @@ impl<T: Into<Response>> From<T> for Reply {
     }
 }
 
-/// What the cluster can do and what of it is switched on, as clients are told.
+/// The cluster's supported and finalized features, as reported to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Features {
-    /// Name, lowest and highest level of each.
+    /// The name and the lowest and highest version of each feature.
     pub supported: Vec<(&'static str, i16, i16)>,
     /// Raised whenever `finalized` may have changed; -1: not known.
     pub epoch: i64,
-    /// Name and level of those that are on.
+    /// The name and version of each feature that is enabled.
     pub finalized: Vec<(String, i16)>,
 }
 
@@ -102,7 +102,7 @@ pub trait Backend: Send + Sync + 'static {
     /// The calls this listener serves. ApiVersions itself is answered by the listener from this table.
     fn apis(&self) -> &ApiTable;
 
-    /// What ApiVersions says of features (KIP-584). Those that have none leave it out.
+    /// The features that ApiVersions reports (KIP-584). Backends without features keep the default.
     fn features(&self) -> Features {
         Features::default()
     }
@@ -151,8 +151,8 @@ impl<B: Backend> DynBackend for B {
     }
 }
 
-/// Polls all of them in their order before it waits for any. Where the first poll of each takes its place in a queue, all of a request have theirs
-/// before the connection's next request is looked at.
+/// Polls all futures once, in order, before waiting for any. If a first poll takes a place in a queue, all parts of a request are thus
+/// queued before the connection's next request is handled.
 pub async fn all_begun_at_once<F: Future>(mut futures: Vec<F>) -> Vec<F::Output> {
     if futures.len() == 1
         && let Some(only) = futures.pop()

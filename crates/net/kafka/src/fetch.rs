@@ -1,6 +1,6 @@
-//! What a server of Fetch keeps: sessions (KIP-227), and the memory of answers that are not taken yet.
+//! The state of a Fetch server: sessions (KIP-227), and the memory of responses that clients have not read yet.
 //!
-//! How records are read is the server's own affair: a session holds the server's call ([`Call`]), kept up with what the client changes in it.
+//! The server decides how records are read. A session holds the server's own [`Call`], and updates it with the client's changes.
 
 mod exchange;
 mod hurry;
@@ -21,7 +21,7 @@ pub use memory::{FetchMemory, Lease};
 pub use session::{PARTITION_BYTES, Session, Topic};
 pub use sessions::{BYTES_MAX, Sessions};
 
-/// What a server reads by: partitions one after the other, and bounds of all of them.
+/// A fetch in the server's own representation: a list of partitions, and the limits that apply to all of them.
 pub trait Call: Debug + Send {
     type Partition: Debug + Send;
 
@@ -54,7 +54,7 @@ pub struct Wanted {
     pub reader_epoch: LeaderEpoch,
 }
 
-/// What holds for a whole fetch.
+/// The limits of a whole fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
     /// Wait until this many bytes are there; 0 answers at once. Sessions keep it at or below `max_bytes`.

@@ -6,7 +6,7 @@
 //!
 //! The messages come from `kafka-codec` and are re-exported. The crate knows no storage and no rules; it calls a [`Backend`].
 //!
-//! Logins are in `listener::session`. The memory budgets are in `listener::memory` and `fetch::memory`.
+//! Authentication is in `listener::session`. The memory budgets are in `listener::memory` and `fetch::memory`.
 
 pub mod api;
 pub mod backend;

@@ -170,7 +170,7 @@ impl ListenerHandle {
     }
 }
 
-/// What all connections of a listener share.
+/// The state that all connections of a listener share.
 struct Shared {
     backend: Arc<dyn DynBackend>,
     options: ListenerOptions,
@@ -342,7 +342,7 @@ fn assemble(
 
 fn bind(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-    // A restart must not wait for connections of the former life to time out.
+    // A restart must not wait for the previous process's connections to time out.
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;

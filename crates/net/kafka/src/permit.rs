@@ -1,7 +1,7 @@
-//! The rights of a client to topics that only a backend knows about.
+//! A client's permissions on topics that only a backend knows about.
 //!
-//! Most requests are checked before a backend sees them. These cannot be: a fetch session holds partitions that the request does not
-//! name, a page of topics must skip those that are hidden, and only the backend knows whether a question creates a topic.
+//! Most requests are checked before a backend sees them. These cannot be: a fetch session holds partitions that the request does not name,
+//! a page of topics must skip those that are hidden, and only the backend knows whether a request creates a topic.
 
 use std::fmt::Debug;
 use std::sync::Arc;

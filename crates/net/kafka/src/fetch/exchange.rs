@@ -18,7 +18,7 @@ pub struct Exchange<'a, C: Call>(Kind<'a, C>);
 enum Kind<'a, C: Call> {
     /// Names everything that the client reads, and is answered with everything. `keep_in` is set if the client wants a session.
     Full { session: Session<C>, by_id: bool, keep_in: Option<&'a Sessions<C>> },
-    /// Names only changes, and is answered only with news.
+    /// The request names only changes, and the response has only the partitions that have changed.
     Incremental(Lent<'a, C>),
 }
 

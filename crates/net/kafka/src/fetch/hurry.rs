@@ -1,7 +1,7 @@
 //! When a fetch stops waiting for records, because its answer holds up the next on the same connection.
 //!
-//! A Fetch does so when its client asks for a coordinator. If that answer takes longer than librdkafka's pause before a retry, a commit that
-//! is being retried makes the client drop the coordinator it was just given, again and again, until its session is over.
+//! A Fetch does so when its client asks for a coordinator. If that response takes longer than librdkafka's retry backoff, a retried commit
+//! makes the client drop the coordinator it was just given, again and again, until its session expires.
 //!
 //! A ShareFetch does so for any request, because acknowledgements must not wait while their locks run. It also does when the client has
 //! ended its side, because a record granted then would use up a delivery.

@@ -1,10 +1,10 @@
 //! Memory for the records of answers that their readers have not taken yet, one budget for all of them.
 //!
-//! An answer takes what it needs when its records are found, and gives it back piece by piece as it is sent. A reader that does not
-//! read keeps its part; so the more is taken, the less one answer may be: a quarter of what is left above a reserve, and within
-//! the reserve some tens of kilobytes or one batch. Readers that ask for little are served from the reserve while those who ask for
-//! much fill up the rest. When nothing is left, answers wait in the order in which they became ready; small ones, as
-//! readers that keep up get them, pass that line with an eighth of the budget on top.
+//! An answer reserves memory when its records are found, and releases it piece by piece as it is sent. A reader that does not read keeps
+//! its part. So the more is reserved, the smaller one answer must be: a quarter of what is left above a reserve, and within the reserve
+//! some tens of kilobytes or one batch. Small fetches are thus served from the reserve while large ones fill the rest. When nothing is
+//! left, answers wait in the order in which they became ready. Small answers, which caught-up readers get, skip that queue by using an
+//! extra eighth of the budget.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -90,7 +90,7 @@ impl FetchMemory {
     }
 }
 
-/// Whoever gives up waiting is not counted any more.
+/// Counts a waiter until it is dropped, also if the wait is cancelled.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl Drop for Waiting<'_> {
@@ -104,8 +104,8 @@ impl Lease {
         Self { permit: Some(permit), untied_bytes: 0 }
     }
 
-    /// Ties the part of `bytes`, and of the pieces before that are not tied yet, to `bytes` if it is worth it: it is given back when the
-    /// last handle on them is dropped.
+    /// Attaches the memory of `bytes`, and of earlier pieces that are not attached yet, to `bytes` if the amount is worth it. The memory is
+    /// released when the last handle on `bytes` is dropped.
     pub fn tie(&mut self, bytes: Bytes) -> Bytes {
         self.untied_bytes += bytes.len();
         let Some(permit) = &mut self.permit else { return bytes };

@@ -1,8 +1,8 @@
-//! One fetch session (KIP-227): what a client reads, kept here so that its requests name only what they change; and what it was last
-//! told of each partition, so that its answers hold only what is news.
+//! One fetch session (KIP-227). It remembers what a client reads, so that requests name only changes, and what the client last learnt of
+//! each partition, so that responses hold only changes.
 //!
-//! A partition is in an answer when it brings records, when its high watermark or log start offset is another one than the client was
-//! told last, or when it cannot be read. After an error nothing counts as told, so that its end is news as well.
+//! A partition is in a response if it has records, if its high watermark or log start offset differs from the last one sent, or if it
+//! cannot be read. An error clears the remembered offsets, so that the end of the error counts as a change too.
 //!
 //! Partitions that brought records are looked at last by the next fetch: the answer's size limit starves nobody.
 
@@ -22,7 +22,7 @@ use crate::messages::fetch::{
 /// Memory of one partition of a session, without its topic's name: what is asked, what was told, and its place in the index.
 pub const PARTITION_BYTES: usize = 272;
 
-/// What of that may be the server's.
+/// How much of that the server's own representation may take.
 const CALL_PARTITION_BYTES_MAX: usize = 72;
 
 /// The partitions of one client, in the order in which they came.
@@ -43,7 +43,7 @@ struct Entry {
     told: Told,
 }
 
-/// What the client knows of a partition.
+/// The offsets of a partition that were last sent to the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Told {
     high_watermark: i64,
@@ -123,7 +123,7 @@ impl<C: Call> Session<C> {
                 self.remove(&Key { topic: name.clone(), partition: *partition });
             }
         }
-        // What a large session leaves behind must not be held by a small one.
+        // A session that has shrunk must not keep the capacity that it had when it was large.
         if self.entries.capacity() > 4 * self.entries.len().max(16) {
             self.entries.shrink_to_fit();
             self.call.partitions_mut().shrink_to_fit();
@@ -181,7 +181,8 @@ impl<C: Call> Session<C> {
 
     // ---- answers ----
 
-    /// What the client is told of `fetched`, one result per partition, which is given its number here: all of it, or what is news.
+    /// Builds the response from `fetched`, which has one result per partition. It fills in the indexes, and returns all results or only
+    /// changes.
     pub(super) fn answer(
         &mut self,
         fetched: impl IntoIterator<Item = PartitionData>,
@@ -233,7 +234,7 @@ impl Told {
         Self { high_watermark, log_start_offset }
     }
 
-    /// Whether `data` is no news to who was told this.
+    /// Whether `data` has nothing new for a client that already knows these offsets.
     fn is_still(self, data: &PartitionData) -> bool {
         data.error_code == ErrorCode::None.code()
             && data.records.is_empty()

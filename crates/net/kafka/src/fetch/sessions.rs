@@ -1,12 +1,12 @@
-//! All fetch sessions of a server (KIP-227): who has one, which request comes next in it, and who must give way when there is no room.
+//! All fetch sessions of a server (KIP-227): their ids, the next epoch of each, and which is evicted when there is no room.
 //!
 //! ```text
 //!  epoch 0 ──► answered in full, kept under a new id ──► epoch 1, 2, ... each once, in order ──► epoch 0 or -1 closes it
 //! ```
 //!
-//! A session belongs to an id, not to a connection, so that any thread may be asked. While a request works with it, it is lent out,
-//! and a second request is told that its epoch is wrong: a client has one fetch in flight (KIP-227). Losing a session costs a client
-//! one full fetch and never an error its user sees, which is why sessions may be few and are never waited for.
+//! A session belongs to an id, not to a connection, so that any thread may be asked. While a request works with it, it is lent out, and a
+//! second request fails with an invalid epoch: a client has one fetch in flight (KIP-227). Losing a session costs a client one full fetch
+//! and never an error its user sees, which is why sessions may be few and are never waited for.
 //!
 //! Two bounds: how many there are, and the memory of all of them. When a new session does not fit, it takes the place of one that
 //! nobody has used for two minutes; or of the smallest that is that old, if it is larger itself, since sessions save the more the
@@ -51,7 +51,7 @@ struct Cache<C: Call> {
     bytes_max: usize,
 }
 
-/// A session's place. What is said of a session here holds while it is lent out, too.
+/// A session's slot. Its fields stay valid while the session is lent out.
 #[derive(Debug)]
 struct Slot<C: Call> {
     /// `None` while it is lent out.
@@ -150,12 +150,12 @@ impl<C: Call> Sessions<C> {
         slot.session = Some(session);
         cache.bytes = cache.bytes - before + bytes;
         if cache.bytes > cache.bytes_max {
-            // It was allowed to grow by no more than one request; now it must go.
+            // One request may grow a session beyond the limit, but then the session is evicted.
             cache.remove(id);
         }
     }
 
-    /// Positive, of nobody else, and not to be guessed from the ids of others: a client with an old id should not meet a stranger's.
+    /// A positive, unused id that cannot be guessed from other ids, so that a client with a stale id does not hit another's session.
     fn new_id(&self, cache: &Cache<C>) -> i32 {
         loop {
             let id = (self.random.next_u64() >> 33) as i32;

@@ -78,7 +78,7 @@ impl Acceptor {
                 false => self.places.take(peer.ip(), &self.counters),
             };
             let Some(place) = place else { continue };
-            // Only a wish: without it, the kernel keeps megabytes for every slow reader, at this process's expense.
+            // Best effort. Without this limit, the kernel keeps megabytes for every slow reader, at this process's expense.
             let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX);
             // Answers are small and awaited; waiting to fill a packet would delay them.
             let prepared = socket.set_nodelay(true).and_then(|()| socket.into_std());

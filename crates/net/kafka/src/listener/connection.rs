@@ -84,7 +84,7 @@ struct Connection {
     /// Bytes since `last_progress` that have not counted as progress.
     unfinished_bytes: usize,
     idle: Pin<Box<Sleep>>,
-    /// Whether `idle` comes soon enough to notice that it stands still.
+    /// Whether the `idle` timer fires soon enough to detect a stall.
     is_watched: bool,
 }
 
@@ -346,7 +346,7 @@ impl Connection {
         Ok(true)
     }
 
-    /// Ready when the next request may begin: clients take their answers, by and large, or this one does and asks for little.
+    /// Ready when the next request may begin: unsent answers are within the limit, or this client reads its own and asks for little.
     fn poll_gate(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.gate.is_none() && !self.shared.unsent.is_full() {
             return Poll::Ready(());
@@ -369,7 +369,7 @@ impl Connection {
         let Some((declared, arrived)) = self.frames.unfinished() else {
             return Poll::Ready(usize::MAX);
         };
-        // Strangers have a limit of their own, and must not make known clients wait.
+        // Unauthenticated clients have their own limit, and must not make authenticated clients wait.
         if declared <= UNCOUNTED_BYTES_MAX || self.login_deadline().is_some() {
             return Poll::Ready(usize::MAX);
         }
@@ -378,7 +378,7 @@ impl Connection {
                 let granted = ready!(wait.as_mut().poll(context));
                 self.wait = None;
                 self.share.add(granted);
-                // Only from here on is it the client who is waited for.
+                // The idle time starts now, because until now the client was waiting for the server.
                 self.last_progress = Instant::now();
             } else if let Err(lacks) = self.shared.memory.grow(&mut self.share, declared, arrived) {
                 let is_begun = self.share.bytes() > 0;
@@ -536,7 +536,7 @@ impl Connection {
         }
     }
 
-    /// An answer that cannot be sent is a fault of ours; the client finds out by the connection's end.
+    /// A response that cannot be encoded is our bug. The client only sees the connection close.
     fn fail(&mut self, question: Question, error: &dyn std::fmt::Display) {
         self.shared.counters.responses_failed.fetch_add(1, Ordering::Relaxed);
         self.refuse(error, Some(question));
@@ -643,7 +643,7 @@ impl Connection {
         Poll::Pending
     }
 
-    /// When it is to be closed unless it gets on.
+    /// When the connection will be closed unless it makes progress.
     fn deadline(&mut self, now: Instant) -> Instant {
         let options = &self.shared.options;
         let is_handled = !self.slots.is_empty() && self.queue.is_empty();

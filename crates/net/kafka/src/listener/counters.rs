@@ -26,7 +26,7 @@ pub struct Counters {
     pub requests_malformed: AtomicU64,
     /// Requests with an api key or version that is not served.
     pub requests_unsupported: AtomicU64,
-    /// Answers that could not be said in the version of the request: faults of ours.
+    /// Responses that could not be encoded in the version of the request. Each is our bug.
     pub responses_failed: AtomicU64,
     requests: [AtomicU64; API_KEYS_MAX],
 }

@@ -42,7 +42,7 @@ pub(super) struct Frames {
     allowed_bytes: RangeInclusive<usize>,
 }
 
-/// The length in front of a frame is not one.
+/// The length before a frame is outside the allowed range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid request size: {declared} bytes{}", self.hint())]
 pub(super) struct ForbiddenLength {

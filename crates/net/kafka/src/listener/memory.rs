@@ -5,12 +5,12 @@
 //!                      not counted  taken as a whole     taken as they arrive, doubling       waits in line    overdraft
 //! ```
 //!
-//! A request takes its share while it arrives and gives it back when it has been answered. Whoever finds nothing left is not read from
-//! until it is its turn, in the order of asking: to the client its socket is full, and nothing is an error. A length that is merely
-//! announced takes nothing of a scarce budget; bytes that have come do.
+//! A request reserves its share while it arrives, and releases it when it has been answered. If nothing is left, the connection is not read
+//! until its turn comes, first come, first served: the client only sees a full socket, never an error. When memory is scarce, only bytes
+//! that have arrived count against the budget, not the announced length.
 //!
-//! Requests that are here in part could wait for each other for ever. So one of them at a time may go over the budget, until it is
-//! answered: all memory together is the budget, one request of the largest size, and the first 16 KiB of every connection.
+//! Partly received requests could deadlock waiting for each other. So one of them at a time may exceed the budget until it is answered. The
+//! total is thus the budget, one request of the largest size, and the first 16 KiB of every connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,7 +34,7 @@ pub(super) struct RequestMemory {
     waiting: AtomicUsize,
 }
 
-/// What one request has of the budget. Given back when dropped.
+/// One request's share of the budget. It is released on drop.
 #[derive(Debug, Default)]
 pub(super) struct Share {
     bytes: usize,

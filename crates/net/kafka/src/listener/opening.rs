@@ -1,4 +1,4 @@
-//! What precedes a connection's first request: a proxy's header, its address's quota, then the TLS handshake.
+//! The steps before a connection's first request: a proxy's header, its address's quota, then the TLS handshake.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

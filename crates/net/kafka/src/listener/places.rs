@@ -1,4 +1,4 @@
-//! How many connections there may be, in total and from one address.
+//! Limits the number of connections, in total and from one address.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -25,7 +25,7 @@ const LEVEL_0_SINCE: i16 = 4;
 /// Longest piece of a client's text that is logged, in characters.
 const TEXT_CHARS_MAX: usize = 64;
 
-/// A request that nobody can be given. Kafka closes the connection, since it could not word an answer that the client understands.
+/// A request that cannot be passed on. Kafka closes the connection, since no response would be understood by the client.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refused {
     #[error("API key {0} is not supported")]
@@ -36,7 +36,7 @@ pub(super) enum Refused {
     Malformed { key: ApiKey, version: i16, error: DecodeError },
 }
 
-/// What must be known of a request to answer it.
+/// The parts of a request that are needed to encode its response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Question {
     pub(super) key: ApiKey,
@@ -125,7 +125,7 @@ pub(super) fn parse(frame: BytesMut, apis: &ApiTable) -> Result<Parsed, Refused>
 /// The answer with its header and length, ready to be sent.
 pub(super) fn encode(question: Question, response: Response) -> Result<Segments, EncodeError> {
     let Question { key, version, correlation_id } = question;
-    // ApiVersions keeps the first header for ever, so that a client which cannot know better understands it (KIP-511).
+    // ApiVersions always uses the first header version, so that a client that knows no versions yet can read it (KIP-511).
     let flexible = key != ApiKey::ApiVersions && version >= key.response_flexible_from();
     let mut writer = Writer::frame();
     ResponseHeader { correlation_id }.encode(i16::from(flexible), &mut writer)?;

@@ -1,4 +1,4 @@
-//! SASL on one connection: which frames it may send now, and the answers to those that log it in.
+//! SASL on one connection: which frames it may send now, and the responses to those that authenticate it.
 //!
 //! ```text
 //!            SaslHandshake              a message               done
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! After version 0 of the handshake, messages are bare frames (KIP-43). After version 1, they are in SaslAuthenticate (KIP-152), and the
-//! client may log in again to extend its session (KIP-368). Any failure ends the connection.
+//! client may reauthenticate to extend its session (KIP-368). Any failure ends the connection.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -23,7 +23,7 @@ use crate::messages::{ApiKey, Response, SaslAuthenticateResponse, SaslHandshakeR
 
 pub(super) struct Session {
     authenticator: Authenticator,
-    /// The connection without any login.
+    /// The connection's caller before any authentication.
     connected: Arc<Caller>,
     standing: Standing,
     stage: Stage,
@@ -82,7 +82,7 @@ impl Session {
         }
     }
 
-    /// When a stranger must have logged in. `None` once it has.
+    /// The time by which the client must have authenticated. `None` once it has.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match &self.standing {
             Standing::Stranger(stranger) => Some(stranger.deadline()),
@@ -90,7 +90,7 @@ impl Session {
         }
     }
 
-    /// Nothing is read during a check, and a stranger has one request in flight.
+    /// Nothing is read during a check, and an unauthenticated client has one request in flight.
     pub(super) fn may_read(&self, is_all_answered: bool) -> bool {
         !matches!(self.stage, Stage::Checking { .. })
             && (is_all_answered || self.deadline().is_none())
@@ -101,8 +101,8 @@ impl Session {
         matches!(self.stage, Stage::Awaiting { is_bare: true, .. })
     }
 
-    /// Whether a request may even be decoded (S1). A client whose session has expired may still log in again, because an idle one does
-    /// so only before its next request.
+    /// Whether a request may even be decoded (S1). A client whose session has expired may still reauthenticate, because an idle one does so
+    /// only before its next request.
     pub(super) fn admit(&self, key: Option<ApiKey>, now: Instant) -> Result<(), Forbidden> {
         match (&self.standing, key) {
             // The connection's timer is not enough: it cannot fire while requests use up each turn of the task.
@@ -177,7 +177,7 @@ impl Session {
                     ..Default::default()
                 })
             }
-            // Clients give up after a failed login, but try again after a closed connection.
+            // Clients give up after a failed authentication, but retry after a closed connection.
             Step::Failed(Failure::Unavailable(_)) => None,
             Step::Failed(failure) => {
                 question.map(|_| failed(ErrorCode::SaslAuthenticationFailed, &failure.to_string()))
@@ -199,8 +199,8 @@ impl Session {
 /// A year.
 const LIFETIME_MS_MAX: u128 = 365 * 24 * 3600 * 1000;
 
-/// The answer to a SASL request that has no place here. Clients report it as a failed login; after a closed connection they would try
-/// for ever.
+/// The response to a SASL request that is not allowed here. Clients report it as a failed authentication, whereas they would retry
+/// indefinitely after a closed connection.
 pub(super) fn illegal(key: ApiKey, reason: &str) -> Response {
     let code = ErrorCode::IllegalSaslState;
     match key {

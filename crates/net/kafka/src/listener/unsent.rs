@@ -57,7 +57,7 @@ impl Unsent {
         loop {
             let room = self.room.notified();
             tokio::pin!(room);
-            // From here on no notice is missed, so that looking after it is safe.
+            // Register for the notification before checking, so that none is missed.
             room.as_mut().enable();
             if !self.is_full() {
                 return;

@@ -111,7 +111,7 @@ impl WriteQueue {
             let send = || discardable::send(socket.as_fd(), piece, self.pieces.len() > 1);
             return socket.try_io(Interest::WRITABLE, send);
         }
-        // One piece is what a heartbeat's answer is; the kernel takes it for less than a list of one.
+        // A heartbeat's response is a single piece, and a plain write costs less than a vectored one.
         if let (Some(piece), 1) = (self.pieces.front(), self.pieces.len()) {
             return socket.try_write(piece);
         }

@@ -17,7 +17,7 @@ use crate::listener::session::{Checked, Session, illegal};
 use crate::messages::{ApiKey, Request, Response};
 
 impl Connection {
-    /// When a client that has not logged in is closed.
+    /// When the connection is closed unless the client has authenticated.
     pub(super) fn login_deadline(&self) -> Option<Instant> {
         self.session.as_deref().and_then(Session::deadline)
     }
@@ -71,7 +71,7 @@ impl Connection {
         }
         match (question, response) {
             (Some(question), Some(response)) => self.respond(question, response.into(), wakers),
-            // Only a stranger sends bare messages, so no earlier answer is waiting.
+            // Only an unauthenticated client sends bare messages, so no earlier answer is waiting.
             (None, Some(response)) => {
                 let mut writer = Writer::new();
                 self.is_reading &= writer.bytes(response.auth_bytes, false).is_ok();
@@ -82,7 +82,7 @@ impl Connection {
         self.limit_frames();
     }
 
-    /// A stranger's frames are small, and a bare message may be shorter than any request.
+    /// An unauthenticated client's frames must be small, and a bare message may be shorter than any request.
     pub(super) fn limit_frames(&mut self) {
         let Some(session) = &self.session else { return };
         let min = if session.expects_bare_message() { 0 } else { FRAME_BYTES_MIN };
