@@ -1,4 +1,4 @@
-//! Every login that succeeds or fails is counted, logged and passed to an observer.
+//! Every authentication attempt is counted, logged and passed to an observer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -10,10 +10,10 @@ use thalweg_types::{Caller, Identity};
 
 use crate::LogLimit;
 
-/// A login that has ended. It holds nothing secret.
+/// A finished authentication attempt. It holds nothing secret.
 #[derive(Debug, Clone, Copy)]
 pub struct Attempt<'a> {
-    /// The connection as it was before the login.
+    /// The connection as it was before the attempt.
     pub caller: &'a Caller,
     /// A SASL mechanism, `Basic`, `Bearer`, `certificate`, or `none` if the client used none of these.
     pub method: &'static str,
@@ -32,7 +32,7 @@ pub trait Observer: Send + Sync + 'static {
 pub struct Figures {
     /// By method, and by `accepted`, `refused` or `unavailable`.
     pub attempts: BTreeMap<(&'static str, &'static str), u64>,
-    /// Connections closed because too many had not logged in.
+    /// Connections closed because too many had not authenticated.
     pub strangers_refused: u64,
     /// Connections and streams ended because their session had expired.
     pub sessions_expired: u64,

@@ -1,4 +1,4 @@
-//! What all listeners of a process share: the users, the ways to log in, and the record of attempts.
+//! The state that all listeners of a process share: the users, the authentication mechanisms, and the record of attempts.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -107,7 +107,7 @@ impl Authenticator {
         named
     }
 
-    /// A login without SASL. It has the same limits as one with OAUTHBEARER, and is reported as `Bearer`.
+    /// Authenticates without SASL. It has the same limits as one with OAUTHBEARER, and is reported as `Bearer`.
     pub(crate) async fn log_in_with_token(
         &self,
         caller: &Caller,
@@ -214,7 +214,7 @@ impl Authenticator {
         self.0.attempts.report(Attempt { caller, method, user, outcome });
     }
 
-    /// Reports a login, and delays it if it failed.
+    /// Reports an authentication attempt, and delays it if it failed.
     pub(crate) async fn conclude(
         &self,
         caller: &Caller,

@@ -1,4 +1,4 @@
-//! One SASL login, step by step, whatever carries its messages.
+//! One SASL authentication, step by step, independent of the transport.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use crate::Authenticator;
 /// Enough for a token with many claims.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
-/// A login that waits for the client's next message.
+/// An authentication that waits for the client's next message.
 pub struct Exchange {
     authenticator: Authenticator,
     caller: Arc<Caller>,
     mechanism: Mechanism,
-    /// On a connection that logs in again, the principal that it must keep (KIP-368).
+    /// On a connection that reauthenticates, the principal that it must keep (KIP-368).
     principal: Option<Arc<str>>,
     state: State,
 }
@@ -26,7 +26,7 @@ pub struct Exchange {
 enum State {
     Begun,
     Challenged(Box<Challenged>),
-    /// The client has been sent the reason, and must acknowledge it before the login fails (RFC 7628).
+    /// The client has been sent the reason, and must acknowledge it before the authentication fails (RFC 7628).
     Refused(Failure),
 }
 
@@ -45,7 +45,7 @@ pub enum Step {
 }
 
 impl Exchange {
-    /// `caller` is the connection without any login, and `earlier` its latest one.
+    /// `caller` is the connection before any authentication, and `earlier` is its latest authentication.
     pub fn begin(
         authenticator: &Authenticator,
         caller: &Arc<Caller>,

@@ -1,4 +1,4 @@
-//! Logins over gRPC and HTTP, where every request has its own `authorization` header, or relies on the connection's certificate.
+//! Authentication over gRPC and HTTP, where every request has an `authorization` header, or relies on the connection's certificate.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use zeroize::Zeroizing;
 use crate::passwords::REMEMBERED_TIME;
 use crate::{Authenticator, Policy, Stranger};
 
-/// The logins of one connection.
+/// The authentication state of one connection.
 pub struct HttpSession {
     authenticator: Authenticator,
     is_login_required: bool,
-    /// Until the first request has logged in.
+    /// Set until the first request has authenticated.
     stranger: Mutex<Option<Stranger>>,
     latest: Mutex<Option<Remembered>>,
 }
@@ -41,7 +41,7 @@ impl HttpSession {
         }
     }
 
-    /// For requests that must log in although their listener does not ask for it.
+    /// For requests that must authenticate although their listener does not ask for it.
     pub fn with_login(authenticator: Authenticator) -> Self {
         let (stranger, latest) = (Mutex::default(), Mutex::default());
         Self { authenticator, is_login_required: true, stranger, latest }
@@ -55,12 +55,12 @@ impl HttpSession {
         &self.authenticator
     }
 
-    /// Whether no request has logged in yet, though the listener requires it.
+    /// Whether no request has authenticated yet, though the listener requires it.
     pub fn is_stranger(&self) -> bool {
         self.stranger.lock().is_some()
     }
 
-    /// Ready when the connection must be closed, because it is still a stranger and its time is over (S1). Otherwise never.
+    /// Ready when the connection must be closed, because it is still unauthenticated and its time is over (S1).
     pub async fn overdue(&self) {
         let deadline = self.stranger.lock().as_ref().map(Stranger::deadline);
         if let Some(deadline) = deadline {
@@ -71,14 +71,14 @@ impl HttpSession {
         }
     }
 
-    /// A request has proved who its client is, so the limits on strangers no longer apply.
+    /// A request has proved who its client is, so the limits on unauthenticated clients no longer apply.
     pub fn recognise(&self) {
         *self.stranger.lock() = None;
     }
 
     /// The caller of a request with this `authorization` header. `connected` is the connection's own, from TLS.
     ///
-    /// A listener that requires no login ignores the header.
+    /// A listener that requires no authentication ignores the header.
     pub async fn caller(
         &self,
         connected: &Arc<Caller>,

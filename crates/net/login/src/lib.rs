@@ -1,4 +1,4 @@
-//! Logins on any listener: exchanges, their limits, and the records of them.
+//! Authentication on any listener: the exchanges, their limits, and the record of attempts.
 //!
 //! | type | job |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! What a listener does with a new connection: finds the client's address, and limits those that have not logged in (S1).
+//! Handles a new connection: finds the client's address, and limits the connections that have not authenticated (S1).
 
 use std::io;
 use std::net::SocketAddr;
@@ -14,20 +14,20 @@ use tokio::time::{Instant, timeout};
 
 use crate::{Authenticator, Roster};
 
-/// For the TLS handshake and the login together. A proxy has as long for its header.
+/// For the TLS handshake and the authentication together. A proxy has as long for its header.
 const STRANGER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Clones share the roster, and the limit on strangers.
+/// Clones share the roster, and the limit on unauthenticated connections.
 #[derive(Debug, Clone)]
 pub struct Policy {
     authenticator: Authenticator,
-    /// `None`: clients need not log in.
+    /// `None`: clients need not authenticate.
     strangers: Option<Handshakes>,
     proxies: Arc<[IpNet]>,
     roster: Roster,
 }
 
-/// Counts a connection as not logged in for as long as it lives.
+/// Counts a connection as unauthenticated for as long as it lives.
 #[derive(Debug)]
 pub struct Stranger {
     _counted: Handshake,
@@ -44,7 +44,7 @@ impl Policy {
         Self { authenticator, strangers: None, proxies: Arc::default(), roster: Roster::default() }
     }
 
-    /// Clients must log in. A quarter of `connections_max` may be strangers, and a quarter of those may come from one address.
+    /// Requires authentication. A quarter of `connections_max` may be unauthenticated, and a quarter of those may come from one address.
     #[must_use]
     pub fn with_login(self, connections_max: usize) -> Self {
         Self { strangers: Some(Handshakes::new(connections_max)), ..self }
@@ -94,7 +94,7 @@ impl Policy {
         Some(source.filter(|source| !is_local(*source) || is_local(peer)).unwrap_or(peer))
     }
 
-    /// `None` if the listener requires no login. A refusal is counted.
+    /// `None` if the listener requires no authentication. A refusal is counted.
     pub fn admit(&self, peer: Option<SocketAddr>) -> Result<Option<Stranger>, TooManyStrangers> {
         let Some(strangers) = &self.strangers else { return Ok(None) };
         let Some(counted) = strangers.begin(peer.map(|peer| peer.ip())) else {
@@ -121,7 +121,7 @@ async fn read_header(socket: &mut TcpStream) -> io::Result<Option<SocketAddr>> {
 }
 
 impl Stranger {
-    /// When the connection must have logged in.
+    /// When the connection must have authenticated.
     pub fn deadline(&self) -> Instant {
         self.deadline
     }

@@ -1,4 +1,4 @@
-//! Tickets: what a client keeps after a login, to prove who it is again without its password.
+//! Tickets, which a client keeps after authenticating, to prove its identity again without its password.
 //!
 //! A ticket holds the client's own secret, so the cluster's metadata is not enough to make one. It is as good as that secret, and must be
 //! encrypted before it leaves the process.
@@ -22,7 +22,7 @@ const MALFORMED: Failure = Failure::Malformed("not a ticket");
 pub type Ticket = Zeroizing<Vec<u8>>;
 
 impl Authenticator {
-    /// A login without SASL. It has the same limits as one with PLAIN, and is reported as `Basic`.
+    /// Authenticates without SASL. It has the same limits as one with PLAIN, and is reported as `Basic`.
     pub async fn ticket_for_password(
         &self,
         caller: &Caller,

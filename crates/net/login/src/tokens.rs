@@ -91,7 +91,7 @@ impl Tokens {
     }
 }
 
-/// A set without keys is the issuer's word that it has withdrawn them all.
+/// An empty key set means that the issuer has withdrawn all its keys.
 fn parse(json: &str) -> Result<Keys, String> {
     match Keys::parse(json) {
         Err(KeysError::NoneUsable) => Ok(Keys::default()),
