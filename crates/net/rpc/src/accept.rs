@@ -1,4 +1,4 @@
-//! Connections as they come in: how many there may be, and how they end when the server does.
+//! Accepts connections, limits their number, and ends them when the server stops.
 //!
 //! An accept that fails (out of file descriptors, a peer that is gone again) never ends the loop; it pauses it, because such an
 //! error is there again at once.
@@ -31,7 +31,7 @@ use crate::simulation::Io;
 /// Pause after a failed accept: long enough not to burn a processor, short enough not to be felt.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a connection may be open without a single byte of it: whoever connects has something to say.
+/// How long a connection may stay open without sending a single byte. Every real client sends something at once.
 pub(crate) const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// What the connections of one server share.
@@ -59,15 +59,15 @@ struct Open {
 struct Place {
     open: Arc<Mutex<Open>>,
     ip: Option<IpAddr>,
-    /// Counts it among the strangers until it has logged in. `None` without a policy.
+    /// Counts the connection as unauthenticated until it has authenticated. `None` without a policy.
     session: Option<Arc<HttpSession>>,
     /// `None` without a policy too.
     listed: Option<Arc<RosterEntry>>,
 }
 
 impl Gate {
-    /// At most so many connections, in total and from one address. Further ones are closed at once: who waited for a place behind others that
-    /// do nothing would wait for ever.
+    /// Limits the connections, in total and from one address. Further ones are closed at once, because a connection that queued behind idle
+    /// ones might never get a place.
     pub(crate) fn new(
         listener: String,
         total_max: usize,
@@ -220,7 +220,7 @@ pub(crate) struct Connection<IO> {
     caller: Arc<Caller>,
     node: Option<NodeIdentity>,
     closing: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Until when something must have come; `None` once it has.
+    /// The deadline for the first byte; `None` once it has arrived.
     first_byte_due: Option<Pin<Box<Sleep>>>,
     /// Was read from `io`, and is the next byte to be read from here.
     peeked: Option<u8>,
@@ -228,7 +228,7 @@ pub(crate) struct Connection<IO> {
 }
 
 impl<IO> Connection<IO> {
-    /// Something must have come of it within `first_byte_time_max`.
+    /// The connection must send its first byte within `first_byte_time_max`.
     fn new(
         io: IO,
         caller: Caller,
@@ -250,7 +250,7 @@ impl<IO> Connection<IO> {
         Self { io, caller, node: None, closing, first_byte_due, peeked: None, place }
     }
 
-    /// The node that has proved itself on it.
+    /// The node that has authenticated on this connection.
     pub(crate) fn node(&self) -> Option<NodeIdentity> {
         self.node
     }

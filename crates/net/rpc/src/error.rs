@@ -94,13 +94,13 @@ impl Error {
         )
     }
 
-    /// This place knows that nothing was changed, whatever the code says in general.
+    /// Marks the call as certainly not applied, overriding the default of its code.
     #[must_use]
     pub fn not_applied(self) -> Self {
         Self { outcome: Outcome::NotApplied, ..self }
     }
 
-    /// This place knows that it may have been applied, whatever the code says in general.
+    /// Marks the call as possibly applied, overriding the default of its code.
     #[must_use]
     pub fn outcome_unknown(self) -> Self {
         Self { outcome: Outcome::Unknown, ..self }
@@ -112,7 +112,7 @@ impl Error {
         Self { status: Some(Code::ResourceExhausted), ..self }
     }
 
-    /// What was stored is damaged; trying again does not help.
+    /// The stored data is damaged, so retrying does not help.
     #[must_use]
     pub fn data_loss(self) -> Self {
         Self { status: Some(Code::DataLoss), retriable: false, ..self }

@@ -1,7 +1,7 @@
 //! A channel that finds the leader: calls go to whichever of several nodes answers them.
 //!
-//! Of the nodes behind it one decides, and the others say who. The channel remembers where the last call was answered, goes where a refusal
-//! points ([`crate::LeaderHint`]), and otherwise asks one node after the other, with growing waits, until the caller's time is over.
+//! One of the nodes is the leader, and the others point to it. The channel remembers which node answered the last call, follows the
+//! [`crate::LeaderHint`] of a refusal, and otherwise tries each node in turn, with growing waits, until the caller's deadline.
 //!
 //! ```text
 //!  refused, surely not applied ──► the node named, or the next one
@@ -10,8 +10,8 @@
 //!  anything else               ──► the answer
 //! ```
 //!
-//! It stands where a [`Channel`] stands, under a generated client. Only what an answer begins with is looked at: a stream that breaks later
-//! is for its reader to open again.
+//! It replaces a [`Channel`] under a generated client. It looks only at the start of a response: if a stream breaks later, its reader must
+//! open it again.
 
 mod body;
 
@@ -115,7 +115,7 @@ pub enum InvalidEndpoints {
 /// What one try came to.
 enum Tried {
     Answered(Response<Body>),
-    /// Nothing was done there; perhaps this node can.
+    /// The call was not applied there, and this other node may be able to serve it.
     Elsewhere {
         hint: Option<String>,
         error: Error,
@@ -290,7 +290,7 @@ impl Several {
         Ok(channel)
     }
 
-    /// Goes on to where the refusing node points, or to the next one. Whether it was pointed.
+    /// Moves on to the node that the refusal points to, or else to the next one. Returns whether it followed a hint.
     fn turn(&self, from: &str, hint: Option<String>) -> bool {
         let mut known = self.known.lock();
         if let Some(hint) = hint.filter(|hint| hint != from) {
@@ -306,8 +306,7 @@ impl Several {
     }
 }
 
-/// A caller who is not answered may give up before the try does, and call again: not there, or a node that fell silent would be asked for
-/// ever.
+/// Moves on to the next node if the caller gives up before the try times out. Otherwise every new call would go to the same silent node.
 struct GivenUp<'a> {
     several: &'a Several,
     target: &'a str,

@@ -16,7 +16,7 @@
 //!
 //! It knows no service, no storage and no consensus.
 //!
-//! Logins are in `stack::identify`, and the table of roles and methods is in `nodes::permissions`.
+//! Authentication is in `stack::identify`, and the table of roles and methods is in `nodes::permissions`.
 
 mod accept;
 mod channel;

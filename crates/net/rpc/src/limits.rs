@@ -1,4 +1,4 @@
-//! The numbers both ends of a connection agree on, each with its reason.
+//! The limits that both ends of a connection agree on, each with its reason.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
 /// Up to this size a server still reads a list, so that it can refuse the call with the cause. HTTP/2 itself can only answer 431.
 pub(crate) const HEADER_LIST_READ_BYTES_MAX: u32 = 64 * 1024;
 
-/// Calls one connection may have open at a time. Whoever has more of them that wait needs more connections.
+/// Calls that one connection may have open at a time. A client with more waiting calls needs more connections.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
 
 /// Streams a client may open and reset before the server has looked at them, and resets the server itself may owe to a client's

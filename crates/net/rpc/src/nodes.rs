@@ -1,4 +1,4 @@
-//! Mutual TLS on the connections between nodes (S6), and the way there from a plain cluster.
+//! Mutual TLS on the connections between nodes (S6), and the migration to it from a cluster without TLS.
 //!
 //! | a node that | accepts | dials |
 //! |---|---|---|

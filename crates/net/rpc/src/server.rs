@@ -37,7 +37,7 @@ pub struct ServerOptions {
     pub tls: Option<Acceptor>,
     /// For a listener between nodes, in place of `tls`.
     pub nodes: Option<NodeTls>,
-    /// `None`: no logins and no proxies, and a certificate's whole subject is its name.
+    /// `None`: no authentication and no proxies, and a certificate's whole subject is its name.
     pub policy: Option<Policy>,
     /// Connections open at a time; further ones are closed at once.
     pub connections_max: usize,
@@ -189,7 +189,7 @@ impl Server {
     }
 }
 
-/// HTTP/2 as dependencies and limits ask for it.
+/// The HTTP/2 settings that our dependencies and limits require.
 fn builder() -> tonic::transport::Server {
     tonic::transport::Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
@@ -210,7 +210,7 @@ impl ServerHandle {
     }
 
     /// The stack and its routes, for calls that came through another listener. They share this server's limits and metrics. Each request
-    /// has its `Arc<Caller>` in an extension, and its `Arc<HttpSession>` if it logs in.
+    /// has its `Arc<Caller>` in an extension, and its `Arc<HttpSession>` if it authenticates.
     pub fn service(&self) -> GrpcService {
         self.service.clone()
     }

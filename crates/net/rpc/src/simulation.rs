@@ -1,7 +1,7 @@
-//! A network that is simulated: on its thread, every [`channel`](crate::channel) opens its connections there.
+//! A simulated network. On its thread, every [`channel`](crate::channel) opens its connections through it.
 //!
-//! A simulation of whole services runs all of them on one thread. The way to open a connection is a property of that thread, so that no
-//! service has to be told.
+//! A simulation of whole services runs all of them on one thread. The way to open a connection is a property of that thread, so that
+//! services need no special configuration.
 
 use std::cell::RefCell;
 use std::io;

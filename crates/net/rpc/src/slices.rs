@@ -1,11 +1,11 @@
-//! Answers whose payload is not copied on its way: messages that leave as the slices they consist of, and are read from the frames that came.
+//! Responses whose payload is not copied: messages are sent as the slices they consist of, and decoded in the frames that arrived.
 //!
 //! On the wire it is gRPC like any other, so that either end may be a generated one. The usual encoder writes a message into one buffer, and the
 //! usual decoder puts one together from frames; for records, each of the two is a copy of every byte. Here a message is a list of [`Slices`],
 //! large ones being those of the log itself, and a rope of frames is read where it lies. A field that is spread over several frames is put
 //! together; with frames as large as those of [`channel`](crate::channel()) few are.
 //!
-//! Nothing is compressed: who asks for that is served by the generated code.
+//! Nothing is compressed here. The generated code serves callers that ask for compression.
 
 use std::collections::VecDeque;
 use std::marker::PhantomData;
@@ -45,7 +45,7 @@ const COPIED_BYTES_MAX: usize = 8 * 1024;
 pub struct Slices {
     done: Vec<Bytes>,
     done_bytes: usize,
-    /// What has been written since the last piece that was not.
+    /// The bytes copied since the last piece that was added without a copy.
     open: BytesMut,
 }
 
@@ -107,7 +107,7 @@ impl Slices {
         self.done
     }
 
-    /// With what tells the reader where it ends.
+    /// Prepends the kind and the length, which tells the reader where the message ends.
     pub(crate) fn framed(self, kind: u8) -> Vec<Bytes> {
         let mut framed = Self::default();
         put_prefix(kind, self.len(), &mut framed.open);

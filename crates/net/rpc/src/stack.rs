@@ -1,4 +1,4 @@
-//! What every call passes on its way to a service, from the outside in:
+//! The layers that every call passes on its way to a service, from the outside in:
 //!
 //! 1. [`observe`]: a span around everything below, so that refusals are seen and counted like answers;
 //! 2. [`detail`]: errors the gRPC library makes itself get our typed detail. Inside it, [`roles`] refuses a node whose role may not
@@ -94,7 +94,7 @@ pub(crate) fn around(
     options: &StackOptions,
     observer: Arc<dyn CallObserver>,
 ) -> impl CallService + Sync + use<> {
-    // The HTTP library adds the date that the wall says unless there is one, and its length on the wire is not always the same.
+    // The HTTP library adds the wall-clock date unless there is one, and its length on the wire varies.
     let is_simulated = simulation::dial().is_some();
     ServiceBuilder::new()
         .map_response(move |mut response: Response<Body>| {

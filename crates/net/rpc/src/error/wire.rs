@@ -93,7 +93,7 @@ fn was_never_sent(status: &Status) -> bool {
     false
 }
 
-/// The connection broke, which the library tells with the codes of faults. What came from the other side has no cause on this one.
+/// Whether the connection broke, which the library reports with generic codes. A status sent by the peer has no local source error.
 fn is_from_the_connection(status: &Status) -> bool {
     matches!(status.code(), Code::Unknown | Code::Internal)
         && std::error::Error::source(status).is_some()

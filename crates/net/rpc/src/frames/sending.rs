@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::simulation::Io;
 use crate::slices::{MESSAGE, Slices};
 
-/// An inline poll begins no further message after this many. A backlog is the home's work.
+/// An inline poll starts no further message after this many. A backlog is left to the task's home runtime.
 const INLINE_MESSAGES_MAX: usize = 2;
 
 /// Slices per system call.

@@ -3,8 +3,8 @@
 //! A call holds its place until the last frame of its answer, so streams count for as long as they live. Refusing beats queueing:
 //! the caller learns within a round trip that it should slow down or go elsewhere, and the calls inside keep their speed.
 //!
-//! A service may have places of its own ([`Routes::with_apart`](crate::Routes::with_apart)): calls that wait for others must not keep those
-//! out.
+//! A service may have its own limit ([`Routes::with_apart`](crate::Routes::with_apart)), so that calls that wait for its calls cannot keep
+//! them out.
 
 use std::collections::HashMap;
 use std::convert::Infallible;

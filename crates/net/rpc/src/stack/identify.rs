@@ -1,4 +1,4 @@
-//! Finds out who makes a call, and refuses it if the listener requires a login and there is none (S1).
+//! Identifies the caller, and refuses the call if the listener requires authentication and there is none (S1).
 //!
 //! Services get the result as their [`Caller`], and never see the `authorization` header. A stream ends when its identity does.
 
@@ -62,7 +62,7 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        // Refused without a login's delay, so that a stranger cannot make the server hold large headers.
+        // Refuse without the failure delay, so that an unauthenticated client cannot make the server hold large headers.
         if let Some(error) = oversized(&request).or_else(|| from_web_page(&request)) {
             return Either::Right(Box::pin(async { Ok(refusal(error)) }));
         }
@@ -120,7 +120,7 @@ fn from_web_page(request: &Request<Body>) -> Option<Error> {
         .then(|| Error::invalid_request("content-type must be application/grpc").not_applied())
 }
 
-/// A failed login as the error of its call.
+/// A failed authentication as the error of its call.
 pub fn refused(failure: &Failure) -> Error {
     let error = Error::new(ErrorCode::SaslAuthenticationFailed, failure.to_string()).not_applied();
     match failure {

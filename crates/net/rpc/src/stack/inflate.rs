@@ -1,4 +1,4 @@
-//! How much a compressed request message becomes, found out by decompressing it into nothing: what its stream declares binds nobody.
+//! Measures a compressed request message by decompressing it and discarding the output. The size that it declares cannot be trusted.
 
 use std::io::{self, Read as _};
 
@@ -22,7 +22,7 @@ impl Encoding {
         }
     }
 
-    /// Not more than `bytes_max`, which is also said of what cannot be read to its end.
+    /// The decompressed size, capped at `bytes_max`. A message that cannot be read to its end also counts as `bytes_max`.
     pub(super) fn inflated_bytes(self, message: &[u8], bytes_max: usize) -> usize {
         let limit = bytes_max as u64;
         let inflated = match self {

@@ -5,8 +5,8 @@
 //! ones are refused first, and small ones go on. Refused means that the call ends with an error that says so; as everywhere in this
 //! stack, the caller learns at once that it should slow down.
 //!
-//! A compressed message counts as what it becomes, and to the end of the call: the decoder keeps that room for the next one. What
-//! the lists of a message take once it is decoded counts besides, and is asked for before it is decoded.
+//! A compressed message counts with its decompressed size, until the call ends: the decoder keeps that buffer for the next message. The
+//! memory of a decoded message's lists counts too, and is reserved before decoding.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -48,8 +48,8 @@ pub struct Intake<S> {
     layer: IntakeLayer,
 }
 
-/// What the call's present message has of the budget. The request and the answer of a call hold it together: a single message is worked
-/// on after all of the request has been read.
+/// The share of the budget that the call's current message holds. The request and the response own it together, because a single message is
+/// processed after the whole request has been read.
 type Held = Arc<Mutex<Permits>>;
 
 #[derive(Default)]
@@ -93,7 +93,7 @@ impl IntakeLayer {
         Self { bytes: Arc::new(Semaphore::new(bytes_max)) }
     }
 
-    /// Lets `held` be what a message of so many bytes has to hold, if there is room for it.
+    /// Adjusts `held` to the share that a message of this size needs, if there is room for it.
     fn hold(&self, held: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
         let wanted = if bytes <= UNCOUNTED_BYTES_MAX { 0 } else { bytes };
         let has = held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
@@ -124,8 +124,8 @@ impl Messages {
         Self { encoding, ..Self::default() }
     }
 
-    /// Takes note of what came; returns how many bytes are to be held now: of the message that is coming in, and of those that were
-    /// finished last, unless this began with a new one.
+    /// Records newly arrived data, and returns how many bytes to hold now: those of the incoming message, plus those of the last finished
+    /// messages unless `data` began with a new message.
     fn came(&mut self, mut data: &[u8]) -> usize {
         let (mut finished_bytes, mut inflated_bytes) = (0, 0);
         if self.bytes == 0 {

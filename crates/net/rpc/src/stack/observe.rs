@@ -1,4 +1,4 @@
-//! Sees every call begin and end: a tracing span around it, and counts for whoever asks.
+//! Observes every call: wraps it in a tracing span, and reports its start and end for metrics.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const UNKNOWN_METHOD: &str = "unknown";
 /// Longest path shown in a span.
 const PATH_CHARS_MAX: usize = 128;
 
-/// Told about calls, for metrics. Called on the serving threads: must be quick.
+/// Receives the start and end of calls, for metrics. It is called on the serving threads, so it must be quick.
 pub trait CallObserver: Send + Sync + 'static {
     /// A call arrived. Each one is followed by one `finished`.
     fn started(&self);

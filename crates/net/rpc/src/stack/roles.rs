@@ -1,5 +1,5 @@
-//! Refuses a node whose role may not make the call, by the table in [`permissions`]. It does nothing where the caller is no proven node:
-//! a listener that requires one lets no other connection in.
+//! Refuses a node whose role may not make the call, by the table in [`permissions`]. It does nothing if the caller is not an authenticated
+//! node: a listener that requires one admits no other connection.
 
 use std::convert::Infallible;
 use std::task::{Context, Poll};
