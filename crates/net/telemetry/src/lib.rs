@@ -1,10 +1,10 @@
 //! Logs, metrics and the operations listener.
 //!
-//! What operators see of a process: log lines on standard error ([`init_logs`]), figures in a [`Registry`], and an HTTP listener
-//! ([`ops::serve`]) with `/metrics`, `/healthz` and `/readyz`. Services make their metric handles once, when they start, and only
-//! add to atomics afterwards; nothing here looks a metric up by name while the process works.
+//! Operators see a process through log lines on standard error ([`init_logs`]), metrics in a [`Registry`], and an HTTP listener
+//! ([`ops::serve`]) with `/metrics`, `/healthz` and `/readyz`. Services make their metric handles once, when they start, and only add to
+//! atomics afterwards; nothing here looks a metric up by name while the process works.
 //!
-//! The listener's TLS and logins are in `ops::security`.
+//! The listener's TLS and authentication are in `ops::security`.
 
 pub mod ops;
 

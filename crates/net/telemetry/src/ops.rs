@@ -8,7 +8,7 @@
 //! | `/readyz?local` | the same without the conditions on other nodes, once the process has been ready |
 //! | any other | the routes that [`serve`] was given, then what [`OpsHandle::mount`] was given, or 404 |
 //!
-//! With [`Security`], the figures and the reasons are only for clients that it admits.
+//! With [`Security`], the metrics and the reasons are only for clients that it admits.
 
 mod security;
 

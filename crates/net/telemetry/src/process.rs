@@ -1,4 +1,4 @@
-//! What the process uses of the machine, read when somebody asks.
+//! The resources that the process uses, read on each scrape.
 
 use std::fmt;
 use std::fs;
@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use rustix::time::{ClockId, clock_gettime};
 
-/// The figures Prometheus names `process_*`.
+/// The metrics that Prometheus names `process_*`.
 #[derive(Debug)]
 pub(crate) struct Process {
     /// Seconds since the Unix epoch.
@@ -96,7 +96,7 @@ fn resident_bytes() -> Option<i64> {
     Some((memory_bytes("status", "VmRSS:")? - discardable).max(0))
 }
 
-/// A figure of a file in /proc/self, which gives KiB.
+/// A value from a file in /proc/self, which gives KiB.
 fn memory_bytes(file: &str, name: &str) -> Option<i64> {
     let status = fs::read_to_string(format!("/proc/self/{file}")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;

@@ -1,4 +1,4 @@
-//! The figures of a process, by name.
+//! The metrics of a process, by name.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use prometheus_client::registry;
 
 use crate::process::Process;
 
-/// First word of every metric of ours. The process's own figures carry the names every Prometheus dashboard knows (`process_...`).
+/// First word of every metric of ours. The process's own metrics carry the names every Prometheus dashboard knows (`process_...`).
 const PREFIX: &str = "thalweg";
 
 /// Holds every metric handle for `/metrics`. Registration takes a lock; counting never comes here.
@@ -21,7 +21,7 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// A registry with the process's own figures in it.
+    /// A registry with the process's own metrics in it.
     pub fn new() -> Self {
         let mut inner = registry::Registry::default();
         inner.register_collector(Box::new(Process::starting_now()));
@@ -33,7 +33,8 @@ impl Registry {
         register(self.inner.lock().sub_registry_with_prefix(PREFIX))
     }
 
-    /// Figures that are asked for when somebody looks: name, explanation and value of each, always the same names. `ask` must not block.
+    /// Registers metrics that are computed on each scrape: the name, help text and value of each. The names must not vary, and `ask` must
+    /// not block.
     pub fn register_asked<const N: usize>(
         &self,
         ask: impl Fn() -> [(&'static str, &'static str, i64); N] + Send + Sync + 'static,
@@ -41,7 +42,7 @@ impl Registry {
         self.register(|registry| registry.register_collector(Box::new(Asked(ask))));
     }
 
-    /// All figures in the OpenMetrics text format, as Prometheus reads it.
+    /// All metrics in the OpenMetrics text format, as Prometheus reads it.
     ///
     /// # Errors
     /// A metric that cannot be written.

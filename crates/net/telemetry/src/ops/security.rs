@@ -1,4 +1,4 @@
-//! TLS and logins on the operations listener.
+//! TLS and authentication on the operations listener.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -78,7 +78,7 @@ impl Security {
         (self.may_watch)(&caller).map_err(Refusal::Forbidden)
     }
 
-    /// Whether the client may know why the process is not ready. A probe without credentials is not a failed login.
+    /// Whether the client may know why the process is not ready. A probe without credentials is not a failed authentication.
     pub(super) async fn tells_reasons(&self, client: &Client, headers: &HeaderMap) -> bool {
         let has_credentials = headers.contains_key(header::AUTHORIZATION)
             || client.connected.identity.proof == Proof::Certificate;
