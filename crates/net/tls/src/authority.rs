@@ -1,4 +1,4 @@
-//! Makes a root and signs certificates with it. All keys are ECDSA P-256, which every client supports and which signs fastest.
+//! Makes a CA and signs certificates with it. All keys are ECDSA P-256, which every client supports and which signs fastest.
 
 use std::ops::Range;
 use std::path::Path;
@@ -45,7 +45,7 @@ pub enum Usage<'a> {
 pub struct IssueError(String);
 
 impl Authority {
-    /// A new root with this common name.
+    /// A new CA with this common name.
     pub fn new(name: &str, validity: Range<Timestamp>) -> Result<Self, IssueError> {
         let expires_at = validity.end;
         let mut params = params(name, &[], validity)?;
@@ -56,7 +56,7 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), root, expires_at })
     }
 
-    /// A root that exists. The two files may be the same.
+    /// Loads an existing CA. The two files may be the same.
     ///
     /// # Errors
     /// If a file cannot be used, or the certificate is not a root that is valid now.
@@ -142,7 +142,7 @@ pub(crate) fn signing_key(file: &Pem) -> Result<KeyPair, FileError> {
     KeyPair::try_from(&file.key()?).map_err(|_| file.error(FileProblem::KeyNotPkcs8))
 }
 
-/// The name and key id by which a signed certificate refers to the root `der`.
+/// The name and key id by which a signed certificate refers to the CA `der`.
 fn issuer_params(der: &[u8]) -> Option<CertificateParams> {
     let (_, root) = x509_parser::parse_x509_certificate(der).ok()?;
     let mut params = CertificateParams::default();

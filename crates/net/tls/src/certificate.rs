@@ -1,4 +1,4 @@
-//! What is read from a certificate: its subject, its period of validity, and whether it is a root.
+//! The parts of a certificate that we read: its subject, its period of validity, and whether it is a CA certificate.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;

@@ -17,7 +17,7 @@ use tokio_rustls::client::TlsStream;
 use crate::pem::{FileError, Pem};
 use crate::{Application, Role};
 
-/// Where systems keep their trusted roots: Debian, Red Hat, SUSE, and the others.
+/// Where systems keep their CA bundle: Debian, Red Hat, SUSE, and the others.
 const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -31,7 +31,7 @@ const GREETING_TIME_MAX: Duration = Duration::from_secs(1);
 /// Where a client's certificates are.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientFiles {
-    /// Roots that may sign the server's certificate. `None`: the system's.
+    /// The bundle of CAs that may sign the server's certificate. `None`: the system's.
     pub roots: Option<PathBuf>,
     /// The client's own certificate and its key, which may be the same file.
     pub certificate_and_key: Option<(PathBuf, PathBuf)>,
@@ -105,7 +105,8 @@ impl Connector {
         if stream.get_ref().1.alpn_protocol() != self.application.name() {
             return Err(ConnectError::OtherApplication);
         }
-        // In TLS 1.3 the server judges the client's certificate after the client has finished. A write could lose its verdict to a reset.
+        // In TLS 1.3 the server checks the client's certificate after the client has finished. A write could cause a reset that hides a
+        // refusal.
         if self.application == Application::Grpc
             && let Ok(Err(error)) = tokio::time::timeout(GREETING_TIME_MAX, stream.fill_buf()).await
         {

@@ -94,7 +94,7 @@ fn tls_error(error: &std::io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// Why a peer's certificate is refused although Kafka would take it, and the cure. It completes "the certificate ...".
+/// Why a peer's certificate is refused although Kafka would take it, and the fix. It completes "the certificate ...".
 fn unverifiable(error: &rustls::CertificateError) -> Option<String> {
     // rustls passes most of these on as opaque errors of its verifier.
     let name = format!("{error:?}");

@@ -1,7 +1,7 @@
 //! Mutual TLS between the nodes of a cluster (S6).
 //!
-//! Every node has the roots of all roles. A peer's role is that of the root in which its chain ends; host names do not matter. A node's
-//! own certificate file holds one of two things:
+//! Every node has the CA certificates of all roles. A peer's role is that of the CA in which its chain ends; host names do not matter. A
+//! node's own certificate file holds one of two things:
 //!
 //! | file | the node | other nodes know it by |
 //! |---|---|---|
@@ -46,7 +46,7 @@ const RENEWAL_INTERVAL: SignedDuration = SignedDuration::from_hours(24);
 /// The common name of every certificate that a node signs for itself.
 const OWN_NAME: &str = "Thalweg node";
 
-/// What a node does, as far as its certificate says.
+/// A node's role, as its certificate proves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     Controller,
@@ -66,9 +66,9 @@ pub struct NodeIdentity {
 /// Where a node's certificates are.
 #[derive(Debug, Clone)]
 pub struct NodeFiles {
-    /// The roots of all roles, each after a line such as `role: broker`.
+    /// The CA certificates of all roles, each after a line such as `role: broker`.
     pub roots: PathBuf,
-    /// The root of the node's role, or the node's own certificate followed by any intermediates.
+    /// The CA certificate of the node's role, or the node's own certificate followed by any intermediates.
     pub certificate: PathBuf,
     /// The key of `certificate`. May be the same file.
     pub key: PathBuf,
@@ -83,7 +83,7 @@ pub struct Node {
     role: Role,
     files: NodeFiles,
     clock: Clock,
-    /// Open connections watch it, because they end with the trust in their peer.
+    /// Open connections watch it, because they must end when their peer is no longer trusted.
     loaded: watch::Sender<Arc<Loaded>>,
     reloads: Mutex<Reloads>,
     failures: Failures,
@@ -136,7 +136,7 @@ impl Node {
         Self::load_with_clock(role, files, Timestamp::now)
     }
 
-    /// The same on a machine with another time of day.
+    /// The same with a shifted clock, as on a machine whose time of day differs.
     ///
     /// # Errors
     /// As [`Self::load`].
@@ -169,7 +169,7 @@ impl Node {
             (contents != old.contents).then(|| self.replace(&old, contents)).transpose()
         });
         let new = self.reloads.lock().note(changed, |loaded| &loaded.summary, now);
-        // From the contents in use: damaged files must not let the certificate run out.
+        // Renew from the contents in use, so that damaged files cannot let the certificate expire.
         let renewed = || match self.replace(&old, old.contents.clone()) {
             Ok(renewed) => Some(renewed),
             Err(error) => {
@@ -255,7 +255,7 @@ impl Contents {
         })
     }
 
-    /// A certificate for `key`, signed by the root in these files.
+    /// A certificate for `key`, signed by the CA in these files.
     fn sign(&self, key: &KeyPair, now: Timestamp) -> Result<CertifiedKey, FileError> {
         let root = Authority::read(&self.certificate, &self.key, now)?;
         let signed = root.sign(OWN_NAME, Usage::Node, now - VALIDITY..now + VALIDITY, key);

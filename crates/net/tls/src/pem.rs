@@ -17,7 +17,7 @@ use rustls::sign::CertifiedKey;
 use crate::certificate::Summary;
 use crate::{IssueError, MAKE_VERSION_3, Role};
 
-/// A system's bundle of all public roots has about 250 KiB.
+/// A system's bundle of all public CAs has about 250 KiB.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 const BEGIN: &str = "-----BEGIN ";
@@ -118,8 +118,8 @@ impl Pem {
         Ok(Self { path: path.to_owned(), text: ascii.map(char::from).collect() })
     }
 
-    /// This file's certificates with the key in `key`, and a summary of the first certificate. The chain must be valid at `now`, and
-    /// its earliest end counts. Roots in it do not, because peers use their own copies.
+    /// This file's certificates with the key in `key`, and a summary of the first certificate. The chain must be valid at `now`, and its
+    /// earliest end counts. CA certificates in it do not count, because peers use their own copies.
     pub(crate) fn with_key(
         &self,
         key: &Self,
@@ -155,7 +155,7 @@ impl Pem {
         Ok((pair, summary))
     }
 
-    /// This file's certificates as roots; at least one. Large bundles contain a few that cannot be used, and those are left out.
+    /// This file's certificates as CA certificates; at least one. Large bundles contain a few that cannot be used, and those are left out.
     pub(crate) fn roots(&self) -> Result<RootCertStore, FileError> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.certificates()?);

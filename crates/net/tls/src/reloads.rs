@@ -1,4 +1,4 @@
-//! What an operator hears of a set of certificate files: a log line for each change, warnings before expiry, and figures.
+//! Reports on a set of certificate files to operators: a log line for each change, warnings before expiry, and metrics.
 
 use std::sync::atomic::Ordering;
 

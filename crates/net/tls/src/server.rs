@@ -1,4 +1,4 @@
-//! A process's certificate and the roots of its clients, kept in step with their files.
+//! A process's certificate and the CAs of its clients, kept in step with their files.
 //!
 //! Contents are compared, not times, so a file may be replaced in any way. All files take effect together or not at all. Open
 //! connections are not affected.

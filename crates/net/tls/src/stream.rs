@@ -70,7 +70,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncBufRead for ServerStream<IO> {
             return Poll::Ready(Err(expired()));
         }
         match ready!(Pin::new(&mut *this.stream).poll_fill_buf(context)) {
-            // Many clients close without TLS's goodbye, and their last requests still count. Messages carry their own lengths, so a
+            // Many clients close without a `close_notify`, and their last requests still count. Messages carry their own lengths, so a
             // truncated one is noticed.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(&[])),
             filled => Poll::Ready(filled),
@@ -126,7 +126,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ServerStream<IO> {
     }
 }
 
-/// Says goodbye if the socket has room for it. Clients report a close without one as an error.
+/// Sends a `close_notify` if the socket has room for it. Clients report a close without one as an error.
 impl<IO: AsyncRead + AsyncWrite + Unpin> Drop for ServerStream<IO> {
     fn drop(&mut self) {
         let _ = Pin::new(&mut *self.stream).poll_shutdown(&mut Context::from_waker(Waker::noop()));

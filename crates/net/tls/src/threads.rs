@@ -1,7 +1,7 @@
 //! Threads for clients' handshakes.
 //!
-//! A handshake computes for up to a few milliseconds, by the kind of key, and any stranger can start one. On a thread that serves
-//! connections, it would delay all of them.
+//! A handshake computes for up to a few milliseconds, by the kind of key, and any unauthenticated client can start one. On a thread that
+//! serves connections, it would delay all of them.
 
 use std::io;
 

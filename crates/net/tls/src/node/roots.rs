@@ -1,4 +1,4 @@
-//! The roots of all roles, and what they say of a chain of certificates.
+//! The CA certificates of all roles, and the verification of a certificate chain against them.
 //!
 //! ```text
 //! role: broker
@@ -6,7 +6,7 @@
 //! ...
 //! ```
 //!
-//! The role stands beside the certificate and not in it, so any existing root can be given one. A role may have several roots.
+//! The role is written beside the certificate and not in it, so any existing CA can be given one. A role may have several CAs.
 
 use jiff::Timestamp;
 use ring::digest::{Context, SHA256};
@@ -43,12 +43,12 @@ pub(super) struct Trust {
     pub(super) end: Timestamp,
 }
 
-/// One entry of the file of roots. `certificate` is in PEM.
+/// One entry of the CA bundle. `certificate` is in PEM.
 pub fn labelled_root(role: Role, certificate: &str) -> String {
     format!("{LABEL} {role}\n{certificate}")
 }
 
-/// The role of each root in a file, expired or not.
+/// The role of each CA certificate in a file, expired or not.
 ///
 /// # Errors
 /// If a node could not read the file.
@@ -126,7 +126,7 @@ fn role_in(label: &str) -> Option<Role> {
     Role::ALL.into_iter().find(|role| role.name() == name)
 }
 
-/// All nodes of a role can sign any name with their root, but none has another's key. An operator's authority vouches for names.
+/// All nodes of a role can sign any name with their CA, but none has another's key. An operator's CA vouches for names.
 fn fingerprint(der: &[u8], summary: &Summary) -> Option<[u8; 32]> {
     let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
     let mut hash = Context::new(&SHA256);

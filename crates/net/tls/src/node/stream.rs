@@ -13,7 +13,7 @@ use tokio_rustls::TlsStream;
 
 use super::{Clock, Loaded, Node, NodeIdentity};
 
-/// Reads and writes fail once the peer's certificate has expired, or its root was removed.
+/// Reads and writes fail once the peer's certificate has expired, or its CA was removed.
 ///
 /// The reader notices that, and every connection between nodes is always being read. Writing needs no runtime, so any thread may do it.
 pub struct NodeStream<IO> {
@@ -49,7 +49,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> NodeStream<IO> {
     }
 }
 
-/// Resolves when the node's roots no longer accept `chain` as `peer`.
+/// Resolves when the node's CAs no longer accept `chain` as `peer`.
 async fn trust(
     chain: Vec<CertificateDer<'static>>,
     peer: NodeIdentity,
@@ -78,7 +78,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for NodeStream<IO> {
     ) -> Poll<io::Result<()>> {
         self.trust.take_if(|trust| trust.as_mut().poll(context).is_ready());
         match ready!(self.trusted()?.poll_read(context, buffer)) {
-            // A process that dies sends no goodbye. Messages carry their own lengths, so a truncated one is noticed.
+            // A process that dies sends no `close_notify`. Messages carry their own lengths, so a truncated one is noticed.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
             read => Poll::Ready(read),
         }
