@@ -1,15 +1,15 @@
-//! Who may do what: rules, roles, the mode, and the one function that decides (S5).
+//! Authorization: ACLs ([`Rule`]), roles, the authorization mode, and the one function that checks a request (S5).
 //!
-//! [`Access::decide`] takes the first of these that holds:
+//! [`Access::decide`] applies the first of these cases that matches:
 //!
 //! 1. A member of the role `admin` may do everything.
-//! 2. A matching rule that denies refuses.
-//! 3. A matching rule that allows permits. Read, Write, Delete and Alter include Describe; AlterConfigs includes DescribeConfigs.
-//! 4. With `allow.everyone.if.no.acl.found`, a resource that no rule of any principal names is open.
+//! 2. A matching deny ACL refuses the request.
+//! 3. A matching allow ACL permits it. Read, Write, Delete and Alter include Describe; AlterConfigs includes DescribeConfigs.
+//! 4. With `allow.everyone.if.no.acl.found`, a resource that no ACL of any principal names is open.
 //! 5. Everything else is refused.
 //!
-//! A client's rules are those of its principal, its groups, the roles of either, and `User:*`. Rules are kept by principal and then by
-//! name, so a decision looks only at those that name the resource.
+//! A client's ACLs are those of its principal, its groups, the roles of either, and `User:*`. ACLs are indexed by principal and then by
+//! name, so a check looks only at those that name the resource.
 
 mod change;
 mod fact;
@@ -44,35 +44,35 @@ pub use verdict::Verdict;
 /// The role whose members may do everything, like Kafka's super users.
 pub const ADMIN_ROLE: &str = "admin";
 
-/// In a rule: every client, anonymous ones too.
+/// As an ACL's principal: every client, including anonymous ones.
 pub const EVERYONE: &str = "User:*";
 
-/// As a literal name in a rule: every resource of its type.
+/// As a literal name in an ACL: every resource of its type.
 pub const WILDCARD: &str = "*";
 
-/// Kafka's name for opening the resources that no rule names.
+/// Kafka's config that opens the resources that no ACL names.
 pub const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// Stores the audit log. See [`Image::is_audit_topic`](crate::Image::is_audit_topic).
 pub const AUDIT_TOPIC: &str = "__audit";
 
-/// The rules, roles and mode of a cluster.
+/// The ACLs, roles and authorization mode of a cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Access {
     mode: Mode,
     is_unnamed_open: bool,
     /// By principal. No set is empty.
     rules: SharedMap<Arc<str>, Arc<Rules>>,
-    /// The same rules in one set, to find out whether any names a resource.
+    /// The same ACLs in one set, to find out whether any of them names a resource.
     all_rules: Rules,
     /// Each with the principal of its role, `Role:NAME`.
     memberships: SharedMap<Membership, Arc<str>>,
 }
 
-/// Rules in order of the resources that they name.
+/// ACLs in order of the resources that they name.
 type Rules = SharedMap<Arc<Rule>, ()>;
 
-/// Whether rules are enforced, in the whole cluster.
+/// Whether ACLs are enforced, in the whole cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum Mode {
     #[default]
@@ -101,7 +101,7 @@ impl Access {
         self.is_unnamed_open
     }
 
-    /// What the rules say, whatever the mode. If the address is unknown, a rule that names a host can deny but not allow.
+    /// Evaluates the ACLs, regardless of the mode. If the address is unknown, an ACL that names a host can deny but not allow.
     pub fn decide(
         &self,
         identity: &Identity,
@@ -145,7 +145,7 @@ impl Access {
                 && rule.permission == Permission::Allow
                 && rule.covers(operation, address)
         });
-        // No rule's name has a control character, so only a rule that denies the whole prefix denies these names.
+        // No ACL's name has a control character, so only an ACL that denies the whole prefix denies these names.
         self.is_admin(identity)
             || self.is_open(resource, "\0")
             || allowing.any(|rule| match rule.pattern {
@@ -161,7 +161,7 @@ impl Access {
         names(identity).any(|name| is_role(name) || self.is_admin_member(name))
     }
 
-    /// The matching rules, in order of resource.
+    /// The matching ACLs, in order of resource.
     pub fn rules(&self, filter: &RuleFilter) -> Vec<&Rule> {
         let searched = self.searched_by(filter).map(|rule| &**rule);
         let mut rules: Vec<_> = searched.filter(|rule| filter.matches(rule)).collect();
@@ -199,7 +199,7 @@ impl Access {
         self.memberships.len()
     }
 
-    /// How many rules [`Self::rules`] looks at.
+    /// How many ACLs [`Self::rules`] looks at.
     pub(crate) fn search_cost(&self, filter: &RuleFilter) -> usize {
         match &filter.principal {
             Some(_) => self.searched_by(filter).count(),
@@ -207,7 +207,7 @@ impl Access {
         }
     }
 
-    /// Some rules that include all that match. Tools remove rules one by one, and such a filter must not cost a search of all.
+    /// A superset of the ACLs that match. Tools remove ACLs one by one, so such an exact filter must not scan all of them.
     fn searched_by<'a: 'f, 'f>(
         &'a self,
         filter: &'f RuleFilter,
@@ -225,7 +225,7 @@ impl Access {
         }
     }
 
-    /// As in Kafka, any rule closes its resource, whatever its principal, host, operation and permission.
+    /// As in Kafka, any ACL closes its resource, whatever its principal, host, operation and permission.
     fn is_open(&self, resource: ResourceType, name: &str) -> bool {
         self.is_unnamed_open && naming(&self.all_rules, resource, name).next().is_none()
     }
@@ -288,12 +288,12 @@ impl Access {
     }
 }
 
-/// The principals that a client has proved.
+/// The principal and groups that a client has authenticated as.
 fn names(identity: &Identity) -> impl Iterator<Item = &str> {
     std::iter::once(&identity.principal).chain(&identity.groups).map(|name| &**name)
 }
 
-/// The rules that apply to a resource: by its name, by the longest to the shortest prefix, and by `*`.
+/// The ACLs that apply to a resource: by its name, by the longest to the shortest prefix, and by `*`.
 fn naming<'a>(
     rules: &'a Rules,
     resource: ResourceType,
@@ -309,7 +309,7 @@ fn naming<'a>(
         .chain(with(Pattern::Literal, WILDCARD.as_bytes()))
 }
 
-/// The rules with exactly this resource type, pattern and name.
+/// The ACLs with exactly this resource type, pattern and name.
 fn targeting<'a>(
     rules: &'a Rules,
     target: (ResourceType, Pattern, &[u8]),
@@ -318,7 +318,7 @@ fn targeting<'a>(
     following.take_while(move |rule| rule.target() == target)
 }
 
-/// The longest beginning of `name` that a rule has as its prefix.
+/// The longest prefix of `name` for which there is a prefixed ACL.
 ///
 /// The last prefix that sorts at or before the name is either the answer, or agrees with the name at least as far as the answer does.
 fn longest_prefix<'a>(

@@ -1,4 +1,4 @@
-//! Configs: what can be set on topics, brokers and groups, under Kafka's names, and what a topic's configs amount to.
+//! The configs of topics, brokers and groups, under Kafka's names, and how a topic's effective values are resolved.
 //!
 //! A topic config that is not set on the topic takes its value from the broker configs it is a synonym of, which may be set for one
 //! broker, for all brokers, or in a broker's own settings file; the catalogue's default is last:

@@ -47,7 +47,7 @@ use crate::error::Error;
 use crate::image::Image;
 use crate::record::Record;
 
-/// What was decided: facts to commit, and the answer to give once they are.
+/// The result of a decision: the facts to commit, and the response to send once they are committed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision<R> {
     /// Empty when nothing changes.
@@ -58,7 +58,7 @@ pub struct Decision<R> {
 /// Answer to one item of a request with several.
 pub type ItemResult<T> = Result<T, Error>;
 
-/// What the active controller goes by, besides the image.
+/// The inputs to the active controller's decisions, besides the image.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Policy {
     /// Defaults of topics and brokers, from the settings the cluster was started with.
@@ -70,7 +70,7 @@ pub struct Policy {
 }
 
 impl Image {
-    /// This image with facts taken in that are decided but not yet committed: to decide on what follows from them.
+    /// A copy of this image with uncommitted `records` applied, on which their consequences can be decided.
     #[must_use]
     pub fn with(&self, records: &[Record]) -> Self {
         let mut image = self.clone();

@@ -11,7 +11,7 @@ use crate::decide::{ConfigTarget, LostDisk};
 use crate::features::RequiredLevel;
 use crate::record::NodeRole;
 
-/// Holdouts that one message names.
+/// The most holdouts that one error message lists.
 const HOLDOUTS_SHOWN_MAX: usize = 20;
 
 /// Refusal of one request, or of one item of a request with several.
@@ -336,7 +336,7 @@ impl Error {
             Self::ControllerBehind => ErrorCode::NotController,
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::StalePartitionEpoch { .. } => ErrorCode::InvalidUpdateVersion,
-            // Not Kafka's UNSUPPORTED_VERSION: coordinators and gateways of release 0.1.0 would retry that for ever.
+            // Not Kafka's UNSUPPORTED_VERSION: coordinators and gateways of release 0.1.0 would retry that indefinitely.
             Self::IncompatibleBuild { .. } => ErrorCode::InvalidRegistration,
             Self::LevelTooLow(_) => ErrorCode::UnsupportedVersion,
             Self::IneligibleReplica(_) => ErrorCode::IneligibleReplica,

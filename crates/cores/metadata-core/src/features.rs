@@ -33,7 +33,7 @@ pub const HAS_BUCKET: &str = "bucket";
 /// The consumer group protocol of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
-/// Users, rules, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
+/// Users, ACLs, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
 ///
 /// Level 2 allows [`ALLOW_EVERYONE`], whose fact release 0.2.0 cannot read.
 pub const SECURITY_VERSION: &str = "security.version";

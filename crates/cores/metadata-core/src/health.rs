@@ -4,8 +4,8 @@
 //!  well ── a symptom ──► suspected ── it lasts ──► degraded ── no symptom for the probation ──► well
 //! ```
 //!
-//! Only the verdict is a fact. No safety rule depends on it: a wrong one costs an election. A broker is judged at its own heartbeats only,
-//! because a silent one is the business of [`Sessions`](crate::Sessions). All times follow from the session timeout.
+//! Only the verdict is stored as a fact. No safety rule depends on it: a wrong verdict costs an election. A broker is judged only when its
+//! heartbeat arrives; [`Sessions`](crate::Sessions) deals with silent brokers. All durations derive from the session timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ pub struct Flush {
     pub bytes: u64,
 }
 
-/// How long a disk or another broker may be silent. With the time to confirm it, that is a little less than a dead broker is given.
+/// How long a disk or another broker may be unresponsive. With the time to confirm a symptom, this is a little under the session timeout.
 pub fn health_patience_ms(session_timeout_ms: u64) -> u64 {
     session_timeout_ms / 3 * 2
 }
@@ -64,7 +64,7 @@ struct Observed {
     symptom: Option<Degradation>,
     /// Since when every heartbeat has shown that symptom, or none.
     since: Moment,
-    /// When a write last took a third of the patience.
+    /// When a write last took a third of [`health_patience_ms`].
     stalled_at: Option<Moment>,
     /// In session timeouts. 0: it has not been degraded for a long time.
     probation: u64,
@@ -141,7 +141,7 @@ impl Health {
         let Some(Observed { probation, .. }) = self.brokers.get_mut(&broker) else {
             return current;
         };
-        // Long enough for the other brokers to report the same, if it befalls all of them.
+        // Wait long enough for the other brokers to report the same symptom, in case all of them have it.
         let needed_ms = match symptom {
             Some(Degradation::DiskFull) => timeout_ms / 9,
             Some(Degradation::DiskHangs | Degradation::CutOff) => timeout_ms / 9 * 2,
@@ -233,7 +233,7 @@ impl Health {
         if blamed.len() * 2 > image.live_brokers().count() { BTreeSet::new() } else { blamed }
     }
 
-    /// Those of the live brokers that are heard.
+    /// The recent reports of the live brokers.
     fn reports(&self, image: &Image, now: Moment) -> impl Iterator<Item = (NodeId, &HealthReport)> {
         let heard = self
             .brokers
@@ -247,8 +247,8 @@ impl Health {
     }
 }
 
-/// The broker with the most cuts. Among equals it is one that is degraded already, so that the blame does not wander, and then the one that
-/// cannot be called.
+/// The broker with the most broken links. Ties go to one that is degraded already, so that the verdict is stable, and then to the one that
+/// others cannot reach.
 fn most_to_blame(image: &Image, cuts: &[(NodeId, NodeId)]) -> Option<NodeId> {
     let mut counts = BTreeMap::<NodeId, (usize, usize)>::new();
     for (from, to) in cuts {

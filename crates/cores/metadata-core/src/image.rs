@@ -1,4 +1,4 @@
-//! The image: everything the committed facts amount to, whole and immutable.
+//! The image: an immutable view of the cluster's metadata, built from all committed facts.
 //!
 //! Cloning an image shares all of it; applying a fact copies only the map it changes, and only while somebody else holds the older
 //! image. Readers keep an image for as long as they need one consistent view.
@@ -88,7 +88,7 @@ pub struct Node {
     pub fingerprint: Option<Fingerprint>,
     /// Neither leads nor is in sync.
     pub fenced: bool,
-    /// It has asked to stop, and neither leads nor is in sync: the log index at which others were told (R12).
+    /// Set if it has asked to stop, and so neither leads nor is in sync: the log index at which that was recorded (R12).
     pub shutting_down_at: Option<LogIndex>,
     /// It leads and is in sync only where healthy replicas cannot do without it (R21).
     pub degraded: Option<Degradation>,
@@ -135,7 +135,7 @@ pub struct Partition {
     pub unproven: Vec<NodeId>,
 }
 
-/// Who coordinates what one partition of an internal topic holds.
+/// The coordinator assignment of one partition of an internal topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Coordinator {
     /// `None`: no coordinator is live.
@@ -261,7 +261,7 @@ impl Image {
         }
     }
 
-    /// The nodes, the features and the configs of all brokers: a cheap ground on which to try the facts of a new topic.
+    /// A cheap copy with only the nodes, features and cluster-wide configs, on which the facts of a new topic can be tried.
     pub(crate) fn without_topics(&self) -> Self {
         let of_brokers = self.configs.get_key_value(&ConfigResource::Cluster);
         let configs = of_brokers.map(|(resource, entries)| (resource.clone(), Arc::clone(entries)));
@@ -316,7 +316,7 @@ impl Image {
         self.keys().iter().filter_map(|key| self.record_at(key)).collect()
     }
 
-    /// The fact that alone says how the entity stands, or `None` when it does not exist: the value to store under the key.
+    /// The single fact that describes the entity's current state, which is stored under its key. `None` if the entity does not exist.
     pub fn record_at(&self, key: &Key) -> Option<Record> {
         match key {
             Key::Cluster => self

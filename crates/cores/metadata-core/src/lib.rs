@@ -7,9 +7,9 @@
 //!              Image::apply  ◄──── facts                   (every node, the same code)
 //! ```
 //!
-//! A [`Record`] is a fact: something that has been decided and cannot be refused any more. An [`Image`] is what all facts up to a
-//! [`Position`] amount to. Deciding reads an image and returns facts; only applying facts makes another image. The crate knows no
-//! clock, no randomness and no I/O: identities, seeds and times are arguments.
+//! A [`Record`] is a fact: a metadata change that has been decided and cannot be refused any more. An [`Image`] is the state after all
+//! facts up to a [`Position`]. Deciding reads an image and returns facts; only applying facts makes another image. The crate has no clock,
+//! randomness or I/O: ids, seeds and times are arguments.
 //!
 //! Which rule of docs/internals/rules.md is where:
 //!
@@ -27,15 +27,15 @@
 //! | | which coordinator has which partition of an internal topic | `decide/coordinators.rs` |
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
 //! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
-//! | S5 | who may do what | `access.rs`, `decide/security.rs` |
+//! | S5 | authorization | `access.rs`, `decide/security.rs` |
 //! | O2, O3 | tiered storage, backups, restores | `decide/remote_logs.rs`, `decide/backups.rs`, `decide/restore.rs` |
 //! | | deleted topics that can be restored | `image/trash.rs`, `decide/trash.rs` |
-//! | | whose turn it is to restart | `rolling.rs` |
-//! | | balancing by itself | `decide/balancing.rs` |
+//! | | the order of a rolling restart | `rolling.rs` |
+//! | | automatic balancing | `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
 //! | S6 | a node speaks only for its own id | `sender.rs` |
 //!
-//! Who is alive is not a fact until somebody is fenced: [`Sessions`] keeps it beside the image, for the active controller only.
+//! Heartbeats are not facts; only fencing is. The active controller tracks liveness in [`Sessions`], outside the image.
 
 pub mod access;
 pub mod config;

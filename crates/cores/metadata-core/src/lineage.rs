@@ -1,7 +1,7 @@
-//! Which history the metadata has, so that one that went back in time is told from the one that a node has seen (C6).
+//! Identifies the metadata's history, to detect controllers that were restored to a state older than a node has seen (C6).
 //!
-//! Controllers that are restored from copies give the same log indexes to other facts, so an index alone says nothing. But they always begin
-//! with an election, and each active controller opens a *tenure* with a random id. Two histories therefore part where a tenure begins:
+//! Restored controllers reuse log indexes for other facts, so an index alone identifies nothing. But they always begin with an election,
+//! and each active controller opens a *tenure* with a random id. So two histories diverge where a tenure begins:
 //!
 //! ```text
 //!  tenure a ──── tenure b ──┬── tenure b goes on ── tenure c      what the brokers saw
@@ -10,7 +10,7 @@
 
 use thalweg_types::{LogIndex, NodeId, Uuid};
 
-/// Tenures that are remembered. A node that has slept through more is believed.
+/// How many tenures are remembered. A node that was down for more of them is assumed to have the same history.
 pub const TENURES_MAX: usize = 128;
 
 /// The history of an image.
@@ -24,7 +24,7 @@ pub struct Lineage {
     pub compared: Vec<(NodeId, Seen)>,
 }
 
-/// The time of one active controller.
+/// The term of one active controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tenure {
     pub id: Uuid,
@@ -42,7 +42,7 @@ pub struct Seen {
     pub index: LogIndex,
 }
 
-/// What a broker's disk is to the controllers' history.
+/// How a broker's disk relates to the controllers' history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Descent {
     Known,
@@ -53,7 +53,7 @@ pub enum Descent {
 }
 
 impl Lineage {
-    /// The mark of whoever has applied this history up to `index`.
+    /// The history and position of a node that has applied this history up to `index`.
     pub fn seen_at(&self, index: LogIndex) -> Seen {
         Seen { recoveries: self.recoveries, tenure: self.tenures.last().map(|it| it.id), index }
     }

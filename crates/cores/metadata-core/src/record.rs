@@ -1,7 +1,7 @@
-//! Facts: what the controller has decided, as its log holds it.
+//! Facts: the metadata records that the controller writes to its log.
 //!
-//! A fact says what *is* from now on, never what somebody asked for, and it says it whole: applying it needs no other choice and
-//! cannot fail. Facts of one log entry take effect together.
+//! A fact states a complete outcome, never a request, so applying it involves no choices and cannot fail. The facts of one log entry take
+//! effect together.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,7 +19,6 @@ use crate::key::Key;
 use crate::lineage::Lineage;
 use crate::sender::Fingerprint;
 
-/// One fact.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Record {
     /// The first fact of every cluster.
@@ -27,7 +26,7 @@ pub enum Record {
         cluster_id: ClusterId,
         defaults: Defaults,
     },
-    /// The disk has this node id for ever, even after the node is gone: an id is never given to another disk.
+    /// The disk keeps this node id permanently, even after the node is gone: an id is never given to another disk.
     NodeIdAllocated {
         dir_id: DirId,
         node_id: NodeId,
@@ -46,13 +45,13 @@ pub enum Record {
     NodeShuttingDown {
         node_id: NodeId,
     },
-    /// The broker is alive but cannot do its job, until this is said anew or it registers again.
+    /// The broker is alive but cannot do its job. This holds until the next such fact, or until the broker registers again.
     BrokerDegraded {
         node_id: NodeId,
         /// `None`: it is well again.
         cause: Option<Degradation>,
     },
-    /// The node is gone for good, until its disk registers again. Its id stays its disk's.
+    /// The node is removed until its disk registers again. Its id stays reserved for that disk.
     NodeUnregistered {
         node_id: NodeId,
     },
@@ -72,7 +71,7 @@ pub enum Record {
         partition: PartitionIndex,
         state: Partition,
     },
-    /// Who coordinates what a partition of an internal topic holds, from now on and until it is said anew.
+    /// Assigns the coordinator of a partition of an internal topic, replacing any earlier assignment.
     CoordinatorAssigned {
         topic_id: TopicId,
         partition: PartitionIndex,

@@ -1,4 +1,4 @@
-//! Restarting one broker after the other: when a broker may stop, and when it has caught up after its start.
+//! Rolling restarts: when a broker may stop, and when it has caught up after its start.
 //!
 //! Neither is needed for safety. They keep partitions writable under a supervisor that knows only signals and readiness.
 
@@ -6,7 +6,7 @@ use thalweg_types::{BrokerEpoch, Moment, NodeId, TopicIdPartition};
 
 use crate::image::{Image, Partition};
 
-/// A broker with the turn has long begun its hand-over by then, unless it has hung.
+/// A broker's turn to stop expires after this time. By then it has begun its shutdown, unless it hangs.
 const TURN_MS_MAX: u64 = 60_000;
 
 /// Which broker may stop now. Kept by the active controller only.
@@ -30,7 +30,7 @@ pub struct CatchingUp {
 }
 
 impl Turns {
-    /// A broker may go when no other is going, and every partition that counts on it has all its replicas in sync.
+    /// A broker may stop if no other is stopping, and every partition that relies on it has all its replicas in sync.
     pub fn ask(
         &mut self,
         image: &Image,
@@ -66,7 +66,7 @@ impl Turns {
     }
 }
 
-/// Replicas that a reassignment adds are not missed, and those that are in sync already make up for others.
+/// A replica that is out of sync. Replicas that a reassignment adds do not count, and each of them that is in sync makes up for another.
 fn missing_replica(partition: &Partition) -> Option<NodeId> {
     let Partition { replicas, adding, isr, .. } = partition;
     let missing = replicas.iter().find(|id| !isr.contains(id) && !adding.contains(id));
@@ -82,7 +82,7 @@ impl CatchingUp {
         Self { broker, awaited: own.collect() }
     }
 
-    /// How many are still behind a leader. Once that is none, it stays so: what happens later is not about this start.
+    /// How many replicas are still behind a leader. Once it is 0 it stays 0, because later lag has nothing to do with this start.
     pub fn behind(&mut self, image: &Image) -> usize {
         let (broker, mut count) = (self.broker, 0);
         self.awaited.retain(|id| {

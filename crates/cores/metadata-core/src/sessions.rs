@@ -1,7 +1,7 @@
-//! Which brokers are alive, as the active controller hears it.
+//! The active controller's view of which nodes are alive, based on their heartbeats.
 //!
-//! Not part of the image: a controller that takes over has heard of nobody yet, and gives every broker a whole timeout. Times are the
-//! controller's own monotonic clock; being late only delays a fencing, and fencing somebody who is alive only costs a new registration.
+//! Sessions are not part of the image: a controller that takes over has had no heartbeats yet, and gives every broker a full timeout. Times
+//! come from its monotonic clock. A late timer only delays fencing, and fencing a live node only costs a new registration.
 //!
 //! ```text
 //!  heard of ──────────────────────────── a whole timeout ────────────────────────────► over
@@ -9,15 +9,15 @@
 //!      └── heartbeat ──┘
 //! ```
 //!
-//! A node holds its session as well, by a stream to the controller that ends when its process does. That is a hint, not a proof: who is
-//! heard of again in time goes on as before. Without it, or when it comes late, the timeout counts.
+//! A node also *holds* its session with a stream to the controller, which closes when its process ends. That is only a hint: a node that
+//! sends a heartbeat in time continues as before. If the close is missed or comes late, the timeout applies.
 //!
-//! A coordinator that is silent for `return_ms` while another one is heard counts as if its hold had ended. It has lost its lease by then,
-//! and the members of its groups may have sessions shorter than the timeout.
+//! A coordinator that is silent for `return_ms` while another one sends heartbeats is treated as if its stream had closed. It has lost its
+//! lease by then, and the members of its groups may have sessions shorter than the timeout.
 //!
-//! R11: what a heartbeat makes its node sure of is over before the node can be given up, whoever sees a stream end. So nobody is given up
-//! within `return_ms` of a heartbeat that was answered, by this controller or the last one; and who comes back after it was given up is
-//! sure of nothing until it has learned what others were given meanwhile.
+//! R11: the lease that a heartbeat gives a node expires before the node can be fenced, whichever side sees the stream close. So no node is
+//! fenced within `return_ms` of a heartbeat that this controller or the last one answered. A node that returns after it was fenced gets no
+//! lease until it has applied the metadata changes made in the meantime.
 
 use std::collections::BTreeMap;
 
@@ -30,12 +30,12 @@ use crate::health::{Health, HealthReport};
 use crate::image::{Image, Node};
 use crate::record::{Degradation, NodeRole, Record};
 
-/// The sessions of all unfenced brokers and of everyone heard of.
+/// The sessions of all unfenced brokers, and of every node that has sent a heartbeat.
 #[derive(Debug, Clone)]
 pub struct Sessions {
     timing: SessionTiming,
     by_node: BTreeMap<NodeId, Session>,
-    /// What each node holds its session by: the newest, should it have several. Also of nodes that were fenced.
+    /// The newest stream that holds each node's session, including nodes that were fenced.
     holds: BTreeMap<NodeId, HoldId>,
     health: Health,
 }
@@ -44,7 +44,7 @@ pub struct Sessions {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionTiming {
     pub timeout_ms: u64,
-    /// After the end of what it held its session by.
+    /// The time that a node has to reconnect after its stream closes.
     pub return_ms: u64,
 }
 
@@ -59,9 +59,9 @@ struct Session {
     since: Moment,
     /// `None` while it was only granted a timeout.
     applied: Option<LogIndex>,
-    /// The newest metadata when the session began here: before, the node may have been given up.
+    /// The latest metadata index when the session began on this controller. The node may have been fenced before that.
     began_at: LogIndex,
-    /// When its hold ended, if it was not heard of since.
+    /// When its stream closed, if the node has not been heard from since.
     left_at: Option<Moment>,
 }
 
@@ -87,7 +87,7 @@ impl Sessions {
         Self { timing, by_node: granted.collect(), holds: BTreeMap::new(), health }
     }
 
-    /// The same, of one that was active before: streams that are still open go on holding, since nobody opens them anew.
+    /// Like [`Self::take_over`], for a controller that was active before. Open streams are kept, because nodes do not reopen them.
     pub fn take_over_again(&mut self, image: &Image, now: Moment) {
         let holds = std::mem::take(&mut self.holds);
         *self = Self { holds, ..Self::take_over(image, self.timing, now) };
@@ -131,7 +131,7 @@ impl Sessions {
         self.health.judge(image, node, report, now)
     }
 
-    /// Only those heard of here: the others may still be looking for this controller.
+    /// Covers only coordinators that have sent this controller a heartbeat. The others may still be looking for it.
     fn miss_silent_coordinators(&mut self, image: &Image, now: Moment) {
         for node in image.live_coordinators() {
             if let Some(session) = self.by_node.get_mut(&node.id)
@@ -143,7 +143,7 @@ impl Sessions {
         }
     }
 
-    /// A node that keeps no data registers: unless it is heard of within a timeout, it is forgotten, and nothing is left of it.
+    /// Starts a session for a registering node that keeps no data, so that the node is removed if no heartbeat follows in time.
     pub fn expect(&mut self, image: &Image, request: &RegisterNode, now: Moment) {
         if request.role.keeps_data() {
             return;
@@ -152,7 +152,7 @@ impl Sessions {
         self.by_node.insert(node_id, Session::granted(BrokerEpoch::NONE, image, now));
     }
 
-    /// A node's present session is held from now on: whatever held it before may end unnoticed.
+    /// Records the stream that now holds a node's session. The close of an earlier stream is ignored from now on.
     pub fn held(&mut self, node: NodeId, broker_epoch: BrokerEpoch, hold: HoldId) {
         let known = self.holds.entry(node).or_insert(hold);
         *known = hold.max(*known);
@@ -164,7 +164,7 @@ impl Sessions {
         }
     }
 
-    /// A hold has ended without anybody's wish, as it does when the node's process dies.
+    /// A node's stream has closed unexpectedly, as it does when the node's process dies.
     pub fn let_go(&mut self, node: NodeId, broker_epoch: BrokerEpoch, hold: HoldId, now: Moment) {
         if self.holds.get(&node) != Some(&hold) {
             return;
@@ -179,8 +179,8 @@ impl Sessions {
 
     /// Nodes whose sessions are over, to be fenced; they are forgotten. Those fenced already need nothing.
     ///
-    /// Whoever is unfenced without a session is granted a timeout: it may have been fenced, and so forgotten, while the decision to
-    /// unfence it was still under way, and nobody else would ever fence it.
+    /// An unfenced node without a session gets one with a full timeout. Its session may have been dropped while the decision to unfence it
+    /// was still in flight, and without a session it would never be fenced.
     pub fn take_expired(&mut self, image: &Image, now: Moment) -> Vec<NodeId> {
         for node in image.nodes().filter(|node| has_session(node)) {
             let granted = Session::granted(node.broker_epoch, image, now);
@@ -217,8 +217,8 @@ impl Sessions {
             .min()
     }
 
-    /// R13.4: refuses a registration while another process holds a session of the same node. Only a session that was heard of here counts:
-    /// two processes with one disk need a copy of it, and when everything begins anew nobody is to wait for those that are gone.
+    /// R13.4: refuses a registration while another process has a session of the same node. Only sessions that this controller has heard
+    /// from count: two processes need a copied disk, and after a restart of the cluster no node should wait for dead processes.
     pub fn check_registration(
         &self,
         image: &Image,
@@ -238,7 +238,7 @@ impl Sessions {
     }
 }
 
-/// Whether the end of its session changes anything: a broker is fenced by it, and whoever keeps no data is forgotten.
+/// Whether the end of the node's session changes anything: a broker is fenced, and a node that keeps no data is unregistered.
 fn has_session(node: &Node) -> bool {
     !node.fenced || !node.role.keeps_data()
 }

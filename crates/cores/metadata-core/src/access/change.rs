@@ -1,10 +1,10 @@
-//! Requests to change users, rules, roles, quotas and the mode, and why one is refused.
+//! Requests to change users, ACLs, roles, quotas and the authorization mode, and the reasons for refusing them.
 
 use thalweg_types::{Caller, ErrorCode, Identity, Proof, ScramCredential, ScramMechanism};
 
 use super::{Membership, Mode, QuotaEntity, QuotaKind, Rule, RuleFilter, SaltSecret};
 
-/// The most rules, memberships, credentials and quotas of a cluster, each. Every node keeps all in memory.
+/// The limit on each of a cluster's ACLs, memberships, credentials and quotas. Every node keeps all of them in memory.
 pub const ENTRIES_MAX: usize = 100_000;
 
 /// Longest name of a principal, role, resource or client id. Certificates' subjects are the longest in practice.
@@ -24,7 +24,7 @@ pub enum SecurityChange {
         user: String,
         mechanism: ScramMechanism,
     },
-    /// Deletes the user's credentials and memberships. Its rules stay.
+    /// Deletes the user's credentials and memberships. Its ACLs stay.
     DeleteUser {
         user: String,
     },
@@ -55,7 +55,7 @@ pub struct Altered {
 pub struct Requester {
     /// Principal and groups.
     pub identity: Identity,
-    /// It has shown a certificate or token, so it can return without a password.
+    /// The client authenticated with a certificate or token, so it needs no password to connect again.
     pub is_passwordless: bool,
 }
 

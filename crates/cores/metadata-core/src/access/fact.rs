@@ -23,7 +23,7 @@ use super::{ALLOW_EVERYONE, Membership, Mode, QuotaEntity, QuotaKind, Rate, Rule
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityFact {
     ModeSet(Mode),
-    /// Whether resources that no rule names are open. Needs level 2.
+    /// Whether resources that no ACL names are open. Needs version 2.
     UnnamedOpenSet(bool),
     /// Written once, with the cluster's first credential.
     SaltSecretSet(SaltSecret),
@@ -60,7 +60,7 @@ pub enum SecurityKey {
     UnnamedOpen,
 }
 
-/// Lets every node invent the same salt for an unknown user, so that a login does not show who exists. `Debug` hides it (S8).
+/// Lets all nodes invent the same salt for an unknown user, so authentication does not reveal who exists. `Debug` hides it (S8).
 #[derive(Clone, PartialEq, Eq)]
 pub struct SaltSecret(pub [u8; 32]);
 

@@ -1,10 +1,10 @@
-//! Selects rules to list or to remove: Kafka's ACL binding filter.
+//! Selects ACLs to list or to remove: Kafka's ACL binding filter.
 
 use thalweg_types::access::{Operation, ResourceType};
 
 use super::{Host, Pattern, Permission, Rule, WILDCARD};
 
-/// A field that is `None` matches every rule. The others are compared with the rule's own: `Read` does not select a rule for `All`.
+/// A field that is `None` matches every ACL. The others must equal the ACL's field: `Read` does not select an ACL for `All`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RuleFilter {
     pub resource: Option<ResourceType>,
@@ -20,10 +20,10 @@ pub struct RuleFilter {
 /// How a filter's name is compared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PatternFilter {
-    /// Rules with this name, as a literal or as a prefix.
+    /// ACLs with this name, as a literal or as a prefix.
     #[default]
     Any,
-    /// Rules that apply to a resource of this name.
+    /// ACLs that apply to a resource of this name.
     Match,
     Is(Pattern),
 }
@@ -49,7 +49,6 @@ impl RuleFilter {
     }
 }
 
-/// Selects just this rule.
 impl From<&Rule> for RuleFilter {
     fn from(rule: &Rule) -> Self {
         Self {

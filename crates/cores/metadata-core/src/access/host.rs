@@ -1,4 +1,4 @@
-//! The client addresses that a rule holds for.
+//! The client addresses that an ACL applies to.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,8 +9,8 @@ const SHOWN_CHARS_MAX: usize = 64;
 
 /// `*`, an IP address, or a network in CIDR notation.
 ///
-/// It keeps its spelling, because tools compare the rules that they list with those that they created, and Java writes IPv6 addresses
-/// in full.
+/// It keeps its spelling, because tools compare the ACLs that they list with those that they created, and Java writes IPv6 addresses in
+/// full.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Host(Option<(Network, Box<str>)>);
 
@@ -22,7 +22,7 @@ struct Network {
     host_bits: u32,
 }
 
-/// Host names are refused: clients are known by address only, so a rule with one would never match.
+/// Host names are refused: clients are known by address only, so an ACL with a host name would never match.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("host {0:?} is not *, an IP address or a network such as 10.0.0.0/8")]
 pub struct InvalidHost(String);

@@ -1,4 +1,4 @@
-//! Quotas: whom they limit, and which one counts for a client (KIP-546, KIP-612).
+//! Quotas: the entities that they limit, and which quota applies to a client (KIP-546, KIP-612).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -42,10 +42,10 @@ pub enum QuotaKind {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Rate(f64);
 
-/// The quota that counts for a client.
+/// The quota that applies to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quota {
-    /// All clients of this entity share the rate. It has no default in it.
+    /// All clients of this entity share the rate. It has concrete names only, no defaults.
     pub shared_by: QuotaEntity,
     pub rate: Rate,
 }

@@ -1,4 +1,4 @@
-//! One rule: Kafka's ACL binding.
+//! One ACL: Kafka's ACL binding.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,7 +7,7 @@ use thalweg_types::access::{Operation, ResourceType, Right};
 
 use super::{Host, WILDCARD};
 
-/// Allows or denies one operation to one principal. The whole rule is its key, so removing one never affects another.
+/// Allows or denies one operation to one principal. The whole ACL is its key, so removing one never affects another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rule {
     // Searches rely on rules sorting by these three fields first.
@@ -39,7 +39,7 @@ pub enum Permission {
 }
 
 impl Rule {
-    /// The rule that gives a principal just this right, from any host.
+    /// The ACL that gives a principal exactly this permission, from any host.
     pub fn allowing(principal: &str, right: Right<'_>) -> Self {
         Self {
             resource: right.resource,
@@ -56,7 +56,7 @@ impl Rule {
         (self.resource, self.pattern, self.name.as_bytes())
     }
 
-    /// Whether the rule speaks of this operation from this address.
+    /// Whether the ACL applies to this operation from this address.
     pub(super) fn covers(&self, operation: Operation, address: Option<IpAddr>) -> bool {
         use Operation::{All, Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         let is_implied = matches!(

@@ -7,16 +7,15 @@ use thalweg_types::access::Right;
 
 use super::{ADMIN_ROLE, ALLOW_EVERYONE, Rule};
 
-/// What [`Access::decide`](super::Access::decide) returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
-    /// The client has the role `admin`, so no rule counts.
+    /// The client has the role `admin`, so ACLs do not apply.
     Admin,
     Allowed(Arc<Rule>),
-    /// Allowed, because no rule names the resource and [`ALLOW_EVERYONE`] is on.
+    /// Allowed, because no ACL names the resource and [`ALLOW_EVERYONE`] is on.
     Open,
     Denied(Arc<Rule>),
-    /// Refused, because no rule matches.
+    /// Refused, because no ACL matches.
     NoRule,
 }
 
@@ -25,7 +24,7 @@ impl Verdict {
         matches!(self, Self::Admin | Self::Allowed(_) | Self::Open)
     }
 
-    /// The rule that decided, if one did.
+    /// The ACL that decided, if one did.
     pub fn rule(&self) -> Option<&Rule> {
         match self {
             Self::Allowed(rule) | Self::Denied(rule) => Some(rule),
@@ -33,7 +32,7 @@ impl Verdict {
         }
     }
 
-    /// One sentence that names the deciding rule, or the rule that would allow the request.
+    /// One sentence that names the deciding ACL, or the ACL that would allow the request.
     pub fn explain(&self, identity: &Identity, right: Right<'_>) -> String {
         let principal = &identity.principal;
         match self {

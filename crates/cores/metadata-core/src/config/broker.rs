@@ -12,7 +12,7 @@ pub(super) const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareRe
 /// Kafka's name of the selector that knows the leader only.
 pub(super) const LEADER_ONLY: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
-/// What a broker's configs amount to, as they hold now.
+/// A broker's current effective configs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrokerConfig {
     /// `replica.selector.class`: readers are sent to an in-sync replica in their rack (KIP-392).
@@ -91,7 +91,6 @@ impl BrokerConfig {
 }
 
 impl Default for BrokerConfig {
-    /// As where nothing is set.
     fn default() -> Self {
         Self::resolve(&Image::default(), NodeId::NONE, &StaticConfigs::default())
     }

@@ -14,14 +14,14 @@ pub struct Definition {
     /// `None`: not set, another config decides.
     pub default: Option<&'static str>,
     pub allowed: Allowed,
-    /// Broker configs that give a topic config its value, strongest first; of a broker config, itself and those that stand in for it
-    /// while it is not set, or nothing.
+    /// For a topic config: the broker configs that supply its value, in order of precedence. For a broker config: itself followed by its
+    /// fallbacks, or nothing.
     pub synonyms: &'static [Synonym],
     pub scope: Scope,
     pub doc: &'static str,
 }
 
-/// A broker config, and what its unit is worth in the topic config's.
+/// A broker config, and the factor that converts its unit to the topic config's.
 #[derive(Debug, Clone, Copy)]
 pub struct Synonym {
     pub name: &'static str,
@@ -46,7 +46,7 @@ pub enum Kind {
 pub enum Scope {
     /// At run time.
     Dynamic,
-    /// At run time, on topics and as the default of all brokers: the controller goes by it, so brokers cannot differ in it.
+    /// At run time, on topics and as the default of all brokers. The controller uses it, so it cannot differ between brokers.
     AllBrokers,
     /// In the settings file, at start.
     ReadOnly,
@@ -63,11 +63,11 @@ pub enum Allowed {
     /// Inclusive range, or one more value outside of it.
     RangeOr(i64, i64, i64),
     OneOf(&'static [&'static str]),
-    /// This value, and why no other.
+    /// The only allowed value, and the reason.
     Only(&'static str, &'static str),
     /// Any number of these; for [`Kind::List`].
     Among(&'static [&'static str]),
-    /// What the function admits, and that in words. A list keeps its repetitions.
+    /// A predicate, and its description for error messages. Duplicates in a list are kept.
     Such(fn(&str) -> bool, &'static str),
 }
 
@@ -191,7 +191,7 @@ impl Allowed {
 
     fn admits_list(&self, value: &str) -> bool {
         let Self::Among(choices) = self else { return true };
-        // Commas alone are a slip, not a way to write the empty list.
+        // A value of only commas is a typing error, not an empty list.
         (value.is_empty() || list(value).next().is_some())
             && list(value).all(|item| choices.contains(&item))
     }
@@ -254,7 +254,7 @@ pub(super) fn list(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-/// The list with those of `items` behind it that it lacks.
+/// The list with those of `items` appended that it does not have yet.
 pub(crate) fn list_with(value: &str, items: &str) -> String {
     let mut present = BTreeSet::new();
     let all = list(value).chain(list(items)).filter(|item| present.insert(*item));

@@ -104,7 +104,7 @@ pub fn describe_broker(
     broker_configs().iter().map(|definition| resolver.entry(definition)).collect()
 }
 
-/// The configs that a node's registration tells.
+/// The configs that come from a node's registration.
 fn registered(node: &Node, settings: &StaticConfigs) -> Vec<(&'static str, String)> {
     let mut configs = vec![
         ("node.id", node.id.to_string()),
@@ -127,8 +127,8 @@ fn registered(node: &Node, settings: &StaticConfigs) -> Vec<(&'static str, Strin
     configs
 }
 
-/// Every broker config that can be set for all brokers, with what is set and what holds where nothing is. What a broker's settings
-/// file says is not known here.
+/// Every broker config that can be set for all brokers, with its cluster-wide value or else its default. A broker's own settings file is
+/// not known here.
 pub fn describe_all_brokers(image: &Image) -> Vec<Entry> {
     let mut entries = describe_broker(image, None, &StaticConfigs::default());
     entries.retain(|entry| !entry.read_only);
@@ -164,7 +164,7 @@ pub(super) struct Resolver<'a> {
 impl Resolver<'_> {
     fn entry(&self, definition: &'static Definition) -> Entry {
         let synonyms = self.chain(definition);
-        // A broker config that is not set says so, even where another one stands in for it: each is listed for itself.
+        // A broker config that is not set is shown as not set, even if it falls back on another one, which has its own entry.
         let shown = match self.topic {
             Some(_) => synonyms.first(),
             None => synonyms.iter().find(|value| value.name == definition.name),
@@ -186,7 +186,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// The value that counts, in the config's own unit.
+    /// The effective value, in the config's own unit.
     pub(super) fn value(&self, definition: &'static Definition) -> Option<String> {
         match self.chain(definition).first() {
             Some(first) => first.in_unit_of(definition),
@@ -252,7 +252,7 @@ impl Resolver<'_> {
         }
     }
 
-    /// A topic's is that of its first partition; while it is moved, what it shall have in the end.
+    /// The default follows the replica count of the topic's first partition, or its target count during a reassignment.
     fn default_min_in_sync(&self, topic: TopicId) -> u32 {
         let topic = self.image.topic_by_id(topic);
         let first = topic.and_then(|topic| topic.partitions.values().next());
@@ -261,8 +261,8 @@ impl Resolver<'_> {
     }
 }
 
-/// The default of `min.insync.replicas`: with three replicas and more, two, so that what is acknowledged outlives the loss of any one
-/// disk, and one broker may be away. With two it would cost the availability that the second one is for.
+/// The default of `min.insync.replicas`. With three or more replicas it is 2, so acknowledged records survive the loss of any one disk
+/// while one broker may be down. With two replicas, 2 would cost the availability that the second replica is for.
 pub(crate) fn default_min_in_sync(replica_count: usize) -> u32 {
     if replica_count >= 3 { 2 } else { 1 }
 }

@@ -1,7 +1,7 @@
-//! Configs of single groups, as Kafka tells them. Those of share groups have fixed defaults and bounds.
+//! Per-group configs, as Kafka describes them. Those of share groups have fixed defaults and bounds.
 //!
-//! What is not set for a group of the consumer protocol (KIP-848) is the coordinators' setting. That, and the bounds of what may be set, are broker configs which only change
-//! at a start:
+//! A group of the consumer protocol (KIP-848) uses the coordinators' setting for a config that it does not set. That default and the bounds
+//! are broker configs that change only at a restart:
 //!
 //! ```text
 //!  consumer.session.timeout.ms ─► group.consumer.session.timeout.ms
@@ -105,7 +105,7 @@ pub fn describe_group(image: &Image, group: &GroupId, settings: &StaticConfigs) 
     group_configs().iter().map(entry).collect()
 }
 
-/// Whether what `image` has for a group is within the bounds, and a member may miss a heartbeat without being given up.
+/// Checks that a group's configs in `image` are within the bounds, and that a member can miss a heartbeat without being removed.
 pub(crate) fn check_group(
     image: &Image,
     group: &GroupId,

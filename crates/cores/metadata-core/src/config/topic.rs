@@ -7,7 +7,7 @@ use super::describe::Resolver;
 use super::{StaticConfigs, TieringConfig, broker_config, topic_config};
 use crate::image::Image;
 
-/// What a topic's configs amount to, topic overrides and defaults taken together. "Unlimited", which Kafka writes as -1, is `None`.
+/// A topic's effective configs, from its overrides and the defaults. "Unlimited", which Kafka writes as -1, is `None`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
     /// `None` without `remote.storage.enable`.
@@ -29,7 +29,7 @@ pub struct TopicConfig {
     pub max_message_bytes: u64,
     pub min_cleanable_dirty_ratio: f64,
     pub min_compaction_lag_ms: i64,
-    /// As configured; `None`: nowhere, so that each partition has the default for its number of replicas. What binds is
+    /// The configured value. With `None`, each partition has the default for its number of replicas. The value that is enforced is
     /// [`crate::Partition::min_isr`].
     pub min_in_sync_replicas: Option<u32>,
     /// `producer.id.expiration.ms` of the broker: no topic config, but its logs go by it.
@@ -68,7 +68,7 @@ impl TopicConfig {
             compression_type,
             compression_level: values.compression_level(compression_type),
             delete_retention_ms: values.number("delete.retention.ms"),
-            // What coordinators write they answer for, whatever is configured.
+            // Coordinators rely on their writes being on disk, so internal topics ignore the configured durability.
             durability: match image.topic_by_id(topic).is_some_and(|topic| topic.name.is_internal())
             {
                 true => Durability::Fsync,
@@ -108,8 +108,8 @@ pub fn delete_grace_ms(image: &Image, settings: &StaticConfigs) -> i64 {
         .number("thalweg.delete.grace.ms")
 }
 
-/// Values by name. Only valid ones are ever committed; should another be met all the same (a newer version's), the config's default
-/// stands in for it.
+/// Looks up values by name. Only valid values are committed, but a newer release may accept more. A value that this build cannot read is
+/// replaced by the config's default.
 pub(super) struct Values<'a>(pub(super) Resolver<'a>);
 
 impl Values<'_> {

@@ -1,4 +1,4 @@
-//! What is said of a config name that is not in the catalogue: why it is not supported, or which name was probably meant.
+//! Error hints for a config name that is not in the catalogue: why it is not supported, or which name was probably meant.
 
 use std::fmt;
 

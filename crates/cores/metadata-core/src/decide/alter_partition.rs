@@ -1,7 +1,7 @@
-//! AlterPartition: what a leader wants the in-sync replicas to be (R7).
+//! AlterPartition: a leader's request to change the in-sync replicas (R7).
 //!
-//! A leader goes on waiting for everyone it has ever proposed until it knows what became of the proposal. So a refusal says precisely
-//! what is known: only [`Error::IneligibleReplica`] says that the leader's partition epoch is current and that nothing was applied.
+//! A leader keeps waiting for every replica that it has proposed until it knows the proposal's outcome, so refusals must be precise. Only
+//! [`Error::IneligibleReplica`] means that the leader's partition epoch is current and that nothing was applied.
 
 use std::collections::BTreeMap;
 
@@ -87,11 +87,11 @@ impl Image {
         next.unproven.retain(|id| !request.proven.contains(id));
         let config = TopicConfig::resolve(self, request.id.topic_id, None, &policy.settings);
         next.complete_reassignment(config.min_in_sync_replicas, |id| self.is_live(id));
-        // Even an unchanged set takes a version, which ends every other proposal on this one.
+        // The partition epoch rises even if the ISR is unchanged, which invalidates every other proposal for the old epoch.
         Ok(next.always_succeeding(old))
     }
 
-    /// The refusals about versions and sender, in their order.
+    /// Checks the epochs and the sender. The order of the checks determines the error.
     fn check_sender(&self, request: &AlterPartition, old: &Partition) -> ItemResult<()> {
         let AlterPartition { leader, broker_epoch, leader_epoch, partition_epoch, .. } = *request;
         if leader_epoch > old.leader_epoch || partition_epoch > old.partition_epoch {

@@ -1,8 +1,7 @@
-//! Balancing by itself: a little at a time, and only while nothing is wrong.
+//! Automatic balancing, in small steps and only while the cluster is healthy.
 //!
-//! Whoever leads what another should lead costs nothing to put right, so that comes first; then replicas are moved, a few at a time. Nothing
-//! is begun while a replica is out of sync or a partition has no leader: a broker may just be away for a moment, and moving would only
-//! add to what those that are left must do.
+//! Preferred leader elections are cheap, so they come first; then replicas are moved, a few at a time. No move starts while a replica is
+//! out of sync or a partition has no leader: a broker may be down only briefly, and moves would add to the load on the remaining brokers.
 
 use thalweg_types::PartitionIndex;
 
@@ -20,7 +19,7 @@ pub struct BalanceLimits {
     pub leaders: Option<bool>,
     /// Replicas are moved from brokers that have more to brokers that have less.
     pub replicas: bool,
-    /// Moves under way at a time, whoever has begun them.
+    /// The limit on concurrent reassignments, including those that the balancer did not start.
     pub moves_max: usize,
 }
 
@@ -29,13 +28,13 @@ pub struct BalanceLimits {
 pub enum Balanced {
     /// There is nothing to do.
     Even,
-    /// So many partitions are led by their preferred leaders again.
+    /// The number of partitions that went back to their preferred leaders.
     Elected(usize),
-    /// So many moves were begun.
+    /// The number of reassignments that were started.
     Begun(usize),
-    /// As many moves as may be are under way.
+    /// The limit on concurrent reassignments is reached.
     Waiting,
-    /// Nothing is begun before this is over.
+    /// No move starts until this condition ends.
     Paused(Pause),
 }
 

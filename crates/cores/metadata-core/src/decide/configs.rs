@@ -12,14 +12,13 @@ use crate::error::Error;
 use crate::image::{Image, Partition, Topic};
 use crate::record::{ConfigResource, Record};
 
-/// Longest name of a group: what Kafka's messages can say.
+/// The longest group name that Kafka's messages can encode.
 const GROUP_NAME_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Changes to the configs of several resources, each of which is altered as a whole or not at all.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AlterConfigs {
     pub resources: Vec<ConfigAlteration>,
-    /// Check only.
     pub validate_only: bool,
 }
 
@@ -27,7 +26,7 @@ pub struct AlterConfigs {
 pub struct ConfigAlteration {
     pub target: ConfigTarget,
     pub changes: Vec<ConfigChange>,
-    /// Whatever the changes do not name goes back to its default as well.
+    /// Configs that the changes do not name are reset to their defaults.
     pub replace: bool,
 }
 
@@ -156,8 +155,8 @@ impl Image {
         Ok((resource, records))
     }
 
-    /// The value to be set; `None` for back to the default. A list is changed from what holds for the resource now, be it set on it
-    /// or not.
+    /// The value to set, or `None` to reset it to the default. Append and subtract start from the resource's effective value, even if that
+    /// value is inherited.
     fn changed_value(
         &self,
         change: &ConfigChange,
@@ -196,14 +195,14 @@ impl Image {
         }
     }
 
-    /// Brings what partition records carry of the configs (effective `min.insync.replicas`, durability) in line with the configs: R10
-    /// and R19.
+    /// Updates the configs that partition records carry (effective `min.insync.replicas`, durability) to match the current configs (R10,
+    /// R19).
     pub(super) fn partitions_following_configs(&self, policy: &Policy) -> Vec<Record> {
         self.stored_topics().flat_map(|topic| self.topic_following_configs(topic, policy)).collect()
     }
 
-    /// The same after the configs of `altered` changed: a topic's concern that topic, one broker's none, those of all brokers every
-    /// topic.
+    /// The same, for the topics that `altered` affects. A topic's config affects that topic, a cluster-wide config affects every topic, and
+    /// one broker's config affects none.
     fn partitions_following(&self, altered: &[Record], policy: &Policy) -> Vec<Record> {
         let resources: BTreeSet<_> = altered.iter().filter_map(Record::config_resource).collect();
         if resources.contains(&&ConfigResource::Cluster) {
@@ -231,7 +230,7 @@ impl Partition {
         next
     }
 
-    /// R19: what was committed under `replicated` need not be on anybody's disk yet.
+    /// R19: records that were committed under `replicated` may not be on any disk yet.
     fn set_durability(&mut self, durability: Durability) {
         if self.durability == durability {
             return;

@@ -1,10 +1,10 @@
-//! Which coordinator has which partition of the internal topics.
+//! Assigns the partitions of the internal topics to coordinators.
 //!
-//! Every decision that changes who is live, or which partitions there are, also decides what follows for coordination, so that the facts
-//! of both are one entry of the log: nobody ever sees a partition whose coordinator is known to be gone.
+//! A decision that changes the live nodes or the partitions also reassigns coordinators, in the same log entry. So no image ever shows a
+//! partition whose coordinator is known to be gone.
 //!
-//! Of each internal topic every live coordinator has as many partitions as any other, or one more. A partition stays where it is unless its
-//! coordinator is gone or has too many: loading one costs a read of its log, and whoever waits for a group waits for that.
+//! Each internal topic is spread evenly over the live coordinators, to within one partition. A partition moves only if its coordinator is
+//! gone or has too many, because the new one must read the partition's log while its groups wait.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ struct Share {
 }
 
 impl Image {
-    /// The facts, and what follows from them for the coordinators of internal topics.
+    /// `records`, followed by the coordinator assignments that they make necessary.
     pub(super) fn with_coordinators(&self, mut records: Vec<Record>) -> Vec<Record> {
         if records.iter().any(|record| self.concerns_coordinators(record)) {
             records.extend(self.with(&records).coordinators_settled());
@@ -47,7 +47,7 @@ impl Image {
         }
     }
 
-    /// One fact for each partition of an internal topic that is to have another coordinator than it has.
+    /// One fact for each partition of an internal topic whose coordinator must change.
     pub(super) fn coordinators_settled(&self) -> Vec<Record> {
         let mut shares: Shares =
             self.live_coordinators().map(|node| (node.id, Share::default())).collect();
@@ -79,7 +79,7 @@ impl Image {
         let assigned = shares.iter().flat_map(|(node, share)| {
             share.of_topic.iter().map(|partition| (*partition, Some(*node)))
         });
-        // Nobody is live: then nobody has them.
+        // If no coordinator is live, the partitions become unassigned.
         let nobody = left.iter().filter(|_| shares.is_empty()).map(|partition| (*partition, None));
         let mut assigned: Vec<_> = assigned.chain(nobody).collect();
         assigned.sort_unstable();
@@ -98,7 +98,7 @@ impl Image {
     }
 }
 
-/// Takes from those who have most of the topic until nobody has more than one partition more than another.
+/// Moves partitions from the coordinator with the most to the one with the fewest, until the counts differ by at most one.
 fn even_out(shares: &mut Shares) {
     while let (Some(most), Some(least)) = (most(shares), least(shares)) {
         let count = |node| shares.get(&node).map_or(0, |share: &Share| share.of_topic.len());

@@ -1,4 +1,4 @@
-//! R21: what a degraded broker gives up. It keeps whatever healthy replicas cannot do without it.
+//! R21: takes leadership and ISR membership from a degraded broker, except where healthy replicas cannot replace it.
 
 use thalweg_types::NodeId;
 
@@ -19,7 +19,7 @@ impl Image {
             && partition.meets_minimum_with(|id| self.is_healthy(id))
     }
 
-    /// Moves a degraded broker's leaderships to in-sync replicas that are well. It leaves each ISR whose minimum those meet.
+    /// Moves a degraded broker's leaderships to healthy in-sync replicas, and removes it from each ISR where those meet the minimum.
     pub(crate) fn relieve(&self, broker: NodeId, is_well: impl Fn(NodeId) -> bool) -> Vec<Record> {
         self.changes(|_, _, partition| {
             if !partition.isr.contains(&broker) {

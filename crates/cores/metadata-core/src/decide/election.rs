@@ -1,7 +1,7 @@
-//! Who leads, who is in sync, who is eligible: rules R9, R10 and R13 of replication.
+//! Changes to a partition's leader, ISR and eligible leader replicas (ELR): rules R9, R10 and R13 of replication.
 //!
-//! A change of a partition is made here as a whole: the new state keeps the relations between its fields, and its epochs say what
-//! changed (leader epoch with the leader, partition epoch with anything).
+//! Each change produces a whole new state that keeps the invariants between its fields. The leader epoch rises when the leader changes, and
+//! the partition epoch rises with every change.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use crate::record::{LeaderRecovery, Record};
 const PLENTY: &str = "2^31 changes of one partition take longer than hardware lasts";
 
 impl Image {
-    /// What follows from `node` not being in sync any more. `stays_eligible` says of each partition whether what the node has on
-    /// disk is known to be complete.
+    /// The partition changes that take `node` out of every ISR. `stays_eligible` tells for each partition whether the node's log on disk is
+    /// known to be complete.
     pub(super) fn partitions_without(
         &self,
         node: NodeId,
@@ -36,7 +36,7 @@ impl Image {
         })
     }
 
-    /// What follows from some replicas of `node` not being trusted to be complete any more.
+    /// The partition changes for those `replicas` of `node` whose logs may be incomplete.
     pub(super) fn partitions_abandoned_by(
         &self,
         node: NodeId,
@@ -58,7 +58,7 @@ impl Image {
         })
     }
 
-    /// What follows from `node` being live again: it leads where nobody could.
+    /// The partition changes for when `node` is live again: leaderless partitions with a replica on it hold an election.
     pub(super) fn partitions_with(&self, node: NodeId) -> Vec<Record> {
         self.changes(|_, _, partition| {
             if partition.leader.is_some() || !partition.replicas.contains(&node) {
@@ -127,13 +127,13 @@ impl Partition {
         }
     }
 
-    /// R10: who leaves the in-sync replicas stays eligible while too few remain for the high watermark to move without it.
+    /// R10: a replica that leaves the ISR stays eligible while the ISR is too small for the high watermark to advance.
     pub(super) fn remove_from_isr(&mut self, node: NodeId, stays_eligible: bool) {
         let isr: Vec<_> = self.isr.iter().copied().filter(|id| *id != node).collect();
         self.change_isr(&isr, |id| id != node || stays_eligible);
     }
 
-    /// R10: `isr` are in sync now. Who was in sync or eligible before is still complete, except who is not `eligible`.
+    /// R10: sets the ISR. A replica that was in sync or eligible before still counts as complete, unless `eligible` rejects it.
     pub(super) fn change_isr(&mut self, isr: &[NodeId], eligible: impl Fn(NodeId) -> bool) {
         let before = std::mem::take(&mut self.isr);
         let known = |id: &NodeId| before.contains(id) || self.elr.contains(id);
@@ -171,9 +171,9 @@ impl Partition {
         }
     }
 
-    /// A new minimum. R10: eligible replicas are forgotten in the same fact, so that no leader can move its high watermark under a lower
-    /// minimum while replicas count as complete that did not have to wait for it. Where nobody is in sync no high watermark can move, and
-    /// the eligible replicas are the only ones that can ever lead again: there they stay.
+    /// Sets a new minimum. R10: the ELR is cleared in the same fact. Otherwise a leader could advance its high watermark under a lower
+    /// minimum, past replicas that still count as complete. If the ISR is empty the ELR stays: the high watermark cannot move, and only the
+    /// eligible replicas can ever lead again.
     pub(super) fn set_min_isr(&mut self, min_isr: u32) {
         let before = std::mem::replace(&mut self.min_isr, min_isr);
         if mutant!(Mutant::M11) {
@@ -185,7 +185,7 @@ impl Partition {
         self.forget_eligible_when_enough();
     }
 
-    /// A new leader epoch even if the leader stays: the assignment is another one.
+    /// Raises the leader epoch. A change of the assignment needs this even if the leader stays.
     pub(super) fn begin_epoch(&mut self) {
         self.leader_epoch = self.leader_epoch.next().expect(PLENTY);
     }

@@ -62,7 +62,7 @@ impl Image {
         Ok(Decision { records, response: () })
     }
 
-    /// Whether it changes anything.
+    /// Validates one update, and returns whether it changes anything.
     fn check_update(
         &self,
         update: &FeatureUpdate,

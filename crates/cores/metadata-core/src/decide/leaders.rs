@@ -18,17 +18,17 @@ pub struct PartitionReference {
     pub partition: PartitionIndex,
 }
 
-/// One partition's leader to be chosen among replicas of which none is known to be complete. Records may be lost.
+/// A request for an unclean leader election, among replicas of which none is known to be complete. Records may be lost.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ElectUnclean {
     pub partition: PartitionReference,
-    /// The version of the partition's registration that the replicas went by when they were asked: nobody has led since.
+    /// The partition epoch at which the replicas were queried. If it is still current, no replica has led since.
     pub partition_epoch: PartitionEpoch,
     /// What every replica that can be reached says of its log.
     pub candidates: Vec<Candidate>,
 }
 
-/// A replica's log as it says.
+/// A replica's report of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Candidate {
     pub node: NodeId,
@@ -45,7 +45,7 @@ pub struct ElectedUnclean {
     pub partition: PartitionIndex,
     pub leader: NodeId,
     pub leader_epoch: LeaderEpoch,
-    /// Everything from here on is lost, wherever it was.
+    /// The new leader's log end. Records from this offset on are lost on all replicas.
     pub log_end: Offset,
     /// Replicas that were known to be complete and were not waited for.
     pub abandoned: Vec<NodeId>,
@@ -75,7 +75,7 @@ impl Image {
         Decision { records, response }
     }
 
-    /// Gives leadership to every preferred leader that can have it; says to how many.
+    /// Elects every preferred leader that is able to lead, and returns how many were elected.
     pub fn decide_elect_all_preferred(&self) -> Decision<usize> {
         let records: Vec<_> = self
             .topics()
@@ -96,8 +96,8 @@ impl Image {
         Ok(Partition { leader: Some(preferred), ..old.clone() })
     }
 
-    /// R14: makes the replica lead whose log is the longest of those that answered, by the epoch of its last record and then by its
-    /// durable end. Everything that only others have is given up, and the partition is marked, so that they may cut.
+    /// R14: elects the replica with the longest log among those that answered, by last epoch and then by durable end. Records that only
+    /// other replicas have are lost, and the partition is marked so that those replicas may truncate them.
     pub fn decide_elect_unclean(
         &self,
         request: &ElectUnclean,

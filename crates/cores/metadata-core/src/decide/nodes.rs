@@ -26,13 +26,13 @@ pub struct RegisterNode {
     pub role: NodeRole,
     /// Identity of its storage directory.
     pub dir_id: DirId,
-    /// This life of its process.
+    /// Identifies this run of the node's process.
     pub incarnation: IncarnationId,
     /// What `storage.meta` says; `None` on an empty disk.
     pub cluster_id: Option<ClusterId>,
     /// What `storage.meta` says; `None` on an empty disk.
     pub node_id: Option<NodeId>,
-    /// An operator says that a new disk may stand where another one was, which is lost.
+    /// An operator has confirmed that this empty disk may replace a lost one.
     pub accept_empty_dir: bool,
     /// The session that the clean-shutdown marker names; `None` without a marker.
     pub previous_broker_epoch: Option<BrokerEpoch>,
@@ -47,7 +47,7 @@ pub struct RegisterNode {
     pub past: Option<DiskPast>,
 }
 
-/// What a broker's disk remembers, which tells whether it or the controllers went back in time.
+/// The history on a broker's disk, which shows whether the disk or the controllers were restored to an older state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DiskPast {
     /// The latest processes that ran on it. Each was written down before it asked to be registered.
@@ -57,7 +57,7 @@ pub struct DiskPast {
     pub follows: Option<IncarnationId>,
 }
 
-/// A broker's disk that is not where it was.
+/// A broker whose disk is missing: a node with a new disk has registered at its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LostDisk {
     pub node_id: NodeId,
@@ -85,7 +85,7 @@ pub struct Heartbeat {
     pub broker_epoch: BrokerEpoch,
     /// Last metadata log entry it has applied.
     pub applied: LogIndex,
-    /// It wants to stop: take what it leads away from it.
+    /// The node wants to stop, so its leaderships should move.
     pub want_shutdown: bool,
     /// Metadata log entry that every other live broker has applied; `None` when there is no other.
     pub others_applied: Option<LogIndex>,
@@ -125,7 +125,7 @@ impl Image {
         match self.cluster_id() {
             Some(cluster_id) => {
                 let mut records = self.partitions_following_configs(policy);
-                // Partitions of a time when nobody was assigned any.
+                // Assigns the partitions that date from before coordinators were assigned.
                 records.extend(self.coordinators_settled());
                 records.extend(self.security_after(&[], policy));
                 Decision { records, response: cluster_id }
@@ -141,8 +141,7 @@ impl Image {
         }
     }
 
-    /// The broker that was reached where one with a new disk is reached now, if replicas are assigned to it: its disk was lost, or is not
-    /// mounted.
+    /// The broker that had the address at which a new disk is registering, if it still has replicas. Its disk was lost or is not mounted.
     pub fn predecessor(&self, request: &RegisterNode) -> Option<LostDisk> {
         if request.role != NodeRole::Broker || self.node_id_of(request.dir_id).is_some() {
             return None;
@@ -162,7 +161,7 @@ impl Image {
 
     /// Registers a node, new or returning. It starts fenced and out of every in-sync set; the disk decides which node it is.
     ///
-    /// A process registers once: asked again, because an answer was lost or a request came late, it is told what it is.
+    /// Registration is idempotent: a repeated or delayed request from the same process gets its existing registration.
     pub fn decide_register_node(
         &self,
         request: &RegisterNode,
@@ -194,7 +193,7 @@ impl Image {
                 node_id
             }
         };
-        // The operator's word holds for one disk, and ends too if the old one comes back.
+        // The operator's confirmation covers one new disk. It is also removed if the old disk comes back.
         let vouched = self.predecessor(request).map_or(node_id, |lost| lost.node_id);
         if self.is_disk_lost(vouched) {
             let (resource, name) = (ConfigResource::Broker(vouched), DISK_LOST_CONFIG.to_owned());
@@ -252,8 +251,8 @@ impl Image {
         Ok(Decision { records, response })
     }
 
-    /// R12: takes leadership, in-sync membership and what it coordinates from the node, then lets it go once every other live broker knows
-    /// who does it instead.
+    /// R12: removes the node as leader, in-sync replica and coordinator. It may stop once every other live broker has applied those
+    /// changes.
     fn shut_down(
         &self,
         node: &Node,
@@ -315,8 +314,8 @@ impl Image {
         Ok(Decision { records, response: () })
     }
 
-    /// Fences a node that is not heard of any more. What it has flushed stays, so it stays eligible where it was in sync. A node that keeps
-    /// no data is forgotten at once.
+    /// Fences a node whose heartbeats have stopped. Its flushed data remains, so it stays eligible where it was in sync. A node that keeps
+    /// no data is unregistered at once.
     pub fn decide_fence(&self, node_id: NodeId) -> Result<Decision<()>, Error> {
         let node = self.node(node_id).ok_or(Error::UnknownNode(node_id))?;
         let mut records: Vec<_> = self.session_over(node).into_iter().collect();
@@ -326,7 +325,7 @@ impl Image {
         Ok(Decision { records: self.with_coordinators(records), response: () })
     }
 
-    /// Refuses whoever has not, or not any more, the node's present session.
+    /// Refuses a request whose broker epoch is not that of the node's current session.
     pub fn check_session(&self, id: NodeId, epoch: BrokerEpoch) -> Result<(), Error> {
         self.registered(id, epoch).map(|_| ())
     }
@@ -341,7 +340,7 @@ impl Image {
         Ok(node)
     }
 
-    /// What the end of a node's session makes of the node itself.
+    /// The fact that ends a node's session: a node with data is fenced, and any other is unregistered.
     fn session_over(&self, node: &Node) -> Option<Record> {
         let node_id = node.id;
         match node.role.keeps_data() {
@@ -372,8 +371,8 @@ impl Image {
         }
     }
 
-    /// A request that its own successor has overtaken lacks the last session too, but must not cost the node its eligibility. Only a process
-    /// that still runs can have heard of that session.
+    /// Refuses a delayed request from an earlier process. Like a restored disk it lacks the last session, but it must not cost the node its
+    /// eligibility. Only a process that is still running can have seen that session in the metadata.
     fn check_not_late(&self, request: &RegisterNode, node_id: NodeId) -> Result<(), Error> {
         let follows = request.past.as_ref().and_then(|past| past.follows);
         let has_heard = follows == self.node(node_id).map(|last| last.incarnation);
@@ -383,10 +382,10 @@ impl Image {
         }
     }
 
-    /// R13.1: whether a disk is lost for good, only an operator knows.
+    /// R13.1: only an operator can know whether a disk is lost for good.
     fn check_predecessor(&self, request: &RegisterNode) -> Result<(), Error> {
         match self.predecessor(request) {
-            // The process that is gone has not been missed yet.
+            // The previous process's session has not expired yet.
             Some(lost) if self.is_live(lost.node_id) => Err(Error::SessionHeld(lost.node_id)),
             Some(lost) if !request.accept_empty_dir && !self.is_disk_lost(lost.node_id) => {
                 Err(Error::DiskMissing(lost))

@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::image::Image;
 use crate::record::Record;
 
-/// Ids per block. A block is lost when its broker stops, which is nothing against 2^63.
+/// Ids per block. The rest of a block is lost when its broker stops, which is negligible among 2^63 ids.
 pub const PRODUCER_ID_BLOCK_COUNT: i64 = 1000;
 
 /// Ids that nobody else gets, now or later.

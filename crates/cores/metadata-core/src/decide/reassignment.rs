@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::image::{Image, Partition, Topic};
 use crate::record::Record;
 
-/// One partition to move, or to leave where it was.
+/// A request to start or cancel the reassignment of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassign {
     pub topic: String,
@@ -126,7 +126,7 @@ impl Partition {
         self.replicas.iter().copied().filter(|id| !self.adding.contains(id)).collect()
     }
 
-    /// On the way to `target`, instead of any other. `None`: nobody who would be left is in sync.
+    /// The state while reassigning to `target`, which replaces any earlier target. `None` if no remaining replica would be in sync.
     fn reassigned_to(
         &self,
         target: &[NodeId],
@@ -143,7 +143,7 @@ impl Partition {
         Some(next)
     }
 
-    /// R15: the target alone, once everyone who is added is in sync and enough of the target are.
+    /// R15: reduces the replicas to the target, once all added replicas and enough of the target's are in sync.
     pub(super) fn complete_reassignment(
         &mut self,
         minimum: Option<u32>,
@@ -167,8 +167,8 @@ impl Partition {
         }
     }
 
-    /// With these replicas, of which a reassignment is adding and removing some. `None`: nobody of them is in sync, though somebody was, or nobody can ever lead without loss
-    /// any more.
+    /// The state with these replicas, of which a reassignment is adding and removing some. `None` if that would empty the ISR, or leave no
+    /// replica that can ever lead without loss.
     fn with_replicas(
         &self,
         replicas: Vec<NodeId>,

@@ -1,12 +1,12 @@
-//! C7: controllers that went back in time take the metadata back from the broker that has seen most of it.
+//! C7: recovers the metadata from the broker with the latest copy, after the controllers were restored to an older state.
 //!
 //! ```text
-//!  every broker waits, with its stock ─► the latest copy of the metadata is the source ─► what differs from it is set as it was there
+//!  every broker waits and reports its disk ─► the latest copy of the metadata is the source ─► the image is changed to match it
 //!     ─► each partition goes to its best log, in an epoch that nobody has used ─► the brokers are registered, and go on
 //! ```
 //!
-//! The source is the latest that any broker acted on, but the lost controllers may have decided a little more, and clients may have heard of
-//! it. So epochs and producer ids skip ahead.
+//! The source is the latest metadata that any broker acted on. The lost controllers may have committed a little more, and clients may have
+//! seen it, so epochs and producer ids skip ahead.
 
 mod elections;
 mod restoring;
@@ -22,20 +22,20 @@ use crate::image::Image;
 use crate::lineage::{Descent, Lineage, Seen};
 use crate::record::{NodeRole, Record};
 
-/// More leader, partition and coordinator epochs than one partition uses while no broker hears of it.
+/// Exceeds the number of leader, partition or coordinator epochs that a partition can use up without any broker seeing them.
 pub(super) const EPOCHS_SKIPPED: i32 = 1_000;
 
 /// More producer ids than are given out between a backup and its restore.
 const PRODUCER_IDS_SKIPPED: i64 = 1 << 32;
 
-/// What a waiting broker has on its disk.
+/// The metadata and logs on the disk of a broker that is waiting for a recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stock {
-    /// The registration that it waits with.
+    /// The broker's pending registration request.
     pub registration: RegisterNode,
     /// Its copy of the metadata; the default if it has none.
     pub image: Image,
-    /// Without the damaged ones.
+    /// Its logs, except damaged ones.
     pub logs: BTreeMap<TopicIdPartition, LogHolding>,
 }
 
@@ -48,10 +48,10 @@ pub struct LogHolding {
     pub high_watermark: Offset,
 }
 
-/// An operator's terms for a recovery.
+/// The options that an operator gives for a recovery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Recover {
-    /// Otherwise it is only planned.
+    /// If false, the recovery is only planned.
     pub execute: bool,
     /// Brokers that are not waited for.
     pub without: BTreeSet<NodeId>,
@@ -69,7 +69,7 @@ pub struct Recovery {
     pub topics_restored: Vec<TopicName>,
     /// Topics that the source does not know, or has in the trash. No log is deleted with them.
     pub topics_removed: Vec<TopicName>,
-    /// Configs, feature levels, users, rules and quotas that are set or removed.
+    /// The number of configs, feature versions, users, ACLs and quotas that are set or removed.
     pub settings_changed: usize,
     pub partition_count: usize,
     /// The partitions that may lack records, or of which a log is moved aside.
@@ -78,7 +78,7 @@ pub struct Recovery {
     pub displaced: Vec<NodeId>,
 }
 
-/// The stocks of a recovery, by node id.
+/// The source image and the disk contents of the waiting brokers, by node id.
 struct Inventory<'a> {
     source: &'a Image,
     stocks: BTreeMap<NodeId, &'a Stock>,
@@ -96,8 +96,8 @@ impl Image {
         self.descent(stock.registration.node_id, stock.seen()) == Descent::Ahead
     }
 
-    /// `None` if no broker has later metadata. The facts need not be committed together, except for those from the first registration on: until
-    /// then no broker is admitted, and the decision can be made again.
+    /// Plans a recovery; the response is `None` if no broker has later metadata. The records from the first broker registration on must be
+    /// committed atomically. Earlier ones need not be: no broker is admitted yet, so the decision can be repeated.
     pub fn decide_recover(
         &self,
         request: &Recover,
@@ -148,7 +148,8 @@ impl Image {
         Ok(Decision { records, response: Some(recovery) })
     }
 
-    /// Indexes of different histories cannot be compared. Of one history, the latest copy has passed all others.
+    /// Picks the latest copy. Log indexes compare only within one history, so a copy first ranks by its recoveries and the copies it
+    /// contains.
     fn latest_of<'a>(&self, stocks: &[&'a Stock]) -> Option<(NodeId, &'a Stock)> {
         let ahead = stocks.iter().copied().filter(|stock| self.is_behind(stock));
         let latest = ahead.max_by_key(|stock| {
@@ -177,7 +178,7 @@ impl Image {
         Ok(Inventory { source, stocks: by_node })
     }
 
-    /// A broker that is away may have the only log of a partition, and one that runs may still write to its own.
+    /// Refuses if a broker is not waiting: one that is down may have a partition's only log, and one that runs may still write to its logs.
     fn check_everyone_waits(
         &self,
         inventory: &Inventory<'_>,
@@ -203,7 +204,7 @@ impl Image {
         Ok(Record::ProducerIdsAllocated { next_producer_id })
     }
 
-    /// The log goes on with its own tenures. Only disks learn that something happened.
+    /// The lineage after the recovery. It keeps the controllers' tenures, counts the recovery, and lists the disks that were compared.
     fn lineage_after(&self, inventory: &Inventory<'_>) -> Lineage {
         let compared = inventory.stocks.iter().filter(|(_, stock)| inventory.descends(stock));
         let before = self.lineage().recoveries.max(inventory.source.lineage().recoveries);

@@ -1,7 +1,7 @@
 //! The configs of the reserved topics, and how far a client may change them.
 //!
-//! A rule for every topic also matches these. Its holder must not be able to erase one through retention or compaction, nor to
-//! block it with a limit on batches or timestamps.
+//! An ACL for every topic also matches these. A client with such an ACL must not be able to erase one through retention or compaction, nor
+//! to block it with a limit on batches or timestamps.
 
 use crate::SCHEMAS_TOPIC;
 use crate::config::InvalidConfig;

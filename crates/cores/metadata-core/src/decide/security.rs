@@ -1,8 +1,8 @@
-//! Changes of users, rules, roles, quotas and the mode.
+//! Changes of users, ACLs, roles, quotas and the authorization mode.
 //!
-//! The node that a client asks has checked its right on the cluster (S7). This file guards the role `admin`, which no rule can grant.
-//! While authorization is on, only an admin may change the mode, what holds without a rule, the members of that role, or an admin's
-//! password. So a client with Alter on the cluster can write any rule, as in Kafka, but cannot become an admin or lock the admins out.
+//! The node that took the request has checked the client's permission on the cluster (S7). This file guards the role `admin`, which no ACL
+//! can grant. While authorization is on, only an admin may change the mode, the default without an ACL, that role's members, or an admin's
+//! password. So a client with Alter on the cluster can write any ACL, as in Kafka, but cannot become an admin or lock admins out.
 
 mod validate;
 
@@ -22,7 +22,7 @@ use crate::record::Record;
 /// As in Kafka. With names of usual length, so many fit one log entry.
 pub const FACTS_PER_REQUEST_MAX: usize = 10_000;
 
-/// Rules that the filters of one request may be compared with. The controller hears no heartbeat meanwhile.
+/// The most ACLs that one request's filters may be compared with. The controller handles no heartbeats during the search.
 const RULES_SEARCHED_MAX: usize = 20 * ENTRIES_MAX;
 
 /// Each role costs a lookup in every first decision about its member.
@@ -58,8 +58,8 @@ impl Image {
         Decision { records: draft.records, response }
     }
 
-    /// The facts that begin security, to be committed behind `records`: the cluster's secret, and the policy's first user as an admin.
-    /// There are none for what exists, or while the feature is off. A new cluster with a first user also begins with authorization on.
+    /// The facts that initialise security, to be committed after `records`: the cluster's secret and the policy's first user as an admin,
+    /// unless they exist or the feature is off. A new cluster with a first user also begins with authorization on.
     pub fn security_after(&self, records: &[Record], policy: &Policy) -> Vec<Record> {
         let is_on = self.with(records).feature_level(SECURITY_VERSION) > 0;
         let Some(credentials) = policy.credentials.as_ref().filter(|_| is_on) else {
@@ -211,7 +211,7 @@ impl Image {
         }
     }
 
-    /// The cluster cannot know who holds a certificate or gets a token, except that the requester just did.
+    /// Only password users and the requester count, because the cluster cannot know who else can present a certificate or token.
     fn has_admin_who_can_log_in(&self, requester: &Requester) -> bool {
         let admins = self.access().memberships().filter(|it| it.role == ADMIN_ROLE);
         let mut users = admins.filter_map(|it| it.member.strip_prefix("User:"));

@@ -70,7 +70,6 @@ pub struct RemovedTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatePartitions {
     pub topics: Vec<GrowTopic>,
-    /// Check only.
     pub validate_only: bool,
 }
 
@@ -84,7 +83,7 @@ pub struct GrowTopic {
 }
 
 impl Image {
-    /// Creates topics. The answers are in the order of the request. `seed` turns the order of equally loaded brokers.
+    /// Creates topics. The answers are in the order of the request. `seed` breaks ties between equally loaded brokers.
     pub fn decide_create_topics(
         &self,
         topics: &[CreateTopic],

@@ -1,4 +1,4 @@
-//! Who coordinates which partition of the internal topics.
+//! Look-ups of the coordinator of each partition of the internal topics.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Image {
         self.coordinators.range(ids).map(|(id, _)| *id)
     }
 
-    /// Who coordinates a partition of an internal topic. `None`: it was never assigned.
+    /// The coordinator assignment of a partition of an internal topic. `None` if it was never assigned.
     pub fn coordinator_of(&self, id: TopicIdPartition) -> Option<Coordinator> {
         self.coordinators.get(&id).copied()
     }
@@ -52,7 +52,7 @@ impl Image {
         Some(TopicIdPartition { topic_id: topic.id, partition })
     }
 
-    /// The node that coordinates a partition of an internal topic, as long as it may be asked.
+    /// The node that coordinates a partition of an internal topic, if that node is live.
     pub fn coordinator_node(&self, id: TopicIdPartition) -> Option<&Arc<Node>> {
         self.node(self.coordinator_of(id)?.node?).filter(|node| node.is_live())
     }

@@ -12,7 +12,7 @@ impl Image {
         &self.lineage
     }
 
-    /// The mark of whoever holds this image.
+    /// The history and position of a node that has applied this image.
     pub fn seen(&self) -> Seen {
         self.lineage.seen_at(self.position.index)
     }
@@ -32,7 +32,7 @@ impl Image {
         if self.has_passed(seen) { Ok(()) } else { Err(Error::NodeOutlivedMetadata) }
     }
 
-    /// Of the disk of `node`, which is `None` if the disk is new.
+    /// How the disk of `node` relates to this image's history. `node` is `None` if the disk is new.
     pub fn descent(&self, node: Option<NodeId>, seen: Seen) -> Descent {
         let Lineage { recoveries, compared, .. } = &*self.lineage;
         match node {

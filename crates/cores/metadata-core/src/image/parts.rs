@@ -59,7 +59,6 @@ impl Node {
 }
 
 impl Topic {
-    /// Partitions in order of index.
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }

@@ -1,4 +1,4 @@
-//! Users, rules, roles and quotas.
+//! Users, ACLs, roles and quotas.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ pub(super) struct Security {
 }
 
 impl Image {
-    /// Another [`Arc`] only after something that decisions depend on has changed, or after a snapshot.
+    /// The [`Arc`] is replaced only when something that affects authorization changes, or after a snapshot.
     pub fn access(&self) -> &Arc<Access> {
         &self.security.access
     }
 
-    /// Another [`Arc`] only after a quota has changed, or after a snapshot.
+    /// The [`Arc`] is replaced only when a quota changes, or after a snapshot.
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.security.quotas
     }

@@ -1,11 +1,10 @@
-//! Evening out: moves that give every broker as many replicas, and as much to lead, as the others.
+//! Plans moves that give all brokers equal numbers of replicas and of preferred leaderships.
 //!
-//! Each step takes a replica from a broker to one that has at least two fewer, or the first place in the order of preference to a replica
-//! whose broker is first at least two times less. So the sum of the squares of what brokers have falls with every step: plans end, a cluster
-//! never returns to where it was, and what is even is left alone.
+//! Each step moves a replica, or a preferred leadership, to a broker that has at least two fewer. So the sum of the squares of the brokers'
+//! counts falls with every step: planning terminates, a cluster never returns to an earlier state, and a balanced cluster is left alone.
 //!
-//! The greatest differences come first. Were they not, a plan of few moves would carry a partition from the fullest broker to one in the
-//! middle, and the next plan on from there: its records copied twice.
+//! The largest differences come first. Otherwise a short plan could move a partition from the fullest broker to an average one, and the
+//! next plan could move it again, which would copy its records twice.
 
 use thalweg_types::{NodeId, PartitionIndex};
 
@@ -13,7 +12,7 @@ use super::moves::{Loads, reassign};
 use crate::decide::Reassign;
 use crate::image::{Image, Partition, Topic};
 
-/// Rounds over all partitions. Two or three do; what would be left is planned the next time.
+/// The limit on passes over all partitions. Two or three suffice, and the next plan covers any remainder.
 const ROUNDS_MAX: usize = 64;
 
 /// A partition, and where it shall be as far as the plan goes.
@@ -25,9 +24,9 @@ struct Planned<'a> {
 }
 
 impl Image {
-    /// At most `moves_max` moves from the brokers that have most to those that have least, such as new ones, as long as they differ by
-    /// more than one. Every partition keeps as many replicas as it has, on brokers that live, and no move puts two of them into one rack
-    /// that were in two. What is being moved already, or led by nobody, is let be.
+    /// Plans at most `moves_max` moves from the fullest brokers to the emptiest, such as new ones, while they differ by more than one.
+    /// Every partition keeps its replica count, on live brokers, and no move puts replicas from two racks into one. Partitions that are
+    /// being reassigned or have no leader are skipped.
     pub fn plan_balance(&self, moves_max: usize, seed: u64) -> Vec<Reassign> {
         let mut loads = Loads::new(self, &Default::default(), seed);
         let mut partitions: Vec<_> = self
@@ -85,7 +84,7 @@ impl Planned<'_> {
         self.target != self.old.replicas
     }
 
-    /// Takes one replica to where there are at least `gap` fewer, the fullest broker's first. Whether there was one to take.
+    /// Moves one replica to a broker with at least `gap` fewer, trying the fullest broker first. Returns whether one was moved.
     fn move_one(&mut self, gap: u64, loads: &mut Loads) -> bool {
         let mut replicas = self.target.clone();
         replicas.sort_by_key(|id| std::cmp::Reverse(loads.count(*id)));
@@ -103,7 +102,7 @@ impl Planned<'_> {
         false
     }
 
-    /// Gives the first place to the replica whose broker has it least often. Whether that is another one.
+    /// Makes the replica whose broker has the fewest preferred leaderships the preferred leader. Returns whether that changed anything.
     fn prefer_another(&mut self, loads: &mut Loads) -> bool {
         let Some(first) = self.target.first().copied() else { return false };
         let followers = self.target.iter().enumerate().skip(1);

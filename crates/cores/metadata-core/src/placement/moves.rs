@@ -1,7 +1,7 @@
-//! Moves: which replicas to take from which broker to which other, when brokers go.
+//! Plans the replica moves that empty the brokers that are leaving.
 //!
-//! A plan is only a list of [`Reassign`]s to be decided like any other. It moves as little as it can: a replica's successor takes its
-//! place in the order of preference, so that leadership moves with the replica and nowhere else.
+//! A plan is a list of [`Reassign`]s, which are decided like any others. It moves as little as it can: the new replica takes the old one's
+//! position in the replica list, so preferred leadership moves only with the replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +100,7 @@ impl Loads {
             seed,
         };
         for partition in image.stored_topics().flat_map(|topic| topic.partitions.values()) {
-            // What is about to be removed is as good as gone.
+            // Replicas that a reassignment is removing do not count.
             let staying = partition.replicas.iter().filter(|id| !partition.removing.contains(id));
             for (at, id) in staying.enumerate() {
                 loads.add(*id, at == 0);
@@ -116,7 +116,7 @@ impl Loads {
         }
     }
 
-    /// Whether it may be given anything.
+    /// Whether the broker may be given new replicas.
     pub(super) fn is_placeable(&self, id: NodeId) -> bool {
         self.by_broker.contains_key(&id)
     }
@@ -140,7 +140,7 @@ impl Loads {
         self.racks.get(&id)?.as_deref()
     }
 
-    /// Who takes the place of `leaves`: a broker out of a rack that the others are not in, if there is one, and then the least loaded.
+    /// The broker that replaces `leaves`: the least loaded one, preferring racks that the other replicas are not in.
     fn successor(
         &self,
         leaves: NodeId,
@@ -151,7 +151,7 @@ impl Loads {
         self.best(leaves, replicas, index, leads)
     }
 
-    /// The same, by replicas alone: who leads is evened out by itself.
+    /// The same, by replica count alone, because leaderships are balanced separately.
     pub(super) fn emptiest(
         &self,
         leaves: NodeId,

@@ -1,4 +1,4 @@
-//! Which log each partition goes on from after a recovery.
+//! Chooses the replica whose log each partition continues from after a recovery.
 //!
 //! The chosen replica becomes the only eligible one, so it leads as soon as its broker is unfenced (R9) and the others catch up with it.
 
@@ -41,7 +41,7 @@ struct Holder<'a> {
 }
 
 impl Image {
-    /// `self` has the topics already, and `before` is the controllers' own image.
+    /// Elects a replica for every partition. `self` already has the restored topics; `before` is the image from before the recovery.
     pub(super) fn elections(&self, before: &Self, inventory: &Inventory<'_>) -> Elections {
         let mut elections = Elections::default();
         for topic in self.stored_topics() {
@@ -98,7 +98,7 @@ fn elect(
                 state.unclean_epoch = Some(state.leader_epoch);
             }
         }
-        // A broker that is away may still return with it.
+        // No waiting broker has an intact log, but a broker that is down may still return with one.
         None => {
             let complete = was.isr.iter().chain(&was.elr).copied();
             state.elr = complete.filter(|node| !inventory.stocks.contains_key(node)).collect();
@@ -136,7 +136,7 @@ fn choose<'a>(
     Some((*holders.iter().filter(is_safe).max_by_key(rank)?, complete.is_some()))
 }
 
-/// Where every replica waits and none has even a damaged log, the partition begins empty.
+/// If all replicas' brokers are waiting and none has a log, not even a damaged one, the partition starts empty.
 fn without_any_log<'a>(
     id: TopicIdPartition,
     state: &Partition,
@@ -153,7 +153,7 @@ fn without_any_log<'a>(
 }
 
 impl Partition {
-    /// With no replica that counts as complete.
+    /// This state with no leader, an empty ISR and no eligible leader replicas.
     pub(super) fn without_leader(self) -> Self {
         Self { leader: None, isr: Vec::new(), elr: Vec::new(), ..self }
     }

@@ -1,4 +1,4 @@
-//! The facts that make an image say what a recovery's source says.
+//! Builds the metadata records that make the controllers' image (`self`) match `source`, the broker's copy that a recovery (C7) restores.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) struct Topics {
 }
 
 impl Image {
-    /// Feature levels, users, rules and quotas, and the ids that are taken for ever.
+    /// Records that copy the source's users, ACLs and quotas and the node and voter ids it has used up, and raise features to its versions.
     pub(super) fn settings_as_in(&self, source: &Self) -> Vec<Record> {
         let mut levels = BTreeMap::from([(THALWEG_VERSION, LINEAGE_LEVEL)]);
         for (name, level) in source.features() {
@@ -30,12 +30,12 @@ impl Image {
         let is_taken = |key: &Key| matches!(key, Key::NodeId(_) | Key::RetiredVoter(_));
         let mut records: Vec<_> = raised.collect();
         records.extend(self.differing_in(source, |key| is_meant(key) || is_taken(key)));
-        // Last, so that nothing is allowed for a moment which neither history allows.
+        // Removals come last, so that no intermediate state allows a request that both the old and the restored ACLs refuse.
         records.extend(self.lacking_in(source, is_meant));
         records
     }
 
-    /// Configs, tiered storage and backups. Those of the topics that only this image has stay as they are.
+    /// Records that copy the source's configs, remote log states and backups. A topic that the source lacks keeps its configs.
     pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
         let is_meant = |key: &Key| match key {
             Key::Config(ConfigResource::Topic(id), _) => source.stored_topic(*id).is_some(),
@@ -51,7 +51,7 @@ impl Image {
         records
     }
 
-    /// The facts of `source` that this image lacks or has otherwise.
+    /// The records of `source` that are missing or different in this image, among the keys that `is_meant` selects.
     fn differing_in(&self, source: &Self, is_meant: impl Fn(&Key) -> bool) -> Vec<Record> {
         let keys = source.keys().into_iter().filter(is_meant);
         let differing = |key: Key| {
@@ -60,7 +60,7 @@ impl Image {
         keys.filter_map(differing).collect()
     }
 
-    /// The removals of what only this image has.
+    /// Records that remove the configs, backups and security entries that `is_meant` selects and that `source` does not have.
     fn lacking_in(&self, source: &Self, is_meant: impl Fn(&Key) -> bool) -> Vec<Record> {
         let keys = self.keys().into_iter().filter(is_meant);
         let own = keys.filter(|key| source.record_at(key).is_none());
@@ -75,8 +75,9 @@ impl Image {
         .collect()
     }
 
-    /// A topic that the source lacks was deleted since the copy, or made since the restore. It stays if a broker has a log of it, unless its
-    /// name is needed. The brokers learn of a removal before they start, so they move its logs aside and delete nothing (C5).
+    /// Records that make the topics match the source's. A topic that the source lacks was deleted after the controllers' disks were copied,
+    /// or created after they were restored. It is kept if a broker has a log of it and the source does not use its name. Brokers learn of a
+    /// removal before they start, so they move the topic's logs aside and delete nothing (C5).
     pub(super) fn topics_as_in(&self, inventory: &Inventory<'_>) -> Topics {
         let source = inventory.source;
         let logs = inventory.stocks.values().flat_map(|stock| stock.logs.keys());
@@ -110,7 +111,7 @@ impl Image {
         topics
     }
 
-    /// The fact that moves a topic of `source` into the trash or out of it.
+    /// The record that moves `topic` into or out of the trash (the restorable deleted topics) as in `source`. `None` if both images agree.
     fn named_as_in(&self, source: &Self, topic: &Topic) -> Option<Record> {
         let key = Key::Trash(topic.id);
         let never_trashed = || {
@@ -122,7 +123,7 @@ impl Image {
         fact.filter(|it| self.record_at(&key).as_ref() != Some(it))
     }
 
-    /// Nodes without data whose id the source has for a broker.
+    /// The coordinators and gateways whose node id belongs to a broker, according to the source or to a waiting broker's disk.
     pub(super) fn displaced_by(&self, inventory: &Inventory<'_>) -> Vec<NodeId> {
         let is_broker = |id: &NodeId| {
             inventory.stocks.contains_key(id)
@@ -132,7 +133,8 @@ impl Image {
         nodes.map(|node| node.id).filter(is_broker).collect()
     }
 
-    /// Logs remember the epoch of the last coordinator that wrote to them, and refuse an older one.
+    /// Reassigns the internal topics' partitions in a much higher coordinator epoch, because a log refuses an epoch below its last
+    /// writer's.
     pub(super) fn coordinators_anew(&self, inventory: &Inventory<'_>) -> Vec<Record> {
         let mut records = Vec::new();
         for topic in self.topics().filter(|topic| topic.name.is_internal()) {
@@ -149,7 +151,7 @@ impl Image {
         records
     }
 
-    /// Registers the waiting processes, and the source's other brokers as fenced.
+    /// Records that register the brokers that are waiting for the recovery, and register the source's other brokers as fenced.
     pub(super) fn brokers_as_in(&self, inventory: &Inventory<'_>) -> Vec<Record> {
         let away = inventory.source.nodes().filter(|node| {
             node.role == NodeRole::Broker && !inventory.stocks.contains_key(&node.id)

@@ -1,6 +1,6 @@
-//! What a rule, a membership, a credential and a quota must look like.
+//! Validation of ACLs, memberships, credentials and quotas.
 //!
-//! A name that could never match is refused: a mistyped rule that denies would otherwise fail silently.
+//! A name that could never match is refused: a mistyped deny ACL would otherwise fail silently.
 
 use std::collections::BTreeMap;
 
@@ -23,21 +23,18 @@ impl FirstUser {
 }
 
 impl Rule {
-    /// Refuses a rule that no cluster takes.
     pub fn validate(&self) -> Result<(), SecurityRefusal> {
         rule(self)
     }
 }
 
 impl Membership {
-    /// Refuses a role or member that no cluster takes.
     pub fn validate(&self) -> Result<(), SecurityRefusal> {
         membership(self)
     }
 }
 
 impl QuotaEntity {
-    /// Refuses a quota that no cluster takes.
     pub fn validate(&self, kind: QuotaKind, rate: f64) -> Result<(), SecurityRefusal> {
         quotas(self, &[(kind, Some(rate))]).map(drop)
     }

@@ -38,7 +38,7 @@ pub(in crate::decide) fn check(
     Ok(())
 }
 
-/// Kafka clients may take other nodes for brokers, so the refusal says which nodes store.
+/// Kafka clients may mistake other nodes for brokers, so the error lists the nodes that can host replicas.
 fn no_broker(image: &Image, id: NodeId) -> String {
     let Some(node) = image.node(id) else { return format!("there is no broker {id}") };
     let brokers: Vec<_> = image.live_brokers().map(|broker| broker.id.to_string()).collect();

@@ -26,7 +26,7 @@ pub(super) struct Creation<'a> {
     placement: Placement,
     records: Vec<Record>,
     partition_count: usize,
-    /// Names that exist, by what is the same for those that collide. Made for the first name that can, as a request may have thousands.
+    /// Existing names by their folded form, which colliding names share. Built once, on first need: a request may have thousands of topics.
     folded_names: Option<BTreeMap<String, TopicName>>,
 }
 
@@ -191,7 +191,7 @@ fn too_many(given: usize) -> Error {
     Error::TooManyPartitions { given, max: PARTITIONS_PER_REQUEST_MAX }
 }
 
-/// The first partition as far as configs depend on it, by how many replicas it has; what it becomes depends on them in turn.
+/// A provisional first partition. Config defaults depend on its replica count, and the real partitions depend on the configs.
 fn first_partition(topic_id: TopicId, assigned: &[Vec<NodeId>]) -> Vec<Record> {
     let registered = |replicas: &Vec<NodeId>| Record::PartitionRegistered {
         topic_id,

@@ -37,7 +37,7 @@ impl<'a> Growth<'a> {
             .image
             .topic(&request.name)
             .ok_or_else(|| Error::UnknownTopicName(request.name.clone()))?;
-        // A group is where the hash of its name says, for as long as the topic lives.
+        // A group's partition is chosen by the hash of its name, so the partition count must never change.
         if topic.name.is_internal() {
             return Err(Error::FixedPartitionCount(topic.name.clone()));
         }

@@ -1,6 +1,6 @@
-//! What an internal topic is made of when nobody says otherwise.
+//! The default partition count, replication factor and configs of internal topics.
 //!
-//! They are created on first use, by whichever node is asked first; what they look like is decided here, for all of them alike.
+//! Any node may request their creation on first use, so the defaults are decided here, in one place.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,8 +14,8 @@ use crate::image::{Image, REPLICATION_FACTOR};
 /// As Kafka's, for topics that have no setting of their own.
 const PARTITION_COUNT: i32 = 50;
 
-/// The last record of every key is what counts, and acknowledged means on disk. Segments are small, so that loading passes over as little
-/// as possible that has been replaced since.
+/// Only the last record of each key matters, and an acknowledged write must be on disk. Segments are small, so that loading reads few
+/// superseded records.
 const CONFIGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "producer"),
@@ -52,7 +52,7 @@ pub(super) fn completed<'a>(
     Cow::Owned(request)
 }
 
-/// The request decides nothing: a client that came first could otherwise choose how little is kept.
+/// Ignores the request's settings. Otherwise the first client to ask could choose a short retention.
 fn reserved_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
     CreateTopic {
         name: request.name.clone(),
