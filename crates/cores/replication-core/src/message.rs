@@ -59,7 +59,7 @@ pub enum Fitness {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct HandshakeAnswer {
     pub leader_epoch: LeaderEpoch,
-    /// The handshake's.
+    /// The `attempt` of the handshake that this answers.
     pub attempt: u32,
     pub verdict: Verdict,
 }

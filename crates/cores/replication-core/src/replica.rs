@@ -28,14 +28,14 @@ pub struct Replica {
     is_stopping: bool,
     /// Counts handshakes across all follower roles, so that no answer matches two of them.
     attempts: u32,
-    /// When to repeat that this damaged replica cannot lead. A report may be lost, and only this replica knows of the damage.
+    /// When to report again that this damaged replica cannot lead. A report may be lost, and only this replica knows of the damage.
     report_unfit_at: Option<Moment>,
     actions: VecDeque<Action>,
 }
 
 #[derive(Debug, Clone, Hash)]
 pub enum Role {
-    /// Nobody leads, or nothing is known yet, or the metadata wants a damaged replica to lead.
+    /// The partition has no leader, or no metadata has arrived yet, or the metadata makes this damaged replica the leader.
     Idle {
         epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
@@ -227,8 +227,8 @@ impl Replica {
         }
     }
 
-    /// The controller is about to end the leader epoch `ending`, so appends are refused for a short time (R15.1). Returns whether the change
-    /// need not wait any longer. Call it again until then.
+    /// The controller is about to end the leader epoch `ending`, so appends are refused for a short time (R15.1). Returns whether the
+    /// controller may go ahead. Call it again until it returns true.
     pub fn handle_drain(&mut self, ending: LeaderEpoch, now: Moment) -> bool {
         let current = self.epoch();
         match &mut self.role {

@@ -14,7 +14,8 @@ use crate::partition::Partition;
 
 impl Follower {
     /// R2.1: an empty log without an epoch cannot show which history it belongs to, and every leader accepts it at its offset. After an
-    /// unclean election the leader may have other records below that offset, so the log restarts at zero and learns its start anew.
+    /// unclean election the leader may have other records below that offset, so the log restarts at zero and gets its start from the
+    /// leader.
     ///
     /// A member of the ISR or an eligible replica has been compared since that election. It may be elected, so it keeps its offset.
     pub(crate) fn forget_doubtful_start(

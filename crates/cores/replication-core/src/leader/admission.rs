@@ -64,8 +64,8 @@ impl Leader {
         self.lease != Lease::Ended
     }
 
-    /// Whether the controller cannot have elected another leader because it lost contact with this broker. A partition without other
-    /// replicas has no other candidate, and gets none without this leader.
+    /// Whether it is certain that the controller has not replaced this leader for missing heartbeats. A partition with a single replica has
+    /// no other candidate, and cannot get one without this leader.
     pub(crate) fn surely_leads(&self) -> bool {
         match self.lease {
             Lease::Sure => true,

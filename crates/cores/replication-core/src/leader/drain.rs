@@ -1,6 +1,6 @@
 //! R15.1: before a planned change ends its epoch, a leader stops appending and lets what it has appended commit.
 //!
-//! Otherwise the producers that wait at that moment would not learn what became of their records (R4.3). Safety does not depend on a drain.
+//! Otherwise the producers that are waiting would not learn the outcome of their writes (R4.3). Safety does not depend on a drain.
 
 use thalweg_types::{Moment, Offset};
 
