@@ -22,7 +22,7 @@ pub struct AbortEntry {
     pub stable_end: Offset,
 }
 
-/// What is known of up to [`AbortBlock::ENTRIES_MAX`] adjacent entries without reading them.
+/// A summary of up to [`AbortBlock::ENTRIES_MAX`] adjacent entries, which a search can use without reading them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortBlock {
     first_offset_min: Offset,

@@ -1,4 +1,4 @@
-//! What may be appended, and as what: the decision and its refusals.
+//! The decision whether and how a batch is appended, and the reasons for refusing one.
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_record::BatchHeader;
@@ -47,12 +47,12 @@ pub enum AppendDecision {
         /// Whether a new segment begins with this batch, and why.
         roll: Option<RollReason>,
     },
-    /// The log has this batch; answer as for the first time, under the same conditions (R4). For a marker, both offsets are that of
-    /// its producer's newest change: the marker is committed when that offset is.
+    /// The log already has this batch. Answer as for the original, under the same conditions (R4). For a marker, both offsets are that of
+    /// its producer's latest batch or marker: the marker is committed when that offset is.
     Duplicate { base_offset: Offset, last_offset: Offset, timestamp: Timestamp },
 }
 
-/// Why a batch is not appended. Nothing has changed: every one of these is definite.
+/// Why a batch is not appended. With each of these errors, the log is certainly unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     #[error("leader epoch {given} is older than the current epoch {current}")]
@@ -92,8 +92,8 @@ pub enum AppendError {
 }
 
 impl AppendDecision {
-    /// The end that the log must have committed before the batch with this header is acknowledged. A repetition waits as the first try
-    /// does (R4), and a marker as any batch (X4).
+    /// The offset that the high watermark must reach before this batch is acknowledged. A duplicate waits like the original (R4), and a
+    /// marker like any batch (X4).
     pub fn awaited_end(&self, header: &BatchHeader) -> Offset {
         match *self {
             _ if header.attributes.is_control() && mutant!(Mutant::M38) => Offset::ZERO,
@@ -150,7 +150,7 @@ pub(crate) fn check_size(header: &BatchHeader, config: &LogConfig) -> Result<(),
     Ok(())
 }
 
-/// Producers' timestamps must lie within the configured distance of the broker's clock. Where the log sets the time, only it may say so.
+/// Producers' timestamps must lie within the configured distance of the broker's clock. Only the log may set the type LogAppendTime.
 pub(crate) fn check_timestamps(
     header: &BatchHeader,
     min_timestamp: Timestamp,

@@ -1,24 +1,24 @@
-//! Appends that continue what their author knows: where the log ends, under which leader, and whose the last append was.
+//! Conditional appends: the writer states the leader epoch, the log end, and the chain of appends that it expects to continue.
 //!
-//! Within one leader epoch a log end is reached once and never left but by an append, so leader epoch and end say where a log stands. They do
-//! not say what it holds: a batch may get lost and another of the same length take its place, upon which a third one, sent behind the first
-//! and delayed, would find its end right by chance. Who sends without waiting therefore names the chain it continues; a chain is begun by one
-//! append, and ended by any that is not of it and by every change of leader.
+//! Within one leader epoch the log end only grows, so the epoch and the end identify a position. They do not identify the contents: if a
+//! batch is lost and another of the same length takes its place, a delayed batch that was sent after the lost one would find the end it
+//! expects. So a writer that pipelines its appends also names a chain. One append opens a chain, and any append outside the chain or any
+//! change of leader ends it.
 
 use thalweg_types::{LeaderEpoch, Offset};
 
-/// What the author of an append believes of the log.
+/// The state that the writer of an append expects the log to be in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Continuation {
     pub leader_epoch: LeaderEpoch,
     pub expected_end: Offset,
-    /// What was appended last belongs to it. `None`: to any, in checks only.
+    /// The chain that the last append must belong to. `None` accepts any chain, and is for checks only.
     pub chain: Option<u64>,
-    /// The append may follow upon anything, and begins the chain.
+    /// The append opens the chain, so it may follow any other append.
     pub opens_chain: bool,
 }
 
-/// The log is not where the author believes it to be.
+/// The log is not in the state that the writer expects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ContinuationError {
     #[error("leader epoch {given} is older than the current epoch {current}")]
@@ -31,12 +31,12 @@ pub enum ContinuationError {
     Chain,
 }
 
-/// Whose the last append was, as the leader remembers it; a new one remembers nothing.
+/// The chain of the last append. Only the current leader remembers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Chain(Option<(LeaderEpoch, u64)>);
 
 impl Chain {
-    /// Whether the append, or the check, is right about the log of the leader of `epoch`, which ends at `end`.
+    /// Checks the expectations of an append, or of a check without one, against the log of the leader of `epoch`, which ends at `end`.
     pub fn admit(
         &self,
         continuation: &Continuation,

@@ -21,7 +21,7 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// `segment.index.bytes`: size limit of one index file.
     pub segment_index_bytes: u64,
-    /// `retention.ms`; `None` keeps records for ever.
+    /// `retention.ms`; `None` sets no time limit.
     pub retention_ms: Option<i64>,
     /// `retention.bytes`, per partition; `None` sets no limit.
     pub retention_bytes: Option<u64>,
@@ -49,7 +49,7 @@ pub struct LogConfig {
 /// What may happen to old records; both may be on (`compact,delete`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanupPolicy {
-    /// Whole segments go by age and size.
+    /// Whole segments are deleted by age and size.
     pub delete: bool,
     /// Only the last record of each key is kept.
     pub compact: bool,

@@ -18,7 +18,7 @@ pub struct EpochIndex {
     entries: Vec<EpochEntry>,
 }
 
-/// One leader's beginning.
+/// The start of one leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EpochEntry {
     pub epoch: LeaderEpoch,
@@ -67,9 +67,9 @@ impl EpochIndex {
         self.entries.last().copied()
     }
 
-    /// Notes that `epoch` begins at `start_offset`, unless it is the newest epoch already. An epoch that was to begin there too has written
-    /// nothing, and is forgotten even if it is newer: this log led in it, and follows a log now that did not. Returns whether the index
-    /// changed, that is, whether its checkpoint is stale.
+    /// Notes that `epoch` begins at `start_offset`, unless it is the newest epoch already. An epoch with the same start offset has no
+    /// records and is dropped, even if it is newer: this replica led in it, and now follows a log that never had it. Returns whether the
+    /// index changed, which makes its checkpoint stale.
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if self.latest().is_some_and(|newest| newest.epoch == epoch) {
             return false;

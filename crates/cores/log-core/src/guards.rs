@@ -1,4 +1,4 @@
-//! Guards: a coordinator's yes is used only while the transaction that it was about cannot have ended (X2).
+//! Verification guards (KIP-890): a coordinator's confirmation is used only while its transaction cannot have ended (X2).
 //!
 //! The leader asks the coordinator before it appends a transaction's first batch. The transaction may end while the answer is on its way,
 //! and the batch would then open one that nobody ends. So the leader takes a guard before it asks. The transaction's marker removes the
@@ -21,7 +21,7 @@ use thalweg_types::{LeaderEpoch, Marker, ProducerEpoch, ProducerId, Sequence};
 use crate::marker;
 use crate::producers::ProducerError;
 
-/// Guards of one partition. Those of refused batches stay behind, so the oldest make room. Losing one only costs another question.
+/// The most guards of one partition. Refused batches leave theirs behind, so the oldest are evicted, at the cost of another verification.
 pub const GUARDS_MAX: usize = 4096;
 
 /// Names one verification. Its [`Guards`] never give the same one again once it is removed.
@@ -39,7 +39,7 @@ pub struct Guards {
 struct Entry {
     guard: Guard,
     leader_epoch: LeaderEpoch,
-    /// The earliest that was seen. A log that does not know the producer would let a later batch go first.
+    /// The lowest sequence seen. Without this, a log that does not know the producer would let a later batch go first.
     sequence: Sequence,
 }
 
@@ -72,7 +72,7 @@ impl Guards {
         Ok(guard)
     }
 
-    /// Whether a yes that was asked for under `guard` still lets the leader of `leader_epoch` append this batch.
+    /// Whether a confirmation that was requested under `guard` still lets the leader of `leader_epoch` append this batch.
     pub fn holds(&self, guard: Guard, header: &BatchHeader, leader_epoch: LeaderEpoch) -> bool {
         let expected = Entry { guard, leader_epoch, sequence: header.base_sequence };
         self.entries.get(&(header.producer_id, header.producer_epoch)) == Some(&expected)
@@ -83,8 +83,8 @@ impl Guards {
         self.entries.remove(&(header.producer_id, header.producer_epoch));
     }
 
-    /// A marker has arrived, whatever the log makes of it. Removes the guards of the epochs that it ends. The next transaction keeps its
-    /// guard, because its first batch often arrives before this marker.
+    /// A marker has arrived, whether or not the log appends it. Removes the guards of the epochs that it ends. The next transaction keeps
+    /// its guard, because its first batch often arrives before this marker.
     pub fn ended(&mut self, marker: &Marker) {
         let id = marker.producer_id;
         let epochs = (id, ProducerEpoch(i16::MIN))..=(id, marker.producer_epoch);

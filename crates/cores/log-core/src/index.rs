@@ -66,8 +66,8 @@ impl TimeIndexEntry {
     }
 }
 
-/// The last entry at or below the relative offset: from the batch it names a scan meets the one that holds the offset. `None`: from the
-/// beginning of the file.
+/// The last entry at or below the relative offset. A scan for that offset starts at the entry's batch, or with `None` at the beginning of
+/// the file.
 pub fn entry_for(entries: &[IndexEntry], relative_offset: u32) -> Option<IndexEntry> {
     let after = entries.partition_point(|entry| entry.relative_offset <= relative_offset);
     after.checked_sub(1).and_then(|at| entries.get(at)).copied()

@@ -1,8 +1,8 @@
 //! The rules of one partition log, as a deterministic core.
 //!
-//! Which offset a batch gets, whether it is a repetition, when a segment ends, what retention may take, where a log is cut: all of it
-//! is decided here, and none of it is done here. The crate reads no clock, touches no file and starts no thread; time arrives as an
-//! argument, and what must happen on disk is returned as a value. `storage` executes it.
+//! This crate decides which offset a batch gets, whether it is a duplicate, when a segment rolls, what retention deletes and where a log is
+//! truncated. It reads no clock, touches no file and starts no thread: time is an argument, and the changes to make on disk are returned as
+//! values, which `storage` executes.
 //!
 //! [`PartitionLog`] ties the parts together in the two-step shape of every core: `decide_*` and `plan_*` read the state and refuse bad
 //! input with typed errors; `apply_*` and the other mutators repeat what was decided and cannot fail. Recovery replays the same
@@ -20,7 +20,7 @@
 //! clean end, marks                                             compaction.rs which records compaction removes
 //! ```
 //!
-//! What this crate does not know: the encoding of records (`record`), files and journals (`storage`), replicas (`replication-core`).
+//! Other crates deal with the encoding of records (`record`), files and journals (`storage`), and replicas (`replication-core`).
 
 mod aborts;
 mod append;

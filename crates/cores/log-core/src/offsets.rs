@@ -11,7 +11,7 @@
 use thalweg_invariants::{HIGH_WATERMARK, OFFSETS, RETENTION, TRUNCATION, check};
 use thalweg_types::{Durability, Offset};
 
-/// A consistent set of one log's positions; cheap to copy and safe to keep, since it never changes behind its holder.
+/// A consistent snapshot of one log's positions, which is cheap to copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOffsets {
     log_start: Offset,
@@ -56,7 +56,7 @@ impl LogOffsets {
         }
     }
 
-    // Movements, in the order in which a record meets them.
+    // Methods that move the positions, in the order in which a record passes them.
 
     /// Records were appended up to `log_end`.
     pub fn appended(&mut self, log_end: Offset) {
@@ -87,7 +87,7 @@ impl LogOffsets {
         self.raise_high_watermark(to, first_unstable);
     }
 
-    /// The leader says that everything below `to` is committed. A follower believes it for the records it has.
+    /// The leader reports that everything below `to` is committed. A follower applies this only up to its own log end.
     pub fn follow(&mut self, to: Offset, first_unstable: Option<Offset>) {
         self.raise_high_watermark(to.min(self.log_end), first_unstable);
     }

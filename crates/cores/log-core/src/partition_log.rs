@@ -1,4 +1,4 @@
-//! One partition's log as a role machine: every decision about it, and every change of it, in one place.
+//! The state machine of one partition's log, which makes every decision about the log and applies every change to it.
 //!
 //! The life of a batch: [`decide_append`](PartitionLog::decide_append) says whether and where it goes; the shell stamps it, writes it
 //! and calls [`apply_append`](PartitionLog::apply_append); a flush ends in [`flushed`](PartitionLog::flushed); replication, or the
@@ -28,10 +28,10 @@ pub struct PartitionLog {
     producers: ProducerStates,
     /// Oldest first, the active one last; never empty.
     segments: Vec<SegmentFacts>,
-    /// The newest leader epoch this log was told of. The index may not know it: an epoch leaves no entry before it has records to
-    /// tell apart, and truncation takes entries away.
+    /// The newest leader epoch that this log has seen. The epoch index may lack it, because an epoch without records may leave no entry,
+    /// and truncation removes entries.
     leader_epoch: LeaderEpoch,
-    /// What sets this log's jitter apart from others'.
+    /// Makes this log's roll jitter differ from that of other logs.
     jitter_seed: u64,
     compaction: compaction::State,
     /// The next append begins a new segment.
@@ -53,7 +53,7 @@ pub struct RecoveredLog {
     pub producers: ProducerStates,
 }
 
-/// Why the log start does not move there.
+/// A requested log start is out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("cannot move the log start offset to {to}: the high watermark is {high_watermark}")]
 pub struct LogStartError {
@@ -173,7 +173,7 @@ impl PartitionLog {
         plan
     }
 
-    /// By local time alone, since no batch brings another. A restart makes the segment young again.
+    /// Uses local time only, because there is no new batch to take a timestamp from. A restart resets the segment's age.
     pub(crate) fn is_active_past_its_age(&self, now: Timestamp) -> bool {
         let active = active(&self.segments);
         let jitter_ms = segment::jitter_ms(&self.config, self.jitter_seed, active.base_offset);
@@ -283,8 +283,8 @@ impl PartitionLog {
         self.offsets.hold_back(self.producers.first_unstable());
     }
 
-    /// Drops every record: the log is empty and begins at `at`, which may lie anywhere. For a follower whose log has nothing in common
-    /// with what the leader still has; nothing is asked about what was committed. The leader epoch it was told of stays.
+    /// Drops every record, committed or not, so that the log is empty and begins at `at`, which may be any offset. This is for a follower
+    /// whose log has nothing in common with what the leader still has. The leader epoch is kept.
     pub fn restart(&mut self, at: Offset, now: Timestamp) {
         self.offsets = LogOffsets::empty_at(at, self.config.durability);
         self.epochs = EpochIndex::default();
@@ -320,7 +320,7 @@ impl PartitionLog {
         &self.epochs
     }
 
-    /// The newest leader epoch this log was told of; [`LeaderEpoch::NONE`] before the first.
+    /// The newest leader epoch that this log has seen; [`LeaderEpoch::NONE`] before the first.
     pub fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
     }

@@ -1,13 +1,13 @@
-//! What each idempotent producer has written to this log: the state that tells a repetition from a new batch (KIP-98, R16).
+//! The state of each idempotent producer in this log, which is used to detect duplicate batches (KIP-98, R16).
 //!
 //! A producer numbers its records per partition. The log remembers, for each producer id, its epoch and the sequences and offsets of
 //! its last [`BATCHES_KEPT`] batches, as many as a client may have in flight. A batch that continues the numbering is new; one that
 //! repeats a remembered batch is answered with that batch's offsets and not appended; anything else is out of order.
 //!
-//! The remembered sequences are a function of the log up to its end (P3): [`ProducerStates::apply`] is the only way they grow, and it
-//! runs alike on a leader, on a follower and in recovery. When a producer was last heard of is kept beside them and is not part of
-//! that function: it is the local time of the append or of the replay, never a record's timestamp, so that records with old timestamps
-//! do not lose their protection early and records from the future do not stay for ever. It only bounds how long state is kept.
+//! The remembered sequences are a function of the log up to its end (P3): they grow only through [`ProducerStates::apply`], which runs
+//! alike on a leader, on a follower and in recovery. The time when a producer last wrote is not part of that function, and only bounds how
+//! long state is kept. It is the local time of the append or replay, never a record's timestamp, so that old timestamps do not expire the
+//! state early and future timestamps do not keep it indefinitely.
 //!
 //! Transactions are part of the same function (X7). A producer's first transactional batch opens one, and its next marker ends it.
 
@@ -27,8 +27,8 @@ mod unstable;
 pub use snapshot::CorruptSnapshot;
 use unstable::Unstable;
 
-/// Batches remembered per producer: a client keeps at most this many unanswered on one connection, so a repetition of one further back
-/// cannot come from a correct client.
+/// Batches remembered per producer. A client has at most this many in flight on one connection, so a correct client never retries an older
+/// one.
 pub const BATCHES_KEPT: usize = 5;
 
 /// Producers remembered per log, besides those in a transaction. A job that takes a new id every second stays below it for the day
@@ -82,7 +82,7 @@ pub struct ProducerBatch {
     pub max_timestamp: Timestamp,
 }
 
-/// What a batch is to its producer's history.
+/// Whether a batch is new or a duplicate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SequenceCheck {
     /// Not from an idempotent producer, or the continuation of one's numbering.
@@ -188,7 +188,7 @@ impl ProducerStates {
         }
         match state.and_then(|state| Some((state.epoch, state.open?.first_offset))) {
             Some((epoch, _)) if epoch == header.producer_epoch => Ok(true),
-            // Its marker is lost. The batch must not tie its own outcome to those records.
+            // The earlier transaction's marker is lost. This batch must not join those records and share an outcome with them.
             Some((epoch, first_offset)) if is_verified => {
                 Err(ProducerError::EarlierTransaction { producer_id, epoch, first_offset })
             }
@@ -247,8 +247,8 @@ impl ProducerStates {
         (control?.result == TransactionResult::Abort).then_some(range)
     }
 
-    /// Forgets the tenth that wrote longest ago, so that the search is rare. The others have all written since, so a repetition of their
-    /// batches is long overdue.
+    /// Evicts the tenth of the producers that wrote longest ago, so that this search is rare. All the others have written since, so a retry
+    /// from an evicted producer is very unlikely.
     fn forget_oldest(&mut self) {
         let ended = self.producers.values().filter(|state| state.open.is_none());
         let mut offsets: Vec<_> = ended.map(ProducerState::last_offset).collect();
@@ -285,7 +285,7 @@ impl ProducerStates {
         (producers.len() <= count_max).then(|| Self { producers, unstable: self.unstable.clone() })
     }
 
-    /// Takes over what [`changed_since`](Self::changed_since) gave, of a log whose states were these at that offset.
+    /// Merges the result of [`changed_since`](Self::changed_since). `self` must be the same log's states at that call's offset.
     pub fn update(&mut self, changed: Self) {
         // A producer may have ended its transaction and expired since.
         self.forget_open_transactions();

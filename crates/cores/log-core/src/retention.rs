@@ -1,7 +1,7 @@
-//! Which segments may go: by age, by the log's size, or because the log start has passed them.
+//! Decides which segments are deleted: by age, by the log's size, or because the log start has passed them.
 //!
-//! Whole segments go, oldest first, and never one that reaches above the last stable offset (I17). The active segment can go too: the
-//! plan then says to begin a new one first. It also says so of an active segment that is past its age and waits for no traffic to end it.
+//! Whole segments are deleted, oldest first, and never one that reaches above the last stable offset (I17). If the active segment is among
+//! them, the plan rolls it first. The plan also rolls an active segment that is past its age, without waiting for an append.
 //!
 //! A segment's largest timestamp comes from batch headers, and release 0.1.0 stored those as clients sent them, often too small. Replication
 //! copies such batches into new files, too. So headers alone never expire a segment that was written within `retention.ms`: its records must
@@ -20,11 +20,11 @@ pub struct Plan {
     pub delete: Vec<Expired>,
     /// Whether a new segment must begin at the log end first: the active one is among those that go, or past its age.
     pub roll_active: bool,
-    /// The next segment, if it would go once its records are found to be as old as its headers say.
+    /// The next segment, if it can be deleted once its records are verified to be as old as its batch headers say.
     pub unverified: Option<SegmentFacts>,
 }
 
-/// A segment that goes, and why.
+/// A segment to delete, and the reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expired {
     pub base_offset: Offset,

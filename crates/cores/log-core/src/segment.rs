@@ -100,8 +100,8 @@ impl SegmentFacts {
             .filter(|relative| i64::from(*relative) <= RELATIVE_OFFSET_MAX)
     }
 
-    /// Notes a batch at the segment's end and says where it belongs. Also what recovery calls for every batch of a segment file whose
-    /// facts it does not trust; it then gets the indexes anew.
+    /// Adds a batch at the segment's end and returns its position. Recovery also calls this for every batch of a segment file whose facts
+    /// it does not trust, which rebuilds the indexes.
     pub fn push(&mut self, batch: &BatchHeader, config: &LogConfig, now: Timestamp) -> Placement {
         let (position, last_offset) = (self.size_bytes, batch.last_offset());
         let size_bytes = batch.size_bytes() as u64;
@@ -147,7 +147,7 @@ impl SegmentFacts {
         Some(TimeIndexEntry { timestamp, relative_offset })
     }
 
-    /// How old its newest record is taken to be when retention asks: by the records' own timestamps where they have any.
+    /// The timestamp that retention uses: the largest record timestamp, or the time of the last append if the records have none.
     pub fn newest_timestamp(&self) -> Timestamp {
         self.max_timestamp.map_or(self.appended_at, |(timestamp, _)| timestamp)
     }

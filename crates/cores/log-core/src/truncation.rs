@@ -1,15 +1,15 @@
-//! Cutting a log back, as a plan: what goes, where the cut lies, and how the producer states before it are found again.
+//! Plans a truncation: which segments are deleted, where the cut lies, and how the producer states are rebuilt.
 //!
-//! Truncation is the one way in which a log loses what was appended, so the plan is refused where it would lose what was committed,
-//! unless an unclean election has said so (R2, guard G-HW).
+//! Truncation removes appended records, so a plan that would remove committed ones is refused, unless an unclean leader election allows it
+//! (R2, guard G-HW).
 
 use thalweg_types::Offset;
 
 use crate::offsets::LogOffsets;
 use crate::segment::SegmentFacts;
 
-/// What cutting a log takes. Whoever executes it does so in this order: delete the segments of `delete`, newest first, and all producer
-/// snapshots above the cut; cut `cut`; rebuild the producer states; then report what is left with
+/// The steps of a truncation. Execute them in this order: delete the segments of `delete`, newest first, and all producer snapshots above
+/// the cut; truncate at `cut`; rebuild the producer states; then report what is left with
 /// [`PartitionLog::truncate`](crate::PartitionLog::truncate).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TruncationPlan {
@@ -20,7 +20,7 @@ pub struct TruncationPlan {
     pub producer_snapshot: Option<Offset>,
     /// The batches from here to the cut are then applied to the producer states.
     pub producer_replay_from: Offset,
-    /// Whether committed records may go.
+    /// Whether committed records may be removed.
     pub unclean: bool,
 }
 

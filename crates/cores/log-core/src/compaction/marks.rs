@@ -2,7 +2,7 @@
 //!
 //! Removed records are harmless to a reader that reaches the records which replaced them. Two things break that:
 //!
-//! - The replacement was a tombstone and is erased too. A follower that has the old value would keep it for ever.
+//! - The replacement was a tombstone and is erased too. A follower that has the old value would never delete it.
 //! - An unclean election has lost the replacement. The key is then missing, although other replicas have its old value.
 //!
 //! Marks bound both risks for all batches of a log, whichever replica cleaned them. So a follower stores its leader's marks before it

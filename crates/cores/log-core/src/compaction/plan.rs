@@ -13,7 +13,7 @@ use crate::segment::SegmentFacts;
 /// Segments in one group. Their files are all open during the swap.
 const GROUP_SEGMENTS_MAX: usize = 64;
 
-/// What a decision needs besides the log.
+/// The inputs to planning a round, besides the log.
 #[derive(Debug, Clone, Copy)]
 pub struct Occasion {
     pub now: Timestamp,

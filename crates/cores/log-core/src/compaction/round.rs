@@ -45,7 +45,7 @@ pub struct Mapping {
     has_transactions: bool,
 }
 
-/// What the second half needs besides the log.
+/// The inputs to the second half of a round, besides the log.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms<'a> {
     pub now: Timestamp,

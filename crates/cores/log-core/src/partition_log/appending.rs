@@ -9,14 +9,14 @@ use crate::marker;
 use crate::producers::SequenceCheck;
 use crate::segment::{self, Placement, RollReason};
 
-/// From so many producers on, a segment grows at least as large as their snapshot, which takes about so much for each.
+/// With this many producers or more, a segment does not roll until it is as large as their snapshot, estimated by the next constant.
 const MANY_PRODUCERS: u64 = 1_000;
 const SNAPSHOT_BYTES_PER_PRODUCER: u64 = 64;
 
 impl PartitionLog {
-    /// Whether this batch may be appended now, and as what. The bytes were checked before ([`thalweg_record`]); this is what only
-    /// the log can know. A repetition is recognised before any rule that a change of configuration or the passing of time could
-    /// break, so that a retry is always answered like the first try.
+    /// Decides whether and how this batch is appended. [`thalweg_record`] has already checked its bytes; these are the checks that need the
+    /// log. Duplicates are detected before any check that depends on the config or the time, so a retry always gets the same answer as the
+    /// first attempt.
     pub fn decide_append(
         &self,
         header: &BatchHeader,
@@ -96,7 +96,7 @@ impl PartitionLog {
         if base_offset != log_end {
             return Err(AppendError::NotAtLogEnd { base_offset, log_end });
         }
-        // Of the last record: an epoch in which this log led, and wrote nothing, is none of its history.
+        // Uses the last record's epoch. An epoch in which this replica led but wrote nothing is not part of the log's history.
         let last = log_end.0.checked_sub(1).map(Offset);
         let latest = last.and_then(|last| self.epochs.epoch_at(last)).unwrap_or(LeaderEpoch::NONE);
         if header.leader_epoch < latest {
@@ -145,8 +145,8 @@ impl PartitionLog {
         count >= MANY_PRODUCERS && active.size_bytes < count * SNAPSHOT_BYTES_PER_PRODUCER
     }
 
-    /// Notes a batch that was decided on, stamped as the decision said, and says where in which segment it belongs. `roll` is the
-    /// decision's; with one, the batch opens a segment of its own base offset.
+    /// Applies a batch that was accepted and stamped as decided, and returns its position in its segment. `roll` comes from the decision;
+    /// if it is set, the batch starts a new segment at its base offset.
     pub fn apply_append(
         &mut self,
         stamped: &BatchHeader,
@@ -178,8 +178,8 @@ impl PartitionLog {
         (active.push(stamped, &self.config, now), aborted)
     }
 
-    /// A leader begins: its epoch starts at the log end. Returns whether the epoch index changed. An epoch at or below the present one
-    /// changes nothing but is an error when it is older, because whoever says so acts on old knowledge.
+    /// Starts a leader epoch at the log end, and returns whether the epoch index changed. Repeating the current epoch is harmless. An older
+    /// epoch is an error, because the caller has stale metadata.
     pub fn begin_leader_epoch(&mut self, epoch: LeaderEpoch) -> Result<bool, AppendError> {
         if epoch < self.leader_epoch {
             let current = self.leader_epoch;

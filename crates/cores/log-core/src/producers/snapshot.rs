@@ -1,7 +1,7 @@
 //! A snapshot of the producer states as bytes, so that recovery need not replay a whole log.
 //!
-//! A snapshot is a cache: whoever writes it to a file adds a checksum, and whoever cannot read one replays the log instead. It carries
-//! the log end offset it was taken at, and all remembered batches of each producer, so that a restart forgets no repetition.
+//! A snapshot is a cache: the code that writes it to a file adds a checksum, and recovery replays the log if it is unreadable. It has the
+//! log end offset at which it was taken and all remembered batches of each producer, so duplicates are still detected after a restart.
 //!
 //! ```text
 //! version 1 | log end offset 8 | producers 4 |
