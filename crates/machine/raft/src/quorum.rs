@@ -131,7 +131,7 @@ impl QuorumOptions {
     }
 }
 
-/// Who leads, as this member knows it.
+/// The leadership, as this member knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Leadership {
     /// No leader is known, or this member leads but has not applied an entry of its own term yet: nothing may be served.

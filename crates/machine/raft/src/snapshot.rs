@@ -81,7 +81,7 @@ pub(crate) enum SnapshotError {
 // ---- SnapshotStore ------------------------------------------------------------------------------------------------------------
 
 impl SnapshotStore {
-    /// Opens the newest readable snapshot in `dir`. What is half written is removed; what is damaged is set aside under another name.
+    /// Opens the newest readable snapshot in `dir`. Half-written files are removed, and damaged ones are renamed and set aside.
     pub(crate) fn open(fs: Arc<dyn Fs>, dir: &Path) -> Result<Self, SnapshotError> {
         let store = Self { fs, dir: dir.to_owned(), current: Mutex::new(None) };
         let entries = store.fs.list(dir).map_err(io_error("list", dir))?;

@@ -1,8 +1,7 @@
 //! C8: a member stops when its leader contradicts what it has applied.
 //!
-//! Raft rules that out unless disks go back in time. Voters that were restored from older copies can elect each other without the one that
-//! survived. The library would cut the survivor's log or skip entries that it seems to have, and go on with a state that no other voter
-//! has.
+//! Raft rules that out unless disks go back in time. Voters restored from older copies can elect each other without the one that survived.
+//! The library would cut the survivor's log or skip entries that it seems to have, and go on with a state that no other voter has.
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::raft::AppendEntriesRequest;

@@ -44,7 +44,7 @@ pub struct SnapshotReceiver {
 }
 
 impl Quorum {
-    /// Who this is. The owner of the state adds what it knows of the cluster.
+    /// Identifies this member. The owner of the state adds what it knows of the cluster.
     pub async fn identify(&self) -> Result<proto::IdentifyResponse, StartError> {
         let initialised = self.engine.is_initialised().await?;
         let metrics = self.metrics.borrow_watched();
