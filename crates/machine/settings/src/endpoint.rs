@@ -35,7 +35,7 @@ pub(crate) struct Voters(pub(crate) Vec<Voter>);
 #[error("{0}")]
 pub struct InvalidEndpoint(String);
 
-/// Whether clients can be told to connect to this host: a name, or an IP address without brackets.
+/// Whether this host can be advertised to clients: a name, or an IP address without brackets.
 pub(crate) fn is_host(text: &str) -> bool {
     !text.is_empty()
         && text.len() <= 253

@@ -169,7 +169,7 @@ pub struct Log {
     pub segment_bytes: u32,
     pub segment_ms: i64,
     pub index_interval_bytes: u32,
-    /// -1 = for ever.
+    /// A value of -1 means no limit.
     pub retention_ms: i64,
     /// -1 = no bound.
     pub retention_bytes: i64,
