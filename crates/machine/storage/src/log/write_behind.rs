@@ -496,7 +496,7 @@ pub(crate) fn failed_sync(error: io::Error) -> io::Error {
     if is_out_of_space(&error) { io::Error::other(format!("sync: {error}")) } else { error }
 }
 
-/// What a checkpoint says of a log in this state.
+/// The checkpoint entry of a log in this state.
 pub(crate) fn checkpoint_of(
     id: thalweg_types::TopicIdPartition,
     core: &PartitionLog,
