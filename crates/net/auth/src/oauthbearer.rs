@@ -3,7 +3,7 @@
 //! ```text
 //! client   n,[a=NAME], ^A auth=Bearer TOKEN ^A [KEY=VALUE ^A ...] ^A
 //! server   nothing if the token is accepted, else {"status": ...}
-//! client   ^A, and only then the server fails the login
+//! client   ^A, and only then the server fails the authentication
 //! ```
 
 use thalweg_types::Identity;

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::TokenError;
 
-/// A token without a key id is tried with each, so this bounds what one login costs.
+/// A token without a key id is tried with each, so this bounds what one authentication costs.
 const KEYS_MAX: usize = 64;
 
 /// The keys that can check signatures. The default has none.
