@@ -30,7 +30,7 @@ enum State {
     Refused(Failure),
 }
 
-/// A login that has succeeded.
+/// A successful authentication.
 #[derive(Debug, Clone)]
 pub struct Login {
     pub mechanism: Mechanism,

@@ -3,12 +3,12 @@
 //! | type | job |
 //! |---|---|
 //! | [`Authenticator`] | one for each process: its users, mechanisms and token keys; reports every [`Attempt`] |
-//! | [`Policy`] | one for each listener: whether clients must log in, and which proxies are believed |
-//! | [`Stranger`] | a connection that has not logged in yet, limited in number and time (S1) |
+//! | [`Policy`] | one for each listener: whether clients must authenticate, and which proxies are believed |
+//! | [`Stranger`] | a connection that has not authenticated yet, limited in number and time (S1) |
 //! | [`Roster`] | the open connections, with their names and rates |
-//! | [`Exchange`] | the steps of one SASL login |
+//! | [`Exchange`] | the steps of one SASL authentication |
 //! | [`HttpSession`] | the `authorization` headers of one gRPC or HTTP connection |
-//! | [`Ticket`] | proves a login again without the password, for the console |
+//! | [`Ticket`] | proves an identity again without the password, for the console |
 //! | [`Tokens`] | the issuer's keys, read again when they may have changed |
 //!
 //! The rules are in `auth`. This crate adds time and threads, and knows neither Kafka's framing nor HTTP's.

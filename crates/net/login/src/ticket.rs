@@ -45,7 +45,7 @@ impl Authenticator {
         Ok([&[TOKEN], token.as_bytes()].concat().into())
     }
 
-    /// Fails once the password has changed or the token has ended. It is not reported as a login.
+    /// Fails once the password has changed or the token has ended. It is not reported as an authentication attempt.
     pub async fn redeem(&self, caller: &Caller, ticket: &[u8]) -> Result<Identity, Failure> {
         let text = |bytes| str::from_utf8(bytes).map_err(|_| MALFORMED);
         let (&kind, rest) = ticket.split_first().ok_or(MALFORMED)?;

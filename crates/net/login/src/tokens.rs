@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 
-/// With the pause, it leaves a client that waits for the keys some of its time to log in.
+/// With the pause, it leaves a client that waits for the keys some of its time to authenticate.
 const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Verifies tokens while [`Self::watch`] runs. Cheap to clone.
@@ -68,8 +68,8 @@ impl Tokens {
         self.0.state.borrow().failure.is_some()
     }
 
-    /// A token that no known key has signed is refused only after a read that began later than the login: the issuer may have just
-    /// changed its keys, with or without a new key id.
+    /// A token that no known key has signed is refused only after a read that began after the attempt: the issuer may have just changed its
+    /// keys, with or without a new key id.
     pub(crate) async fn verify(&self, token: &str, clock: &dyn Clock) -> Result<Identity, Failure> {
         use TokenError::{Algorithm, Signature, UnknownKey};
         let Shared { expectations, state, wanted } = &*self.0;
