@@ -346,7 +346,7 @@ impl Arrival {
             let agent = request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok());
             listed.name_software(agent.unwrap_or_default());
             match session {
-                // The login tells who it is.
+                // The authentication will identify the client.
                 Some(_) => drop(request.extensions_mut().insert(listed)),
                 None => listed.name(&caller, ClientId::of(request.headers()).as_str()),
             }

@@ -13,10 +13,10 @@ pub const CLIENT_ID_HEADER: &str = "thalweg-client-id";
 /// The trailer in which the schema registry gives the error code of its REST API.
 pub const REGISTRY_CODE_HEADER: &str = "thalweg-registry-code";
 
-/// Who calls, and how long it waits. Cheap to clone.
+/// The caller and its deadline. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct CallContext {
-    /// The connection's, or that of this call's own login.
+    /// The connection's, or that of this call's own authentication.
     pub caller: Arc<Caller>,
     pub deadline: Deadline,
     pub client_id: ClientId,

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 pub struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// The caller waits for ever.
+    /// The caller waits indefinitely.
     pub const NEVER: Self = Self(None);
 
     pub fn at(moment: Instant) -> Self {

@@ -6,7 +6,7 @@
 //! ```text
 //!  refused, surely not applied ──► the node named, or the next one
 //!  nobody there                ──► the next one
-//!  outcome unknown             ──► the next one if the call may be repeated; otherwise the caller is told so
+//!  outcome unknown             ──► the next one if the call may be repeated; otherwise the call fails as unknown
 //!  anything else               ──► the answer
 //! ```
 //!

@@ -94,7 +94,7 @@ impl Server {
         Self { options, observer: Arc::new(NoObserver) }
     }
 
-    /// Who is told about calls.
+    /// Sets the observer of calls.
     #[must_use]
     pub fn observer(self, observer: Arc<dyn CallObserver>) -> Self {
         Self { observer, ..self }

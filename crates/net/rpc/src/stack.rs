@@ -2,7 +2,7 @@
 //!
 //! 1. [`observe`]: a span around everything below, so that refusals are seen and counted like answers;
 //! 2. [`detail`]: errors the gRPC library makes itself get our typed detail. Inside it, [`roles`] refuses a node whose role may not
-//!    make the call, and [`identify`] a client that has not logged in;
+//!    make the call, and [`identify`] a client that has not authenticated;
 //! 3. [`admission`]: at most so many calls at a time; the next one is refused at once instead of queueing (load shedding). A stream
 //!    counts until its last message. Services may be counted apart;
 //! 4. [`deadline`]: the caller's `grpc-timeout`, capped. Inside admission, so that a refused call costs no timer;
