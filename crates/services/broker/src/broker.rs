@@ -278,7 +278,7 @@ impl Broker {
             fetched.iter().flatten().flat_map(|one| &one.batches).map(|slice| slice.len()).sum();
         self.metrics.bytes_out.inc_by(bytes as u64);
         for (asked, fetched) in call.partitions.iter().zip(&fetched) {
-            // A gateway asks for one byte to learn the age of a group's next record. Nobody has read the topic then.
+            // A gateway asks for one byte to learn the age of a group's next record. That does not count as a read of the topic.
             if let (Ok(partition), Ok(fetched), 2..) =
                 (&asked.target, fetched, asked.wanted.max_bytes)
             {

@@ -1,4 +1,4 @@
-//! Questions to the file system about a log directory. They may block.
+//! File system queries about a log directory. They may block.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! This broker's part of `thalweg erase`: what is deleted leaves its disk and the remote logs that it leads now, and what stays is named.
+//! This broker's part of `thalweg erase`: removes deleted records from its disk and the remote logs it leads, and reports what remains.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use crate::blocking::blocking;
 use crate::broker::Broker;
 use crate::partition::{LeaderJob, Partition};
 
-/// What is not done by then is pending, and the caller asks again.
+/// Work that is not done by then is reported as pending, and the caller asks again.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 const REMOTE_LOGS_AT_ONCE: usize = 64;
 /// Further ones are counted.
 const NAMED_MAX: usize = 50;
 
-/// Why something stays, and whether it goes by itself.
+/// Why some data remains, and whether it will be removed without an operator.
 type Reason = (String, bool);
 
 impl Broker {

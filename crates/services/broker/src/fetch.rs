@@ -188,7 +188,7 @@ async fn load_all(
     answer
 }
 
-/// Has the disk begin with the partitions that found no room in a response from a backlog, as many as the next response can take.
+/// Prefetches the partitions that did not fit into a response from a backlog, as many as the next response can take.
 fn prefetch_left_out(call: &FetchCall, scan: &Scan) {
     let is_on_disk = |found: &Result<PartitionScan, FetchError>| matches!(found, Ok(PartitionScan::Slice { slice, .. }) if matches!(slice.chunks[..], [Chunk::File(_)]));
     if !scan.found.iter().any(is_on_disk) {

@@ -1,4 +1,4 @@
-//! What a broker observes of its disk and of the other brokers. The controller judges it (R21).
+//! A broker's observations of its disk and of the other brokers. The controller evaluates them (R21).
 
 mod disk;
 mod pings;

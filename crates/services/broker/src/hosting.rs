@@ -509,7 +509,7 @@ impl Reconciler {
         Ok(())
     }
 
-    /// A damaged folder without a topic id keeps a new log out by its name. That of a renamed topic would not.
+    /// A damaged folder without a topic id normally blocks a new log by its name. After a topic was renamed, this check must do that.
     fn check_not_unidentified(
         &self,
         image: &Image,

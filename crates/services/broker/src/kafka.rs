@@ -111,7 +111,7 @@ impl Backend for KafkaBackend {
             Request::DescribeProducers(request) => {
                 producers::describe_producers(broker, request).await.into()
             }
-            // It would name itself as the leader. Clients ask another broker only when this one hangs up.
+            // Stale metadata would name this broker as the leader. Clients ask another broker only when this one closes the connection.
             Request::Metadata(_) if broker.is_left_behind() => Reply::Close,
             _ if is_relayed(broker, &request) => self.relay.answer(broker, context, request).await,
             served_by!(not Leader) => kafka_cluster::answer(broker, context, request).await,

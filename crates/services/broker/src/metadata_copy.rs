@@ -1,4 +1,4 @@
-//! The broker's copy of the metadata on its own disk. It shows that the controllers went back in time (C6), and they recover from it (C7).
+//! The broker's on-disk copy of the metadata. It reveals controllers that have lost recent metadata (C6), and they recover from it (C7).
 //!
 //! A change is written down before the broker acts on it. The first entry of the note is a whole image and each later one the records of one
 //! change, both as `internal.metadata.v1.Facts`.

@@ -58,7 +58,7 @@ impl Schemas {
         self.connected.get_or_init(|| (Arc::new(registry), Handle::current()));
     }
 
-    /// Hold the result until the batch has its place.
+    /// Hold the result until the batch has its place in the partition's order.
     pub(crate) async fn check<'a>(
         &self,
         feed: &Feed,
@@ -89,7 +89,7 @@ impl Schemas {
         if found.as_ref().is_ok_and(|faults| faults.records.is_empty()) {
             return Ok(());
         }
-        // A damaged batch is refused for that.
+        // A damaged batch is refused as damaged, not for its schemas.
         let limits = ProduceLimits { batch_bytes_max: partition.rules().batch_bytes_max };
         if record_errors::is_duplicate(partition, &check_produced(batch, &limits)?.header) {
             return Ok(());

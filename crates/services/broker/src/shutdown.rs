@@ -30,7 +30,7 @@ const ASK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// If no controller responds for this long, the broker shuts down without confirmation. Longer than an election of controllers takes.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(6);
 
-/// Between two questions for the turn to stop, and the time for one. That covers the restart of a controller and an election.
+/// The pause between two requests for the turn to stop, and the timeout of one. The timeout covers a controller's restart and an election.
 const TURN_INTERVAL: Duration = Duration::from_millis(250);
 const TURN_SILENCE_TIME_MAX: Duration = Duration::from_secs(15);
 

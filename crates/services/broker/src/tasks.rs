@@ -70,12 +70,12 @@ pub(crate) struct ControllerSession {
     pub(crate) beat_now: Arc<Notify>,
 }
 
-/// Who wants this broker to stop.
+/// The two sources of a request to stop this broker.
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
-    /// The broker itself does, and says so in every heartbeat.
+    /// The broker itself wants to stop, and says so in every heartbeat.
     is_wanted: AtomicBool,
-    /// An operator does, through the controller.
+    /// An operator has requested the stop through the controller.
     requested: watch::Sender<bool>,
 }
 

@@ -8,7 +8,7 @@
 //!                                                                              └──────────────────┘
 //! ```
 //!
-//! So a transaction costs one question for each of its partitions. While a batch waits, that producer's later batches for the partition
+//! So a transaction costs one verification for each of its partitions. While a batch waits, that producer's later batches for the partition
 //! line up behind it, and all others pass. [`Broker::submit`] returns as soon as a batch has its place, so callers never hold anything that
 //! others need while a coordinator is slow.
 

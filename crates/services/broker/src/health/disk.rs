@@ -1,6 +1,6 @@
-//! How long the disk keeps the broker waiting.
+//! Measures how long the broker waits for its disk.
 //!
-//! The threads that use the disk only count. Heartbeats add the time, because a thread that hangs can report nothing.
+//! Disk threads only register their operations. Heartbeats measure the time, because a thread that hangs can report nothing.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,6 @@
-//! Whether this broker reaches the others.
+//! Pings the other brokers to find out whether this one can reach them.
 //!
-//! Replication cannot tell: once a broker that is cut off has handed over, nobody calls it, and it would seem well again.
+//! Replication cannot show this: once an isolated broker has handed over its leaderships, nobody calls it, and it would seem healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// Pings within the time after which a silent broker counts as unreachable.
 const PINGS_PER_PATIENCE: u32 = 6;
 
-/// A broker that restarts begins without its past.
+/// Includes the broker epoch, so that a restarted broker starts with no ping history.
 type Session = (NodeId, BrokerEpoch);
 
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! What readers see of a partition, and which replica may serve them.
+//! The readers' view of a partition, and which replica may serve them.
 //!
 //! The leader serves committed records, and only it knows the current high watermark. A follower may serve the records that it knows to be
 //! committed (KIP-392): the same records, only later. It refuses offsets that it does not have yet, so that the reader goes back to the
@@ -84,7 +84,7 @@ impl Partition {
         Ok(self.log.end_offset_for_epoch(epoch))
     }
 
-    /// What this replica's log holds, as a candidate in an unclean election.
+    /// Describes this replica's log, as a candidate in an unclean leader election.
     ///
     /// # Errors
     ///

@@ -45,7 +45,7 @@ pub(crate) enum LineStep {
     Left(Vec<(Ticket, Result<Pending, AppendError>)>),
 }
 
-/// How much the open transactions of a partition hold back.
+/// How many records the open transactions of a partition hold back, and since when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Unstable {
     pub(crate) open_count: usize,

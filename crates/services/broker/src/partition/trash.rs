@@ -1,4 +1,4 @@
-//! What a partition does when its topic goes into the trash, or leaves it.
+//! Handles the deletion and the restore of a partition's topic.
 
 use std::sync::Arc;
 
@@ -45,7 +45,7 @@ impl Partition {
         })
     }
 
-    /// The markers are like an operator's: without a coordinator's epoch, and with the transaction's own.
+    /// Like an operator's, these markers have no coordinator epoch, and use the transaction's own producer epoch.
     fn abandoned(&self, before: LeaderEpoch) -> Vec<Marker> {
         self.log.inspect(|core| {
             let producers = core.producers();

@@ -52,7 +52,7 @@ struct RepairCase {
     /// Why the last attempt failed, and when the next one is due.
     failure: Option<(String, Instant)>,
     wait: Duration,
-    /// What kept each range from being repaired in that attempt.
+    /// Why each range was not repaired in that attempt.
     obstacles: Vec<Obstacle>,
     /// An operator has accepted the loss of these offsets.
     expendable: Vec<Range<Offset>>,

@@ -36,7 +36,7 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A stream that lasted this long resets the backoff.
 const GOOD_LIFE: Duration = Duration::from_secs(5);
 
-/// What the follower's side of the streams needs.
+/// The state that the follower's side of the streams needs.
 #[derive(Debug)]
 pub(crate) struct Following {
     pub(crate) hub: Arc<PartitionHub>,

@@ -1,4 +1,4 @@
-//! Aborts the transactions that were open when their topic went into the trash.
+//! Aborts the transactions that were open when their topic was deleted.
 //!
 //! Their coordinators send no marker to a deleted topic (X4). A leader may learn of the deletion only after the restore, or be unable to
 //! append for a while, so it keeps looking.
@@ -25,7 +25,7 @@ fn abort(hosted: &Hosted, image: &Image) {
     for topic in image.renamed_topics().keys().filter_map(|id| image.stored_topic(*id)) {
         for &partition in topic.partitions.keys() {
             let id = TopicIdPartition { topic_id: topic.id, partition };
-            // Its epoch is at least the restore's once it has the restored name. Until then it takes no new transaction.
+            // A partition with the restored name has at least the restore's epoch. Until then it takes no new transaction.
             let led = hosted.get(id).filter(|it| it.is_named(&topic.name) && it.is_leader());
             let Some((led, before)) = led.zip(image.transactions_abandoned_before(id)) else {
                 continue;

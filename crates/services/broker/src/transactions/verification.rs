@@ -32,14 +32,14 @@ struct LineTask {
     owns_line: bool,
 }
 
-/// A question on its way to the coordinator.
+/// A verification request on its way to the coordinator.
 struct PendingVerification {
     question: VerificationRequest,
     answer: BoxFuture<'static, Result<(), Error>>,
     since: Instant,
 }
 
-/// Asks at once, so that the questions of one produce request share a call, and leaves the rest to a task.
+/// Asks at once, so that the verifications of one produce request share a call, and leaves the rest to a task.
 pub(super) fn start(broker: &Broker, partition: &Partition, question: VerificationRequest) {
     let task = LineTask {
         partition: partition.downgrade(),
@@ -132,7 +132,7 @@ impl LineTask {
 }
 
 impl Drop for LineTask {
-    /// If its runtime ends first, the line must end too: later batches would wait in it for ever.
+    /// If its runtime ends first, the line must end too: later batches would wait in it indefinitely.
     fn drop(&mut self) {
         if self.owns_line
             && let Some(partition) = self.partition.upgrade()

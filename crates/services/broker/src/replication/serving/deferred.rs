@@ -1,4 +1,4 @@
-//! New high watermarks that wait for a message to travel with.
+//! Defers new high watermarks until another message can carry them.
 //!
 //! A message of its own for each commit would wake every follower twice per batch. A busy partition's next push carries its high watermark
 //! anyway. The others are collected here.

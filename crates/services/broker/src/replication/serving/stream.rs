@@ -346,7 +346,7 @@ impl FollowerStream {
             }
             Err(error) => {
                 partition.handle_read_failure(self, &error);
-                // Otherwise the follower would wait for pushes for ever.
+                // Otherwise the follower would wait for pushes indefinitely.
                 response.close(partition.id(), cursor.session);
             }
         }

@@ -236,7 +236,7 @@ impl RequestSender {
                     >= ACKNOWLEDGE_AFTER_BYTES;
             if is_news {
                 // The order matters: a response that arrives in between must be either in the count or in the unacknowledged bytes.
-                // Otherwise the leader's window could stay closed for ever.
+                // Otherwise the leader's window could stay closed permanently.
                 self.progress.unacknowledged_bytes.swap(0, Ordering::AcqRel);
                 request.taken_count = self.progress.taken_count.load(Ordering::Acquire);
                 request.defer_commits = !self.hub.has_follower_reads();
