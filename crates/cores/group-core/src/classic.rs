@@ -49,7 +49,7 @@ use state::State;
 /// The protocol type of groups that consume topics. The coordinator can decode member metadata only for this type.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// Clients may ask for a rebalance timeout of 0. No request could meet it, and a group of absent static members would wake without pause.
+/// Clients may ask for a rebalance timeout of 0. No request could meet it, and a group of absent static members would busy-loop.
 pub(crate) const REBALANCE_TIMEOUT_MS_MIN: u64 = 1_000;
 
 /// One group of the classic protocol.

@@ -37,11 +37,11 @@ pub struct Groups {
     waiting: BTreeMap<Token, GroupId>,
     cleanup: Cleanup,
     orphans: Orphans,
-    /// Since this core was made.
+    /// The number of rebalances since this core was created.
     rebalances: u64,
 }
 
-/// Figures for metrics.
+/// Counts for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
     /// Groups that have members or had some; those that only commit offsets do not count.

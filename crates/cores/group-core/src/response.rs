@@ -96,8 +96,8 @@ pub struct TopicErrors {
 /// TxnOffsetCommit.
 #[derive(Debug, Clone, PartialEq)]
 pub enum CommittedInTransaction {
-    /// Nothing is stored. Ask the transaction's coordinator, and after a yes repeat the call with this guard. If its marker or a reload has
-    /// removed the guard by then, the answer is a new one.
+    /// Nothing is stored yet. Verify with the transaction's coordinator, then repeat the call with this guard. If a marker or a reload has
+    /// removed the guard by then, the answer is a new guard.
     Unverified(Guard),
     Decided(Vec<TopicErrors>),
 }

@@ -42,7 +42,7 @@ pub trait Topics {
         None
     }
 
-    /// Whether this registration has ended. One that is not known yet has not.
+    /// Whether this gateway registration has ended. False for a registration that this node has not seen yet.
     fn has_ended(&self, _holder: Holder) -> bool {
         false
     }

@@ -46,7 +46,7 @@ pub(crate) struct Group {
 
     /// Topics may have been created, grown or deleted since the hash was computed. Not stored.
     pub(super) is_metadata_stale: bool,
-    /// Expressions that must be matched again, with the rights of a member that subscribes to them. Not stored.
+    /// Expressions that must be matched again, with the permissions of a member that subscribes to them. Not stored.
     pub(super) stale_expressions: BTreeSet<Arc<str>>,
     /// When this coordinator last removed a member; an empty group has been empty since then. Not stored.
     pub(super) empty_since: Timestamp,

@@ -15,7 +15,7 @@ impl Group {
         self.check_committer(request, request.knows_consumer_protocol)
     }
 
-    /// A commit through a producer, whose version says nothing about the consumer's protocol.
+    /// Checks a commit through a producer. The request's version does not show which protocol the consumer uses.
     pub(crate) fn check_transactional_commit(
         &self,
         request: &CommitOffsets,

@@ -73,7 +73,7 @@ impl Group {
         if is_any {
             self.empty_since = step.now.wall;
             self.raise_epoch_if_changed(true, step);
-            // An empty group gets no heartbeat that would do this.
+            // An empty group gets no more heartbeats, so its assignment is updated here.
             if self.is_empty() {
                 self.assign_if_outdated(step);
             }

@@ -1,11 +1,11 @@
-//! Orphans: members that a gateway held for its clients, and whose gateway has left the cluster.
+//! Orphans: members that a gateway ran for its clients, and whose gateway has left the cluster.
 //!
 //! Nobody sends their heartbeats or reads their partitions any more, so waiting for their sessions to end would only stall the group.
 //! An orphan keeps its place for a short time, in which its client can resume it through another gateway without a rebalance. It is
 //! removed earlier if another member is waiting for partitions. A static member is never an orphan: it keeps its place for its session.
 //!
 //! G6: a gateway may be alive and only cut off from the controllers. So no orphan is removed within [`HOLDER_SILENCE_MS`] of its gateway's
-//! last call, and that gateway sends records only that soon after a heartbeat.
+//! last call, and a gateway sends records to a client only within that time after a heartbeat.
 //!
 //! Nothing is stored. Member ids name their gateways, so a coordinator that takes over finds the orphans again.
 

@@ -1,7 +1,7 @@
-//! Guards: they show that a transaction's marker has not arrived while its coordinator was asked about it (X2).
+//! Verification guards, which show that a transaction's marker did not arrive while its coordinator was verifying it (X2).
 //!
-//! Without one, offsets that were verified just before the transaction ended would be stored after its marker, and stay pending for ever.
-//! Losing a guard is always safe: the coordinator is asked again.
+//! Without a guard, offsets that were verified just before the transaction ended would be stored after its marker and never leave the
+//! pending state. Losing a guard is always safe: the coordinator is asked again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -30,7 +30,7 @@ impl Offsets {
 
     /// Removes offsets of deleted topics, group by group. Stops once the offsets removed and the groups visited reach `offsets_max`.
     pub(crate) fn purge(&mut self, step: &mut Step<'_>, offsets_max: usize) {
-        // First, or the offsets of a topic in the trash would pass for those of a deleted one.
+        // Renames come first. Otherwise the offsets of a topic in the trash would be purged like those of an erased topic.
         let mut left = self.follow_renames(step, offsets_max);
         if left == 0 {
             return;

@@ -1,8 +1,8 @@
-//! Offsets follow their topic into the trash and out of it.
+//! Moves a topic's offsets when the topic enters or leaves the trash (the deleted topics that can still be restored).
 //!
-//! Offsets are stored by topic name, and a topic in the trash goes by an alias. So its offsets move to that alias, where a new topic of the
-//! old name cannot overwrite them, and later to the restored name. Their topic ids say where they belong, so a new coordinator finishes
-//! what another one began. Groups are visited a part at a time, but each before it is served.
+//! Offsets are stored by topic name, and a topic in the trash has an alias. So its offsets move to that alias, where a new topic of the old
+//! name cannot overwrite them, and later to the restored name. Their topic ids show where they belong, so a new coordinator can finish an
+//! interrupted move. Groups are processed in batches, but always before a request for the group is served.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) struct Renames {
     /// `None` before the start.
     known: Option<Renamed>,
     pub(super) unvisited: BTreeSet<GroupId>,
-    /// What the names meant before the change, for offsets that are stored without a topic id.
+    /// The topic id of each name before the change, for offsets that are stored without a topic id.
     former_ids: BTreeMap<TopicName, TopicId>,
 }
 
@@ -81,7 +81,7 @@ impl Offsets {
         count
     }
 
-    /// Each with the name that it belongs under; `None` if its topic was erased from the trash.
+    /// The offsets that are stored under the wrong name, each with the right one; `None` if its topic was erased from the trash.
     fn misplaced(
         &self,
         step: &Step<'_>,
