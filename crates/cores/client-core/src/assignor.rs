@@ -1,7 +1,7 @@
 //! The assignors of the consumer protocol (KIP-848). Coordinators run them, and the classic sticky assignors are built on `uniform`.
 //!
-//! Pure functions from subscriptions, partition counts and the assignment so far to the next one. What every assignor promises: each
-//! partition of a subscribed topic has exactly one owner, who is subscribed to it; the same input gives the same result.
+//! They are pure functions from subscriptions, partition counts and the current assignment to the next one. Every assignor gives each
+//! partition of a subscribed topic exactly one owner that subscribes to it, and gives the same result for the same input.
 //!
 //! | name | promise |
 //! |---|---|
@@ -29,7 +29,7 @@ pub enum Assignor {
     Range,
 }
 
-/// The name is of no assignor of the coordinator.
+/// The name is not that of a server-side assignor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown server-side assignor {0:?}")]
 pub struct UnknownAssignor(pub String);

@@ -1,8 +1,8 @@
 //! The assignors of the classic group protocol.
 //!
-//! In that protocol the members assign among themselves: the coordinator makes one of them the leader and hands it everybody's subscription. So
-//! these rules run in clients, and in gateways on behalf of theirs. All members of a group must agree on an assignor, whose name they offer to
-//! the coordinator; those here have the names, and where it can be seen from outside the results, of Kafka's.
+//! In that protocol the coordinator makes one member the leader and sends it all subscriptions, and the leader computes the assignment. So
+//! this code runs in clients, and in gateways for their clients. All members of a group must agree on an assignor by name. These have the
+//! names of Kafka's assignors, and the same results where a user could tell the difference.
 //!
 //! | name | promise |
 //! |---|---|
@@ -124,13 +124,13 @@ impl FromStr for Assignor {
 }
 
 impl Member {
-    /// The newest generation it knows of, when it had something.
+    /// The generation of the member's last assignment: from its subscription, or else `remembered`.
     fn generation_or(&self, remembered: Option<GenerationId>) -> Option<GenerationId> {
         self.subscription.generation.or(remembered)
     }
 }
 
-/// A member whose subscription cannot be decoded gets nothing, and holds nobody up.
+/// A member whose subscription cannot be decoded gets no partitions, and does not block the rebalance.
 impl From<&JoinGroupResponseMember> for Member {
     fn from(member: &JoinGroupResponseMember) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! What a consumer asks its partitions' brokers, and what it hands out.
+//! A consumer's fetching: which requests it sends to brokers, and which records it returns to the user.
 //!
 //! ```text
 //!       finished ──── handed out ──── fetched
@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - Records count as finished when the next poll begins. Only finished records may be committed.
-//! - Only "nothing is committed", said without an error, or "out of range", said by the leader, leads to a reset.
+//! - A position is reset only if the coordinator reports no committed offset without an error, or the leader reports it out of range.
 //! - After a leader change, the position is checked against the new leader's log before reading goes on (KIP-320).
 //! - One budget covers buffered batches and fetches in flight. Batches stay compressed until their turn comes, and then count
 //!   at their decompressed size. A broker's first batch may exceed what was asked for, or a large batch could never be read.
@@ -43,7 +43,7 @@ pub use locating::offsets_request;
 /// Pause before a partition whose failure was reported is tried again.
 const FAILURE_PAUSE_MS: u64 = 1_000;
 
-/// A broker may mend a corrupt batch from another replica. It gets this long before the user hears of it.
+/// A broker may repair a corrupt batch from another replica. The error is reported to the user only after this time.
 const REPAIR_WAIT_MS: u64 = 30_000;
 
 /// The partitions that one consumer reads.
@@ -118,7 +118,7 @@ pub struct Leader {
     pub epoch: LeaderEpoch,
 }
 
-/// Something to ask.
+/// A request to send.
 #[derive(Debug, Clone)]
 pub enum Request {
     /// With `by_name`, a topic has no id, so the version must be below 13.
@@ -133,7 +133,7 @@ pub enum Request {
     Committed(Vec<TopicPartition>),
 }
 
-/// The end of a [`Request`].
+/// The outcome of a [`Request`].
 #[derive(Debug, Clone)]
 pub enum Answer {
     Fetch(FetchResponse),
@@ -292,7 +292,7 @@ impl Fetches {
         self.slots.values().map(|slot| slot.not_before).filter(|due| *due > now).min()
     }
 
-    /// Whether the metadata should be refreshed. Says so once.
+    /// Whether the metadata should be refreshed. Calling this clears the flag.
     pub fn take_metadata_request(&mut self) -> bool {
         std::mem::take(&mut self.is_metadata_stale)
     }

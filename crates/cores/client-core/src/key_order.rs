@@ -8,7 +8,7 @@
 //!
 //! - Records of one lane run one after the other, in the order of their offsets. The [`Order`] says what a lane is.
 //! - A record that waits for a retry holds up its lane and nothing else.
-//! - The offset of the first unfinished record is committed. What is finished ahead of it goes along as metadata, and the next owner skips it.
+//! - The first unfinished offset is committed. Finished offsets beyond it go into the commit's metadata, and the next owner skips them.
 //! - A result counts only in the assignment in which its work began.
 
 mod finished;
@@ -45,7 +45,7 @@ pub struct KeyOrder<T> {
     /// First in their lanes, and to be retried or not due yet.
     timed: BTreeSet<(Moment, Offset)>,
     finished: Finished,
-    /// Behind the last record that was pushed.
+    /// The offset after the last record that was pushed.
     end: Offset,
     size_bytes: usize,
 }
@@ -79,7 +79,7 @@ pub struct Job<T> {
 #[derive(Debug)]
 struct Entry<T> {
     item: T,
-    /// Behind the record before it. Offsets without a record are finished with the record after them.
+    /// The offset after the previous record. Offsets without a record are finished with the record after them.
     from: Offset,
     lane: Option<u64>,
     follower: Option<Offset>,
@@ -201,7 +201,8 @@ impl<T: Clone> KeyOrder<T> {
 
     /// The work has returned, but the record is not acknowledged yet.
     ///
-    /// A partition goes on, because only its prefix is committed. A key waits, or a restart could repeat this record and skip the next.
+    /// Under partition order the next record may start, because only a prefix is committed. Under key order it waits, or a restart could
+    /// repeat this record and skip the next.
     pub fn pass(&mut self, ticket: Ticket) {
         if self.order == Order::Partition && self.running(ticket).is_some() {
             self.leave_lane(ticket.offset);
@@ -229,7 +230,7 @@ impl<T: Clone> KeyOrder<T> {
         self.timed.first().map(|(due, _)| *due)
     }
 
-    /// Behind the last record that was pushed.
+    /// The offset after the last record that was pushed.
     pub fn end(&self) -> Offset {
         self.end
     }

@@ -36,7 +36,7 @@ pub use hosted::{Assigning, Hosted, TopicKey};
 use member::Member;
 pub use member::Refusal;
 
-/// A member tries to say goodbye this often. After that, the coordinator misses it when its session ends.
+/// The most attempts to leave the group. After that, the coordinator removes the member when its session times out.
 const LEAVE_TRIES_MAX: u8 = 3;
 
 /// One consumer in one group.
@@ -87,7 +87,7 @@ pub enum Protocol {
     Classic,
 }
 
-/// Something to ask. All but `Topics` go to the coordinator.
+/// A request to send. All but `Topics` go to the coordinator.
 #[derive(Debug, Clone)]
 pub enum Call {
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
@@ -100,7 +100,7 @@ pub enum Call {
     Topics(Option<BTreeSet<TopicName>>),
 }
 
-/// The end of a [`Call`].
+/// The outcome of a [`Call`].
 #[derive(Debug, Clone)]
 pub enum Answer {
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
@@ -239,7 +239,7 @@ impl Membership {
         self.forget(Presence::Outside);
     }
 
-    /// The consumer is through with the partitions of this revocation. Returns false, and changes nothing, if they were lost meanwhile.
+    /// The consumer has finished with the partitions of this revocation. Returns false, and changes nothing, if they were lost meanwhile.
     pub fn released(&mut self, revocation: u64) -> bool {
         self.member.release(revocation)
     }

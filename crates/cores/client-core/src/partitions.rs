@@ -66,25 +66,23 @@ impl PartitionSet {
             .flat_map(|(topic, partitions)| partitions.iter().map(move |index| (topic, *index)))
     }
 
-    /// What of this set satisfies `keep`.
+    /// The partitions of this set that satisfy `keep`.
     #[must_use]
     pub fn filtered(&self, mut keep: impl FnMut(TopicId, PartitionIndex) -> bool) -> Self {
         self.iter().filter(|(topic, partition)| keep(*topic, *partition)).collect()
     }
 
-    /// What is in this set and in `other`.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         self.filtered(|topic, partition| other.contains(topic, partition))
     }
 
-    /// What is in this set and not in `other`.
+    /// The partitions that are in this set and not in `other`.
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         self.filtered(|topic, partition| !other.contains(topic, partition))
     }
 
-    /// What is in either set.
     #[must_use]
     pub fn union(&self, other: &Self) -> Self {
         let mut both = self.clone();

@@ -1,8 +1,8 @@
 //! Regular expressions as clients send them: for subscriptions (KIP-848), and for lists of transactional ids (KIP-1152).
 //!
-//! Kafka says RE2 syntax, and that the whole name must match. The expressions of the `regex` crate are close to it: linear time, no
-//! back-references, no look-around, the same groups, flags, repetitions and POSIX classes. What RE2 reads as plain text is escaped first.
-//! What differs:
+//! Kafka specifies RE2 syntax, and that the whole name must match. The `regex` crate is close to RE2: linear time, no back-references, no
+//! look-around, the same groups, flags, repetitions and POSIX classes. Characters that only RE2 reads as literals are escaped first. These
+//! differences remain:
 //!
 //! - Unicode classes (`\pL`) and other than ASCII in brackets are refused, since topic names are ASCII; `\C` is refused as well.
 //! - An expression is limited in length and in the size of its automaton. RE2 has such limits, but others.
@@ -16,8 +16,8 @@ use thalweg_types::TopicName;
 /// Longest expression: the longest text of Kafka's protocol. librdkafka joins all patterns of a subscription into one.
 pub const REGEX_BYTES_MAX: usize = i16::MAX as usize;
 
-/// Largest automaton: so much, and more for each byte of the expression. It bounds what matching one name may cost, and keeps repetitions
-/// from making a short expression large.
+/// The automaton's size limit is a fixed amount plus an amount for each byte of the expression. It bounds the cost of matching one name,
+/// and keeps repetitions from making a short expression large.
 const PROGRAM_BYTES_FREE: usize = 64 * 1024;
 const PROGRAM_BYTES_PER_BYTE: usize = 64;
 
@@ -69,7 +69,7 @@ fn compile(expression: &str) -> Result<Regex, InvalidPattern> {
         .size_limit(PROGRAM_BYTES_FREE + PROGRAM_BYTES_PER_BYTE * expression.len())
         .dfa_size_limit(TABLE_BYTES_MAX)
         .build()
-        // The last line says what is wrong; those before it draw where, which is lost in a message.
+        // The error's last line says what is wrong. The lines before it point at the position, which a one-line message cannot show.
         .map_err(|error| {
             let text = error.to_string();
             InvalidPattern::Syntax(text.lines().last().unwrap_or("invalid").to_owned())

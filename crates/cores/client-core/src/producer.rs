@@ -68,7 +68,7 @@ pub struct Identity {
     pub epoch: ProducerEpoch,
 }
 
-/// What a leader recognises a batch by.
+/// The producer id, epoch and sequence by which a leader recognises a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Numbers {
     identity: Identity,
@@ -81,7 +81,7 @@ pub enum Answer<E> {
     Appended(Stored),
     /// Sending it again may help.
     Retry(E, Outcome),
-    /// The leader expects other numbers.
+    /// The leader expects another sequence number or epoch.
     OutOfSequence(E),
     /// Sending it again cannot help.
     Refused(E, Outcome),
@@ -112,6 +112,6 @@ pub enum Cause<E> {
         last_error: Option<E>,
         leader: Option<NodeId>,
     },
-    /// Another batch failed: an earlier one of a partition that holds, or one of the same transaction.
+    /// Another batch failed: an earlier one of the partition, under [`Rules::holds`], or one of the same transaction.
     Behind,
 }

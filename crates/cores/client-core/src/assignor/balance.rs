@@ -1,11 +1,10 @@
 //! `uniform` where members subscribe to different topics: as even as the subscriptions allow.
 //!
-//! First everybody keeps what he may, then what is free goes to the least loaded subscriber, topics with few subscribers first. Then, member
-//! by member, the shortest *chain* of moves is looked for that ends with a member who owns at least two partitions more: the first
-//! member takes a partition from the second, which takes one from the third, and so on. A chain makes its two ends more even
-//! and leaves everybody between as loaded as before. When there is no such chain left, no assignment is more even
-//! (the balanced semi-matchings of Harvey, Ladner, Lovasz and Tamir). Members with the same subscription are looked at together: from each of
-//! them the same partitions can be taken.
+//! First each member keeps the partitions that it may, and free partitions go to the least loaded subscriber, topics with few subscribers
+//! first. Then, for each member, the assignor looks for the shortest *chain* of moves to a member that owns at least two partitions more:
+//! the first member takes a partition from the second, which takes one from the third, and so on. A chain evens out its two ends and leaves
+//! the loads in between unchanged. When no chain is left, no assignment is more even (the balanced semi-matchings of Harvey, Ladner, Lovasz
+//! and Tamir). Members with the same subscription are searched together, because they can take the same partitions.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +14,8 @@ use super::Subscriber;
 use super::spread::{FREE, Spread, index};
 use crate::partitions::PartitionSet;
 
-/// Most looks at a topic or an owner while chains are searched, some hundred milliseconds: an assignment that is not quite even is
-/// better than a coordinator that answers nobody.
+/// The limit on topics and owners examined in the search for chains, which takes a few hundred milliseconds. A slightly uneven assignment
+/// is better than an unresponsive coordinator.
 const LOOKS_MAX: usize = 30_000_000;
 
 pub(super) fn assign(
@@ -81,7 +80,7 @@ impl<'a> Balance<'a> {
         self.spread.loads[member as usize]
     }
 
-    // ---- What is free ----
+    // ---- Free partitions ----
 
     fn deal_free(&mut self) {
         let mut topics: Vec<usize> = (0..self.spread.topics.len()).collect();
@@ -109,8 +108,8 @@ impl<'a> Balance<'a> {
 
     // ---- Chains ----
 
-    /// Until a whole round finds no chain: who gave may be the one to get next. It comes to an end, because every chain lowers the sum of the
-    /// squares of all loads.
+    /// Repeats until a whole pass finds no chain, because a member that gave a partition may need one next. It terminates, because every
+    /// chain lowers the sum of the squares of all loads.
     fn even_out(&mut self) {
         loop {
             let mut is_even = true;
@@ -126,8 +125,8 @@ impl<'a> Balance<'a> {
         }
     }
 
-    /// The shortest chain through which `member` gets a partition from somebody with two more than it has, and of those the most
-    /// loaded: who gives, and the moves from there on.
+    /// The shortest chain that gets `member` a partition from a member with at least two more, preferring the most loaded of those. Returns
+    /// that giver and the moves.
     fn chain_to(&mut self, member: u32) -> Option<(u32, Vec<Step>)> {
         let wanted = self.load(member) + 2;
         if self.looks >= LOOKS_MAX || self.spread.loads.iter().max() < Some(&wanted) {
@@ -178,7 +177,7 @@ impl<'a> Balance<'a> {
         self.spread.loads[from as usize] += 1;
     }
 
-    /// Gives a partition of `topic` to another member: best one that comes home, then one that was not `from`'s before.
+    /// Moves a partition of `topic` from `from` to `to`. Prefers one that `to` owned before, then one that `from` did not own before.
     fn take(&mut self, topic: usize, from: u32, to: u32) {
         let id = self.spread.topics[topic];
         let was_of = |member: u32, partition: usize| {
@@ -198,7 +197,7 @@ impl<'a> Balance<'a> {
     }
 }
 
-/// The moves from `giver` to `member`, first what the giver gives.
+/// The moves from `giver` to `member`, starting at the giver.
 fn steps_from(giver: u32, member: u32, reached: &[Option<Step>]) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut at = giver;

@@ -7,10 +7,10 @@ use thalweg_types::{PartitionIndex, TopicId};
 use super::Subscriber;
 use crate::partitions::PartitionSet;
 
-/// Nobody.
+/// The owner of an unassigned partition.
 pub(super) const FREE: u32 = u32::MAX;
 
-/// Who owns what. Members and topics are positions in the lists it was made of.
+/// The owner of each partition. Members and topics are positions in the lists it was made of.
 pub(super) struct Spread {
     /// Topics that exist and have a subscriber, ascending.
     pub(super) topics: Vec<TopicId>,
@@ -21,7 +21,7 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// Everybody keeps what he was to own of topics he still subscribes to; the rest is free.
+    /// Each member keeps its previous target for the topics that it still subscribes to. All other partitions are free.
     pub(super) fn of_targets(
         members: &[Subscriber<'_>],
         partition_counts: &BTreeMap<TopicId, i32>,
@@ -37,7 +37,7 @@ impl Spread {
                 for partition in partitions {
                     let place = usize::try_from(partition.0).ok();
                     let owner = place.and_then(|place| owners.get_mut(place));
-                    // A partition that two were to own stays with the first.
+                    // A partition that is in two members' targets stays with the first.
                     if let Some(owner) = owner.filter(|owner| **owner == FREE) {
                         *owner = index(position);
                         kept += 1;
@@ -93,7 +93,7 @@ impl Spread {
     }
 }
 
-/// A member's position as the tables hold it. Groups have far fewer members than this has numbers.
+/// A member's position as the tables store it. Groups have far fewer than `u32::MAX` members.
 pub(super) fn index(position: usize) -> u32 {
     u32::try_from(position).unwrap_or(FREE)
 }

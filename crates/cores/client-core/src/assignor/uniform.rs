@@ -1,8 +1,8 @@
 //! `uniform` where all members subscribe to the same topics: equal shares, with as few moves as equal shares need.
 //!
-//! With P partitions and N members, P mod N members own one more than P / N, the others P / N. Those who already have more keep more. What
-//! a member gives up comes from all of its topics alike, and what is free is dealt out in turn, so that a topic with more
-//! traffic than the others is spread as well.
+//! With P partitions and N members, P mod N members own P / N + 1 and the others P / N. The larger shares go to the members that already
+//! own most. A member gives up partitions evenly from all its topics, and free partitions are dealt out round-robin, so that a topic with
+//! more traffic than the others is spread as well.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -49,7 +49,7 @@ fn release_above(spread: &mut Spread, quotas: &[usize]) {
     if !above.contains(&true) {
         return;
     }
-    // What each of them owns, with how many of the same topic it owns before it: the higher, the sooner it is given up.
+    // Each member's partitions, ranked by how many of the same topic precede them. The highest ranks are released first.
     let mut owned: Vec<Vec<(usize, usize, usize)>> = vec![Vec::new(); quotas.len()];
     let mut ranks = vec![0_usize; quotas.len()];
     for (topic, owners) in spread.owners.iter().enumerate() {

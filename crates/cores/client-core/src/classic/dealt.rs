@@ -29,7 +29,7 @@ pub(super) fn round_robin(
     partition_counts: &BTreeMap<TopicName, i32>,
 ) -> Vec<Share> {
     let mut shares = vec![Share::new(); members.len()];
-    // Where each member stands, and who subscribes to a topic, by that rank.
+    // Each member's rank in the order of members. A topic's subscribers are listed by that rank.
     let order = order(members);
     let mut rank = vec![0; members.len()];
     for (position, place) in order.iter().enumerate() {

@@ -1,4 +1,4 @@
-//! `sticky` and `cooperative-sticky`: as even as can be, and nothing moves that need not.
+//! `sticky` and `cooperative-sticky`: as even as possible, with as few moves as possible.
 //!
 //! Members report their previous partitions, and a report may be stale. If several members claim a partition, the newest generation
 //! wins; on a tie it has no owner. The `uniform` assignor does the rest.
@@ -65,7 +65,7 @@ pub(super) fn assign(
         topics.dedup();
         Rc::from(topics)
     };
-    // In an order that does not depend on who asks first: ties go by it.
+    // Sorted by member id, so that ties do not depend on the order in which members joined.
     let mut places: Vec<usize> = (0..members.len()).collect();
     places.sort_by_key(|place| members.get(*place).map(|member| &member.id));
     let subscribers: Vec<Subscriber<'_>> = places

@@ -1,4 +1,4 @@
-//! Handing records to the user: whose turn it is, and how far each partition has come.
+//! Returns buffered records to the user, taking partitions in turn, and tracks each partition's position.
 
 use std::collections::BTreeMap;
 
@@ -85,12 +85,12 @@ impl Fetches {
         self.last.assignment
     }
 
-    /// Behind what was handed out. `None` until the position is known.
+    /// The position after the last record handed out. `None` until the position is known.
     pub fn handed(&self, partition: &TopicPartition) -> Option<Cursor> {
         Some(self.slots.get(partition)?.place.buffer()?.handed)
     }
 
-    /// Behind what was handed out before the latest poll.
+    /// The position after the last record that was handed out before the latest poll.
     pub fn finished(&self, partition: &TopicPartition) -> Option<Cursor> {
         Some(self.slots.get(partition)?.place.buffer()?.finished(self.last.poll))
     }

@@ -28,9 +28,9 @@ pub(super) struct Rules {
     target: PartitionSet,
     /// The id under which each owned partition was assigned. A topic that is created again has another.
     ids: BTreeMap<TopicPartition, TopicId>,
-    /// What the coordinator has heard as owned. `None` makes the next heartbeat say everything, as after a lost answer.
+    /// The owned partitions that the coordinator has received. With `None`, as after a lost answer, the next heartbeat has all fields.
     reported: Option<PartitionSet>,
-    /// The last heartbeat failed, so the next one waits for its time even if there is news.
+    /// The last heartbeat failed, so the next one waits until it is due, even if the owned partitions change.
     is_backing_off: bool,
 }
 

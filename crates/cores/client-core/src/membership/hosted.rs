@@ -116,7 +116,7 @@ impl Hosted {
         let owned_nothing = self.member.owned.is_empty();
         self.rules.on_answer(&mut self.member, if waits { &Answer::Lost } else { answer }, now)?;
         if is_consumer && is_expulsion(code) && owned_nothing {
-            // Its client learns of it in any case.
+            // The client must learn of the expulsion even though it owned no partitions.
             self.member.changes.push_back(Change::Lost(Vec::new()));
         }
         if let (ErrorCode::None, Answer::ConsumerHeartbeat(response)) = (code, answer)
@@ -147,7 +147,7 @@ impl Hosted {
         })
     }
 
-    /// The client is through with the partitions of this revocation. Changes nothing if they were lost meanwhile.
+    /// The client has finished with the partitions of this revocation. Changes nothing if they were lost meanwhile.
     pub fn released(&mut self, revocation: u64, now: Moment) {
         if self.member.release(revocation) {
             self.member.due = now;
@@ -166,7 +166,7 @@ impl Hosted {
         self.member.changes.pop_front()
     }
 
-    /// The call that leaves the group, if one is needed. A static classic member leaves by its silence: it may come back in time (KIP-345).
+    /// The call that leaves the group, if one is needed. A static classic member sends none, because it may return in time (KIP-345).
     pub fn goodbye(&self) -> Option<Call> {
         let member = &self.member;
         match self.rules {

@@ -8,7 +8,7 @@ use thalweg_types::{ErrorCode, MemberId, Moment, TopicPartition};
 use super::{Catalog, Change, Terms};
 use crate::wire::Token;
 
-/// A refusal that no retry can mend, with the coordinator's words.
+/// An error that no retry can fix, with the coordinator's message.
 pub type Refusal = (ErrorCode, Option<String>);
 
 #[derive(Debug)]

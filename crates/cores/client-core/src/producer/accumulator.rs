@@ -1,4 +1,4 @@
-//! All lanes of a producer: what is ready for which node, and what a failure means for other batches.
+//! All partition queues (lanes) of a producer: which batches are ready for which node, and how a failure affects other batches.
 
 use std::collections::BTreeMap;
 
@@ -174,7 +174,7 @@ impl<T, E: Clone> Accumulator<T, E> {
         });
     }
 
-    /// No present batch lingers any longer. Returns whether one did.
+    /// Ends the linger time of all current batches. Returns whether any was still lingering.
     pub fn hurry(&mut self) -> bool {
         let mut has_changed = false;
         for key in &self.active {
@@ -225,8 +225,8 @@ impl<T, E: Clone> Accumulator<T, E> {
         self.rules.guarantee != Guarantee::Plain && self.identity.is_none()
     }
 
-    /// An idempotent producer's partitions take it over when they need one. A transactional producer's all start again with it, so
-    /// nothing may be in flight.
+    /// Sets the producer id and epoch. An idempotent producer's partitions adopt them when they need to. A transactional producer's
+    /// partitions all restart with them, so nothing may be in flight.
     pub fn set_identity(&mut self, identity: Identity) {
         if self.rules.guarantee == Guarantee::Transactional && self.identity != Some(identity) {
             self.lanes.iter_mut().for_each(|lane| lane.window.restart(None));

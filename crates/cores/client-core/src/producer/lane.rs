@@ -144,7 +144,7 @@ impl<T, E: Clone> Lane<T, E> {
             && sent.attempts <= rules.retries_max
         {
             batch.content = flight.content;
-            // The errors of later batches are consequences.
+            // Only the first failure starts a backoff, because the errors of later batches follow from it.
             if is_first_failure {
                 self.back_off(rules, error, now);
             }

@@ -1,4 +1,4 @@
-//! The batches of one partition that have been sent and have not ended: their numbers, and when each may go again.
+//! The sent and unfinished batches of one partition: their sequence numbers, and when each may be retried.
 //!
 //! 1. A batch is numbered when it is first sent, and goes again with the same numbers.
 //! 2. A leader that knows nothing of a producer takes any sequence as a start. So a batch goes alone until a recent success shows
@@ -170,7 +170,7 @@ impl<B> Window<B> {
 
     /// The leader expects other numbers. Returns whether the batch can go again.
     pub(super) fn reject_numbers(&mut self, rules: &Rules, position: usize) -> bool {
-        // Behind a batch that has not succeeded, that is only a consequence.
+        // If an earlier batch has not succeeded, the rejection only follows from that.
         if position > 0 {
             return true;
         }

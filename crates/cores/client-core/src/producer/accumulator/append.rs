@@ -29,8 +29,8 @@ pub enum Refusal {
     Doomed,
 }
 
-/// An open batch that takes records without the accumulator. It keeps its place in its partition, and is not sent until it is given
-/// back. If it ends meanwhile, its ticket tells the same about the records that were added later.
+/// An open batch that takes records without the accumulator. It keeps its place in its partition, and is not sent until it is given back.
+/// If the batch ends meanwhile, its ticket's result also applies to the records that were added later.
 #[derive(Debug)]
 pub struct Loan {
     draft: Draft,
@@ -124,7 +124,7 @@ impl<T, E: Clone> Accumulator<T, E> {
     #[cold]
     fn draw(&mut self, topic: TopicKey, record_bytes: usize, now: Moment) -> usize {
         let (rules, topic) = (&self.rules, &mut self.topics[topic.0]);
-        // No further record will tell the last partition's batch that it is full.
+        // The previous partition gets no further record that would show its batch to be full, so that is checked here.
         if let Some(last) = topic.sticky.partition()
             && let Some(open) = self.lanes[topic.lanes[last].0].waiting.back_mut()
         {
