@@ -3,7 +3,7 @@
 /// Longest transactional id.
 pub const ID_BYTES_MAX: usize = thalweg_types::TRANSACTIONAL_ID_BYTES_MAX;
 
-/// The settings of one partition of `__transaction_state`. Everything that a client can make it keep has a limit here (B40).
+/// The settings of one partition of `__transaction_state`. All state that a client can create has a limit here (B40).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionConfig {
     /// Longest timeout that a producer may ask for (`transaction.max.timeout.ms`).
@@ -26,9 +26,9 @@ pub struct TransactionConfig {
     pub wait_ms_max: u64,
     /// Calls that wait at one time.
     pub waiting_max: usize,
-    /// Pause before a failed order is given again.
+    /// The backoff before a failed [`Order`](crate::Order) is repeated.
     pub retry_ms: u64,
-    /// More producer ids are ordered when fewer than these are in stock.
+    /// More producer ids are requested when fewer than this many are left.
     pub stock_min: i64,
 }
 

@@ -1,4 +1,4 @@
-//! What the core wants done, and how it learns the results.
+//! The work that the core asks its driver to do (orders), and the events that report the results.
 
 pub use thalweg_types::coordination::{Now, Token};
 use thalweg_types::{Marker, ProducerId, TopicPartition, TransactionalId};
@@ -33,7 +33,7 @@ pub enum Event {
     Marker(WriteMarker, MarkerOutcome),
     /// The controller has given these ids to this core alone.
     ProducerIds { first: ProducerId, count: i64 },
-    /// The controller gave none. The core orders them again after a pause.
+    /// The controller allocated none. The core requests them again after a backoff.
     NoProducerIds,
 }
 
@@ -42,9 +42,9 @@ pub enum Event {
 pub enum MarkerOutcome {
     /// It is committed on the partition, by this order or an earlier one.
     Committed,
-    /// The partition refused it because a later transaction of the producer is open there. So this one has ended there.
+    /// The partition refused it because a later transaction of the producer is open there, which means that this one has ended there.
     Superseded,
-    /// The topic is known to be deleted. Metadata that may be older than the transaction does not show that.
+    /// The topic is known to be deleted. Its absence from metadata that may be older than the transaction is not enough.
     TopicDeleted,
     /// Any other refusal, or no answer. The core orders it again after a pause.
     Failed,

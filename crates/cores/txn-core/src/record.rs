@@ -1,4 +1,4 @@
-//! What is stored in `__transaction_state`: Kafka's records, so that its tools can read them.
+//! The records of `__transaction_state`. They have Kafka's format, so that Kafka's tools can read them.
 //!
 //! ```text
 //! key     i16  kind, 0               value   i16  version, 1; 0 is read too and has neither compact lengths nor tags

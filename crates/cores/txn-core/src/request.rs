@@ -1,4 +1,4 @@
-//! What producers, brokers and operators ask: one structure per call, the same for every version of the wire.
+//! Requests of producers, brokers and operators: one structure per call, the same for every wire version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ pub enum Request {
 pub struct InitProducer {
     pub id: TransactionalId,
     pub timeout_ms: i32,
-    /// What a running producer has now (KIP-360). `None`: a new producer, which fences all earlier ones.
+    /// A running producer's current id and epoch (KIP-360). `None`: a new producer, which fences all earlier ones.
     pub producer: Option<Producer>,
 }
 
@@ -65,7 +65,7 @@ pub struct Abort {
 pub struct List {
     /// Names of states, as Kafka spells them.
     pub states: Vec<Arc<str>>,
-    /// Flink names all that DescribeProducers gave it, so every partition gets the same set.
+    /// Shared by all partitions without copying, because Flink lists every id that DescribeProducers returned.
     pub producer_ids: Arc<BTreeSet<ProducerId>>,
     /// Only ids whose last transaction began more than this long ago (KIP-994).
     pub duration_ms: Option<u64>,

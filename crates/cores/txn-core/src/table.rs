@@ -19,7 +19,7 @@ pub(crate) struct Table {
     partition_count: usize,
 }
 
-/// What is stored about an id, and what only this core knows.
+/// The stored state of an id, together with its in-memory state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) transaction: Transaction,
@@ -100,8 +100,8 @@ impl Table {
         first_by(&self.idle, moment)
     }
 
-    /// The id to evict, if it expires by `moment`: the idlest of the least used kind that makes up a quarter of all. So a flood of ids
-    /// replaces its own, and not the few of other kinds.
+    /// The id to evict, if it expires by `moment`: the one idle longest in the least used [`Usage`] class that has a quarter of all ids. So
+    /// a flood of new ids evicts ids of its own class, and not the few of other classes.
     pub(crate) fn dispensable_by(&self, moment: Moment) -> Option<TransactionalId> {
         match self.idle.iter().find(|kind| kind.len() >= self.len().div_ceil(4)) {
             Some(kind) => first_by([kind], moment),

@@ -16,10 +16,10 @@ pub const EPOCH_MAX: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
 pub struct Transaction {
     /// In [`State::Prepare`], the id and epoch of the markers.
     pub producer: Producer,
-    /// What the same producer had before the last raise. It may have missed the raise, so it may repeat its EndTxn or InitProducerId with
-    /// this. `None` once it has begun a transaction, or has been fenced by a new producer or an operator.
+    /// The producer's id and epoch before the last epoch bump. It may have missed the bump, so it may repeat its EndTxn or InitProducerId
+    /// with these. `None` once it has begun a transaction, or has been fenced by a new producer or an operator.
     pub previous: Option<Producer>,
-    /// In [`State::Prepare`], if the markers take the last epoch: the id that goes on at epoch 0.
+    /// In [`State::Prepare`], if the markers use up the last epoch: the new producer id, which starts at epoch 0.
     pub next_producer_id: Option<ProducerId>,
     pub timeout_ms: i32,
     pub state: State,
@@ -103,7 +103,7 @@ impl State {
         }
     }
 
-    /// No partition waits for anything.
+    /// Whether no transaction is ongoing or waiting for its markers.
     pub fn is_idle(self) -> bool {
         matches!(self, Self::Empty | Self::Complete(_))
     }

@@ -37,7 +37,7 @@ pub struct Transactions {
     last_evicted: Vec<(TransactionalId, State)>,
 }
 
-/// Figures for metrics.
+/// Counts for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Counts {
     pub ids: usize,
@@ -52,7 +52,7 @@ pub struct Counts {
     pub totals: Totals,
 }
 
-/// What has happened since the core was made.
+/// Counters since the core was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
     pub commits: u64,
@@ -66,7 +66,7 @@ pub struct Totals {
     pub replaced_ids: u64,
 }
 
-/// One input on its way through the rules.
+/// The time of one input, and the effects collected while it is handled.
 struct Step {
     now: Now,
     effects: Effects,
@@ -155,7 +155,7 @@ impl Transactions {
 
     // ---- Accessors ----
 
-    /// What the log will say about the id when all decisions are stored.
+    /// The id's state, including decisions that are not stored yet.
     pub fn get(&self, id: &TransactionalId) -> Option<&Transaction> {
         self.table.get(id).map(|entry| &entry.transaction)
     }

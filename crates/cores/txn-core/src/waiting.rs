@@ -1,6 +1,6 @@
 //! Calls that wait for the markers of the previous transaction, or for a producer id.
 //!
-//! Either takes about one round trip. A client that is sent away backs off for much longer.
+//! Either takes about one round trip. A client that gets an error instead would back off for much longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 

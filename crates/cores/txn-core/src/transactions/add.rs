@@ -24,7 +24,7 @@ impl Transactions {
         if !add.partitions.iter().all(|partition| before.partitions.contains(partition)) {
             let mut after = Transaction {
                 state: State::Ongoing,
-                // The producer has shown that it knows its epoch. Calls with the one before are late.
+                // The producer has shown that it knows its epoch, so any call with the previous epoch is stale.
                 previous: None,
                 protocol: add.protocol,
                 abort_cause: None,

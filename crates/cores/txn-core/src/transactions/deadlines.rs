@@ -1,4 +1,4 @@
-//! What happens with time: transactions time out (X8), failed markers are ordered again, idle ids expire and calls stop waiting.
+//! Deadlines: transactions time out (X8), failed markers are retried, idle ids expire and calls stop waiting.
 
 use thalweg_types::{Moment, Timestamp, TransactionalId};
 
@@ -33,7 +33,7 @@ impl Transactions {
             self.table.set_due(id, None);
             return self.order_unsent(step, id);
         };
-        // A slow producer is no zombie: it may ask for the next epoch.
+        // A producer that timed out is slow rather than replaced, so it may still ask for the next epoch.
         match self.abort_by(step, id, AbortCause::Timeout, Some(ongoing.producer)) {
             Ok(()) => self.totals.timeouts += 1,
             // The epochs are used up, and no producer id is in stock yet.

@@ -97,7 +97,7 @@ impl Transactions {
         })
     }
 
-    /// Stores the decision and orders its markers. Returns what the producer goes on with.
+    /// Stores the decision and orders its markers. Returns the id and epoch that the producer continues with.
     fn decide_end(
         &mut self,
         step: &mut Step,

@@ -1,4 +1,4 @@
-//! From Prepare to Complete: each marker is ordered until it is committed, or its topic is deleted (X4).
+//! From Prepare to Complete: each marker is retried until it is committed, or its topic is deleted (X4).
 //!
 //! Progress is not stored. The next coordinator orders all markers again, and partitions recognise those that they have (X5).
 
@@ -47,7 +47,7 @@ impl Transactions {
         outcome: MarkerOutcome,
     ) {
         let WriteMarker { id, partition, marker } = order;
-        // The result of another end's marker says nothing about this one.
+        // Ignore a result for the marker of an earlier transaction.
         let Some(entry) = self.table.get(id).filter(|entry| {
             entry.transaction.marker(self.coordinator_epoch) == Some(*marker)
                 && entry.markers.get(partition) == Some(&Delivery::Ordered)
