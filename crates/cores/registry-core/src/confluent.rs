@@ -1,9 +1,9 @@
-//! What Confluent's API can say and this registry lacks. The REST API refuses it, and an import names it.
+//! The features of Confluent's API that this registry lacks. The REST API refuses them, and an import reports them.
 
 use serde_json::Value;
 
-/// Members of a schema or a config. Dropping one in silence would change what a client does: without its encryption rule, it would write
-/// clear text.
+/// Unsupported JSON members of a schema or a config. Silently dropping one would change what a client does: without its encryption rule, it
+/// would write clear text.
 pub const UNSUPPORTED: [&str; 16] = [
     "metadata",
     "ruleSet",

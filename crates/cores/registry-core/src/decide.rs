@@ -12,7 +12,7 @@ use crate::{
 };
 
 const SUBJECT_BYTES_MAX: usize = 1024;
-/// The deletion of a subject is one batch.
+/// The limit on versions, because deleting a subject must fit into one batch.
 const VERSIONS_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct Decision<T> {
     pub result: T,
 }
 
-/// The new schema must get along with this version, in the directions of `level`.
+/// The new schema must be compatible with this version, in the directions of `level`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Check {
     pub version: i32,
@@ -42,7 +42,7 @@ pub struct Registration {
     pub imported: Option<Imported>,
 }
 
-/// What a schema was in the registry that it comes from.
+/// A schema's identity in the registry that it is imported from.
 #[derive(Debug, Clone, Copy)]
 pub struct Imported {
     pub id: Id,
@@ -132,7 +132,7 @@ impl State {
         Ok(Decision { entries, checks, result: (number, version) })
     }
 
-    /// The version that makes a registration needless (E3).
+    /// The existing version that already satisfies this registration, if any (E3).
     pub fn registered(&self, registration: &Registration) -> Option<(i32, Version)> {
         let Registration { subject, schema, normalizes, number, imported } = registration;
         let has_number = |found: i32| number.is_none_or(|it| it == found);
@@ -146,7 +146,7 @@ impl State {
         versions.rfind(|(found, it)| *it == wanted && has_number(*found))
     }
 
-    /// What the subject's level asks of a new schema, the latest version first. `which` names one version to check against instead.
+    /// The checks that the subject's compatibility level requires, latest version first. `which` names one version to check instead.
     pub fn checks(&self, subject: &str, which: Option<Which>) -> Result<Vec<Check>, Refusal> {
         let level = self.level(subject);
         let versions = self.versions(subject, Deleted::Hidden).rev();
@@ -161,7 +161,7 @@ impl State {
         Ok(checks.filter(|_| level != Level::None).collect())
     }
 
-    /// Keeps E1, for ids and for guids.
+    /// Refuses an import that would give an id or a guid a second meaning (E1).
     fn importable(&self, schema: &Stored, imported: Imported) -> Result<Id, Refusal> {
         let (id, guid) = (imported.id, &schema.guid);
         let is_other = |id| self.schema(id).is_some_and(|it| it.fingerprint != schema.fingerprint);

@@ -1,4 +1,4 @@
-//! The records of `__schemas`. They are stored for ever.
+//! The records of `__schemas`. They are stored permanently.
 //!
 //! | key | value, as JSON | a tombstone |
 //! |---|---|---|
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Loss, Settings};
 
-/// What records carry in front of their data. The first is 1.
+/// The schema id that records carry in front of their data. The first is 1.
 pub type Id = i32;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,14 +24,14 @@ pub enum Entry {
     Reserved { loss: Option<Loss>, id_max: Id },
 }
 
-/// What an id means.
+/// The schema that an id stands for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stored {
     /// A UUID in lower case, which a record's header may carry instead of the id.
     pub guid: String,
     /// Equal for equal schemas (E3).
     pub fingerprint: String,
-    /// Equal also for schemas that differ in an order without meaning.
+    /// Also equal for schemas that differ only in an ordering that has no meaning.
     pub normalized_fingerprint: String,
     pub format: String,
     /// Emptied when the last version with this id is deleted for good.
@@ -111,7 +111,7 @@ impl Entry {
 }
 
 impl Stored {
-    /// What is left after a hard delete: enough to tell whether a schema is this one.
+    /// The part that remains after a hard delete, which is enough to recognise the same schema again.
     #[must_use]
     pub fn without_text(&self) -> Self {
         Self {

@@ -5,18 +5,18 @@
 
 use crate::{Decision, Entry, Id, Refusal, State};
 
-/// More schemas than one loss takes.
+/// Exceeds the number of schemas that one restore or unclean election can lose.
 const IDS_SKIPPED: i64 = 10_000;
 /// Keeps a partition that has had very many leaders from using up the ids.
 const EPOCHS_COUNTED_MAX: i32 = 1_000;
 /// The start of 2026 in UTC, in seconds.
 const CLOCK_ORIGIN: i64 = 1_767_225_600;
-/// Leaves half of the ids also under a clock that is far ahead.
+/// Caps the clock-based id, so that half of the ids remain even if the clock is far ahead.
 const CLOCK_ID_MAX: i64 = 1 << 30;
-/// A reservation is for ever, so a slip of the finger must leave ids to give.
+/// A reservation cannot be undone, so a mistyped one must still leave ids to allocate.
 const RESERVED_MAX: Id = 2_000_000_000;
 
-/// The last event in a cluster that may have taken entries from the log.
+/// A cluster's latest restore or unclean election, which may have removed entries from the log.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Loss {
     pub cluster: String,
@@ -25,7 +25,7 @@ pub struct Loss {
 }
 
 impl State {
-    /// A new id, and the entry that says that `loss` has been allowed for.
+    /// A new id. If ids have not been skipped for `loss` yet, also the entry that records the skip.
     pub(crate) fn next_id(
         &self,
         loss: Option<&Loss>,

@@ -1,5 +1,5 @@
-//! The state of the schema registry, and its decisions. It parses no schema: whoever asks brings the fingerprints, and runs the checks
-//! of compatibility that a decision names.
+//! The state of the schema registry, and its decisions. It parses no schema: the caller supplies the fingerprints, and runs the
+//! compatibility checks that a decision lists.
 //!
 //! ```text
 //!  request ─► State::decide_* ─► entries ─► __schemas ─► State::apply, on every node
@@ -8,12 +8,12 @@
 //! | module | job |
 //! |---|---|
 //! | `entry` | the records of `__schemas` |
-//! | `state` | the last entry of each key, and questions about it |
+//! | `state` | the last entry of each key, with indexes for queries |
 //! | `decide` | registering, deleting, and changing settings |
 //! | `ids` | the next id, and those that are never given |
 //! | `settings` | compatibility levels, modes, and whether schemas are normalized |
-//! | `confluent` | what Confluent's API can say and this registry lacks |
-//! | `refusal` | why not, with the codes of the REST API |
+//! | `confluent` | the features of Confluent's API that this registry lacks |
+//! | `refusal` | errors, with the codes of the REST API |
 
 pub mod confluent;
 mod decide;
@@ -34,5 +34,5 @@ pub use refusal::Refusal;
 pub use settings::{Level, Mode, Settings};
 pub use state::{Deleted, State, Which};
 
-/// Of all that the state holds. Every gateway keeps it in memory.
+/// The limit on the size of the whole state, which every gateway keeps in memory.
 pub const STATE_BYTES_MAX: usize = 256 << 20;

@@ -17,16 +17,16 @@ pub struct Settings {
     pub normalize: Option<bool>,
 }
 
-/// Which versions a new schema must get along with.
+/// The compatibility level: which versions a new schema must be compatible with.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Level {
     None,
-    /// It reads what the latest version wrote.
+    /// The new schema can read data written with the latest version.
     #[default]
     Backward,
     BackwardTransitive,
-    /// The latest version reads what it writes.
+    /// The latest version can read data written with the new schema.
     Forward,
     ForwardTransitive,
     Full,

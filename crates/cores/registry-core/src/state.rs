@@ -1,4 +1,4 @@
-//! The last entry of each key (E4), and questions about it.
+//! The registry's state: the last entry of each key (E4), with indexes for queries.
 //!
 //! Compaction removes entries, so they come in any order. Every index is therefore a set of pairs that one entry alone adds and removes.
 
@@ -102,12 +102,12 @@ impl State {
         self.reserved.values().copied().fold(given, Id::max)
     }
 
-    /// Those after which ids have been skipped, in order.
+    /// The losses for which ids have been skipped, in order.
     pub(crate) fn losses(&self) -> impl Iterator<Item = &Loss> {
         self.reserved.keys().flatten()
     }
 
-    /// Also one whose versions are all gone, and which has no text any more.
+    /// Also finds a schema whose versions are all deleted, and which has no text any more.
     pub fn schema(&self, id: Id) -> Option<&Arc<Stored>> {
         self.schemas.get(&id)
     }
@@ -198,7 +198,7 @@ impl State {
         equal.max_by_key(|(number, version)| (!version.is_deleted, *number))
     }
 
-    /// All that `references` reach, each after those that it refers to. It stops soon after `count_max`.
+    /// All schemas that `references` reach, each after those that it refers to. The search stops soon after `count_max`.
     pub fn closure(
         &self,
         references: &[Reference],
@@ -220,7 +220,7 @@ impl State {
         linked
     }
 
-    /// What is set on `subject` itself, or globally if it is empty.
+    /// The settings of `subject` itself, or the global ones if it is empty.
     pub fn own_settings(&self, subject: &str) -> Settings {
         self.settings.get(subject).copied().unwrap_or_default()
     }
