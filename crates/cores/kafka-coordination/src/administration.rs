@@ -122,7 +122,7 @@ fn consumer_group(
     group: DescribedConsumerGroup,
     operations: impl Fn(ErrorCode) -> i32,
 ) -> consumer::DescribedGroup {
-    // Offsets alone may be kept under the empty name.
+    // The empty group name can only have offsets, so it cannot be described.
     let (error, message) = match group.group.is_empty() {
         true => (ErrorCode::InvalidGroupId, None),
         false => (group.error, group.error_message),
@@ -149,7 +149,7 @@ fn consumer_member(member: DescribedConsumerMember) -> consumer::Member {
         client_id: member.client_id.into(),
         client_host: member.client_host.into(),
         subscribed_topic_names: member.subscribed_names.iter().map(KafkaString::from).collect(),
-        // Apache Kafka says an empty one where there is none.
+        // Apache Kafka returns an empty string if there is no expression.
         subscribed_topic_regex: Some(
             member.subscribed_regex.map_or_else(KafkaString::default, KafkaString::from),
         ),
@@ -172,7 +172,7 @@ pub(crate) fn groups(names: &[KafkaString]) -> Vec<GroupId> {
     names.iter().map(|name| GroupId::from(text(name))).collect()
 }
 
-/// What is about several groups, in the order in which they were asked for.
+/// Sorts the answers for several groups into the order of the request.
 pub(crate) fn in_order<T>(
     asked: &[KafkaString],
     answers: impl Iterator<Item = T>,

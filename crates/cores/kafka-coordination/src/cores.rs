@@ -1,4 +1,4 @@
-//! What the translation needs from the node that hosts the cores.
+//! The interface that this crate needs from the node that hosts the cores.
 
 use thalweg_group_core as groups;
 use thalweg_group_core::TopicFacts;
@@ -41,7 +41,7 @@ pub trait Cores: Sync {
         self.topic(name).map(|topic| topic.id)
     }
 
-    /// The high watermark of a partition, if its leader tells it soon.
+    /// The high watermark of a partition, if its leader answers in time.
     fn log_end(&self, at: TopicPartition) -> impl Future<Output = Option<Offset>> + Send;
 
     /// Whether only nodes write the topic. A cluster may reserve more names than Kafka does.

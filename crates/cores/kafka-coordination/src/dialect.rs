@@ -1,4 +1,4 @@
-//! What the version of a call about transactions says: which protocol its producer speaks, and which error codes it knows.
+//! The version of a transaction call determines which protocol its producer speaks, and which error codes it knows.
 
 use thalweg_kafka_codec::ApiKey;
 use thalweg_types::{ErrorCode, TransactionProtocol};

@@ -1,7 +1,7 @@
-//! The Kafka calls about groups and transactions, translated: what clients send to what the cores decide on, and back.
+//! Translates Kafka's group and transaction requests into calls of the cores, and the results back into responses.
 //!
-//! Versions differ in form only where this crate can even it out; where they differ in meaning, the request says so to the core. The crate
-//! does not know where the cores run or what stores their records. The coordinator and the test broker each implement [`Cores`].
+//! This crate hides the differences in form between API versions, and passes differences in meaning to the core as request fields. It does
+//! not know where the cores run or what stores their records. The coordinator and the test broker each implement [`Cores`].
 
 mod administration;
 mod cores;
@@ -76,7 +76,7 @@ pub async fn answer_transaction_call(
     })
 }
 
-/// To whom a call goes, in which version.
+/// The cores that a call goes to, and the call's API version.
 struct To<'a, C> {
     cores: &'a C,
     version: i16,

@@ -1,4 +1,4 @@
-//! What members say and are told: joining, heartbeats, leaving, in both protocols.
+//! The calls of group members: joining, heartbeats and leaving, in both protocols.
 
 use thalweg_group_core::request::{
     ConsumerHeartbeat, Heartbeat, Join, Leave, LeavingMember, Protocol, Sync,
@@ -50,7 +50,7 @@ impl<C: Cores> To<'_, C> {
             error_code: joined.error.code(),
             generation_id: joined.generation.0,
             protocol_type: joined.protocol_type.map(KafkaString::from),
-            // Null is said in newer versions only.
+            // Only newer versions allow null here.
             protocol_name: match joined.protocol {
                 None if !knows_type => Some(KafkaString::default()),
                 protocol => protocol.map(KafkaString::from),

@@ -110,7 +110,7 @@ impl<C: Cores> To<'_, C> {
             require_stable,
         };
         let fetched = self.fetched(fetch).await;
-        // Before there was an error for the group, each of its partitions had it.
+        // Versions without an error for the group report it on each partition.
         let has_place = self.version >= GROUP_ERROR_SINCE || fetched.error == ErrorCode::None;
         let topics = match has_place {
             true => fetched.topics,
@@ -162,7 +162,7 @@ impl<C: Cores> To<'_, C> {
         let fetched = self.fetched(fetch).await;
         let topics = fetched.topics.into_iter().filter_map(|topic| {
             let (name, topic_id) = match topic.topic {
-                // Everything was asked for: what has been deleted meanwhile has no id to be named by.
+                // In a fetch of all offsets, a topic that was deleted meanwhile has no id and is left out.
                 TopicRef::Name(name) if by_id => {
                     (KafkaString::default(), self.cores.topic_id(&name)?.0)
                 }

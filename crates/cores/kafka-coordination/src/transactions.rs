@@ -28,7 +28,7 @@ const FROM_NODES_SINCE: i16 = 4;
 /// The core answered with the response of another call.
 pub const ANOTHER_RESPONSE: Refusal = Refusal::NotServed(ErrorCode::UnknownServerError);
 
-/// Where a response has no producer.
+/// The id and epoch in a response that has no producer.
 const NOBODY: Producer = Producer { id: ProducerId::NONE, epoch: ProducerEpoch::NONE };
 
 impl<C: Cores> To<'_, C> {
