@@ -5,11 +5,11 @@
 //! ```text
 //!  0                                                                         the mode, unless it is off
 //!  1                                                                         the salt secret
-//!  2 resource[1] pattern[1] operation[1] permission[1] name principal host   a rule
+//!  2 resource[1] pattern[1] operation[1] permission[1] name principal host   an ACL
 //!  3 member role                                                             a membership
 //!  4 mechanism[1] user                                                       a credential
 //!  5 kind[1] (type name)+                                                    a quota; a default's name is empty
-//!  6                                                                         that resources without a rule are open
+//!  6                                                                         that resources without an ACL are open
 //! ```
 
 use std::fmt;

@@ -10,7 +10,7 @@ use super::{Host, WILDCARD};
 /// Allows or denies one operation to one principal. The whole ACL is its key, so removing one never affects another.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rule {
-    // Searches rely on rules sorting by these three fields first.
+    // Searches rely on ACLs sorting by these three fields first.
     pub resource: ResourceType,
     pub pattern: Pattern,
     pub name: String,
@@ -21,7 +21,7 @@ pub struct Rule {
     pub permission: Permission,
 }
 
-/// How a rule's name is compared (KIP-290). The numbers are Kafka's.
+/// How an ACL's name is compared (KIP-290). The numbers are Kafka's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum Pattern {

@@ -191,7 +191,7 @@ impl Image {
         Ok(changed.map(fact).collect())
     }
 
-    /// What a fact does, if only an admin may do that while authorization is on.
+    /// Describes the action of a fact that only an admin may write while authorization is on. `None` for other facts.
     fn reserved_action(&self, fact: &SecurityFact) -> Option<&'static str> {
         match fact {
             SecurityFact::ModeSet(_) => Some("change the authorization mode"),
