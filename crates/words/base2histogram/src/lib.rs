@@ -1,9 +1,8 @@
 //! Histograms over all of `u64` with four buckets to every power of two, in 2 KiB and without tables.
 //!
-//! openraft counts its batches with a crate of this name. When the first histogram is created, that crate computes bucket bounds for
-//! sixteen widths, of which one is used. They take 26 MiB, more than the rest of an idle process. This crate replaces it and has only what
-//! openraft calls (see `[patch.crates-io]` in the workspace's manifest and
-//! docs/internals/adr/0008-a-dependency-of-openraft-is-replaced.md).
+//! This crate replaces openraft's dependency of the same name, and has only what openraft calls. The original computes bucket
+//! bounds for sixteen widths at first use, though one is needed. They take 26 MiB, more than the rest of an idle process. See
+//! `[patch.crates-io]` in the workspace's manifest and docs/internals/adr/0008-a-dependency-of-openraft-is-replaced.md.
 
 use std::fmt;
 use std::marker::PhantomData;

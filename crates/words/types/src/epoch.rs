@@ -58,8 +58,7 @@ epoch! {
 }
 
 epoch! {
-    /// The version of a group's subscriptions in the consumer protocol (KIP-848). It is raised when a subscription or a subscribed topic
-    /// changes.
+    /// The version of a group's subscriptions (KIP-848). It is raised when a subscription or a subscribed topic changes.
     GroupEpoch(i32)
 }
 
