@@ -54,8 +54,7 @@ pub enum Strictness {
 pub enum Form {
     /// What is stored and served. It keeps the author's order, but not the comments. A text with a flaw that printing would remove stays as it is.
     Stored,
-    /// Equal for schemas that differ only in spelling, such as the order of a JSON object's members. Ids depend on it, so it must never
-    /// change.
+    /// Equal for schemas that differ only in spelling, such as the order of JSON members. Ids depend on it, so it must never change.
     Identity,
     /// Like `Identity`, but all other unordered parts are sorted too.
     Normalized,

@@ -9,8 +9,7 @@ pub const REFERENCES_MAX: usize = 1000;
 pub const LINKED_BYTES_MAX: usize = 8_000_000;
 /// The nesting limit for schemas and for data. Every recursion to this depth fits a thread's stack.
 pub const DEPTH_MAX: usize = 100;
-/// Decoded JSON may have this size for each byte of its data, plus [`DECODED_BYTES_BASE`]. The limit is needed because empty items take no
-/// bytes.
+/// The size limit of decoded JSON for each byte of data, plus [`DECODED_BYTES_BASE`]. It is needed because empty items take no bytes.
 const DECODED_BYTES_PER_BYTE: usize = 32;
 const DECODED_BYTES_BASE: usize = 256 << 10;
 const DECODED_BYTES_MAX: usize = 32 << 20;
