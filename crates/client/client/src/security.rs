@@ -1,4 +1,4 @@
-//! TLS and the login, as the settings ask for them.
+//! Sets up TLS and authentication as the settings require.
 
 use tokio::time::Instant;
 
@@ -42,7 +42,7 @@ impl Security {
         }
     }
 
-    /// Logs in, and says when to do it again.
+    /// Authenticates, and returns when to re-authenticate.
     pub(crate) async fn login(&self, handshake: Handshake<'_>) -> Result<Option<Instant>, Error> {
         match &self.login {
             Some(login) => login.run(handshake).await,

@@ -1,4 +1,4 @@
-//! What a test holds: clients of the cluster, its faults, and a look at its contents.
+//! The test's handle on the cluster. It creates clients, injects faults and inspects the contents.
 
 use std::sync::Arc;
 use std::{fmt, io};

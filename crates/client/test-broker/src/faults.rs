@@ -1,4 +1,4 @@
-//! The faults that a test has ordered, and which call gets which.
+//! The faults that a test has injected, and the calls that they apply to.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -38,7 +38,7 @@ calls! {
     DescribeShareGroupOffsets, AlterShareGroupOffsets, DeleteShareGroupOffsets,
 }
 
-/// What goes wrong with a call. A client cannot tell a fault from its twin that applies the call first.
+/// An injected fault. A client cannot distinguish a fault from its `AfterApplying` variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fault {

@@ -4,8 +4,8 @@
 //!   client ── pipe or socket ──► node 1..n: Thalweg's Kafka listener ─► faults ─► one state: logs, groups, transactions
 //! ```
 //!
-//! Thalweg's own cores decide about sequences, groups, queues and transactions. Nothing is replicated: a record is committed when it is appended.
-//! A pipe needs no socket and every timer is tokio's, so a test with `start_paused = true` passes through timeouts at once.
+//! Thalweg's own cores handle sequences, groups, queues and transactions. Nothing is replicated: a record is committed when it is
+//! appended. A pipe needs no socket and every timer is tokio's, so a test with `start_paused = true` skips over timeouts.
 //!
 //! There is no retention, compaction, TLS, SASL or fetch session.
 

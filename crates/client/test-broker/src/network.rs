@@ -38,7 +38,7 @@ pub(crate) struct Network {
     acceptors: Mutex<JoinSet<()>>,
 }
 
-/// One node's listener for one way.
+/// One node's listener for one transport.
 struct Entrance {
     /// Unbounded, as the listener takes each connection at once, or closes it at its own limit.
     incoming: mpsc::UnboundedSender<(BufReader<DuplexStream>, SocketAddr)>,

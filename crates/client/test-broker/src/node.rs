@@ -19,7 +19,7 @@ const TRANSACTION_VERSION: &str = "transaction.version";
 pub(crate) struct Node {
     pub(crate) shared: Arc<Shared>,
     pub(crate) id: NodeId,
-    /// How its clients reach it, and so all other nodes.
+    /// How clients reach this node. They reach all other nodes in the same way.
     pub(crate) way: Way,
     /// The same for both ways.
     pub(crate) sessions: Sessions,

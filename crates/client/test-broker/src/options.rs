@@ -13,7 +13,7 @@ pub struct Options {
     pub creates_topics: bool,
     /// Whether groups may use the consumer protocol (KIP-848) besides the classic one. The default is true.
     pub has_consumer_protocol: bool,
-    /// The level of the feature `transaction.version`. With 2, the default, producers use the protocol of KIP-890.
+    /// The version of the feature `transaction.version`. With 2, the default, producers use the protocol of KIP-890.
     pub transaction_version: i16,
     /// How often members of the consumer protocol and of share groups send heartbeats. The default is 100 ms, which keeps rebalances short on a real clock.
     pub heartbeat_interval: Duration,

@@ -74,7 +74,7 @@ impl State {
         deadlines.chain(self.transactions.next_deadline()).min().map(|at| self.clock.instant(at))
     }
 
-    /// The first of `count` ids that nobody had yet.
+    /// Allocates `count` unused producer ids, and returns the first.
     pub(crate) fn take_producer_ids(&mut self, count: i64) -> ProducerId {
         self.next_producer_id += count;
         ProducerId(self.next_producer_id - count)

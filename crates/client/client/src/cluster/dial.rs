@@ -71,8 +71,7 @@ impl Dialer {
         let login =
             self.in_time(&peer.address, self.security.login(Handshake { wire, peer })).await;
         login.map_err(|error| match error.code {
-            // Apache Kafka allows one re-authentication a second, and an expiring token gives shorter sessions. A new connection may
-            // succeed.
+            // Kafka allows one re-authentication a second, and an expiring token gives shorter sessions. A new connection may succeed.
             Some(ErrorCode::IllegalSaslState) => {
                 wire.error(ErrorKind::Network, "refused to renew the login so soon")
             }

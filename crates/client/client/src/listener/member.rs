@@ -45,8 +45,7 @@ struct Member {
     last_window: u64,
     tasks: Tasks,
     revocation: Option<Revocation>,
-    /// The member's progress at the last event, without offsets. It keeps a partition that was since lost and reassigned from being
-    /// committed.
+    /// The progress at the last event, without offsets. A partition that was since lost and reassigned is thus not committed.
     progress: Progress,
     commits: FuturesUnordered<BoxFuture<'static, Result<(), Error>>>,
     uncommitted_count: usize,

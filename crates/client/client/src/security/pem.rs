@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 use crate::Error;
 use crate::settings::{Secret, invalid};
 
-/// Ten times a system's bundle of roots.
+/// Ten times the size of a system's CA bundle.
 const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 pub(super) struct Pem {

@@ -1,4 +1,4 @@
-//! The login: PLAIN (RFC 4616), SCRAM and OAUTHBEARER (RFC 7628) inside SaslAuthenticate.
+//! Authentication: PLAIN (RFC 4616), SCRAM and OAUTHBEARER (RFC 7628) inside SaslAuthenticate.
 
 use std::fmt;
 use std::sync::Arc;
@@ -118,7 +118,7 @@ impl Login {
         Ok(Some(Self { mechanism, proof }))
     }
 
-    /// Logs in, and says when to do it again: after 85 to 95 % of the session, so that connections do not all renew at once.
+    /// Authenticates, and returns when to repeat that: after 85 to 95 % of the session, so that connections do not all renew at once.
     pub(super) async fn run(&self, mut server: Handshake<'_>) -> Result<Option<Instant>, Error> {
         self.name_mechanism(&mut server).await?;
         let began = Instant::now();

@@ -21,7 +21,7 @@ pub(super) struct Scram {
     /// With `=` and `,` escaped.
     user: String,
     password: Secret,
-    /// Salting is slow on purpose, and every node of a cluster asks for the same.
+    /// The salted password is cached, because salting is slow on purpose and all nodes of a cluster use the same salt.
     salted: Mutex<Option<Salted>>,
 }
 
@@ -68,7 +68,7 @@ impl Scram {
         if nonce.len() <= first.nonce.len() || !nonce.starts_with(&first.nonce) {
             return Err(refusal("the server's SCRAM nonce does not extend the client's"));
         }
-        // Fewer would make the proof cheap to crack, and more would let a server occupy the client's thread.
+        // Fewer iterations would make the proof cheap to crack, and more would let a server occupy the client's thread.
         if !SCRAM_ITERATIONS.contains(&iterations.get()) {
             let (min, max) = SCRAM_ITERATIONS.into_inner();
             let reason = format!("the server asks for {iterations} iterations, not {min} to {max}");

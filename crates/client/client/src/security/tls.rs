@@ -13,7 +13,7 @@ use crate::cluster::{Address, Stream};
 use crate::settings::{ClientSettings, invalid};
 use crate::{Error, ErrorKind, Operation};
 
-/// Where systems keep their trusted roots: Debian, Red Hat, SUSE, and the others.
+/// Where systems keep their CA bundle: Debian, Red Hat, SUSE, and the others.
 const SYSTEM_ROOTS: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -136,7 +136,7 @@ fn unusable(own: &Pem, key: &Pem, error: rustls::Error) -> Error {
     known.unwrap_or_else(|| own.problem("cannot be used with its key").caused_by(error))
 }
 
-/// Why rustls refuses a certificate that other Kafka clients take, and the cure. It completes "the certificate ...".
+/// Why rustls refuses a certificate that other Kafka clients take, and the fix. It completes "the certificate ...".
 fn unverifiable(problem: &CertificateError) -> Option<&'static str> {
     const CAUSES: [(&str, &str); 3] = [
         (
@@ -171,7 +171,7 @@ fn system_roots() -> Result<Pem, Error> {
 
 fn root_store(roots: &Pem) -> Result<RootCertStore, Error> {
     let mut store = RootCertStore::empty();
-    // System bundles hold some roots that rustls cannot read.
+    // System bundles hold some CA certificates that rustls cannot read.
     let (usable, _) = store.add_parsable_certificates(roots.certificates()?);
     if usable == 0 {
         return Err(roots.problem("has no usable certificate"));

@@ -12,7 +12,7 @@ settings! {
         "request.timeout.ms" => request_timeout: Duration = "30000", in SOME_TIME;
         /// For calls that retry and have no time limit of their own.
         "default.api.timeout.ms" => api_timeout: Duration = "60000", in SOME_TIME;
-        /// Includes TLS and the login.
+        /// Includes TLS and authentication.
         "socket.connection.setup.timeout.ms" => setup_timeout: Duration = "10000", in SOME_TIME;
         "connections.max.idle.ms" => idle_max: Duration = "540000", in SOME_TIME;
         "reconnect.backoff.ms" => reconnect_backoff: Duration = "50";

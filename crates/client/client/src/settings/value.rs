@@ -6,7 +6,7 @@ use std::time::Duration;
 use thalweg_types::{Acks, CompressionType, IsolationLevel};
 use zeroize::Zeroizing;
 
-/// Longer times count as this, about 25 days: the protocol carries milliseconds in 31 bits, and Java writes "for ever" as 2^63 - 1.
+/// Longer times are capped at this, about 25 days. The protocol has 31 bits for milliseconds, and Java writes "no limit" as 2^63 - 1.
 const TIME_MS_MAX: u64 = i32::MAX as u64;
 
 /// The protocol's strings have a 15-bit length.

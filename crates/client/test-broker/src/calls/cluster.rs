@@ -119,7 +119,7 @@ impl Asked<'_> {
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() }
     }
 
-    /// Host and port of a node, by the way that this client came.
+    /// The host and port of a node, for the transport (pipe or socket) that this client uses.
     fn endpoint(self, state: &State, node: NodeId) -> (KafkaString, i32) {
         match state.nodes[&node].socket.filter(|_| self.node.way == Way::Socket) {
             Some(address) => (address.ip().to_string().into(), address.port().into()),

@@ -27,7 +27,7 @@ const OPERATIONS_OMITTED: i32 = i32::MIN;
 pub(crate) struct Coordinator<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) client: Client,
-    /// A fault, or that the caller is at the wrong node.
+    /// An error if a fault was injected, or if the caller is at the wrong node.
     pub(crate) admission: Result<(), ErrorCode>,
 }
 

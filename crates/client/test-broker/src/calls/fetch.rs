@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Asked;
 use crate::state::{Log, State, TopicKey};
 
-/// What one response may still take.
+/// The room that is left in one response.
 struct Room {
     used_bytes: usize,
     bytes_max: usize,

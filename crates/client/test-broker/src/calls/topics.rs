@@ -107,7 +107,7 @@ impl Asked<'_> {
     }
 }
 
-/// Only two settings change what a log in memory does. The others are accepted unseen.
+/// Only two settings change what a log in memory does. The others are accepted without a check.
 fn log_config(configs: &[CreatableTopicConfig]) -> Result<LogConfig, Refused> {
     let mut log = LogConfig::default();
     for CreatableTopicConfig { name, value } in configs {

@@ -1,4 +1,4 @@
-//! Both of the cores' clocks, driven by tokio's.
+//! The monotonic clock and the wall clock of the cores, both driven by tokio's clock.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! `group-core`, whose records are dropped: nothing is ever loaded again.
+//! Hosts `group-core`. Its records are dropped, because the state is never loaded again.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ pub(super) struct HostedGroups {
 
 impl HostedGroups {
     pub(super) fn new(options: &Options) -> Self {
-        // Tests on a real clock should not wait for what protects a large cluster.
+        // Tests on a real clock should not wait for the delays that protect a large cluster.
         let config = GroupConfig {
             initial_rebalance_delay_ms: 0,
             session_timeout_min_ms: 1,

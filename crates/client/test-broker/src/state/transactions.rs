@@ -1,4 +1,4 @@
-//! `txn-core`, whose orders are carried out at once. So no call has to wait for a marker or a producer id.
+//! Hosts `txn-core` and carries out its orders at once, so no call has to wait for a marker or a producer id.
 
 use std::collections::VecDeque;
 
@@ -33,7 +33,7 @@ impl State {
         })
     }
 
-    /// Whether the partition belongs to the producer's transaction. The second protocol adds it.
+    /// Whether the partition belongs to the producer's transaction. Version 2 of the protocol adds it implicitly.
     pub(crate) fn verify(
         &mut self,
         id: TransactionalId,
