@@ -1,7 +1,7 @@
 //! Keeps the copy in step with the log.
 //!
-//! After an unclean election or a recovery, a log may differ below its end. So a copy is tied to one leader epoch: under a new one the log
-//! is read again from its start, while the old copy goes on serving known ids (E5).
+//! After an unclean leader election or a recovery, a log may differ below its end. So a copy is tied to one leader
+//! epoch: under a new one the log is read again from its start, while the old copy goes on serving known ids (E5).
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::{PARTITION, Progress, RETRY_PAUSE, RegistryFeed, Replayed, topic};
 
 /// Applying this much holds up readers, and the thread, for a few milliseconds.
 const FETCH_BYTES: usize = 512 << 10;
-/// A leader that stops waits for open fetches, so they are short.
+/// A leader that shuts down waits for open fetches, so this wait is short.
 const FETCH_WAIT: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -100,7 +100,7 @@ impl RegistryFeed {
         Ok(())
     }
 
-    /// The entries of some whole batches, and the offset behind them.
+    /// Reads the entries of some whole batches, and returns them with the next offset.
     async fn read(&self, from: Offset, epoch: LeaderEpoch) -> Result<(Vec<Entry>, Offset), Error> {
         let wanted = Wanted { offset: from, max_bytes: FETCH_BYTES, reader_epoch: epoch };
         let isolation = IsolationLevel::ReadUncommitted;

@@ -1,5 +1,5 @@
-//! A node's copy of the schema registry. It follows `__schemas`, and appends to it on the condition that the log has not moved. So the
-//! registry needs no leader (ADR 34).
+//! A node's copy of the schema registry. It follows `__schemas`, and appends to it on the condition
+//! that the log has not grown. So the registry needs no leader (ADR 34).
 //!
 //! ```text
 //!  __schemas ─► follow ─► State ─► a decision ─► append, if the log still ends where the state does
@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// For callers that hold up records meanwhile.
+/// The wait for callers that delay records while they wait.
 const BRIEF_WAIT: Duration = Duration::from_millis(500);
 
 pub struct RegistryFeed {
@@ -53,7 +53,7 @@ pub struct Replayed {
 
 #[derive(Debug, Clone, Copy)]
 struct Progress {
-    /// Of the leader that the copy was read from.
+    /// The epoch of the leader that the copy was read from.
     epoch: LeaderEpoch,
     end: Offset,
     /// A brief wait has timed out, and nothing has been read since.
@@ -63,7 +63,7 @@ struct Progress {
 /// Why entries were not appended.
 #[derive(Debug)]
 pub enum NotAppended {
-    /// Catch up, and decide again.
+    /// The copy was out of date. The caller must catch up and decide again.
     Outdated,
     Failed(Error),
 }
@@ -75,12 +75,12 @@ impl RegistryFeed {
         Self { parts, copy: RwLock::default(), progress: watch::Sender::new(progress) }
     }
 
-    /// It may be behind the log. Hold it briefly.
+    /// The copy may be behind the log. Hold the guard only briefly.
     pub fn copy(&self) -> RwLockReadGuard<'_, Replayed> {
         self.copy.read()
     }
 
-    /// Before the feature is raised, the topic's name may belong to a client.
+    /// Before the feature version is raised, a client's topic may have the registry topic's name.
     pub fn is_enabled(&self) -> bool {
         self.parts.feed.with_image(|image| image.is_reserved_topic(SCHEMAS_TOPIC))
     }
@@ -101,7 +101,7 @@ impl RegistryFeed {
         })
     }
 
-    /// Returns once the copy has all that any node had confirmed when this was called (E2).
+    /// Returns once the copy has every entry that any node had confirmed when this was called (E2).
     pub async fn catch_up(&self, time_max: Duration) -> Result<(), Error> {
         let mut cause = "its leader does not respond".to_owned();
         let attempts = async {
@@ -186,7 +186,7 @@ impl RegistryFeed {
             self.parts.brokers.produce(call).await
         });
         match appended.await.unwrap_or_else(|_| Err(Error::timed_out(time_max))) {
-            // Otherwise this node's next decision would be outdated.
+            // Wait for the copy to include these entries. Otherwise this node's next decision would be outdated.
             Ok(_) => drop(timeout(BRIEF_WAIT, self.reach(|progress| progress.end > end)).await),
             Err(error)
                 if error.code == ErrorCode::InvalidUpdateVersion
