@@ -1,4 +1,4 @@
-//! The connection to a cluster, and the way from a command's outcome to an exit code.
+//! The connection to a cluster, and the mapping from a command's outcome to an exit code.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -25,7 +25,7 @@ mod wrong_port;
 pub(crate) use credentials::Channel;
 pub(crate) use failure::Failure;
 
-/// How long a topic just made may be without leaders before a command gives up on it.
+/// How long a new topic may be without leaders before a command gives up on it.
 pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(10);
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
@@ -45,7 +45,7 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
         Err(Failure::Told) => ExitCode::FAILURE,
         Err(failure) => {
             let failure = wrong_port::explain(failure);
-            // A message may repeat what another client has called itself.
+            // A message may contain a name that another client has chosen.
             eprintln!(
                 "thalweg: {}",
                 thalweg_notation::hidden::escaped(&failure.to_string(), &['\n', '\t'])
@@ -55,7 +55,7 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
     }
 }
 
-/// Runs a command that only prints, and may do so without end. It writes to `io::stdout()`, and is done when its reader has had enough.
+/// Runs a command that only prints, possibly without end. It writes to `io::stdout()`, and is done when the reader closes the pipe.
 pub(crate) async fn while_read(
     command: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
@@ -95,7 +95,7 @@ impl Server {
         let Bootstrap { uri, files, login } = bootstrap;
         let channel = match uri.strip_prefix("http://") {
             Some(_) if *files == ClientFiles::default() => thalweg_rpc::channel(uri),
-            // Certificates show that TLS is meant, so nothing is sent without it.
+            // Certificates show that the user wants TLS, so nothing is sent in cleartext.
             Some(address) => {
                 return Err(Failure::Usage(format!(
                     "--ca and --cert need TLS; use --bootstrap https://{address}"
@@ -138,7 +138,7 @@ impl Server {
         SecurityClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// A failed call, told with the address it went to.
+    /// The failure of a call, with the address that it went to.
     pub(crate) fn failed(&self, status: tonic::Status) -> Failure {
         match Failure::from_status(&self.uri, status) {
             Failure::Refused { what, mut error }

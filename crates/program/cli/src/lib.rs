@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 use crate::arguments::Cli;
 
-// First, so that its macro holds in the modules below.
+// Declared first, so that its macro is in scope in the modules below.
 #[macro_use]
 mod pipes;
 

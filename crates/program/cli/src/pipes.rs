@@ -1,6 +1,6 @@
 //! Standard output and standard error, whose reader may have gone, as behind `| head`.
 //!
-//! A command then still does its work, and its exit code tells the outcome. Only one whose work is the printing ends early.
+//! A command then still does its work, and its exit code gives the outcome. Only a command whose job is to print ends early.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,7 @@ macro_rules! eprintln {
     };
 }
 
-/// Standard output. What nobody reads any more is dropped.
+/// Standard output. Output is dropped once the reader has closed the pipe.
 pub(crate) struct Stdout;
 
 pub(crate) fn tell(line: std::fmt::Arguments<'_>) {

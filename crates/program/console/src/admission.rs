@@ -1,4 +1,4 @@
-//! Which requests the console answers at all: from where, under which host name, and on behalf of which site.
+//! Decides which requests the console answers, by client address, host name and origin.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -9,7 +9,7 @@ use thalweg_telemetry::ops::Client;
 use crate::Options;
 use crate::problem::Problem;
 
-/// Whether this connection may see the console, and if so whether it must prove who it is first.
+/// Whether this connection may see the console, and if so whether it must authenticate first.
 pub(crate) fn needs_identity(
     options: Options,
     client: &Client,
@@ -17,8 +17,8 @@ pub(crate) fn needs_identity(
 ) -> Result<bool, Problem> {
     let is_near = |address: IpAddr| options.trusts_network || address.to_canonical().is_loopback();
     let is_near_peer = client.connected.peer.is_some_and(|peer| is_near(peer.ip()));
-    // Another site could point its own name at this address, and then read the pages as its own. The name also tells a browser that
-    // has come from elsewhere through a proxy on this machine.
+    // Another site could point its own name at this address, and then read the pages as its own.
+    // The name also reveals a browser that has come from elsewhere through a proxy on this machine.
     let is_near_host = host_address(headers).is_some_and(is_near);
     match (options.has_tls, client.is_encrypted) {
         (true, true) => Ok(options.needs_identity || !is_near_peer || !is_near_host),

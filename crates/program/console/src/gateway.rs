@@ -41,7 +41,7 @@ impl Gateway {
         Self { services, feed, caller, call_time_max: CALL_TIME_MAX }
     }
 
-    /// A call that names such a partition waits for its next leader, and so takes all its time.
+    /// A call that names a leaderless partition waits for its next leader, and so uses up its whole deadline.
     pub(crate) fn is_leaderless(&self, topic: &str, partition: i32) -> bool {
         self.feed.with_image(|image| {
             image.partition(topic, PartitionIndex(partition)).is_some_and(|it| it.leader.is_none())

@@ -6,8 +6,8 @@
 //!                └─► live: server-sent events      └── survey: rates, findings and the last hour, gathered in the background
 //! ```
 //!
-//! A page has no rights of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a page
-//! checks the user's rights before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
+//! A page has no permissions of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a
+//! page checks the user's permissions before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
 //!
 //! `admission` and `session` decide who may use it.
 
@@ -42,7 +42,7 @@ use survey::Survey;
 /// Pages that are rendered at a time. Others wait.
 const RENDERINGS_MAX: usize = 32;
 
-/// Diagnoses at a time. They mostly wait, for up to a minute, so they must not take the places of other pages.
+/// The limit on concurrent diagnoses. They mostly wait, for up to a minute, so they must not use the permits of other pages.
 const DIAGNOSES_MAX: usize = 16;
 
 /// Searches at a time. Each can hold a batch of the largest size for a moment.
@@ -53,7 +53,7 @@ const STREAMS_MAX: usize = 128;
 
 /// What the console needs from its process.
 pub struct Parts {
-    /// The gateway's public services, which check their caller's rights.
+    /// The gateway's public services, which check their caller's permissions.
     pub services: Routes,
     pub authenticator: Authenticator,
     pub authorizer: Authorizer,
@@ -66,9 +66,9 @@ pub struct Parts {
 pub struct Options {
     /// The HTTP listener uses TLS.
     pub has_tls: bool,
-    /// Clients of this process must prove who they are, so users of the console must too.
+    /// Clients of this process must authenticate, so users of the console must too.
     pub needs_identity: bool,
-    /// The operator has accepted open listeners, so other machines count as this one.
+    /// The operator has accepted open listeners, so other machines are trusted like this one.
     pub trusts_network: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The filter and the order of a long list, as its address gives them.
+//! The filter and the sort order of a long list, taken from the URL.
 
 use maud::{Markup, html};
 
@@ -16,7 +16,7 @@ impl<'a> Listing<'a> {
         Self { visit, filter: visit.text("name").trim().to_lowercase() }
     }
 
-    /// Then the server's own pages serve, and the page costs the same however long the list is.
+    /// Without a filter or a sort order, the server's paging is used, and a page costs the same however long the list is.
     pub(crate) fn is_plain(&self) -> bool {
         self.filter.is_empty() && self.visit.text("sort").is_empty()
     }

@@ -1,4 +1,4 @@
-//! Server-sent events. A page's own address, asked for as a stream, keeps that page current.
+//! Server-sent events. Requesting a page's own URL as an event stream keeps that page current.
 //!
 //! | event | data, as a JSON string |
 //! |---|---|
@@ -6,8 +6,8 @@
 //! | `records` | new rows for the tail, newest first |
 //! | `problem` | why the tail has stopped |
 //!
-//! The next event is made only when the browser has taken the previous one, so a slow browser costs no memory. Each one is made with the
-//! user's current rights.
+//! The next event is made only when the browser has taken the previous one, so a slow browser costs
+//! no memory. Each one is made with the user's current permissions.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
     Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], body).into_response())
 }
 
-/// One of the places for responses that stay open.
+/// Takes a permit for a response that stays open.
 pub(crate) fn place(shared: &Shared) -> Result<OwnedSemaphorePermit, Problem> {
     Arc::clone(&shared.streams).try_acquire_owned().map_err(|_| {
         let (what, advice) =

@@ -1,4 +1,4 @@
-//! What failed, and what to do about it.
+//! An error as a page shows it: what failed, and what to do about it.
 
 use http::StatusCode;
 use thalweg_proto::common::v1::ErrorDetail;

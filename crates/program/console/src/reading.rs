@@ -89,7 +89,7 @@ pub(crate) async fn named_record(visit: &Visit) -> Result<proto::FoundRecord, Pr
     };
     let request = proto::SearchRequest {
         ranges: vec![range(topic, partition, offset..offset.saturating_add(1))],
-        // Backwards, an offset beyond the log is no error.
+        // When searching backwards, an offset beyond the end of the log is not an error.
         order: proto::SearchOrder::NewestFirst.into(),
         decode: true,
         ..Default::default()

@@ -1,4 +1,4 @@
-//! The address of each page, in both directions.
+//! Maps pages to URLs and back.
 //!
 //! A name that a client has chosen reaches an address only as the encoded value of a parameter, after a fixed path.
 

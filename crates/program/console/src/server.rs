@@ -24,7 +24,7 @@ use crate::{Shared, admission, cookies, live};
 
 /// The largest form: a record of about 1 MiB that is mostly plain text.
 const FORM_BYTES_MAX: usize = 2 << 20;
-/// Strangers may only log in.
+/// The limit for unauthenticated clients, which may only log in.
 const LOGIN_BYTES_MAX: usize = 64 << 10;
 const FORM_TIME_MAX: Duration = Duration::from_secs(10);
 

@@ -1,4 +1,4 @@
-//! The session of a user who has logged in: its ticket and its end, encrypted.
+//! The session of a user who has logged in: its ticket and its expiry, encrypted.
 //!
 //! A session is `base64(nonce, ChaCha20-Poly1305(end in ms, ticket))`. The key comes from the cluster's metadata, so every gateway can open it.
 //! Only the ticket proves who the user is, and every request checks it again (S4). The encryption keeps a stolen cookie from outliving its end.
@@ -12,19 +12,19 @@ use thalweg_types::Timestamp;
 
 use crate::cookies::{self, SESSION_BYTES_MAX};
 
-/// A working day. The end of a token can make it shorter.
+/// A working day. A token's expiry can make it shorter.
 const SESSION_MS_MAX: i64 = 12 * 3_600_000;
 
 pub(crate) struct SessionKey(LessSafeKey);
 
 impl SessionKey {
-    /// A cluster that takes no passwords has no secret. Anyone can derive the key then, and all tickets are tokens, which end by themselves.
+    /// A cluster that takes no passwords has no secret. Anyone can derive the key then, and all tickets are tokens, which expire anyway.
     pub(crate) fn of(feed: &Feed) -> Self {
         feed.with_image(|image| Self::new(image.salt_secret().unwrap_or_default()))
     }
 
     fn new(cluster_secret: &[u8]) -> Self {
-        // Strangers can get signatures with the secret as the key: the salts of unknown users. So here it is the message.
+        // Unauthenticated clients can get HMACs keyed by the secret (the salts of unknown users), so here the secret is the message.
         let label = hmac::Key::new(hmac::HMAC_SHA256, b"thalweg console session");
         let key = UnboundKey::new(&CHACHA20_POLY1305, hmac::sign(&label, cluster_secret).as_ref());
         Self(LessSafeKey::new(key.expect("SHA-256 has 32 bytes")))

@@ -1,6 +1,6 @@
-//! Looks at the whole cluster in the background, so that a page costs the same with ten topics as with ten thousand.
+//! Polls the whole cluster in the background, so that a page costs the same with ten topics as with ten thousand.
 //!
-//! It asks with the node's own rights. All open pages share one survey, and it slows down while nobody is looking.
+//! It uses the node's own permissions. All open pages share one survey, and it slows down while nobody is looking.
 
 mod rates;
 mod readers;
@@ -35,7 +35,7 @@ const PAUSE_PER_PARTITION: Duration = Duration::from_micros(500);
 /// How long a move is watched to learn its rate.
 const MOVE_WATCH: Duration = Duration::from_secs(2);
 
-/// How long a page waits for current figures before it shows older ones.
+/// How long a page waits for current metrics before it shows older ones.
 const FRESH_WAIT_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
@@ -117,7 +117,7 @@ impl Survey {
         Arc::clone(&reports.borrow())
     }
 
-    /// Waits for the next round, but not much longer than the shorter pause: a page also has figures of its own.
+    /// Waits for the next round, but not much longer than the shorter pause: a page also has data of its own.
     pub(crate) async fn next_round(&self) {
         let mut reports = self.report.subscribe();
         self.wanted.notify_one();

@@ -41,7 +41,7 @@ impl Visit {
         (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
     }
 
-    /// Guards what a page takes from the survey instead of a call.
+    /// Checks a permission for data that a page takes from the survey, where no call checks it.
     pub(crate) fn check(&self, right: Right<'_>) -> Result<(), Problem> {
         let checked = self.shared.parts.authorizer.check(&self.caller, right);
         checked.map_err(|refusal| thalweg_rpc::Error::from(refusal).into())

@@ -1,4 +1,4 @@
-//! Damage, stopped compaction and their remedies, in the words that the topic commands share with `thalweg doctor`.
+//! Messages and advice about damage and stopped compaction, shared by the topic commands and `thalweg doctor`.
 
 use thalweg_proto::admin::v1::{CompactionState, DamageState, DamagedRange, Loss, ReplicaStatus};
 
@@ -66,7 +66,7 @@ pub fn offsets(range: &DamagedRange, replica: &ReplicaStatus) -> String {
     }
 }
 
-/// What became of a range, and why.
+/// Describes what happened to a damaged range, and why.
 pub fn fate(range: &DamagedRange) -> String {
     match range.state() {
         DamageState::Repairing => "being repaired".to_owned(),

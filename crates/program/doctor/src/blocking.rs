@@ -1,10 +1,10 @@
-//! The words for an open transaction that holds back consumers.
+//! Describes an open transaction that holds back consumers.
 
 use thalweg_notation::amounts;
 use thalweg_notation::names::transaction_state;
 use thalweg_proto::admin::v1::{self as proto, TransactionOwner as Owner};
 
-/// What a listing does not tell, if anything.
+/// Describes what is missing from a listing, if anything.
 pub fn gaps(listed: &proto::ListBlockingTransactionsResponse) -> Option<String> {
     let mut gaps = Vec::new();
     let unreached = listed.unreached.len() + listed.unreached_left_out as usize;

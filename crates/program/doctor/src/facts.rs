@@ -1,4 +1,4 @@
-//! A running cluster, as a gateway tells of it.
+//! Gathers the state of a running cluster through a gateway.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,7 @@ use tonic::Status;
 /// Topics described in one call.
 const TOPICS_PER_CALL: usize = 1_000;
 
-/// Everything that is judged. Where the cluster could not say, the reason stands instead.
+/// The inputs of all checks. Where the cluster could not answer, a field holds the reason instead.
 #[derive(Debug)]
 pub struct Facts {
     pub cluster: proto::DescribeClusterResponse,
@@ -25,7 +25,7 @@ pub struct Facts {
     pub blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
     /// Empty while no topic is archived.
     pub bucket: Result<proto::DescribeBucketResponse, String>,
-    /// Moves that were under way at the first look and at the second.
+    /// Reassignments that were in progress in both samples.
     pub moves: Vec<Watched>,
     pub watched_for: Duration,
 }
@@ -35,7 +35,7 @@ pub struct Facts {
 pub struct Watched {
     pub first: proto::OngoingReassignment,
     pub second: proto::OngoingReassignment,
-    /// What the replicas that are being added hold, together; absent: not known.
+    /// The total size of the replicas that are being added. `None` if it is unknown.
     pub first_bytes: Option<u64>,
     pub second_bytes: Option<u64>,
 }
@@ -127,7 +127,7 @@ async fn bucket(
     }
 }
 
-/// What the replicas that a move adds hold by now.
+/// The current size of the replicas that a reassignment adds.
 fn added_bytes(
     storage: &proto::DescribeStorageResponse,
     ongoing: &proto::OngoingReassignment,
@@ -155,7 +155,7 @@ pub async fn topics(
         if !names.is_empty() {
             let request = proto::DescribeTopicsRequest { names, topic_ids: Vec::new() };
             let described = admin.describe_topics(request).await?.into_inner();
-            // One that was deleted meanwhile is no trouble.
+            // A topic that was deleted meanwhile is not a problem.
             topics.extend(described.topics.into_iter().filter(|topic| topic.error.is_none()));
         }
         if page.next_page_token.is_empty() {

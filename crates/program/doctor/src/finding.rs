@@ -1,4 +1,4 @@
-//! What was found: how bad it is, what it is, what to do.
+//! A finding: its severity, its description and the advice.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub enum Severity {
     Ok,
     /// Worth knowing.
     Note,
-    /// It works now; it may not later, or not well.
+    /// It works now, but may work badly or fail later.
     Warning,
     /// Something does not work.
     Error,
@@ -21,7 +21,7 @@ pub enum Severity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
     pub severity: Severity,
-    /// What was looked at, in a word that stays the same.
+    /// The stable id of the check.
     pub check: &'static str,
     pub what: String,
     /// Empty when there is nothing to do.

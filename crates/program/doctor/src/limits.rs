@@ -1,9 +1,9 @@
-//! From where on something is trouble, the same for a node that is to start and for one that runs.
+//! The thresholds for findings, shared by the checks of a node that is to start and of one that runs.
 
-/// Clocks closer together than this are no trouble to anybody.
+/// A clock difference below this is harmless.
 pub const CLOCK_MS_MAX: u64 = 1_000;
 
-/// Room left, of a file system's size: below the first something must be done soon, below the second now: brokers keep up to 5 % in reserve.
+/// Free space in percent. Below the first limit, act soon. Below the second, act now, because brokers keep up to 5 % in reserve.
 pub const SPACE_LITTLE_PERCENT: u64 = 12;
 pub const SPACE_SCARCE_PERCENT: u64 = 6;
 

@@ -1,4 +1,4 @@
-//! What is wrong in a cluster, from what it says of itself. No rule asks anything.
+//! Finds problems in the facts that a cluster has reported. No rule makes a call.
 
 mod balance;
 mod bucket;
@@ -16,7 +16,7 @@ use crate::finding::Finding;
 /// Names told of many.
 const NAMED_MAX: usize = 5;
 
-/// Every rule, in the order in which one would look.
+/// Runs every rule, in the order in which an operator would investigate.
 pub fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     quorum::judge(facts, &mut findings);

@@ -1,4 +1,4 @@
-//! Which requests the API answers at all: from where, under which host name, and on behalf of which site.
+//! Decides which requests the API answers, by client address, host name and origin.
 
 pub(crate) mod cors;
 

@@ -1,4 +1,4 @@
-//! Every unary gRPC call in the Connect protocol: a POST of JSON or protobuf to `/SERVICE/METHOD`. The descriptors are all it knows of them.
+//! Serves every unary gRPC call over the Connect protocol, as a POST of JSON or protobuf to `/SERVICE/METHOD`. It uses only descriptors.
 
 use std::sync::LazyLock;
 

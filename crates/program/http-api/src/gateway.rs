@@ -24,14 +24,14 @@ use crate::Parts;
 pub(crate) struct Gateway {
     parts: Arc<Parts>,
     caller: Arc<Caller>,
-    /// The services get the connection and the login's header, so that they end a stream when its token does.
+    /// The services get the connection and the authorization header, so that they end a stream when its token expires.
     connected: Arc<Caller>,
     session: Option<Arc<HttpSession>>,
     passed_on: HeaderMap,
 }
 
 impl Gateway {
-    /// Comes before the body is read, so a stranger cannot make the process hold one.
+    /// Runs before the body is read, so an unauthenticated client cannot make the process buffer a body.
     pub(crate) async fn log_in(
         parts: &Arc<Parts>,
         client: &Client,
@@ -59,7 +59,7 @@ impl Gateway {
         })
     }
 
-    /// Of a topic on which the user has this right. Others do not learn whether it exists (S3).
+    /// The partition count of a topic on which the user has this permission. Other users do not learn whether it exists (S3).
     pub(crate) fn partition_count(&self, right: Operation, topic: &str) -> Result<i32, Error> {
         self.parts.authorizer.check(&self.caller, right.on_topic(topic))?;
         let count = self.parts.feed.with_image(|image| Some(image.topic(topic)?.partitions.len()));

@@ -1,6 +1,6 @@
-//! What a request has asked for and not got. Its response names that in warnings.
+//! Tracks the parameters and headers of a request that had no effect. The response names them in warnings.
 //!
-//! A route takes its parameters and headers from here. Whatever it has not taken is named without its doing, so a new route cannot forget one.
+//! A route takes its parameters and headers from here. Any that it leaves are reported automatically, so a new route cannot forget one.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -15,7 +15,7 @@ use crate::query::Query;
 const WARNING_HEADER: HeaderName = HeaderName::from_static("thalweg-warning");
 pub(crate) const WARNINGS_MAX: usize = 10;
 
-/// A header that begins so asks for something. The others describe the client, or come from a proxy.
+/// A header with one of these prefixes asks for some behaviour. The others describe the client, or come from a proxy.
 const DEMANDS: [&str; 17] = [
     "thalweg-",
     "connect-",
@@ -56,7 +56,7 @@ impl<'a> Heed<'a> {
         Self { head, taken: Mutex::default() }
     }
 
-    /// It refuses the parameters that are not taken from it.
+    /// The returned query refuses any parameter that the route does not take from it.
     pub(crate) fn query(&self) -> Result<Query, Problem> {
         self.taken().has_query = true;
         Query::of(&self.head.uri)

@@ -6,8 +6,8 @@
 //!                                                            registry: Confluent's routes
 //! ```
 //!
-//! It has no rights and no state of its own. Rules, quotas, the audit log and the metrics are those of the gRPC call behind a request.
-//! It reads no cookie, so a login to the console gives another site nothing here.
+//! It has no permissions and no state of its own. ACLs, quotas, the audit log and the metrics are those of the gRPC
+//! call behind a request. It reads no cookie, so a login to the console gives another site nothing here.
 
 mod admission;
 mod connect;
@@ -50,9 +50,9 @@ pub struct Options {
     pub serves_registry: bool,
     /// The HTTP listener uses TLS.
     pub has_tls: bool,
-    /// Clients of this process must prove who they are.
+    /// Clients of this process must authenticate.
     pub needs_identity: bool,
-    /// The operator has accepted open listeners, so other machines count as this one.
+    /// The operator has accepted open listeners, so other machines are trusted like this one.
     pub trusts_network: bool,
     /// Other machines may connect without TLS.
     pub serves_network_in_cleartext: bool,
@@ -62,7 +62,7 @@ pub struct Options {
     pub requests_max: usize,
 }
 
-/// It exists before its gateway does. A browser gives an event stream up for good if its reconnection is answered with 404.
+/// The API starts before its gateway does, because a browser abandons an event stream if its reconnection is answered with 404.
 pub struct HttpApi(Arc<Shared>);
 
 struct Shared {
@@ -77,7 +77,7 @@ impl HttpApi {
         Self(Arc::new(Shared { options, limits, parts: OnceLock::new() }))
     }
 
-    /// Until this is called, clients are told to try again. Only the first call has an effect.
+    /// Until this is called, responses ask clients to try again. Only the first call has an effect.
     pub fn open(&self, parts: Parts) {
         self.0.parts.get_or_init(|| parts.into());
     }

@@ -1,4 +1,4 @@
-//! What bounds the memory of the API: places for requests and streams, a budget for bodies, and turns for large conversions.
+//! Limits the API's memory: permits for requests and streams, a budget for bodies, and a limit on concurrent large conversions.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::problem::Problem;
 
-/// Of all requests together. Each is in memory about four times on its way to the brokers.
+/// The budget for the bodies of all requests together. Each body is in memory about four times on its way to the brokers.
 const BODY_BYTES_TOTAL: usize = 64 << 20;
 
 /// This much of a body is not counted, so that large ones cannot keep small ones out.
@@ -47,7 +47,7 @@ pub(crate) struct Limits {
     conversions: Arc<Semaphore>,
 }
 
-/// Held until the response has left, so a client that stops reading keeps its place and cannot add to what it holds.
+/// A permit that is held until the response is sent, so a client that stops reading cannot tie up more and more memory.
 pub(crate) struct Place {
     _permit: OwnedSemaphorePermit,
 }
@@ -62,7 +62,7 @@ struct Buffer {
     held: Option<OwnedSemaphorePermit>,
 }
 
-/// Bytes that hold something until their last slice is dropped.
+/// Bytes that keep another value alive until their last slice is dropped.
 struct Holding<T> {
     bytes: Vec<u8>,
     _held: T,

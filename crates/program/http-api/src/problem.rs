@@ -56,7 +56,7 @@ impl Problem {
     }
 }
 
-/// What a program decides by, and what a person reads.
+/// The error's code for programs, and its message for people.
 pub(crate) fn summary(error: &Error) -> Value {
     let mut json = json!({
         "name": error.code.name(),

@@ -1,4 +1,4 @@
-//! The parameters after `?`. One that nobody asks for is an error, because a misspelt one would otherwise change the meaning in silence.
+//! The query parameters. One that no route takes is an error, because a misspelt one would otherwise silently change the meaning.
 
 use std::fmt::Display;
 use std::str::FromStr;

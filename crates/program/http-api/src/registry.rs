@@ -76,7 +76,7 @@ async fn get(call: &Call<'_>, routes: &mut Routes, path: &[&str]) -> Result<Valu
             routes.referrers(subject, version).await
         }
         ["contexts"] => Ok(routes.contexts()),
-        // New serializers ask for these first. No filter finds more in an empty list.
+        // New serializers ask for associations first. The list is always empty, so its filters can be ignored.
         ["associations", "resources" | "subjects", ..] => {
             routes.input.pass_over(&[
                 "resourceType",

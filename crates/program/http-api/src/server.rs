@@ -1,4 +1,4 @@
-//! From a request to whoever answers it, and the headers that every response has.
+//! Routes a request to its handler, and adds the headers that every response has.
 
 use std::borrow::Cow;
 use std::sync::Arc;

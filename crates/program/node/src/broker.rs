@@ -4,7 +4,7 @@
 //!   addresses bound ─► a controller found ─► log directory opened (recovery) ─► registered, unfenced ─► Kafka, internal gRPC
 //! ```
 //!
-//! Without a controller it waits, and says in its readiness what for: only the cluster tells whether the records are its own.
+//! Without a controller it waits, and its readiness check says why. Only the cluster can confirm that the records belong to it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ use super::node::{Announce, Composition};
 use super::operations::Operations;
 use super::{bucket, kafka, log_dir, nodes};
 
-/// How long a broker that stops waits for others to take over what it leads.
+/// How long a stopping broker waits for other brokers to take over leadership of its partitions.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(20);
 
 pub(super) struct Broker {
@@ -46,7 +46,7 @@ pub(super) struct Broker {
     audit: Writer,
     operations: Operations,
     turn_wait: Duration,
-    /// Where its data directory is one of several: held until the broker is closed.
+    /// The lock on its data directory, if that is one of several. It is held until the broker is closed.
     slot: Slot,
 }
 
@@ -139,10 +139,10 @@ impl Composition for Broker {
 
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
-        // Clients are still told who leads instead.
+        // The listeners stay open meanwhile, so that clients can learn the new leaders.
         self.broker.hand_over(HAND_OVER_TIME_MAX).await;
         tracing::debug!("leadership handover ended");
-        // While this broker can still take its own events.
+        // Close the audit log while this broker can still accept its own events.
         self.audit.close().await;
         // Ends the streams that the server would otherwise wait for.
         self.streams.close();
@@ -158,7 +158,7 @@ impl Composition for Broker {
     }
 }
 
-/// Where the settings say the controllers are.
+/// The controllers' addresses from the settings.
 pub(super) fn endpoints(settings: &Settings) -> Vec<String> {
     settings.cluster.controllers.iter().map(ToString::to_string).collect()
 }
@@ -181,7 +181,7 @@ pub(super) fn options(
         auto_create_topics: broker.auto_create_topics,
         fetch_bytes_max: broker.fetch_bytes_max,
         fetch_sessions_max: broker.fetch_sessions_max,
-        // What is left is for other answers.
+        // The rest of the budget is for other responses.
         fetch_memory_bytes_max: broker.kafka.unsent_bytes_max / 4 * 3,
         heartbeat_interval: Duration::from_millis(broker.heartbeat_interval_ms),
         session_timeout: Duration::from_millis(broker.session_timeout_ms),

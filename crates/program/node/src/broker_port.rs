@@ -1,4 +1,4 @@
-//! The gateway's way to the broker in the same process: plain calls, and errors that carry outcome and leader.
+//! The gateway's port to the broker in the same process. It makes direct calls, whose errors carry the outcome and the leader.
 
 use std::sync::Arc;
 

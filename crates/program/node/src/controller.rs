@@ -4,8 +4,8 @@
 //!   address bound ─► metadata log opened ─► served to the other voters ─► quorum found, or made ─► a leader is known
 //! ```
 //!
-//! It is served before it has a part in the quorum, because that is how the voters find each other; who asks it to decide anything
-//! meanwhile is sent elsewhere.
+//! It serves calls before it has joined the quorum, because that is how the voters find each other.
+//! Until then, requests for a decision are redirected.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
 
-/// Streams of watchers end with the controller; what else is under way is short.
+/// Watch streams end with the controller, and all other calls are short.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) struct Controller {
@@ -140,7 +140,7 @@ fn one_of_the_voters(settings: &Settings, options: ControllerOptions) -> Control
         endpoint: voter.endpoint.to_string(),
     };
     let voters: Vec<Voter> = settings.controller.voters.iter().map(voter).collect();
-    // The settings were refused if it were none of them.
+    // The settings are refused unless this node is one of the voters.
     let is_own = |voter: &&Voter| u64::try_from(own).is_ok_and(|own| voter.node_id == own);
     let endpoint = voters.iter().find(is_own).map(|voter| voter.endpoint.clone());
     options.one_of(NodeId(own), endpoint.unwrap_or_default(), voters)

@@ -23,13 +23,13 @@ use super::machine::Machine;
 
 /// The node that a coordinator registers as.
 pub(super) struct Node {
-    /// The same in every life, or one for this life.
+    /// Either the same across restarts, or new for this process.
     pub(super) identity: DirId,
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) configs: StaticConfigs,
 }
 
-/// Registers a node that coordinates, and serves what it is given.
+/// Registers a coordinator node, and serves the partitions that are assigned to it.
 pub(super) fn start(
     settings: &Settings,
     machine: &Machine,
@@ -71,7 +71,7 @@ pub(super) fn start(
     (coordinator, session)
 }
 
-/// The identity of the coordinator beside a broker: the same as long as the broker's disk is, and no disk's.
+/// The identity of the coordinator beside a broker. It is derived from the identity of the broker's disk, and equals no disk's.
 pub(super) fn identity_beside(broker: DirId) -> DirId {
     let mut bytes = *broker.0.as_bytes();
     for byte in &mut bytes {
@@ -114,7 +114,7 @@ fn transaction_config(transactions: &Transactions) -> TransactionConfig {
     }
 }
 
-/// One listener for both: what is about groups or transactions goes to the coordinator, everything else to the broker.
+/// One listener for both. Calls about groups or transactions go to the coordinator, and all others go to the broker.
 #[derive(Debug)]
 pub(super) struct BothBackends {
     broker: Arc<broker::KafkaBackend>,

@@ -4,7 +4,7 @@
 //!   addresses bound ─► a controller found: the metadata is known ─► registered ─► Kafka, internal gRPC ─► partitions, as they are given
 //! ```
 //!
-//! It keeps nothing on disk: what it knows is in the partitions that it is given, and any other coordinator can be given them.
+//! It keeps nothing on disk. Its state is in the partitions that are assigned to it, and any other coordinator can take them over.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
 
-/// How long a coordinator that stops waits for others to take over what it has.
+/// How long a stopping coordinator waits for others to take over its partitions.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Coordinator {
@@ -68,7 +68,7 @@ impl Composition for Coordinator {
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         machine.know_users(&feed);
-        // The feed goes on for as long as it is held here.
+        // This cannot fail, because the feed runs as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
         let node = Node {
             configs: StaticConfigs::new(loaded.broker_configs())?,
@@ -81,7 +81,7 @@ impl Composition for Coordinator {
         let brokers = RoutedBrokers::new(feed.clone(), routed);
         let (coordinator, session) =
             coordination::start(settings, &machine, &feed, &controller, brokers, node);
-        // Nobody comes before the metadata names this node, and the others are told about then.
+        // No call arrives before the metadata names this node, which the other nodes learn at about this time.
         let routes = InternalService::new(Arc::clone(&coordinator)).add_to(Routes::new());
         let options = ServerOptions { nodes, calls_max: CALLS_MAX, ..ServerOptions::default() };
         let internal = Server::new(options).serve_on(listener, routes)?;
@@ -107,7 +107,7 @@ impl Composition for Coordinator {
 
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
-        // Clients are still told who coordinates instead.
+        // The listeners stay open meanwhile, so that clients can learn the new coordinators.
         if tokio::time::timeout(HAND_OVER_TIME_MAX, self.coordinator.leave()).await.is_err() {
             tracing::warn!("controller did not confirm the coordinator's shutdown in time");
         }
@@ -137,7 +137,7 @@ fn kafka_options(settings: &Settings) -> ListenerOptions {
     options
 }
 
-/// Where clients and gateways are told to connect to.
+/// The addresses that are advertised to clients and gateways.
 fn advertised(settings: &Settings, kafka: &Listeners, internal_port: u16) -> Vec<Endpoint> {
     let internal = &settings.coordinator.internal;
     let mut endpoints = kafka.endpoints();

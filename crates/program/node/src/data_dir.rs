@@ -1,8 +1,8 @@
-//! Whose data directory this is: asked before anything in it is changed.
+//! Checks which cluster and node a data directory belongs to, before anything in it is changed.
 //!
-//! A node's records are worth nothing without the metadata that says what they are, nor the other way round, and either half of another
-//! node is worse than none: a start on it would found a second cluster, or serve empty partitions as if they were the ones that were lost.
-//! So what is missing or does not belong ends the start, with words for whoever mounted the wrong disk.
+//! A node's records and its metadata are useless without each other, and either half from another node is worse than
+//! none. A start on it would create a second cluster, or serve empty partitions in place of the lost ones. So a missing
+//! or foreign half ends the start, with a message for the operator who mounted the wrong disk.
 
 mod slot;
 
@@ -24,7 +24,7 @@ pub const METADATA_DIR: &str = "metadata";
 /// Folder of the partition logs in the data directory.
 pub const LOGS_DIR: &str = "logs";
 
-/// What a quorum keeps in its directory once it has begun.
+/// The entries that a controller's directory has once the quorum has started.
 const METADATA_CONTENTS: [&str; 3] = ["log", "snapshots", "state"];
 
 /// The data directory cannot be served. The log dir in it was not changed.
@@ -73,12 +73,12 @@ pub enum DataDirError {
     Logs(OpenError),
 }
 
-/// A data directory of controller and broker that may be started on.
+/// A data directory for both controller and broker that has passed the checks.
 #[derive(Debug)]
 pub(super) struct StandaloneDir {
     pub(super) logs: PathBuf,
     pub(super) metadata: PathBuf,
-    /// Whose records are in `logs`; `None` in a new directory.
+    /// The cluster that the records in `logs` belong to. `None` in a new directory.
     cluster_id: Option<ClusterId>,
 }
 
@@ -100,18 +100,18 @@ impl StandaloneDir {
             (Some(cluster_id), false) => {
                 Err(DataDirError::MetadataLost { logs, metadata, cluster_id })
             }
-            // The first start makes the one before the other.
+            // The first start creates the logs before the metadata, so the logs must have been lost.
             (None, true) if meta.is_none() => Err(DataDirError::LogsLost { logs, metadata }),
             _ => Ok(Self { logs, metadata: private(metadata)?, cluster_id }),
         }
     }
 
-    /// Whether records are there, which belong to a cluster.
+    /// Whether the directory holds records that belong to a cluster.
     pub(super) fn is_adopted(&self) -> bool {
         self.cluster_id.is_some()
     }
 
-    /// Whether the records belong to the cluster that the metadata is of.
+    /// Checks that the records belong to the same cluster as the metadata.
     pub(super) fn require_cluster(&self, expected: ClusterId) -> Result<(), DataDirError> {
         match self.cluster_id {
             Some(found) if found != expected => Err(DataDirError::Foreign {
@@ -129,9 +129,9 @@ impl StandaloneDir {
 #[derive(Debug)]
 pub(super) struct BrokerDir {
     pub(super) path: PathBuf,
-    /// Where they are one of several: held until the broker has closed them.
+    /// The lock on the directory, if it is one of several. It is held until the broker has closed the logs.
     pub(super) slot: Slot,
-    /// Whose records are there; `None` in a new directory.
+    /// The identity stored with the records. `None` in a new directory.
     meta: Option<StorageMeta>,
 }
 
@@ -151,8 +151,8 @@ pub(super) fn private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
 }
 
 impl BrokerDir {
-    /// Creates the directory if there is none, takes the first free one where `path` leaves its number open, and asks whose records are
-    /// in it. Waits for the disk.
+    /// Creates the directory if it is missing, and reads its identity. If `path` has the
+    /// placeholder `{n}`, it takes the first free directory. Blocks on the disk.
     pub(super) fn examine(fs: &dyn Fs, path: &Path) -> Result<Self, DataDirError> {
         let slot = Slot::claim(path)?;
         let path = folder_in(&slot.path, LOGS_DIR)?;
@@ -161,8 +161,8 @@ impl BrokerDir {
         Ok(Self { path, slot, meta })
     }
 
-    /// Waits until the cluster is known, if there is something in the directory that may belong to another one, or to another node. A disk
-    /// that is new to what is known of the metadata may be known to the active controller: its answer to the registration will tell.
+    /// If the directory already belongs to a cluster, waits for the metadata and checks that cluster and node match. A disk that
+    /// is missing from this metadata may still be known to the active controller, so the registration decides that case.
     pub(super) async fn require_own(&self, feed: &Feed) -> Result<(), DataDirError> {
         let Some(meta) = self.meta else { return Ok(()) };
         let Some(found) = meta.cluster_id else { return Ok(()) };

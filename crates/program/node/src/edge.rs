@@ -1,7 +1,7 @@
 //! One address in front of several gateways.
 //!
-//! Connections are passed on as they are, each to the gateway that has the fewest of this process's. It knows no protocol and keeps nothing; gateways may
-//! come and go behind a host name that stands for all of them, as container networks and cluster DNS have it.
+//! Each connection is forwarded unchanged to the gateway that has the fewest connections from this process. The edge knows no protocol and
+//! keeps no state. Gateways may come and go behind one host name that resolves to all of them, as in container networks and cluster DNS.
 //!
 //! ```text
 //!   addresses bound ─► served; a client that comes while no gateway is there waits a little, and is let go
@@ -23,7 +23,7 @@ use super::node::{Announce, Composition};
 use super::operations::Operations;
 use forward::{Forwarder, Gateways, Metrics};
 
-/// How long connections under way may go on when the process ends. What they do is not known here, so it is a matter of patience alone.
+/// How long open connections may go on at shutdown. The edge cannot see whether a request is in progress, so it simply waits.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Edge {

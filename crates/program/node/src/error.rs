@@ -8,7 +8,7 @@ use thalweg_kafka::listener;
 
 use super::data_dir::DataDirError;
 
-/// What had been started by then is dropped, which stops it.
+/// Any service that had already started is dropped, which stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]

@@ -1,12 +1,12 @@
-//! The public edge, over gRPC beside a broker, and over gRPC and the Kafka protocol in a process of its own.
+//! The gateway. Beside a broker it serves gRPC, and in a process of its own it serves gRPC and the Kafka protocol.
 //!
 //! ```text
 //!   addresses taken ─► a controller found: the metadata is known ─► registered ─► listening: clients served
 //! ```
 //!
-//! It keeps nothing, so any number of them serve one cluster. Without the metadata it waits, and says in its readiness what for; clients
-//! are refused meanwhile, so that they, or the edge for them, go to another one. Kafka clients are shown gateways by what these have
-//! registered: a gateway that stops leaves first, so that they go elsewhere.
+//! It keeps no state, so any number of gateways can serve one cluster. Without the metadata it waits, and its
+//! readiness check says why. Clients are refused meanwhile, so that they or the edge try another gateway.
+//! Kafka clients see the gateways that are registered, so a stopping gateway unregisters first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
 
-/// How long a gateway that stops waits for the controllers to forget it. Its session ends by itself otherwise.
+/// How long a stopping gateway waits for the controllers to unregister it. Otherwise its session expires by itself.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// Connections that wait in the kernel for being accepted.
@@ -79,7 +79,7 @@ impl Composition for Gateway {
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         machine.know_users(&feed);
-        // The feed goes on for as long as it is held here.
+        // This cannot fail, because the feed runs as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
 
         let routed = RoutedOptions { dialer: controllers.dialer(), ..RoutedOptions::default() };
@@ -135,7 +135,7 @@ impl Composition for Gateway {
 
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
-        // Kafka clients are shown the others from now on.
+        // From now on, Kafka clients see only the other gateways.
         if timeout(LEAVE_TIME_MAX, self.session.leave()).await.is_err() {
             tracing::warn!("controller did not confirm the gateway's shutdown in time");
         }
@@ -157,7 +157,7 @@ fn session_options(
     let random = || Uuid::from_random_bits(machine.random.next_u128());
     SessionOptions {
         role: NodeRole::Gateway,
-        // Nothing is kept under it: every process is a node of its own.
+        // Nothing is stored under this identity, so every process is a new node.
         identity: DirId(random()),
         incarnation: IncarnationId(random()),
         endpoints,
@@ -175,7 +175,7 @@ fn kafka_options(settings: &Settings, static_configs: StaticConfigs) -> KafkaOpt
         auto_create_topics: gateway.auto_create_topics,
         static_configs,
         fetch_bytes_max: gateway.fetch_bytes_max,
-        // What is left is for other answers.
+        // The rest of the budget is for other responses.
         fetch_memory_bytes_max: gateway.kafka.unsent_bytes_max / 4 * 3,
         fetch_sessions_max: gateway.fetch_sessions_max,
     }
@@ -185,12 +185,12 @@ fn rack(settings: &Settings) -> Option<String> {
     Some(settings.gateway.rack.clone()).filter(|rack| !rack.is_empty())
 }
 
-/// Takes the address. Clients are refused until somebody listens.
+/// Binds the address. Clients are refused until the socket listens.
 pub(super) fn bind(settings: &Settings) -> Result<TcpSocket, StartError> {
     let address = settings.gateway.grpc.address;
     let bound = || {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        // A restart must not wait for connections of the former life to time out.
+        // A restart must not wait for connections of the previous process to time out.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
         Ok(socket)

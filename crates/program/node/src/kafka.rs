@@ -20,10 +20,10 @@ use super::kafka_metrics::KafkaMetrics;
 use super::machine::Machine;
 use super::node::Announce;
 
-/// Addresses that are taken, but not served yet. The listener called `kafka` is the first.
+/// Addresses that are bound, but not served yet. The listener called `kafka` is the first.
 pub(super) struct Listeners(Vec<(KafkaListener, Bound)>);
 
-/// What the listener of a broker alone is served by.
+/// The Kafka backend of a process that is only a broker.
 pub(super) fn backend(
     broker: &Arc<Broker>,
     coordinators: Arc<dyn CoordinatorPort>,
@@ -80,7 +80,7 @@ impl Listeners {
         self.0.iter().try_for_each(|(listener, bound)| announce(&listener.name, bound.local_addr()))
     }
 
-    /// Where clients are told to connect to.
+    /// The addresses that are advertised to clients.
     pub(super) fn endpoints(&self) -> Vec<Endpoint> {
         let endpoints = self.0.iter().map(|(listener, bound)| Endpoint {
             listener: listener.name.clone(),

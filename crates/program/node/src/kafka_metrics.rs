@@ -1,4 +1,4 @@
-//! The Kafka listener's plain counters, as metrics, read when somebody asks.
+//! Exports the Kafka listener's plain counters as metrics. They are read at each scrape.
 
 use std::fmt;
 use std::sync::Arc;

@@ -16,7 +16,7 @@ use super::machine::Machine;
 const SEGMENT_FILES_LEAST: usize = 64;
 const SEGMENT_FILES_MOST: usize = 8_192;
 
-/// Recovers what the last life left, on a thread that may wait for the disk.
+/// Recovers the logs that the previous process left, on a thread that may block on the disk.
 pub(super) async fn open(
     settings: &Settings,
     logs: &Path,
@@ -54,7 +54,7 @@ pub(super) async fn open(
     Ok(Arc::new(log_dir))
 }
 
-/// Half of what may be open at the worst, each file taking two descriptors; more than some thousands would not be noticed.
+/// At worst, segments take half of the open-file limit, with two descriptors each. More than a few thousand would bring no gain.
 fn segment_files_max(open_files_max: Option<u64>) -> usize {
     let share = open_files_max.unwrap_or(u64::MAX) / 4;
     usize::try_from(share).unwrap_or(usize::MAX).clamp(SEGMENT_FILES_LEAST, SEGMENT_FILES_MOST)

@@ -1,4 +1,4 @@
-//! How clients log in to a process: its authenticator, the policy of each listener, and their metrics.
+//! How clients authenticate to a process: its authenticator, the policy of each listener, and their metrics.
 
 mod keys;
 
@@ -52,7 +52,7 @@ pub(super) fn authenticator(
     Ok(authenticator)
 }
 
-/// For the listeners of clients, before any login is required of them.
+/// The policy for client listeners, before any authentication is required on them.
 pub(super) fn policy(
     settings: &Settings,
     service: Service,

@@ -1,4 +1,4 @@
-//! What all services of a process share, and what its readiness says of them.
+//! The resources that all services of a process share, and their readiness checks.
 
 use std::sync::{Arc, OnceLock};
 
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::logins;
 
-/// The usual limit of 1,024 is for programs of the time before `poll`: services may raise it to what they are allowed. Returns that.
+/// Raises the open-file limit to its hard limit and returns it. The usual 1,024 exists only for programs that predate `poll`.
 fn raise_open_files() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
     match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
@@ -32,7 +32,7 @@ fn raise_open_files() -> Option<u64> {
     }
 }
 
-/// The real one: disks, clock, dice.
+/// The real environment: disks, clock and randomness.
 pub(super) struct Machine {
     pub(super) service: Service,
     pub(super) fs: Arc<dyn Fs>,
@@ -41,7 +41,7 @@ pub(super) struct Machine {
     pub(super) registry: Arc<Registry>,
     pub(super) readiness: Readiness,
     pub(super) audit: Recorder,
-    /// Files and connections that this process may have open; `None`: as many as it likes.
+    /// The limit on this process's open files and connections. `None` if there is no limit.
     pub(super) open_files_max: Option<u64>,
     pub(super) authenticator: Authenticator,
     /// For the Kafka and gRPC listeners.
@@ -53,7 +53,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// With the certificates and the logins for the listeners of `service`.
+    /// With the certificates and the authentication for the listeners of `service`.
     pub(super) fn new(settings: &Settings, service: Service) -> Result<Self, StartError> {
         let (registry, readiness) = (Registry::new(), Readiness::new());
         let asked = readiness.clone();
@@ -89,7 +89,7 @@ impl Machine {
         })
     }
 
-    /// Clients can log in with the passwords in `feed` from now on.
+    /// Clients can authenticate with the passwords in `feed` from now on.
     pub(super) fn know_users(&self, feed: &Feed) {
         self.authenticator.set_users(Arc::new(ClusterUsers(feed.clone())));
         self.authorizer(feed);
@@ -116,7 +116,7 @@ impl Machine {
         Some(Acceptor::new(server, application, connections_max).on(threads))
     }
 
-    /// Whether the cluster is known and goes on being told.
+    /// Adds the check that the cluster's metadata has arrived and is still being updated.
     pub(super) fn check_metadata(&self, feed: &Feed) {
         // Not the feed itself, which ends with its last owner.
         let (applied, trouble) = (feed.changed(), feed.trouble());
@@ -139,7 +139,7 @@ impl Machine {
         });
     }
 
-    /// Whether there is an active controller, and this one has a part in the quorum.
+    /// Adds the check that there is an active controller, and that this controller belongs to the quorum.
     pub(super) fn check_quorum(&self, standing: StandingWatch) {
         let asked = standing.clone();
         self.registry.register_asked(move || {
@@ -179,7 +179,7 @@ impl Machine {
         });
     }
 
-    /// Whether the controllers take this node for alive.
+    /// Adds the check that the controllers consider this node alive.
     pub(super) fn check_session(&self, session: &NodeSession) {
         let standing = session.standing();
         self.readiness.check_cluster("session", move || match &*standing.borrow() {
@@ -191,7 +191,7 @@ impl Machine {
         });
     }
 
-    /// A broker that waits to be registered tells why through the result.
+    /// A broker that waits to be registered reports the reason through the returned sender.
     pub(super) fn check_registration(&self) -> watch::Sender<Option<String>> {
         let (sender, refusal) = watch::channel(None);
         self.readiness.check("registration", move || refusal.borrow().clone().map_or(Ok(()), Err));

@@ -1,4 +1,4 @@
-//! How a process meets the other nodes: its certificate among them, and what it reports of listeners that strangers can use.
+//! Loads the certificate that a process shows to other nodes, and reports listeners that unauthenticated clients can use.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

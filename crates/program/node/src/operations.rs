@@ -1,4 +1,4 @@
-//! What operators are told: where it listens, how it is, what it counts.
+//! The operations listener, which gives operators the health and metrics of a process, and the log lines about its readiness.
 
 use std::io;
 use std::sync::Arc;
@@ -20,19 +20,19 @@ use super::http_api;
 use super::machine::Machine;
 use super::node::Announce;
 
-/// How often the process looks whether it is ready, for its log.
+/// How often the process checks its own readiness, in order to log changes.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// What passes within this time is not worth a line: leaders and sessions change.
+/// A problem that ends within this time is not logged, because leaders and sessions change routinely.
 const TROUBLE_TIME_MIN: Duration = Duration::from_secs(5);
 
-/// The same trouble is told again after this time.
+/// The same problem is logged again after this time.
 const REMINDER_PAUSE: Duration = Duration::from_mins(1);
 
-/// Sets the limits on handshakes and logins. Scrapers and probes need few.
+/// Sets the limits on handshakes and authentications. Scrapers and probes need few.
 const CONNECTIONS_EXPECTED_MAX: usize = 4096;
 
-/// The operations listener, first to come and last to go.
+/// The operations listener. It starts first and stops last.
 pub(super) struct Operations {
     handle: OpsHandle,
     /// Only in a process with a gateway.
@@ -71,7 +71,7 @@ impl Operations {
         announce("http", self.handle.local_address())
     }
 
-    /// Nothing of the start is left to do.
+    /// Marks the start as complete.
     pub(super) fn started(machine: &Machine) {
         machine.readiness.check("started", || Ok(()));
     }
@@ -96,7 +96,7 @@ fn security(settings: &Settings, machine: &Machine) -> Option<Security> {
     let tls = machine.tls_acceptor(Application::Http, CONNECTIONS_EXPECTED_MAX);
     let watchers = Arc::clone(&machine.watchers);
     let has_right = move |caller: &Caller| {
-        // An empty image has no rules, and so would allow everything.
+        // An empty image has no ACLs, and so would allow everything.
         let known = watchers.get().filter(|(feed, _)| *feed.changed().borrow() > LogIndex::ZERO);
         let (_, authorizer) = known.ok_or("this process does not know the rules yet")?;
         authorizer
@@ -111,7 +111,7 @@ fn security(settings: &Settings, machine: &Machine) -> Option<Security> {
     Some(Security { tls: tls.filter(|_| protocol.has_tls()), policy, may_watch })
 }
 
-/// The edge has no metadata, and so knows neither users nor rules.
+/// The edge has no metadata, and so knows neither users nor ACLs.
 fn may_watch_edge(caller: &Caller) -> Result<(), String> {
     let is_local = caller.peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
     match is_local || caller.identity.proof == Proof::Certificate {
@@ -139,11 +139,11 @@ async fn tell_of_trouble(readiness: Readiness) {
     }
 }
 
-/// What has been seen of it, and told.
+/// The readiness problems that have been seen and logged.
 #[derive(Debug, Default)]
 struct Trouble {
     since: Option<Instant>,
-    /// When, and of which conditions.
+    /// When the last line was logged, and for which conditions.
     told: Option<(Instant, Vec<&'static str>)>,
 }
 
@@ -154,7 +154,7 @@ enum Told {
 }
 
 impl Trouble {
-    /// What is to be told, given the conditions that fail now and why.
+    /// Decides what to log, given the conditions that fail now and their reasons.
     fn look(&mut self, now: Instant, failing: Vec<(&'static str, String)>) -> Option<Told> {
         if failing.is_empty() {
             self.since = None;

@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::error::StartError;
 use super::node::Node;
 
-/// Why the process ended otherwise than it was asked to.
+/// Why the process ended without being asked to.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]
@@ -62,7 +62,7 @@ fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Resul
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(serve(service, &loaded));
-    // Whatever is left has been given its time.
+    // Any remaining task has already had its time to finish.
     runtime.shutdown_background();
     outcome
 }

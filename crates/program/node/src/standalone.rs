@@ -1,7 +1,7 @@
 //! The whole system in one process.
 //!
-//! The services are wired as in a cluster, only closer: controller and broker talk gRPC, over a pipe in memory instead of TCP, and the
-//! gateway calls the broker directly instead of over the network. Nothing in them knows the difference.
+//! The services are wired as in a cluster, with shorter paths: controller and broker talk gRPC over a pipe in
+//! memory instead of TCP, and the gateway calls the broker directly. The services cannot tell the difference.
 //!
 //! ```text
 //!   addresses bound ─► log directory opened (recovery), controller ─► metadata feed ─► broker registered, unfenced
@@ -9,8 +9,8 @@
 //!                                                                                          └─► gateway
 //! ```
 //!
-//! All addresses are taken first: a port that is in use ends the start before anything has been written, the broker can register
-//! the port it will really have, and clients that connect early wait instead of being refused.
+//! All addresses are bound first: a port that is in use ends the start before anything has been written, the broker can
+//! register the port it will really have, and clients that connect early wait instead of being refused.
 
 use std::sync::Arc;
 
@@ -62,7 +62,7 @@ struct Coordination {
     between: ServerHandle,
 }
 
-/// Addresses taken, nothing served yet.
+/// Addresses that are bound, but not served yet.
 struct Addresses {
     kafka: kafka::Listeners,
     grpc: TcpListener,
@@ -195,7 +195,7 @@ impl Composition for Standalone {
     }
 }
 
-/// Takes all addresses and announces them.
+/// Binds all addresses and announces them.
 async fn listen(
     settings: &Settings,
     machine: &Machine,
@@ -220,8 +220,8 @@ fn endpoints(settings: &Settings, addresses: &Addresses) -> Result<Vec<Endpoint>
     Ok(endpoints)
 }
 
-/// Controller and log directory. The metadata is asked whose it is before records that may be another cluster's are touched; in a new
-/// directory the logs come first, so that metadata without logs can only be a loss.
+/// Opens the controller and the log directory. The metadata's cluster id is checked before any records are touched, as they may
+/// be another cluster's. In a new directory the logs are created first, so metadata without logs can only mean a loss.
 async fn open_data_dir(
     settings: &Settings,
     data_dir: &StandaloneDir,

@@ -1,4 +1,4 @@
-//! The certificates of a process: loaded before it takes any address, reloaded while it runs, and reported as metrics.
+//! The certificates of a process: loaded before it binds any address, reloaded while it runs, and reported as metrics.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Registry;
 use thalweg_tls::{ClientCertificates, Figures, FileError, Server, ServerFiles};
 
-/// The first word of each name, and the source of the figures.
+/// The prefix of each metric's name, and the source of the values.
 struct TlsMetrics<F>(&'static str, F);
 
 /// `None` if no listener of `service` uses TLS.
@@ -28,7 +28,7 @@ pub(super) fn load(
     let Some(certificate) = tls.certificate_file.clone().filter(|_| is_used) else {
         let files = [&tls.certificate_file, &tls.key_file, &tls.client_ca_file];
         let is_set = tls.is_client_certificate_required || files.iter().any(|file| file.is_some());
-        // A process without clients may only share its settings with those that have some.
+        // A process without client listeners may just share a settings file with others, so it does not warn.
         if is_set && !clients.is_empty() {
             tracing::warn!("the tls settings have no effect: no listener's protocol has SSL");
         }
@@ -50,7 +50,7 @@ pub(super) fn load(
     Ok(Some(server))
 }
 
-/// Exports the figures of one set of files as metrics whose names begin with `prefix`.
+/// Exports the values of one set of files as metrics whose names begin with `prefix`.
 pub(super) fn report(
     registry: &Registry,
     prefix: &'static str,

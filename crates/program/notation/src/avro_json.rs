@@ -1,4 +1,4 @@
-//! Avro's own JSON has a character for each byte, where ours has base64. Many strings are both.
+//! Avro's own JSON writes a character for each byte, while ours uses base64. Many strings are valid in both.
 
 use serde_json::Value;
 

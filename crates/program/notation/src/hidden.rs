@@ -1,6 +1,6 @@
 //! Characters in other people's text that must be shown as escapes.
 
-/// Whether it commands a terminal, is invisible, or reorders the text around it.
+/// Whether the character controls a terminal, is invisible, or reorders the text around it.
 pub fn is_hidden(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')

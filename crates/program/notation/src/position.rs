@@ -17,7 +17,7 @@ pub enum StartAt {
     Offset(Offset),
     /// So many offsets before the end of each partition.
     BeforeEnd(i64),
-    /// The first record that is not older.
+    /// The first record at or after this time.
     Timestamp(Timestamp),
 }
 
@@ -48,7 +48,7 @@ impl FromStr for StartAt {
     }
 }
 
-/// So long ago, or a date or time since 1970, in UTC unless it has an offset.
+/// Parses a duration before now, or a date or time since 1970, which is in UTC unless it has an offset.
 fn time(text: &str) -> Option<Timestamp> {
     if let Some(ago_ms) = scaled(text.strip_prefix('-').unwrap_or(text), MS_UNITS) {
         return Some(Timestamp(

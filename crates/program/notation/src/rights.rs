@@ -1,4 +1,4 @@
-//! Principals as people type them, and the rights that are worth a rule.
+//! Principals as people type them, and the permissions for which an ACL has an effect.
 
 use thalweg_types::access::{Operation, ResourceType};
 

@@ -23,7 +23,7 @@ pub const BYTES_UNITS: &[(&str, u64)] = &[
     ("TiB", 1 << 40),
 ];
 
-/// A time or size in the unit that the config counts in. What is no number with a unit stays: the server says what is wrong with it.
+/// Converts a time or size to the config's own unit. Any other text is passed on unchanged, for the server to validate.
 pub fn without_unit(name: &str, value: &str) -> Result<String, String> {
     let units = match name.rsplit_once('.') {
         Some((_, "ms")) => MS_UNITS,

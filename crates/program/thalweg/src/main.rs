@@ -5,8 +5,8 @@
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// What jemalloc reads at its start. Batches are large allocations that come and go at the rate of produce, and what counts is that
-/// freed ones are used again: memory touched for the first time costs more than all the copies of a batch together.
+/// jemalloc's options. Batches are large allocations that come and go at the rate of produce, so freed ones
+/// must be reused: touching memory for the first time costs more than all the copies of a batch together.
 ///
 /// - `cache_oblivious:false`: by default every large allocation lies at a random offset in one page more than it needs, so that a freed
 ///   one rarely fits the next.

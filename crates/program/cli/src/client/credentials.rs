@@ -1,4 +1,4 @@
-//! The header with which every call of a client command logs in.
+//! The header with which every call of a client command authenticates.
 
 use std::task::{Context, Poll};
 
@@ -31,7 +31,7 @@ impl Channel {
             Some(Login::Password { user, password }) => {
                 format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose())))
             }
-            // Far beyond the limit, a server can no longer name the cause.
+            // If the headers are far over the limit, the server cannot report the cause, so check here.
             Some(Login::Token(token)) if token.expose().len() > HEADER_LIST_BYTES_MAX as usize => {
                 return Err(Failure::Usage(format!(
                     "the token is too large for gRPC: it has {} bytes, and the limit for all \

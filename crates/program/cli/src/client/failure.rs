@@ -21,7 +21,7 @@ pub(crate) enum Failure {
     /// The Rust client failed at `what`, or at the whole command.
     #[error("{}{error}", if what.is_empty() { String::new() } else { format!("{what}: ") })]
     Client { what: String, error: Box<thalweg_client::Error> },
-    /// Some parts of a call were refused; they were told one by one already.
+    /// Some parts of a call were refused. Each refusal has already been printed.
     #[error("{failed} of {asked} failed")]
     Partly { failed: usize, asked: usize },
     /// The one thing that was asked for has failed, and standard error has the reason already.
@@ -33,10 +33,10 @@ pub(crate) enum Failure {
         time_max.as_secs_f64()
     )]
     Undelivered { records: u64, time_max: Duration, last: String },
-    /// What was looked for was found, and that is no good news; it was told already.
+    /// A check found a problem, which has already been printed.
     #[error("{0}")]
     Found(String),
-    /// What was waited for did not happen in time. It may still.
+    /// The awaited event did not happen in time. It may still happen.
     #[error("{0}")]
     TimedOut(String),
     /// The server answered something that makes no sense.
@@ -52,7 +52,7 @@ pub(crate) enum Failure {
     File { path: String, source: io::Error },
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The arguments do not fit what is there.
+    /// The arguments do not match the actual state.
     #[error("{0}")]
     Usage(String),
 }

@@ -215,7 +215,7 @@ async fn leaders_through_gateway(
     }
 }
 
-/// The refusal of the right that the command needs in the end. Looking the topic up needs only Describe, so that refusal advises too little.
+/// The error if the caller lacks Read or Write. A topic lookup needs only Describe, so its error would name too few permissions.
 async fn missing_right(
     server: &Server,
     topic: &TopicName,

@@ -38,7 +38,7 @@ fn answer_head(address: &str) -> io::Result<Vec<u8>> {
     let Some(mut socket) = connected else { return Ok(head) };
     socket.set_read_timeout(Some(PATIENCE))?;
     socket.write_all(API_VERSIONS)?;
-    // What came before an error counts too.
+    // Bytes that were read before an error count too.
     let _ = socket.take(8).read_to_end(&mut head);
     Ok(head)
 }

@@ -1,4 +1,4 @@
-//! `thalweg acl`: rules, what they decide, and whether they are enforced.
+//! `thalweg acl`: ACLs, the decisions that they lead to, and whether they are enforced.
 
 pub(crate) mod arguments;
 mod change;
@@ -61,7 +61,7 @@ async fn change(
         deny,
     });
     apply(server, change, &rules.collect::<Vec<_>>(), output.format).await?;
-    // The change stands even if it has taken the right to ask.
+    // The change stands even if it has removed the caller's permission to make this call.
     let asked =
         server.security().describe_authorization(proto::DescribeAuthorizationRequest {}).await;
     if let Ok(answer) = asked {
@@ -224,7 +224,7 @@ async fn mode(
     Ok(())
 }
 
-/// The role `admin` needs no rule, so a cluster often has none that names it.
+/// The role `admin` needs no ACL, so a cluster often has none that names it.
 async fn warn_if_cluster_is_open(server: &Server) -> Result<(), Failure> {
     let resource_type = ResourceType::Cluster.code().into();
     let request = proto::ListRulesRequest { resource_type, ..Default::default() };

@@ -49,7 +49,7 @@ pub(super) struct Manifest {
     members: BTreeSet<Membership>,
     rules: BTreeSet<Rule>,
     pub(super) quotas: BTreeMap<(QuotaEntity, QuotaKind), f64>,
-    /// By subject; the global one has an empty name.
+    /// The compatibility levels by subject. The global level has an empty name.
     levels: BTreeMap<String, String>,
 }
 
@@ -71,7 +71,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), F
     if prune && wanted == Manifest::default() {
         return Err(in_file("it is empty, so --prune would remove everything".to_owned()));
     }
-    // Reading a section takes a right, which the owner of a file without it need not have.
+    // Reading a section needs a permission, which the caller may lack if the file does not use that section.
     let mut sections = only.chosen();
     // A file of release 0.3.0 has no groups, and must not take the queues' configs away.
     let is_pruned = |section| section != Section::Groups || only.names(section);
@@ -87,7 +87,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), F
     steps.retain(|step| sections.contains(&step.section()));
     let check::Verdict { refused, mut forbidden } =
         check::plan(&server, &present, &mut steps).await?;
-    // Whoever reviews a change needs its plan, and often may not carry it out.
+    // A reviewer needs to see the plan, but often lacks the permissions to carry it out.
     if let Some((step, failure)) = forbidden.first().filter(|_| dry_run) {
         let count = output::counted(forbidden.len(), "step");
         warn(&format!(
@@ -138,7 +138,7 @@ fn warn(text: &str) {
     eprintln!("thalweg: {}", hidden::escaped(text, &[]));
 }
 
-/// Text names each step as it ends, so an interrupted run has told what it did.
+/// Text output names each step as it ends, so an interrupted run has reported what it did.
 async fn run_steps(
     server: &Server,
     steps: &[Step],

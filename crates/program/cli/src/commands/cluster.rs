@@ -29,7 +29,7 @@ use crate::client::{Failure, Server};
 use crate::output;
 use arguments::{Cluster, Partition};
 
-/// Between two looks at what others do.
+/// The pause between two polls while a command waits for the cluster.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), Failure> {
@@ -106,7 +106,7 @@ async fn brokers(server: &Server) -> Result<Vec<proto::Node>, Failure> {
     Ok(nodes.filter(|node| node.role == "broker").collect())
 }
 
-/// Looks at the brokers until `missing` names nothing any more, and tells what it is waiting for. A gateway that restarts is waited for too.
+/// Polls the brokers until `missing` returns nothing, and prints what it is waiting for. It also waits for a gateway that restarts.
 async fn wait_for_brokers(
     server: &Server,
     time_max: Duration,
@@ -158,7 +158,7 @@ async fn configure(
     }
 }
 
-/// Where Kafka clients are told that a broker is.
+/// The address that a broker advertises to Kafka clients.
 fn kafka_endpoint(broker: &proto::Node) -> Option<&proto::Endpoint> {
     broker.endpoints.iter().find(|endpoint| endpoint.listener == "kafka")
 }
@@ -190,7 +190,7 @@ async fn warn_of_gone_brokers(server: &Server, leaving: &[i32]) -> Result<(), Fa
     Ok(())
 }
 
-/// What became of one partition of a call about several.
+/// The result for one partition in a call about several.
 #[derive(Debug, Serialize)]
 struct Answer {
     topic: String,
@@ -199,7 +199,7 @@ struct Answer {
     result: String,
 }
 
-/// Writes every answer; a failure if any of them is one.
+/// Writes every result, and fails if any of them is an error.
 fn write_results(
     format: OutputFormat,
     done: &str,

@@ -14,7 +14,7 @@ use crate::output;
 use arguments::{Change as ChangeArguments, Config, Describe, Resource};
 use proto::config_change::{Change, Unset};
 
-/// What is changed: name and change of each config.
+/// The name of each config, and the change to it.
 type Changes = Vec<(String, Change)>;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Config) -> Result<(), Failure> {
@@ -96,7 +96,7 @@ async fn brokers(server: &Server) -> Result<Vec<Resource>, Failure> {
         .collect())
 }
 
-/// The configs of each resource, or why they cannot be told.
+/// The configs of each resource, or the reason why they cannot be described.
 pub(super) async fn described(
     server: &Server,
     resources: &[Resource],
@@ -187,7 +187,7 @@ fn source(source: proto::ConfigSource) -> &'static str {
 
 // ---- Changing -------------------------------------------------------------------------------------------------------------------
 
-/// Changes the configs of one resource and shows how they stand then.
+/// Changes the configs of one resource and shows their new values.
 async fn change(
     server: &Server,
     resource: &Resource,
@@ -198,7 +198,7 @@ async fn change(
     let names: Vec<String> = changes.iter().map(|(name, _)| name.clone()).collect();
     let mut before = Vec::new();
     if names.iter().any(|name| kept_by(name).is_some()) {
-        // Whoever may not describe the configs can still change them.
+        // A caller without permission to describe the configs may still change them.
         let answers = described(server, std::slice::from_ref(resource)).await.unwrap_or_default();
         before.extend(answers.into_iter().flatten().flatten());
     }
@@ -243,7 +243,7 @@ pub(super) async fn alter(
     altered.error.map_or(Ok(()), |error| Err(Failure::refused(resource.to_string(), error)))
 }
 
-/// What is deleted sooner if this config is lowered.
+/// Names the data that is deleted sooner if this config is lowered.
 fn kept_by(config: &str) -> Option<&'static str> {
     match config.trim_start_matches("log.") {
         "retention.ms" | "retention.bytes" => Some("records"),

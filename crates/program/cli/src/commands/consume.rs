@@ -24,7 +24,7 @@ use arguments::{Consume, Isolation};
 use printer::Printer;
 use reading::{Reading, Source};
 
-/// What the cluster calls this command.
+/// The client id that this command uses.
 const CLIENT_ID: &str = "thalweg-consume";
 
 /// Bytes that are fetched ahead.
@@ -49,7 +49,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
     let purpose = Purpose {
         client_id: CLIENT_ID,
         topics: &arguments.topics,
-        // A group matches it by itself, again and again.
+        // A group matches the pattern itself, and keeps matching new topics.
         pattern: arguments.pattern.as_ref().filter(|_| arguments.group.is_none()),
         creates_topic: false,
         writing: None,

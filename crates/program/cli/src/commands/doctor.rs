@@ -4,7 +4,7 @@
 //!  gather facts (asks, measures, changes nothing) ──► rules (pure) ──► findings, the worst first ──► exit code
 //! ```
 //!
-//! [`local`] looks at this machine before a node starts, the crate `doctor` at a cluster that runs.
+//! [`local`] checks this machine before a node starts, and the crate `doctor` checks a running cluster.
 
 pub(crate) mod arguments;
 mod local;

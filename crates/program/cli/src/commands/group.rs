@@ -318,7 +318,7 @@ async fn diagnose(
 
 // ------------------------------------------------------------------- Several at once
 
-/// Those without an error; the errors are told one by one.
+/// The results without an error. Each error is printed.
 fn answered<T>(
     answers: Vec<T>,
     mut part: impl FnMut(&mut T) -> (String, Option<ErrorDetail>),
@@ -329,7 +329,7 @@ fn answered<T>(
             (id, Some(error)) => {
                 let error = Error::from_detail(error);
                 match error.code {
-                    // Its message only says the same again.
+                    // The server's message only repeats the code.
                     ErrorCode::GroupIdNotFound => {
                         eprintln!("thalweg: group {}: {}", names::shown(&id), error.code)
                     }

@@ -1,4 +1,4 @@
-//! `thalweg health`: asks a process of this machine whether it is ready, for whoever restarts or waits for it.
+//! `thalweg health`: asks a process on this machine whether it is ready, for supervisors and scripts that restart it or wait for it.
 //!
 //! The one client command that speaks HTTP: it goes to the operations listener, which every process has, and which answers while the
 //! process still waits for the others. An image without a shell needs nothing else for its health check.
@@ -16,7 +16,7 @@ use arguments::Health;
 /// More than any readiness answer.
 const ANSWER_BYTES_MAX: u64 = 64 * 1024;
 
-/// Prints what the process says of itself. 0: it is well.
+/// Prints the status that the process reports. The exit code is 0 if it is healthy.
 pub(crate) fn run(arguments: &Health) -> ExitCode {
     let path = match (arguments.live, arguments.local) {
         (true, _) => "/healthz",
@@ -56,7 +56,7 @@ fn ask(address: SocketAddr, path: &str, patience: Duration) -> io::Result<Answer
     let mut stream = TcpStream::connect_timeout(&address, patience)?;
     stream.set_read_timeout(Some(patience))?;
     stream.set_write_timeout(Some(patience))?;
-    // At once: who answers what has come so far and closes would cut off the rest, and with it the answer.
+    // Send the request in one write. A server that answers a partial request and closes could otherwise cut off its own answer.
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes())?;
     let mut text = String::new();

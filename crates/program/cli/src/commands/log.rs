@@ -1,7 +1,7 @@
-//! `thalweg log`: a log dir's files, looked at without a server.
+//! `thalweg log`: inspects the files of a log dir without a server.
 //!
-//! Nothing is locked and nothing is written, so that it works on a copy and beside a running server. Exit code 0 when what was looked
-//! at is sound, 1 when it is damaged or cannot be read, 2 for a path that holds nothing of ours.
+//! Nothing is locked or written, so it works on a copy and beside a running server. The exit code is 0 if the
+//! files are sound, 1 if they are damaged or cannot be read, and 2 if the path holds no Thalweg files.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -66,7 +66,7 @@ impl Failure {
     }
 }
 
-/// What a path holds; a failure that says what was `expected` when that is nothing of ours.
+/// Identifies what a path holds. If it holds no Thalweg files, the error says what was `expected`.
 fn target(path: &Path, expected: &'static str) -> Result<Target, Failure> {
     let found = inspect::target(&RealFs, path).map_err(Failure::read(path))?;
     found.ok_or_else(|| match path.exists() {

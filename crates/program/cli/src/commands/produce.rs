@@ -93,7 +93,7 @@ fn check(arguments: &Produce) -> Result<(), Failure> {
         encode_key,
         expected_offset,
         acks,
-        // These hold whatever else is given, or the parser refuses what they do not go with.
+        // These options always take effect, or else the parser refuses the options that conflict with them.
         topic: _,
         headers: _,
         encode: _,
@@ -233,7 +233,7 @@ fn report_partial(totals: Totals) {
     );
 }
 
-/// An I/O error of the input, told with the file's name.
+/// Adds the file's name to an I/O error of the input.
 fn named(failure: Failure, file: Option<&Path>) -> Failure {
     match failure {
         Failure::Io(source) => {

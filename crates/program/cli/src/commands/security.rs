@@ -14,8 +14,8 @@
 //!   NAME.password       0400  that password, for its user
 //! ```
 //!
-//! The directory's mode protects the keys. Those that servers need are readable themselves, because a container mounts them as they are and
-//! runs as another user. Other files in the directory are left alone.
+//! The directory's mode protects the keys. The key files that servers need are readable by all, because a
+//! container mounts them as they are and runs as another user. Other files in the directory are left alone.
 
 pub(crate) mod arguments;
 mod files;
@@ -45,9 +45,9 @@ pub(crate) async fn run(command: Security) -> Result<(), Failure> {
     }
 }
 
-/// A new root for `purpose`.
+/// A new CA for `purpose`.
 fn root(purpose: &str) -> Result<Authority, Failure> {
-    // Peers find a root by its name, so two roots must differ in it.
+    // Peers find a CA by its name, so two CAs must have different names.
     let name = format!("Thalweg {purpose} root {:.6}", Timestamp::now());
     Authority::new(&name, days(ROOT_DAYS)).map_err(incomplete)
 }

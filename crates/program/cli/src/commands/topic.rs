@@ -88,7 +88,7 @@ pub(crate) fn new_topic(
     }
 }
 
-/// Makes one topic; `None` when it was there already and that is allowed.
+/// Creates one topic. Returns `None` if it already existed and that is allowed.
 pub(crate) async fn create_one(
     server: &Server,
     topic: proto::NewTopic,
@@ -285,7 +285,7 @@ async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(
     Ok(output::write(format, &facts, &heading, rows)?)
 }
 
-/// What became of one topic of a call about several.
+/// The result for one topic in a call about several.
 #[derive(Debug, Serialize)]
 struct Answer {
     name: String,
@@ -306,7 +306,7 @@ impl Answer {
     }
 }
 
-/// Writes every answer; a failure if any of them is one.
+/// Writes every result, and fails if any of them is an error.
 fn write_answers(format: OutputFormat, answers: &[Answer]) -> Result<(), Failure> {
     let rows = answers.iter().map(|answer| vec![answer.name.clone(), answer.result.clone()]);
     output::write(format, &answers, &["name", "result"], rows.collect())?;

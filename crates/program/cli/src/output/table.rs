@@ -49,7 +49,7 @@ fn first_columns(heading: &[&str], rows: &[Vec<String>], count: usize) -> Table 
     table
 }
 
-/// A value that a client has set must not break the row or command the terminal.
+/// A value that a client has set must not break the row or control the terminal.
 fn escaped(cell: &str) -> String {
     text(Some(cell.as_bytes()))
 }

@@ -1,4 +1,4 @@
-//! A line chart of one figure over the last hour, as SVG.
+//! A line chart of one metric over the last hour, as SVG.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use crate::survey::{HISTORY_MS, Point};
 const WIDTH: f64 = 720.0;
 const HEIGHT: f64 = 100.0;
 
-/// A young history is not stretched over less time than this.
+/// The shortest time span that a chart shows, even if the history is shorter.
 const SPAN_MS_MIN: i64 = 60_000;
 
 pub(crate) struct Series {

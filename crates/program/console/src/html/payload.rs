@@ -46,7 +46,7 @@ impl Payload {
         }
     }
 
-    /// What it says, if that is not its bytes themselves.
+    /// The format's name and the decoded JSON if there are any, or else the bytes themselves.
     fn readable(&self) -> (Option<&str>, &Self) {
         self.decoded.as_deref().map_or((None, self), |(format, json)| (Some(format), json))
     }

@@ -1,4 +1,4 @@
-//! The changes that all go the same way: a form, a preview with the command, and a confirmation.
+//! The changes that share one flow: a form, a preview with the command, and a confirmation.
 //!
 //! Only the confirmation changes anything. It makes the plan again, so it trusts nothing that the preview has worked out.
 
@@ -43,7 +43,7 @@ enum Confirmation {
     Button,
     /// Data is lost, so this name must be typed.
     Name(String),
-    /// It is asked for last, so that it never appears in an address.
+    /// The password is asked for last, so that it never appears in a URL.
     Password,
 }
 

@@ -92,7 +92,7 @@ fn summary(snapshot: &Snapshot) -> Markup {
 }
 
 fn health(visit: &Visit, findings: &[Finding]) -> Markup {
-    // These name transactional ids, which the right to describe the cluster does not cover.
+    // These name transactional ids, which the permission to describe the cluster does not cover.
     let may_see_transactions = visit.may(Operation::Describe.on_transactional_id("*"));
     let shown =
         findings.iter().filter(|finding| finding.check != "transactions" || may_see_transactions);

@@ -93,7 +93,7 @@ async fn preview(visit: &Visit) -> Result<Markup, Problem> {
     })
 }
 
-/// `check` words the error of a partition: only a real reset may have been applied in spite of it.
+/// `check` describes a partition's error. Only a real reset, not a preview, may have been applied in spite of an error.
 fn effects(
     partitions: &[proto::ResetPartition],
     check: fn(Option<ErrorDetail>) -> Result<(), Problem>,
@@ -162,7 +162,7 @@ impl<'a> Reset<'a> {
         }
     }
 
-    /// An age has become a fixed time, so that the reset does what its preview showed.
+    /// A relative time is converted to a fixed time, so that the reset does what its preview showed.
     fn position(&self) -> String {
         match self.to {
             To::Earliest(_) => "earliest".to_owned(),

@@ -1,4 +1,4 @@
-//! Users, roles, rules and quotas, with links to change them.
+//! Users, roles, ACLs and quotas, with links to change them.
 
 use maud::{Markup, html};
 use thalweg_proto::security::v1::{self as proto, Mode};
@@ -13,7 +13,7 @@ use crate::problem::Problem;
 use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
 
-/// In place of a name: everybody who has no quota of their own.
+/// Stands for the default entity, which covers all that have no quota of their own.
 pub(super) const EACH: &str = "*";
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {

@@ -78,7 +78,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new(subject, content))
 }
 
-/// One version with its schema, or with 0 all without.
+/// Lists one version with its schema or, for version 0, all versions without their schemas.
 async fn list(
     visit: &Visit,
     subject: &str,

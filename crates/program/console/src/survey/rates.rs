@@ -1,4 +1,4 @@
-//! Sizes and rates of partitions, topics and brokers, from two looks at end offsets, replica sizes and the brokers' counters.
+//! Sizes and rates of partitions, topics and brokers, from two samples of end offsets, replica sizes and the brokers' counters.
 
 use std::collections::HashMap;
 use std::ops::Add;
@@ -14,7 +14,7 @@ pub(crate) struct Rates {
     pub(crate) bytes: f64,
 }
 
-/// What is unknown is `None`. A sum is known if any of its parts is.
+/// Unknown values are `None`. A sum is known if any of its parts is.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     at: Instant,
@@ -111,7 +111,7 @@ impl Traffic {
                     .binary_search_by(|it| it.topic.cmp(&now.topic))
                     .ok()
                     .map(|at| &earlier[at]);
-                // Counters begin again with their broker.
+                // A broker's counters start from zero when it restarts.
                 let since = |count: fn(&proto::TopicTraffic) -> u64| {
                     count(now).saturating_sub(before.map_or(0, count)) as f64 / seconds
                 };
@@ -138,7 +138,7 @@ impl Traffic {
                 let start = starts.next()??;
                 Some((partition.end? - start).max(0))
             });
-            // Every partition takes its start, also after one that is unknown.
+            // Collect first, so that every partition consumes its start offset even after an unknown one.
             traffic.record_count = counts.collect::<Vec<_>>().into_iter().sum();
         }
     }

@@ -3,13 +3,13 @@
 use crate::facts::Facts;
 use crate::finding::Finding;
 
-/// Of all partitions, led by others than the preferred leaders.
+/// The percentage of all partitions that may be led by a replica other than the preferred leader.
 const NOT_PREFERRED_PERCENT_MAX: u32 = 10;
 
-/// By how much the fullest broker may exceed the emptiest, of what brokers have on average.
+/// How far the fullest broker may exceed the emptiest, as a percentage of the brokers' average.
 const UNEVEN_PERCENT_MAX: u32 = 20;
 
-/// Few partitions are never even.
+/// A few partitions can never be spread evenly, so smaller differences are ignored.
 const UNEVEN_COUNT_MIN: u32 = 3;
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {

@@ -1,4 +1,4 @@
-//! Brokers and coordinators: who is missing, whose disk, clock, limits or version will be trouble.
+//! Checks brokers and coordinators for missing nodes, and for problems with disks, clocks, limits or versions.
 
 use std::collections::BTreeSet;
 

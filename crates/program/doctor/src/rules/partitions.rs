@@ -160,7 +160,7 @@ impl Watched {
         self.second.adding.iter().filter(|id| !self.second.in_sync_replicas.contains(id))
     }
 
-    /// Nothing of it has changed between the looks. What is not known is not held against it.
+    /// Whether the reassignment made no progress between the two samples. Unknown sizes do not count as a stall.
     fn stands_still(&self) -> bool {
         let has_grown = match (self.first_bytes, self.second_bytes) {
             (Some(first), Some(second)) => second > first,

@@ -1,4 +1,4 @@
-//! The controllers: is there one that decides, and how many may fail.
+//! Checks whether there is an active controller, and how many controllers may fail.
 
 use thalweg_notation::amounts::counted;
 use thalweg_proto::admin::v1 as proto;
@@ -9,10 +9,10 @@ use crate::finding::Finding;
 
 const CHECK: &str = "quorum";
 
-/// Entries that a healthy voter is never behind for longer than a moment.
+/// A healthy voter never lags by this many entries for longer than a moment.
 const LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// Voters are heard of many times a second.
+/// The leader normally hears from each voter many times a second.
 const SILENCE_MS_MAX: i64 = 5_000;
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {

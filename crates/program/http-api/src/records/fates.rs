@@ -1,4 +1,4 @@
-//! What became of each record of a body.
+//! The outcome for each record of a body.
 
 use http::StatusCode;
 use serde::Serialize;

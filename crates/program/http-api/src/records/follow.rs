@@ -1,4 +1,4 @@
-//! GET as server-sent events: one for each record, with the cursor behind it as its id.
+//! Serves GET as server-sent events. Each record is one event, whose id is the cursor after that record.
 //!
 //! The next records are asked for only when the connection has taken the last ones. So a reader that stops reading holds a few messages.
 
@@ -30,7 +30,7 @@ use crate::server::Call;
 
 const LAST_ID_HEADER: &str = "last-event-id";
 
-/// A browser's `EventSource` can send no header, so a stream also takes its login here (RFC 6750).
+/// A browser's `EventSource` can send no header, so a stream also takes its token here (RFC 6750).
 const TOKEN_PARAMETER: &str = "access_token";
 
 /// The second asks a proxy to pass each event on at once.
@@ -62,7 +62,7 @@ struct Follower {
     _place: Place,
 }
 
-/// The request's headers, with the token of its address as the login.
+/// The request's headers, with the token from its URL as the authorization header.
 pub(crate) fn with_login(head: &Head) -> Result<Cow<'_, HeaderMap>, Problem> {
     let Some(token) = Query::of(&head.uri)?.text(TOKEN_PARAMETER)? else {
         return Ok(Cow::Borrowed(&head.headers));
@@ -86,7 +86,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
         from = Start::Cursor(Cursor::parse(id).ok_or_else(problem)?);
     }
     let mut reading = Reading::begin(call.gateway, topic, from, query).await?;
-    // A position that is gone or a wrong filter must fail with a status, or a browser would connect again for ever.
+    // An out-of-range position or an invalid filter must fail with a status, or a browser would reconnect endlessly.
     match reading.filter {
         Some(_) => reading.search(1, Duration::ZERO).await?,
         None => reading.fetch(reading.positions(1), 1, Duration::ZERO).await?,
@@ -107,7 +107,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     Ok((HEADERS, Body::from_stream(events)).into_response())
 }
 
-/// A browser gives a stream up for good if the status is not 200. So a reconnection hears of an error that will pass in an event.
+/// A browser abandons a stream if the status is not 200. So a reconnection gets a transient error as an event.
 pub(crate) fn refuse(head: &Head, problem: Problem) -> Response {
     let will_pass = problem.error.retriable && problem.status != StatusCode::NOT_FOUND;
     match will_pass && head.headers.contains_key(LAST_ID_HEADER) {

@@ -17,7 +17,7 @@ use crate::problem::Problem;
 /// As in a gRPC request.
 pub(super) const RECORDS_MAX: usize = 100_000;
 
-/// What the key and the headers of the query may come to when every line has them.
+/// The limit on the total size of the query's key and headers, which are repeated for every line.
 const REPEATED_BYTES_MAX: usize = 16 << 20;
 
 /// It begins each text of a JSON sequence (RFC 7464).
@@ -52,7 +52,7 @@ pub(super) struct Input {
     pub(super) template: Record,
 }
 
-/// With a warning if its sender has probably meant something else.
+/// The records, and a warning if the sender probably meant something else.
 type Read = (Vec<Record>, Option<String>);
 
 #[derive(Deserialize)]
@@ -267,7 +267,7 @@ fn unreadable(error: &serde_json::Error) -> Problem {
     Problem::input(format!("cannot read the JSON: {reason:.200}{advice}; nothing was stored"))
 }
 
-/// A shipper that names no type of JSON would otherwise not learn that its batch has become one record.
+/// A log shipper that sends no JSON content type would otherwise not learn that its batch has become one record.
 fn doubt_about_whole(media_type: &str, body: &[u8]) -> Option<String> {
     let text = str::from_utf8(body).unwrap_or_default().trim_start_matches(BYTE_ORDER_MARK).trim();
     let (what, cure) = if media_type.starts_with("multipart/") {

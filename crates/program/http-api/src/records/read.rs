@@ -119,7 +119,7 @@ impl Page {
         let share = (FETCH_BYTES / u32::try_from(cursor.len()).unwrap_or(u32::MAX).max(1))
             .max(PARTITION_BYTES_MIN);
         let mut asked = self.reading.positions(share);
-        // The first partitions can fill a fetch, so others come first as the reader goes on.
+        // The first partitions can fill a fetch, so the order rotates as the reader advances.
         let progress = cursor.values().fold(0_usize, |sum, it| sum.wrapping_add(*it as usize));
         let first = (progress.wrapping_mul(0x9e37_79b9) >> 16) % asked.len().max(1);
         asked.rotate_left(first);

@@ -1,4 +1,4 @@
-//! What a page and an event stream have in common: the partitions, where they begin, and how their records are written.
+//! The parts that pages and event streams share: the partitions, their start offsets, and how records are written.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -144,7 +144,7 @@ impl Reading {
             StartAt::Earliest => list(OffsetSpec::Earliest, 0).await,
             StartAt::Latest => list(OffsetSpec::Latest, 0).await,
             StartAt::Timestamp(time) => {
-                // Where no record is that young yet, whatever comes next is.
+                // A partition without a record at or after that time starts at its end.
                 let mut starts = list(OffsetSpec::Latest, 0).await?;
                 starts.extend(list(OffsetSpec::Timestamp, time.0).await?);
                 Ok(starts)

@@ -1,4 +1,4 @@
-//! A POST as version 2 of Confluent's REST Proxy takes and answers it.
+//! Accepts and answers a POST in the format of version 2 of Confluent's REST Proxy.
 
 mod body;
 mod schemas;
@@ -84,7 +84,7 @@ pub(crate) async fn post(
     {
         return Err(Problem::input("the path names the partition, and so does a parameter"));
     }
-    // Its sender would believe that a repetition is safe.
+    // Refuse these headers, because the sender would wrongly believe that a retry is safe.
     let mut promises = [write::TOKEN_HEADER, write::IDEMPOTENCY_HEADER].into_iter();
     if let Some(name) = promises.find(|name| call.heed.header(name).is_some()) {
         return Err(Problem::input(format!(
@@ -92,7 +92,7 @@ pub(crate) async fn post(
         )));
     }
     let body = limits.receive(call.head, body, write::BODY_BYTES_MAX).await?;
-    // The records are copies. The body stays until the answer, so that they are counted.
+    // The records are copies. The body is kept until the response, so that they count against the budget.
     let json = body.clone();
     let read = move || Envelope::read(format, &content_type.decode(&json)?);
     let Envelope { schemas, mut records, mut partitions } =

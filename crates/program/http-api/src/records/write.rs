@@ -78,7 +78,7 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
     let encoding = Encoding::of(&mut query, topic)?;
     query.finish()?;
     let body = limits.receive(call.head, body, BODY_BYTES_MAX).await?;
-    // The records may be copies. The body stays until the answer, so that they are counted.
+    // The records may be copies. The body is kept until the response, so that they count against the budget.
     let read = body.clone();
     let (mut records, doubt) = limits.convert(body.len(), move || input.records(&read)).await?;
     doubt.into_iter().chain(in_seconds(&records)).for_each(|warning| heed.warn(warning));
@@ -136,7 +136,7 @@ pub(super) fn respond(
     response
 }
 
-/// It is no error, because a topic may keep records of 1970.
+/// Warns of a timestamp that seems to be in seconds. It is not an error, because a topic may keep records from 1970.
 fn in_seconds(records: &[Record]) -> Option<String> {
     let times = (1..).zip(records).filter_map(|(at, it): (u32, _)| Some((at, it.timestamp_ms?)));
     let (number, time) = times.into_iter().find(|(_, time)| SECONDS_OF_OUR_TIME.contains(time))?;
@@ -155,7 +155,7 @@ fn header(given: &str) -> Result<Header, Problem> {
 /// The producer's token and the request's number; empty and 0 without them.
 fn numbering(heed: &Heed<'_>) -> Result<(Bytes, u64), Problem> {
     let token = heed.header(TOKEN_HEADER);
-    // Its sender would believe that a repetition is safe.
+    // The sender would wrongly believe that a retry is safe.
     if heed.header(IDEMPOTENCY_HEADER).is_some() && token.is_none() {
         return Err(Problem::input(
             "Idempotency-Key is not supported; to make a repetition safe, send \

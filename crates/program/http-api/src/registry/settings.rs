@@ -48,7 +48,7 @@ impl Routes {
         }
         let is_idle = value.is_none() && request.normalize.is_none();
         if is_idle && setting == Setting::Config && input.has_member_without_effect() {
-            // The caller still needs the right to see the config.
+            // The caller still needs permission to see the config.
             self.describe(subject, false).await?;
             return Ok(json.into());
         }

@@ -1,8 +1,8 @@
 //! One of several data directories on a shared disk.
 //!
-//! Containers of one service that is scaled have one volume among them, and nothing but their host names tells them apart, which are new
-//! whenever they are made anew. So a path may leave its number open: `/var/lib/thalweg/broker-{n}` is the first of `broker-1`, `broker-2`, ...
-//! that no other process has. Whoever comes back takes up what is there, and only whoever finds every directory taken makes a new one.
+//! The containers of a scaled service share one volume, and differ only in their host names, which change whenever they are
+//! recreated. So a path may contain a placeholder: `/var/lib/thalweg/broker-{n}` is the first of `broker-1`, `broker-2`, ... that
+//! no other process has locked. A restarted process reuses an existing directory, and creates a new one only if all are taken.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::DataDirError;
 
-/// What stands for the number.
+/// The placeholder for the number.
 const OPEN_NUMBER: &str = "{n}";
 
 /// Held, with a lock, by the process that has the directory. The lock ends with the process, however it ends.
@@ -19,7 +19,7 @@ const LOCK_FILE: &str = "in-use";
 /// More processes than anybody runs on one disk.
 const NUMBER_MAX: u32 = 1000;
 
-/// A data directory that is this process's for as long as the value lives.
+/// A data directory that belongs to this process for as long as the value lives.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) path: PathBuf,
@@ -27,8 +27,8 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// `path` itself when it leaves nothing open; otherwise the first directory that is free, which is made when there is none. Waits for
-    /// the disk.
+    /// Takes `path` itself if it has no placeholder. Otherwise takes the first free directory, and
+    /// creates one if none is free. Blocks on the disk.
     pub(crate) fn claim(path: &Path) -> Result<Self, DataDirError> {
         let Some(pattern) = path.to_str().filter(|path| path.contains(OPEN_NUMBER)) else {
             return Ok(Self { path: path.to_owned(), _lock: None });

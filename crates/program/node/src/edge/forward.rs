@@ -1,4 +1,4 @@
-//! Passing connections on: which gateway, and then bytes both ways.
+//! Forwards connections: chooses a gateway, and then copies bytes in both directions.
 
 mod carry;
 
@@ -24,20 +24,20 @@ use tokio::time::{Instant, sleep, timeout};
 
 use carry::{Pipes, carry_both};
 
-/// A gateway is on the same network, or it is not there.
+/// Gateways are on the same network, so one that does not connect quickly is down.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Time a client waits while no gateway takes connections, such as while the only one is restarted.
 const NO_GATEWAY_TIME_MAX: Duration = Duration::from_secs(5);
 const NO_GATEWAY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long nothing may move on a connection that one side has ended. Listeners go on for ten seconds with what such a client has asked for.
+/// How long a half-closed connection may be idle. Listeners go on answering such a client's requests for ten seconds.
 const SILENCE_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Pause after a failed accept: out of descriptors, as a rule.
+/// The pause after a failed accept, which usually means that the file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// What is counted, by listener.
+/// The metrics, by listener.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Metrics {
     open: Family<Listener, Gauge>,
@@ -107,7 +107,7 @@ impl Gateways {
         })
     }
 
-    /// Whether the last client found one.
+    /// Whether the last client reached a gateway.
     pub(super) fn are_reached(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.are_reached)
     }
@@ -146,7 +146,7 @@ impl Gateways {
         Err(last)
     }
 
-    /// Of all hosts; one that cannot be looked up is no reason to do without the others.
+    /// The addresses of all hosts. A host that cannot be resolved does not keep the others from being used.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let (mut found, mut failed) = (Vec::new(), None);
         for HostPort { host, port } in &self.hosts {
@@ -191,12 +191,12 @@ impl Drop for Counted {
 /// A listener whose connections are passed on, until it is shut down.
 pub(super) struct Forwarder {
     stop: oneshot::Sender<()>,
-    /// Ends with the connections that are left.
+    /// The task returns the connections that are still open.
     accepting: JoinHandle<JoinSet<()>>,
 }
 
 impl Forwarder {
-    /// Of more than `connections_max` at a time, further ones wait to be accepted.
+    /// Beyond `connections_max` open connections, further ones wait to be accepted.
     pub(super) fn start(
         listener: TcpListener,
         gateways: Arc<Gateways>,
@@ -215,9 +215,9 @@ impl Forwarder {
         Self { stop, accepting }
     }
 
-    /// Takes no more connections, and gives those there are `patience` to end.
+    /// Stops accepting connections, and gives the open ones `patience` to end.
     pub(super) async fn shutdown(self, patience: Duration) {
-        // It ends by itself only by a panic, which the await tells.
+        // The task ends early only by a panic, which awaiting it reports.
         let _ = self.stop.send(());
         let Ok(mut connections) = self.accepting.await else { return };
         let _ = timeout(patience, async { while connections.join_next().await.is_some() {} }).await;

@@ -13,7 +13,7 @@ use thalweg_proto::registry::v1::DecodedRecord;
 /// With fewer brackets, JSON cannot be nested too deeply for any reader.
 const BRACKETS_UNCHECKED_MAX: usize = 100;
 
-/// How keys and values are written. Bytes that are not UTF-8 are always in base64, under the name with `_base64`.
+/// How keys and values are written. Bytes that are not UTF-8 are always in base64, in a field ending with `_base64`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Style {
     /// Objects and lists stand as JSON, without their line breaks. Other text is a string.
@@ -33,7 +33,7 @@ pub struct Written<'a> {
     pub value: Option<&'a [u8]>,
     pub headers: Vec<(&'a [u8], Option<&'a [u8]>)>,
     pub style: Style,
-    /// What schemas have made of the key and the value.
+    /// The key and the value as decoded by their schemas.
     pub decoded: Option<&'a DecodedRecord>,
 }
 
@@ -71,7 +71,7 @@ impl Serialize for Header<'_> {
     }
 }
 
-/// Decoded JSON stands as it is, even if it is a number or a string. What could not be decoded stands as bytes, with the reason.
+/// Decoded JSON is written as it is, even a number or a string. A part that could not be decoded is written as bytes, with the reason.
 fn part_entry<M: SerializeMap>(
     map: &mut M,
     [name, base64_name, problem_name]: [&str; 3],

@@ -1,4 +1,4 @@
-//! Shows a gateway's gRPC port to the client as a Kafka cluster of one node and the command's topics.
+//! Presents a gateway's gRPC port to the client as a Kafka cluster with one node and the command's topics.
 //!
 //! That port is often all that a user can reach. Its calls also explain their errors, and can make an append conditional. Batches pass
 //! unchanged, so batching, numbering, retrying and decoding are the client's work.

@@ -13,7 +13,7 @@ use crate::arguments::connection::Login;
 use crate::arguments::values::Bootstrap;
 use crate::client::Failure;
 
-/// A password never leaves the client with it, and Thalweg's users have a credential for it.
+/// With this mechanism the password never leaves the client, and Thalweg's users have a credential for it.
 const PASSWORD_MECHANISM: &str = "SCRAM-SHA-512";
 
 const NEEDS_TLS: &str = "a password or token is sent only over TLS or to loopback";
@@ -51,7 +51,7 @@ pub(crate) fn builder(
     })
 }
 
-/// Certificates show that TLS is meant. So does `SSL://` or `SASL_SSL://`, for a server that the system's roots vouch for.
+/// Certificates imply TLS. So does `SSL://` or `SASL_SSL://`, for a server that the system's CA bundle verifies.
 fn protocol(addresses: &str, has_files: bool, has_login: bool) -> Result<&'static str, Failure> {
     let is_loopback = |address: &str| {
         let address = address.rsplit("://").next().unwrap_or(address).trim();

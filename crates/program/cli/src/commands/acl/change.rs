@@ -1,4 +1,4 @@
-//! What became of each rule or role member that a command added or removed.
+//! The outcome for each ACL or role member that a command added or removed.
 
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_rpc::Error;
@@ -31,7 +31,7 @@ impl Change {
         }
     }
 
-    /// Removing something that is not there fails: after a typo, the right that should go would still hold.
+    /// Removing something that does not exist fails. Otherwise a typo would leave the permission in force unnoticed.
     pub(crate) fn conclude(outcomes: Vec<Outcome>, list_command: &str) -> Result<(), Failure> {
         let asked = outcomes.len();
         let (mut failed, mut missing) = (0, 0);

@@ -1,4 +1,4 @@
-//! The arguments that name rights: who, which operations, on what.
+//! The arguments that name permissions: the principal, the operations and the resources.
 
 use std::str::FromStr;
 
@@ -51,7 +51,7 @@ pub(crate) enum Verb {
 }
 
 impl Rights {
-    /// Each operation on each resource that has it. Fails if an operation or a resource is left over, as its rule would do nothing.
+    /// Each operation on each resource that has it. Fails if an operation or a resource is left over, as its ACL would do nothing.
     pub(crate) fn checked(&self) -> Result<Vec<Right<'_>>, String> {
         let rights = self.all(is_used)?;
         let resources = self.resources.named();

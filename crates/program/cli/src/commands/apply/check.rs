@@ -1,6 +1,6 @@
-//! Whether a plan can be carried out, found before its first step.
+//! Checks whether a plan can be carried out, before its first step runs.
 //!
-//! The cluster judges a call by its present state. What the earlier steps will have changed by then is added here.
+//! The cluster validates a call against its present state. This module accounts for the changes that earlier steps will have made.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use crate::commands::config::arguments::Resource;
 
 #[derive(Default)]
 pub(super) struct Verdict {
-    /// The first step that cannot be taken by anybody, or not after the steps before it.
+    /// The first step that would be refused for any caller, or that would be refused after the earlier steps.
     pub(super) refused: Option<(Step, Failure)>,
-    /// The steps for which the caller has no right, so that the cluster says nothing more about them.
+    /// The steps for which the caller lacks permission. The cluster does not validate them any further.
     pub(super) forbidden: Vec<(Step, Failure)>,
 }
 
-/// Also moves the steps that take the caller's own rights away to the end.
+/// Also moves the steps that remove the caller's own permissions to the end.
 pub(super) async fn plan(
     server: &Server,
     present: &Manifest,
@@ -60,7 +60,7 @@ pub(super) async fn plan(
     Ok(verdict)
 }
 
-/// The step, with the defaults that will be new by then as the topic's own configs.
+/// The step, with the defaults that earlier steps will have changed added as the topic's own configs.
 fn inheriting(step: &Step, present: &Manifest, inherited: &Configs) -> Step {
     let mut step = step.clone();
     match &mut step {

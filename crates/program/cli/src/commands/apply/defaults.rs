@@ -1,4 +1,4 @@
-//! How the configs of all brokers reach topics.
+//! How topics inherit defaults from the cluster-wide broker configs.
 
 use thalweg_metadata_core::config::{topic_config, topic_configs};
 
@@ -9,12 +9,12 @@ use super::plan::Difference;
 /// Unlike the other defaults, it is written into a topic, and only into a new one.
 pub(super) const ARCHIVES: &str = "thalweg.remote.storage.default";
 
-/// The config of all brokers that is the default of a topic config, in the same unit.
+/// The cluster-wide broker config that sets the default of a topic config, in the same unit.
 pub(super) fn name_for(topic_config_name: &str) -> Option<&'static str> {
     Some(topic_config(topic_config_name)?.synonyms.first()?.name)
 }
 
-/// What a new topic gets from these changes to the configs of all brokers, under the names of topic configs.
+/// The values that a new topic inherits from these changes to cluster-wide broker configs, under the names of topic configs.
 pub(super) fn inherited(changes: &[Difference<String, String>]) -> Configs {
     let configs = topic_configs().iter().filter_map(|config| {
         let default = if config.name == ARCHIVE { ARCHIVES } else { name_for(config.name)? };

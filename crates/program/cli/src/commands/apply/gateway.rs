@@ -1,4 +1,4 @@
-//! What is set up in a Thalweg cluster, read over gRPC.
+//! Reads the current setup of a Thalweg cluster over gRPC.
 
 use thalweg_metadata_core::access::Membership;
 use thalweg_metadata_feed::rights;

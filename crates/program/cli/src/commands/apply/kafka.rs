@@ -1,4 +1,4 @@
-//! What is set up in any Kafka cluster, as far as Thalweg can take it.
+//! Reads the current setup of any Kafka cluster, as far as Thalweg supports it.
 
 mod configs;
 
@@ -39,7 +39,7 @@ pub(in crate::commands) async fn manifest(
         manifest: Manifest::default(),
         left_out: LeftOut::default(),
     };
-    // The configs come before the topics, which go by them.
+    // The cluster's configs are read before the topics, which inherit from them.
     for section in sections {
         match section {
             Section::Configs => reader.cluster_configs().await?,

@@ -1,4 +1,4 @@
-//! The steps that can lose records because of what a file lacks.
+//! Finds the steps that can lose records because the file omits something.
 
 use thalweg_metadata_core::config::broker_config;
 

@@ -27,7 +27,7 @@ pub(super) enum Step {
     /// They change together, because some limit each other.
     AlterConfigs(Resource, Vec<Difference<String, String>>),
     AlterQuota(Difference<(QuotaEntity, QuotaKind), f64>),
-    /// Of a subject, or of all if its name is empty.
+    /// Changes the compatibility level of a subject, or the global one if the name is empty.
     AlterLevel(Difference<String, String>),
     AddRule(Rule),
     AddMember(Membership),
@@ -44,13 +44,13 @@ pub(super) struct Difference<K, V> {
     pub(super) to: Option<V>,
 }
 
-/// Topics, rules and members are removed last, so a run that fails has not taken them away early. A config is unset in the same step as
-/// the other configs of its resource. Rules that deny are added before those that allow, and removed after them.
+/// Topics, ACLs and members are removed last, so a run that fails has not taken them away early. A config is unset in the same
+/// step as the other configs of its resource. ACLs that deny are added before those that allow, and removed after them.
 ///
 /// `archives_by_default` says whether new topics get an archive once the plan is carried out.
 ///
 /// # Errors
-/// The topic that no step can make as wanted, and why.
+/// A topic that no step can bring to the wanted state, and the reason.
 pub(super) fn steps(
     present: &Manifest,
     wanted: &Manifest,
@@ -123,7 +123,7 @@ fn check_names(
     Ok(())
 }
 
-/// Whether a topic's changes shield it from a new default. That must not hold even for a moment, because it may delete records at once.
+/// Whether a topic's changes override a new default. The default must not apply even briefly, because it may delete records at once.
 fn must_precede(
     changes: &[Difference<String, String>],
     defaults: &[Difference<String, String>],

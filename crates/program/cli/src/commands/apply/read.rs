@@ -1,4 +1,4 @@
-//! A manifest from TOML. Whatever a cluster would refuse by itself is refused here, with its line.
+//! Parses a manifest from TOML. Anything that every cluster would refuse is refused here, with its line number.
 
 mod fields;
 
@@ -21,9 +21,9 @@ use crate::commands::role::arguments::role_name;
 
 pub(super) struct File {
     pub(super) manifest: Manifest,
-    /// Where each topic begins, for what only the cluster can refuse.
+    /// The line at which each topic begins, for errors that only the cluster can find.
     pub(super) lines: BTreeMap<TopicName, usize>,
-    /// What the file says to no effect.
+    /// Warnings about entries in the file that have no effect.
     pub(super) warnings: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
-//! The rights that steps need, and a rehearsal of the steps that change rights.
+//! The permissions that steps need, and a dry run of the steps that change permissions.
 //!
-//! The cluster has no call that only validates a rule or a member. So the controller's own decisions run here, on a copy of its
-//! security metadata.
+//! The cluster has no call that only validates an ACL or a role member. So the controller's own
+//! decisions run here, on a copy of its security metadata.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,7 +27,7 @@ pub(super) struct Rehearsal {
 }
 
 impl Step {
-    /// The right that its call needs.
+    /// The permission that the step's call needs.
     pub(super) fn right(&self) -> Right<'_> {
         match self {
             Self::CreateTopic(name, _) => Create.on_topic(name.as_str()),
@@ -55,7 +55,7 @@ impl Step {
 }
 
 impl Rehearsal {
-    /// It takes Describe on the cluster, which the caller has needed to read rules or roles.
+    /// This needs Describe on the cluster, which the caller already needed to read ACLs or roles.
     pub(super) async fn of(
         server: &Server,
         levels: &BTreeMap<String, i32>,
@@ -96,7 +96,7 @@ impl Rehearsal {
         Ok(Self { image: Image::default().with(&records), caller, address: me.host.parse().ok() })
     }
 
-    /// Moves the removals that cost the caller its power over rights to the end of the plan.
+    /// Moves to the end of the plan the removals that would stop the caller from managing permissions.
     ///
     /// # Errors
     /// The first step that would be refused.
@@ -149,7 +149,7 @@ impl Rehearsal {
             || access.decide(&self.caller.identity, self.address, right).is_allowed()
     }
 
-    /// Whether the caller may change rules, and whether also the admins.
+    /// Whether the caller may change ACLs, and whether the caller is an admin.
     fn power(&self, image: &Image) -> (bool, bool) {
         (self.allows(image, Alter.on_cluster()), image.access().is_admin(&self.caller.identity))
     }

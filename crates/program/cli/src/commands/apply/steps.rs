@@ -82,7 +82,7 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             };
             server.answer(security.alter_quotas(request).await).map(drop)
         }
-        // The calls below cannot only validate.
+        // The calls below have no validate-only mode.
         Step::AlterLevel(level) if validate_only => {
             check_right(server, step.right()).await?;
             check_writable(server, &level.key).await

@@ -31,7 +31,7 @@ pub(in crate::commands) fn text(manifest: &Manifest) -> String {
     for (role, members) in grouped(roles) {
         blocks.push(format!("[[roles]]\n{}{}", line("name", role), line("members", members)));
     }
-    // Rules that differ only in their operation share a block, and those of a principal stand together.
+    // ACLs that differ only in their operation share a block, and those of one principal are kept together.
     let rules = rules.iter().map(|rule| {
         let shared = Rule { operation: Operation::All, ..rule.clone() };
         ((&rule.principal, shared), rule.operation.to_string())
@@ -60,7 +60,7 @@ pub(in crate::commands) fn text(manifest: &Manifest) -> String {
     blocks.join("\n")
 }
 
-/// The key that names a resource of this type in a rule.
+/// The key that names a resource of this type in an ACL.
 pub(super) fn resource_key(resource: ResourceType) -> String {
     resource.to_string().replace(' ', "_")
 }

@@ -1,10 +1,10 @@
-//! `thalweg cluster decommission`: brokers that shall go for good.
+//! `thalweg cluster decommission`: removes brokers permanently.
 //!
 //! ```text
 //!   may they go? ─► cordoned: nothing new ─► emptied, move by move ─► stopped in good order ─► forgotten
 //! ```
 //!
-//! Every step can be repeated: a command that was broken off goes on where it was.
+//! Every step can be repeated, so an interrupted command continues where it stopped.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::output;
 /// Config that keeps new replicas off a broker (KIP-1066).
 pub(super) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
-/// Between two looks for moves that have nothing to copy from. An election takes less, so two looks in a row tell a loss from a restart.
+/// The pause between checks for moves without a source. An election is faster, so two checks in a row tell a loss from a restart.
 const STUCK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Partitions that one message names.
@@ -83,7 +83,7 @@ async fn empty(
         let moved = results.into_iter().filter_map(|result| result.partition).collect();
         reassign::wait(server, moved, left()).await?;
         if moves.is_empty() {
-            // What is left is being moved by somebody else.
+            // The remaining replicas are being moved by another reassignment.
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -114,7 +114,7 @@ async fn until_stuck(server: &Server, leaving: &BTreeSet<i32>) -> Result<Failure
     }
 }
 
-/// They are brokers, and those that stay can take every replica: nothing is begun that could only end halfway.
+/// Checks that the nodes are brokers, and that the others can take every replica, so that the command does not stop halfway.
 async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> {
     let nodes = describe(server).await?.nodes;
     let is_broker =
@@ -153,7 +153,7 @@ async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> 
     }
 }
 
-/// The brokers that get the replicas have room for them. One that does not tell its free space is given the benefit of the doubt.
+/// Checks that the brokers that get the replicas have room. A broker that does not report its free space is assumed to have enough.
 async fn check_room(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> {
     let (moves, sizes) = (plan(server, leaving).await?, server.partition_sizes().await?);
     let name = |partition: &Option<proto::TopicPartition>| {
@@ -192,7 +192,7 @@ async fn plan(
     Ok(response.into_inner().reassignments)
 }
 
-/// What they still hold, together.
+/// The replicas that the leaving brokers still hold in total.
 async fn replicas(server: &Server, leaving: &BTreeSet<i32>) -> Result<u32, Failure> {
     let nodes = describe(server).await?.nodes;
     let leaving = nodes.iter().filter(|node| leaving.contains(&node.node_id));

@@ -40,7 +40,7 @@ pub(super) async fn run(
     Ok(output::write(format, &facts, &["feature", "level", "supported"], rows.collect())?)
 }
 
-/// The levels that the gateway supports and the cluster has not reached.
+/// The feature versions that the gateway supports and the cluster has not reached.
 pub(super) async fn latest(server: &Server) -> Result<Vec<FeatureLevel>, Failure> {
     let behind = describe(server).await?.into_iter().filter(|it| it.level < it.level_max);
     Ok(behind.map(|it| FeatureLevel { name: it.name, level: it.level_max }).collect())

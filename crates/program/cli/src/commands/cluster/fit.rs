@@ -4,7 +4,7 @@
 //!   fit: the others are emptied ─► the supervisor removes and adds ─► fit --finish: forgotten, uncordoned, balanced
 //! ```
 //!
-//! The supervisor would restart a broker that this command stopped. So it stops none, and forgets one only after it has gone.
+//! The supervisor would restart a broker that this command stopped. So it stops none, and unregisters a broker only after it has gone.
 
 use thalweg_proto::admin::v1::Node;
 
@@ -82,7 +82,7 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
     rebalance::run(server, balancing).await
 }
 
-/// Those that are named, and the others.
+/// Splits the brokers into those named in `keep` and the others.
 fn split(brokers: Vec<Node>, keep: &[String]) -> (Vec<Node>, Vec<Node>) {
     brokers.into_iter().partition(|broker| keep.iter().any(|name| is_named(broker, name)))
 }

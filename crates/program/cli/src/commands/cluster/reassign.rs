@@ -1,4 +1,4 @@
-//! `thalweg cluster reassign | reassignments`: begin moves, wait for them, take them back.
+//! `thalweg cluster reassign | reassignments`: starts partition reassignments, waits for them, and cancels them.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, stderr};
@@ -19,7 +19,7 @@ use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
 
-/// Between two looks at what is still being moved.
+/// The pause between two polls of the reassignments in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Moves of one call.
@@ -65,7 +65,7 @@ pub(super) async fn run(server: &Server, arguments: Reassign) -> Result<(), Fail
     write_results(format, done, results)
 }
 
-/// Begins them; one result for each.
+/// Starts the reassignments, and returns a result for each.
 pub(super) async fn begin(
     server: &Server,
     moves: &[proto::Reassignment],
@@ -161,7 +161,7 @@ fn read_file(path: &Path) -> Result<Vec<proto::Reassignment>, Failure> {
             Failure::Usage(format!("{}: topic {topic:?}: {rule}", path.display()))
         })?;
         if replicas.is_empty() {
-            // To the server it would mean to take a move back.
+            // The server would take an empty list of replicas as a cancellation.
             let what = format!("{}: {topic}:{partition} has no replicas", path.display());
             return Err(Failure::Usage(what));
         }
@@ -173,7 +173,7 @@ fn read_file(path: &Path) -> Result<Vec<proto::Reassignment>, Failure> {
     file.partitions.into_iter().map(entry).collect()
 }
 
-/// Until none of the partitions is being moved any more.
+/// Waits until none of the partitions is being reassigned.
 pub(super) async fn wait(
     server: &Server,
     mut moving: Vec<proto::TopicPartition>,
@@ -208,7 +208,7 @@ pub(super) fn place(ongoing: proto::OngoingReassignment) -> (String, i32) {
     (partition.topic, partition.partition)
 }
 
-/// Moves that have ended, for who looks on.
+/// A progress bar of the finished reassignments.
 pub(super) fn bar(total: usize) -> ProgressBar {
     if !stderr().is_terminal() {
         return ProgressBar::hidden();

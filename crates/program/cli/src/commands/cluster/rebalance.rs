@@ -1,4 +1,4 @@
-//! `thalweg cluster rebalance`: the plan first, then, if that is wanted, the moves, a few at a time.
+//! `thalweg cluster rebalance`: shows the plan and, on request, carries out the reassignments a few at a time.
 //!
 //! ```text
 //!   plan ─► shown ─► throttled ─► some moves ─► ended ─► some more ... ─► throttle as before ─► preferred leaders lead
@@ -23,7 +23,7 @@ use crate::output;
 use crate::pipes::Stdout;
 use plan::{Known, Partitions, Plan, Step};
 
-/// Between two looks at what goes on.
+/// The pause between two polls of the reassignments in progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Topics described in one call.
@@ -54,7 +54,7 @@ pub(super) async fn run(server: &Server, arguments: Rebalance) -> Result<(), Fai
     show(&arguments, &plan, true)
 }
 
-/// The controller's plan, and what it comes to.
+/// The controller's plan, with its costs and effects.
 async fn make(server: &Server, moves_max: u32) -> Result<Plan, Failure> {
     let request = proto::PlanReassignmentRequest { leaving: Vec::new(), moves_max };
     let planned =
@@ -66,7 +66,7 @@ async fn make(server: &Server, moves_max: u32) -> Result<Plan, Failure> {
     Ok(Plan::new(&planned.into_inner().reassignments, &partitions, brokers))
 }
 
-/// Every partition, with the size that its leader tells.
+/// Every partition, with the size that its leader reports.
 async fn partitions(server: &Server) -> Result<Partitions, Failure> {
     let sizes = server.partition_sizes().await?;
     let mut partitions = Partitions::new();
@@ -97,7 +97,7 @@ async fn partitions(server: &Server) -> Result<Partitions, Failure> {
     }
 }
 
-/// Begins the moves, never more than some at a time, and waits until the last has ended.
+/// Starts the reassignments, a limited number at a time, and waits until the last has ended.
 async fn carry_out(server: &Server, arguments: &Rebalance, plan: &Plan) -> Result<(), Failure> {
     let began = Instant::now();
     let mut waiting: VecDeque<&Step> = plan.steps.iter().collect();

@@ -1,4 +1,4 @@
-//! `thalweg cluster recover`: shows what a recovery would do, or has it done.
+//! `thalweg cluster recover`: shows what a recovery would do, or starts it.
 
 use std::io::Write as _;
 

@@ -11,7 +11,7 @@ use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
 
-/// Between two looks at whether the broker is gone.
+/// The pause between two checks of whether the broker is gone.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// After this the request is made again: a controller that has taken over does not know of it.
@@ -27,7 +27,7 @@ pub(super) async fn shut_down(
     done(format, node_id, "stopped")
 }
 
-/// Asks it to stop, and waits until it is gone. One that is gone already is let be.
+/// Asks the broker to stop, and waits until it is gone. Does nothing if it is gone already.
 pub(super) async fn stop(server: &Server, node_id: i32, time_max: Duration) -> Result<(), Failure> {
     let is_gone = |node: &proto::Node| node.node_id == node_id && node.fenced;
     if describe(server).await?.nodes.iter().any(is_gone) {
@@ -49,7 +49,7 @@ pub(super) async fn stop(server: &Server, node_id: i32, time_max: Duration) -> R
             return Err(Failure::TimedOut(what));
         }
         if asked_at.elapsed() > ASK_AGAIN_INTERVAL {
-            // It may have gone since; the next look tells.
+            // The broker may have gone since. The next poll will show that.
             asked_at = Instant::now();
             if ask(server, node_id).await.is_ok_and(|epoch| epoch > asked) {
                 break;

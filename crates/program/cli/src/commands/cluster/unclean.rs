@@ -1,4 +1,4 @@
-//! `thalweg cluster elect --unclean`: shows what would be lost, or lets go of it.
+//! `thalweg cluster elect --unclean`: shows what an unclean leader election would lose, or carries it out.
 
 use serde_json::{Value, json};
 use thalweg_proto::admin::v1 as proto;

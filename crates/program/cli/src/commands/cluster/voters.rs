@@ -1,4 +1,4 @@
-//! `thalweg cluster add-voter` and `remove-voter`. Each ends with the quorum as it is then.
+//! `thalweg cluster add-voter` and `remove-voter`. Both print the resulting quorum.
 
 use thalweg_proto::admin::v1 as proto;
 

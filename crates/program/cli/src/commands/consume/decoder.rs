@@ -15,7 +15,7 @@ use crate::client::Server;
 
 const HELD_RECORDS_MAX: usize = 10_000;
 const HELD_BYTES_MAX: usize = 512 << 10;
-/// Different reasons that are told.
+/// The most distinct reasons that are printed.
 const PROBLEMS_MAX: usize = 10;
 
 pub(super) struct Decoder {
@@ -51,7 +51,7 @@ impl Decoder {
         self.held.len() >= HELD_RECORDS_MAX || self.held_bytes >= HELD_BYTES_MAX
     }
 
-    /// Passes on the held records in their order. Standard error hears why one stays as its bytes.
+    /// Passes on the held records in order. If a record cannot be decoded, the reason goes to standard error.
     pub(super) fn decode(
         &mut self,
         mut print: impl FnMut((&str, i32), &Record, &DecodedRecord) -> io::Result<()>,

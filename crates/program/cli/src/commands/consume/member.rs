@@ -1,4 +1,4 @@
-//! Reading in a group with `--kafka`: the client is the member. What was written out is committed, and nothing else.
+//! Reads in a group with `--kafka`, where the client is the member. Only records that were written out are committed.
 
 use std::time::Duration;
 

@@ -24,7 +24,7 @@ const SEARCHES_IN_FLIGHT_MAX: usize = 16;
 
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
-/// A topic that was just created has no leaders for a moment, which is no news.
+/// A new topic has no leaders for a moment, so a wait this short is not reported.
 const UNTOLD_WAIT: Duration = Duration::from_secs(1);
 
 type Offsets = BTreeMap<TopicPartition, Offset>;
@@ -122,7 +122,7 @@ async fn find(
         StartAt::Earliest => list_all(source, partitions, OffsetSpec::Earliest).await,
         StartAt::Latest => list_all(source, partitions, OffsetSpec::Latest).await,
         StartAt::Timestamp(time) => {
-            // Where no record is that young yet, whatever comes next is.
+            // A partition without a record at or after that time starts at its end.
             let mut starts = list_all(source, partitions, OffsetSpec::Latest).await?;
             starts.extend(list(source, partitions, OffsetSpec::Time(time)).await?);
             Ok(starts)

@@ -14,10 +14,10 @@ use crate::client::Failure;
 /// A range may end in markers or gaps, which no poll returns. After this long without records, the positions are checked.
 const QUIET: Duration = Duration::from_millis(20);
 
-/// A range that ends at [`Offset::MAX`] goes on for ever.
+/// A range that ends at [`Offset::MAX`] has no end.
 pub(super) type Ranges = BTreeMap<TopicPartition, Range<Offset>>;
 
-/// The cluster, as the command's arguments want it read.
+/// The cluster to read from, with the command's arguments.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) client: &'a Client,
@@ -45,7 +45,7 @@ impl Reading {
         Ok(Self { consumer, ranges })
     }
 
-    /// Goes on where it is, with these partitions too.
+    /// Adds these partitions, and continues the others at their current positions.
     pub(super) async fn add(
         &mut self,
         source: Source<'_>,

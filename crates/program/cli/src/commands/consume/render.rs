@@ -25,7 +25,7 @@ pub(super) enum Renderer {
         key_separator: Option<Vec<u8>>,
         delimiter: Vec<u8>,
     },
-    /// One object for each line. Bytes that are no UTF-8 stand in base64 under the name with `_base64`.
+    /// One object for each line. Bytes that are not UTF-8 are written in base64, in a field whose name ends with `_base64`.
     Json,
     Table {
         names_topics: bool,
@@ -99,7 +99,7 @@ impl Renderer {
         }
     }
 
-    /// What stands above the first record.
+    /// Writes the heading above the first record.
     pub(super) fn begin(&self, out: &mut impl Write) -> io::Result<()> {
         let Self::Table { names_topics } = self else { return Ok(()) };
         if *names_topics {

@@ -128,7 +128,7 @@ pub(crate) async fn next_page(
             Failure::Refused { error, .. } if error.code == ErrorCode::InvalidRequest => {
                 return Err(Failure::Usage(error.message.clone()));
             }
-            // However low the quota is, it ends.
+            // Throttling ends eventually, however low the quota is, so retry without a time limit.
             _ if failure.is(ErrorCode::ThrottlingQuotaExceeded) => {}
             _ if Instant::now() >= until || failure.is(ErrorCode::UnknownTopicOrPartition) => {
                 return Err(failure);

@@ -1,4 +1,4 @@
-//! Reading in a group over gRPC: the gateway is the member. What was written out is acknowledged, and nothing else.
+//! Reads in a group over gRPC, where the gateway is the member. Only records that were written out are acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
             Some(Told::Assigned(assigned)) => writer.begin_at(assigned),
             Some(Told::Gone(gone)) => writer.forget(gone),
             Some(Told::Records(records)) => {
-                // Whoever reads our output may be slow; the runtime is told.
+                // The reader of our output may be slow, so tell the runtime that this can block.
                 let ack = tokio::task::block_in_place(|| writer.write(&records))?;
                 ask(&stream.requests, Asked::Ack(ack)).await;
                 ask(&stream.requests, Asked::CreditBytes(records.charged_bytes.max(1))).await;
@@ -156,7 +156,7 @@ fn tell_refusals(committed: proto::SubscribeCommitted) {
 
 struct GroupWriter {
     printer: Printer,
-    /// Where each partition goes on: batches may begin before.
+    /// The next offset of each partition. A batch may begin before it.
     next: BTreeMap<(String, i32), Offset>,
 }
 
@@ -175,7 +175,7 @@ impl GroupWriter {
         }
     }
 
-    /// Writes records, and says up to where everything is written and out of our hands.
+    /// Writes and flushes records, and returns the offsets up to which everything is written.
     fn write(
         &mut self,
         message: &proto::SubscribeRecords,
@@ -199,7 +199,7 @@ impl GroupWriter {
         Ok(proto::PartitionPositions { partitions: written })
     }
 
-    /// Whether all of it was written; it is not when there were enough records before.
+    /// Returns whether all records were written. That is false if the limit on records was reached first.
     fn write_partition(
         &mut self,
         fetched: &proto::FetchedPartition,

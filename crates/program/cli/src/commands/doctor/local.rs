@@ -1,4 +1,4 @@
-//! This machine, as a node that is to start here would find it. Nothing is changed, but for a file that is written to measure the disk.
+//! Checks this machine for a node that is to start here. Nothing is changed, except that a file is written to measure the disk.
 
 mod controllers;
 mod disk;
@@ -23,24 +23,24 @@ use disk::Disk;
 const GUESSED: [Service; 4] =
     [Service::Standalone, Service::Controller, Service::Broker, Service::Gateway];
 
-/// Everything that is judged.
+/// The inputs of all checks.
 #[derive(Debug)]
 struct Facts {
     service: Service,
-    /// `None`: it keeps nothing.
+    /// `None` if the service stores nothing on disk.
     disk: Option<Disk>,
     listeners: Vec<Listener>,
     /// `None`: any number, or not known.
     open_files_max: Option<u64>,
-    /// That its listeners take at a time.
+    /// The most connections that its listeners accept at a time.
     connections_max: u64,
-    /// Hosts that others are told, and whether they lead anywhere.
+    /// The advertised hosts, and whether they resolve.
     advertised: Vec<Advertised>,
     /// `None`: it has no others.
     controllers: Option<Controllers>,
 }
 
-/// A listener of the settings, and why its address cannot be had now.
+/// A configured listener, and the reason if its address cannot be bound now.
 #[derive(Debug)]
 struct Listener {
     what: &'static str,
@@ -52,11 +52,11 @@ struct Listener {
 struct Advertised {
     key: &'static str,
     host: String,
-    /// Addresses it stands for; empty: it is not known here.
+    /// The addresses that the host resolves to. Empty if it does not resolve here.
     addresses: Vec<SocketAddr>,
 }
 
-/// What the node is, and what was found.
+/// The kind of node, and the findings.
 pub(super) async fn examine(
     config: Option<PathBuf>,
     service: Option<arguments::Service>,
@@ -65,7 +65,7 @@ pub(super) async fn examine(
     layers.warnings().iter().for_each(|warning| eprintln!("thalweg: {warning}"));
     let loaded = load(layers, service.map(Service::from))?;
     let (service, settings) = loaded;
-    // With a key that is not kept: the calls that are made here need only the role.
+    // A temporary key is enough, because the calls that are made here need only the role.
     let tls = thalweg_node::load_node_tls(&settings.settings, service, None);
     let dialer = Dialer::new(tls.as_ref().ok().cloned().flatten());
     let mut findings = rules::judge(&gather(service, &settings.settings, &dialer).await);
@@ -132,7 +132,7 @@ async fn gather(service: Service, settings: &Settings, dialer: &Dialer) -> Facts
 type Listeners = Vec<(&'static str, SocketAddr)>;
 type Hosts = Vec<(&'static str, String)>;
 
-/// The listeners of a service, and the hosts that it tells others.
+/// The listeners of a service, and the hosts that it advertises.
 fn listeners_of(service: Service, settings: &Settings) -> (Listeners, Hosts) {
     let (broker, gateway) = (&settings.broker, &settings.gateway);
     let coordinator = &settings.coordinator;

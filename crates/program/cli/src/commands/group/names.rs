@@ -60,7 +60,7 @@ pub(super) fn partitions(lists: &[proto::TopicPartitionList]) -> String {
     or_dash(&all.join(" "))
 }
 
-/// Other people's words, such that they cannot upset a terminal.
+/// Escapes text from other clients, so that it cannot control the terminal.
 pub(crate) fn shown(text: &str) -> String {
     render::text(Some(text.as_bytes()))
 }

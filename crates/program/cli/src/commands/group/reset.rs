@@ -14,7 +14,7 @@ use crate::client::{Failure, Server};
 use crate::output;
 use proto::reset_group_offsets_request::To;
 
-/// Partitions by topic. No partition stands for all of its topic, and no topic for all that have an offset.
+/// Partitions by topic. An empty set means the whole topic, and an empty map means all partitions that have an offset.
 type Scopes = BTreeMap<String, BTreeSet<i32>>;
 
 pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure> {
@@ -25,7 +25,7 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
         scopes.entry(one.topic.to_string()).or_default().insert(one.index);
     }
     for topic in topics {
-        // The whole topic, whatever else is said of it.
+        // The whole topic, even if single partitions of it are named too.
         scopes.insert(topic.to_string(), BTreeSet::new());
     }
     let resets = match (to, shift, to_file, to_group) {
@@ -36,7 +36,7 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
             by_offset(offsets::of_group(server, &other.unwrap_or_default()).await?, &scopes)?
         }
     };
-    // Several calls are tried first, so that a mistake in one line sets nothing.
+    // Several calls are first made as dry runs, so that a mistake in one line changes nothing.
     let mut is_trial = dry_run || resets.len() > 1;
     let mut rows = reset(server, &group, &resets, is_trial).await?;
     if is_trial && !dry_run && rows.iter().all(|row| row.error.is_none()) {

@@ -40,7 +40,7 @@ pub(super) fn run(arguments: &LogDump) -> Result<Verdict, Failure> {
         flush(&mut dump.out)
     });
     match written {
-        // The reader has had enough. What was read until then is judged.
+        // The reader has closed the pipe. The verdict covers what was read until then.
         Err(Failure::Write(error)) if pipes::is_closed(&error) => Ok(dump.verdict),
         written => written.map(|()| dump.verdict),
     }
@@ -193,7 +193,7 @@ impl<W: Write> Dump<W> {
         Ok(())
     }
 
-    /// A batch with a right checksum whose records cannot be read: it was stored so.
+    /// Reports a batch whose checksum is right but whose records cannot be read. It was already malformed when it was stored.
     fn unreadable(&mut self, reason: &str) -> io::Result<()> {
         self.verdict = Verdict::Damaged;
         match self.format {

@@ -1,4 +1,4 @@
-//! `thalweg log verify`: what does not fit in a partition's folder, or in all of a log dir, and where.
+//! `thalweg log verify`: finds and locates inconsistencies in a partition's folder, or in a whole log dir.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ pub(super) fn run(arguments: &LogVerify) -> Result<Verdict, Failure> {
     Ok(if all.damage == 0 { Verdict::Sound } else { Verdict::Damaged })
 }
 
-/// The log dir that a folder is in, which the checkpoint of durable ends is in.
+/// The log dir that contains a folder. It holds the checkpoint of durable ends.
 fn parent(folder: &Path) -> PathBuf {
     let absolute = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
     absolute.parent().unwrap_or(folder).to_owned()

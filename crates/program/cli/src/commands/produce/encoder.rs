@@ -23,7 +23,7 @@ const HELD_BYTES_MAX: u64 = 512 << 10;
 pub(super) struct Encoder {
     server: Server,
     runtime: Handle,
-    /// Each without its JSON. It names the version, so that a new one does not change a run half way.
+    /// Request templates without JSON. Each pins the version, so that a new version does not change a run half way.
     requests: Vec<(Part, EncodeJsonRequest)>,
     held: Vec<Held>,
     held_bytes: u64,

@@ -1,4 +1,4 @@
-//! Where records leave the thread that cuts lines: into the producer, with their deliveries to `receipts`.
+//! Passes records from the thread that splits lines to the producer, and their deliveries to `receipts`.
 
 use thalweg_client::{Delivery, ErrorKind, Header, Producer, Topic};
 use thalweg_types::Timestamp;

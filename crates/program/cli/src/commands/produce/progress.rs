@@ -1,4 +1,4 @@
-//! A bar on the terminal while records go out; nothing when nobody watches or somebody types.
+//! A progress bar while records are sent. It is hidden if there is no terminal, or if the input is being typed.
 
 use std::io::{IsTerminal as _, stderr};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Awaits the deliveries in the order of their lines, so that the totals always cover a beginning of the input.
+//! Awaits the deliveries in the order of their lines, so that the totals always cover a prefix of the input.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl<'a> Receipts<'a> {
         Ok(())
     }
 
-    /// The gateway's own words are preferred: the client saw only what the bridge made of them.
+    /// The gateway's own error is preferred, because the client saw only the bridge's translation of it.
     fn failure(&self, error: Error, (line, partition): (u64, i32), open: usize) -> Failure {
         let what = match self.batches.0.lock().failed_lines.get(&partition) {
             None | Some(1) => format!("line {line}, partition {partition}"),

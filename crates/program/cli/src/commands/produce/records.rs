@@ -22,7 +22,7 @@ pub(super) struct Records {
     key_separator: Option<memmem::Finder<'static>>,
     key: Option<String>,
     is_tombstone: bool,
-    /// Of every record, behind its own.
+    /// Headers that are added to every record, after its own.
     headers: Vec<values::Header>,
     text: Text,
     line_number: u64,

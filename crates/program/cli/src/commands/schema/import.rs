@@ -21,10 +21,10 @@ use crate::pipes::Stdout;
 use contents::{Contents, Version};
 use foreign::Foreign;
 
-/// Tells the user what did not arrive.
+/// Reports to the user what could not be imported.
 #[derive(Default)]
 struct Report {
-    /// Of the things without which a program that worked there would not work here.
+    /// The number of failures that would break a program that worked with the other registry.
     failure_count: usize,
 }
 
@@ -165,7 +165,7 @@ async fn copy_modes(
         match name.parse() {
             Ok(Mode::ReadWrite) if subject.is_empty() || !is_finished => {}
             _ if subject.is_empty() => report.note(&what, "it is not copied"),
-            // Any other would let the subject take a new schema too early.
+            // Any mode but read-only would let the subject take a new schema before the import has finished.
             Ok(mode) if is_finished || mode == Mode::ReadOnly => {
                 report.check(&what, set_mode(server, subject, Some(mode), true).await)?;
             }

@@ -1,4 +1,4 @@
-//! Writes the files of a directory of secrets, with their modes and never in part.
+//! Writes the files of a directory of secrets with the right modes, and never leaves a partial file.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -28,7 +28,7 @@ impl NewFile {
             OpenOptions::new().write(true).create_new(true).mode(self.mode).open(path)?;
         let written = file
             .write_all(&self.content)
-            // The umask may have taken rights away.
+            // The umask may have taken permissions away.
             .and_then(|()| file.set_permissions(fs::Permissions::from_mode(self.mode)))
             .and_then(|()| file.sync_all());
         written.inspect_err(|_| drop(fs::remove_file(path)))

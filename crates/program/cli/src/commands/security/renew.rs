@@ -1,4 +1,4 @@
-//! `thalweg security renew`: new certificates under the root that clients already trust.
+//! `thalweg security renew`: new certificates from the CA that clients already trust.
 
 use thalweg_tls::{Authority, hosts_in};
 

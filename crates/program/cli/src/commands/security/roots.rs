@@ -1,4 +1,4 @@
-//! The roots of the nodes, and their replacement.
+//! The CAs of the nodes, and their rotation.
 //!
 //! ```text
 //!            nodes.pem     ROLE.pem   ROLE.next.pem
@@ -65,7 +65,7 @@ fn add(directory: &Path) -> Result<(), Failure> {
         )));
     }
     let mut listed = fs::read(&path).map_err(at(&path))?;
-    // The new roots are ASCII, which would garble a file in UTF-16.
+    // The new CA certificates are ASCII, which would garble a file in UTF-16.
     if let Some(text) = Wide::of(&listed).and_then(|wide| wide.decode(&listed)) {
         listed = text.into_bytes();
     }
@@ -95,7 +95,7 @@ fn drop_others(directory: &Path) -> Result<(), Failure> {
     files::replace(directory, &[NewFile::shared(ALL, listed)])
 }
 
-/// A new root for each role, and first the list of roots with them added to `listed`.
+/// A new CA for each role. The first file is the CA bundle: `listed` with the new CAs added.
 fn made(mut listed: Vec<u8>, name: fn(Role) -> String) -> Result<Vec<NewFile>, Failure> {
     let mut new = Vec::new();
     for role in Role::ALL {

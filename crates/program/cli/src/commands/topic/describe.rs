@@ -17,7 +17,7 @@ use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
 
-/// A topic is described when something is wrong with it, too: what brokers do not tell in time is left out.
+/// A topic must be described even if it has problems, so details that brokers do not report in time are left out.
 const BROKERS_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// The server's limit.
@@ -172,7 +172,7 @@ impl Logs {
     }
 }
 
-/// Asks each leader by itself, so that a silent one hides nothing of the others.
+/// Asks each leader separately, so that an unresponsive leader does not hide the offsets of the others.
 async fn offsets(
     server: &Server,
     topics: &[proto::TopicDescription],

@@ -19,7 +19,7 @@ use progress::Progress;
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(20);
 const POLL_PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How long an obstacle may last that often goes away by itself, such as a failed call.
+/// How long to tolerate a problem that is often transient, such as a failed call.
 const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// A gateway gives up on a silent broker much earlier.

@@ -50,7 +50,7 @@ fn judge(_first: &ReplicaStatus, now: &ReplicaStatus) -> State {
     }
 }
 
-/// Also if a repair waits for an offline broker: the refusal then says how to do without it.
+/// Also true if a repair waits for an offline broker. The refusal then explains how to proceed without that broker.
 fn needs_drop(partition: &[Replica]) -> bool {
     let any = |state| partition.iter().any(|it| it.state == State::Done && has(&it.last, state));
     any(DamageState::Lost)

@@ -1,4 +1,4 @@
-//! Changes users, roles, rules and quotas.
+//! Changes users, roles, ACLs and quotas.
 
 use maud::{Markup, html};
 use thalweg_notation::{rights, units};
@@ -182,7 +182,7 @@ fn rule_command(
 }
 
 pub(super) async fn quota(visit: &Visit, is_set: bool) -> Result<Plan<'_>, Problem> {
-    // What a link gives is a name as it is stored, blanks included.
+    // A link gives a name exactly as it is stored, including blanks, so only typed names are trimmed.
     let part = |name| {
         Some(if is_set { visit.text(name).trim() } else { visit.text(name) })
             .filter(|it| !it.is_empty())
@@ -239,7 +239,7 @@ fn chosen<T: ToString, const N: usize>(
     found.ok_or_else(|| Problem::input(format!("there is no such {name}")))
 }
 
-/// Removing something that is not there fails: after a typo, the right that should go would still hold.
+/// Removing something that does not exist fails. Otherwise a typo would leave the permission in force unnoticed.
 fn check_result(error: Option<ErrorDetail>, was_found: bool) -> Result<(), Problem> {
     Problem::check_change(error)?;
     was_found

@@ -90,7 +90,7 @@ async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Step, Problem
             }
         }
     }
-    // A missing right is not a matter of one partition.
+    // A missing permission affects the whole topic, not one partition.
     let is_denied = |it: &&Problem| it.status == http::StatusCode::FORBIDDEN;
     step.left.failures.iter().find(is_denied).cloned().map_or(Ok(()), Err)?;
     step.failed_partitions += step.left.failures.len();

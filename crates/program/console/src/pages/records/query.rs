@@ -1,5 +1,5 @@
-//! Which records an address asks for: a filter, partitions and a range. A search that is under way carries what is left in its address, so
-//! the server keeps nothing.
+//! The records that a URL asks for: a filter, partitions and a range. A search in progress carries
+//! its remaining ranges in the URL, so the server keeps no state.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! New records as they arrive. A busy topic is sampled: each look shows the newest few that match, and counts what it did not reach.
+//! Shows new records as they arrive. A busy topic is sampled: each poll shows the newest few matches, and counts the records it skipped.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use crate::reading::{self, Excerpt, LISTED};
 use crate::route::Route;
 use crate::visit::Visit;
 
-/// Between looks. A topic of many partitions gets longer, because each look asks for the end of all.
+/// The pause between polls. It is longer for a topic with many partitions, because each poll asks for all end offsets.
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_PER_PARTITION: Duration = Duration::from_millis(1);
 
-/// What one look shows at most, and how long it searches.
+/// The most records that one poll shows, and how long it searches.
 const RECORDS_MAX: u32 = 20;
 const SEARCH_MS_MAX: u32 = 400;
 
@@ -82,7 +82,7 @@ impl Tail {
         }
     }
 
-    /// The rows for what has arrived since the last look, newest first.
+    /// The rows for the records that have arrived since the last poll, newest first.
     pub(crate) async fn next(&mut self, visit: &Visit) -> Result<Markup, Problem> {
         let topic = visit.required("topic")?;
         if !std::mem::replace(&mut self.has_begun, true) {

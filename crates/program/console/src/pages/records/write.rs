@@ -52,7 +52,7 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     form(&Visit { address: filled, ..visit.clone() }, None)
 }
 
-/// Fills in the subjects that serializers use for the topic, because text would stop their deserializers.
+/// Fills in the subjects that serializers use for the topic, because plain text would break the consumers' deserializers.
 async fn with_subjects(visit: &Visit) -> Result<Visit, Problem> {
     let (topic, mut address) = (visit.required("topic")?, visit.address.clone());
     let request = ListSubjectsRequest { prefix: format!("{topic}-"), include_deleted: false };

@@ -1,4 +1,4 @@
-//! From the schemas that a body names to versions of subjects, by which the registry encodes.
+//! Resolves the schemas that a body names to subject versions, which the registry needs for encoding.
 
 use std::collections::BTreeSet;
 

@@ -15,17 +15,17 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Asked for at a time; how much of it a pipe takes depends on how it lies in the socket.
+/// The bytes requested in one transfer. How many a pipe takes depends on their layout in the socket's buffer.
 const PIECE_BYTES: usize = 1 << 20;
 
 /// Pipes that wait for use. More are made when more pieces are under way, and closed again.
 const SPARE_PIPES_MAX: usize = 64;
 
-/// Pipes for whoever has something to carry; idle connections need none.
+/// A pool of pipes for connections that have data to move. Idle connections need none.
 #[derive(Debug, Default)]
 pub(super) struct Pipes(Mutex<Vec<Pipe>>);
 
-/// Empty, except in the hands of who carries.
+/// A pipe, which is empty except while a transfer uses it.
 #[derive(Debug)]
 struct Pipe {
     inlet: OwnedFd,
@@ -49,8 +49,8 @@ impl Pipes {
     }
 }
 
-/// Both ways, until both have ended or one has failed. When one has ended, the other is given up once nothing moves on it for
-/// `silence_time_max`: many never close a connection that the other side has closed.
+/// Copies in both directions until both have ended or one has failed. After one has ended, the other is
+/// closed once it is idle for `silence_time_max`, because many peers never close a half-closed connection.
 pub(super) async fn carry_both(
     one: &TcpStream,
     other: &TcpStream,
@@ -74,7 +74,7 @@ pub(super) async fn carry_both(
     }
 }
 
-/// Until `from` ends, which `to` is told.
+/// Copies until `from` ends, and then shuts down the writing side of `to`.
 async fn carry(
     from: &TcpStream,
     to: &TcpStream,
@@ -95,7 +95,7 @@ async fn carry(
         let (mut left, pipe) = taken.await?;
         if left == 0 {
             pipes.give_back(pipe);
-            // Whoever is gone altogether need not be told.
+            // This fails only if the peer is already gone.
             let _ = shutdown(to, Shutdown::Write);
             return Ok(());
         }

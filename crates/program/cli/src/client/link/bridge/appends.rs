@@ -1,4 +1,4 @@
-//! The client's batches, down one `ProduceStream` for each of its connections.
+//! Sends the client's batches through one `ProduceStream` for each of its connections.
 //!
 //! After an error that is worth a retry, the stream and the connection both close. The client then sends every open batch again, in
 //! order, and the leader recognises those that it has.
@@ -40,7 +40,7 @@ pub(super) struct Appends {
 
 #[derive(Default)]
 struct State {
-    /// The newest connection, and the way to its stream. The client limits the batches in flight.
+    /// The newest connection, and the channel to its stream. The client limits the batches in flight.
     lane: Option<(u64, mpsc::UnboundedSender<Job>)>,
     /// The records before the batch that was seen last.
     records_before: i64,
@@ -51,7 +51,7 @@ struct State {
     refusals: HashMap<i32, Error>,
 }
 
-/// A batch, and who waits for its offset. `None` is a refusal.
+/// A batch, and the channel for its offset. `None` means that the batch was refused.
 type Job = (proto::ProduceRequest, oneshot::Sender<Option<i64>>);
 
 impl Appends {
@@ -166,7 +166,7 @@ impl Bridge {
     /// Carries one connection's batches until a stream breaks under one of them.
     async fn carry(self: Arc<Self>, mut jobs: mpsc::UnboundedReceiver<Job>) {
         while let Some(first) = jobs.recv().await {
-            // They are released only after the trouble is noted.
+            // The waiting callers are released only after the failure is recorded.
             let mut waiting = VecDeque::new();
             match self.stream(first, &mut jobs, &mut waiting).await {
                 Err(failure @ Failure::Refused { .. }) if !is_worth_retrying(&failure) => {

@@ -34,7 +34,7 @@ const FETCH_BYTES_MAX: u32 = 32 << 20;
 
 #[derive(Default)]
 pub(super) struct Reads {
-    /// Since when each partition has had errors that may pass.
+    /// When each partition began to return transient errors.
     failing_since: Mutex<HashMap<(String, i32), Instant>>,
 }
 
@@ -163,7 +163,7 @@ impl Bridge {
     }
 }
 
-/// The gateway leaves out markers and aborted batches, and says where to go on. A Kafka client needs a batch for that, and skips a marker.
+/// The gateway omits markers and aborted batches, and gives the next offset. A Kafka client needs a batch to advance, so build a marker.
 fn skip_to(next_offset: i64) -> Bytes {
     let marker = Marker {
         producer_id: ProducerId(0),

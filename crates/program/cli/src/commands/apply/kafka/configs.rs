@@ -1,4 +1,4 @@
-//! Kafka's configs as Thalweg's: each one that somebody has set, or that topics go by, comes along or is named.
+//! Translates Kafka's configs to Thalweg's. Each config that is set, or that topics inherit, is carried over or reported as left out.
 //!
 //! The defaults of topics become configs of all brokers, wherever Kafka has them from. A topic that would still get another value than it
 //! has in Kafka is given that value as its own.
@@ -56,7 +56,7 @@ impl LeftOut {
         configs
     }
 
-    /// The configs of all brokers, from what is set for all and what holds on each.
+    /// The cluster-wide broker configs, from Kafka's cluster-wide values and the effective values on each broker.
     pub(super) fn of_cluster(&mut self, all: &Described, brokers: &[Described]) -> Configs {
         let mut configs = self.set_at(ConfigSource::AllBrokers, "all brokers", all, &OF_BROKERS);
         for config in topic_configs().iter().filter(|it| why_without_effect(it).is_none()) {
@@ -121,7 +121,7 @@ impl LeftOut {
         configs
     }
 
-    /// Names the rest of what is set on single brokers. It fits their machines, or a file cannot hold it.
+    /// Reports the remaining per-broker configs as left out. They are specific to a machine, or a file cannot hold them.
     fn name_settings(&mut self, brokers: &[Described]) {
         let mut by_reason = BTreeMap::<_, BTreeSet<_>>::new();
         for (name, (value, source)) in brokers.iter().flatten() {

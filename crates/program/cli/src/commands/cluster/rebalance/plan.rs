@@ -1,4 +1,4 @@
-//! What a plan comes to: what it copies, how even brokers are before and after, how long it takes.
+//! The effects of a plan: how much it copies, how balanced the brokers are before and after, and how long it takes.
 
 use std::collections::BTreeMap;
 
@@ -22,11 +22,11 @@ pub(super) struct Step {
     pub(super) partition: i32,
     pub(super) from: Vec<i32>,
     pub(super) to: Vec<i32>,
-    /// What is copied, to all new replicas together. 0 where only the order changes.
+    /// The bytes copied to all new replicas together. It is 0 if only the order of the replicas changes.
     pub(super) copied_bytes: u64,
 }
 
-/// What a broker has, before and after.
+/// A broker's load before and after the plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Share {
     pub(super) replicas: (u64, u64),
@@ -39,12 +39,12 @@ pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
     pub(super) shares: BTreeMap<i32, Share>,
     pub(super) copied_bytes: u64,
-    /// By the broker that sends most: what a throttle makes everybody wait for.
+    /// The bytes sent by the broker that sends most. With a throttle, this determines how long the plan takes.
     pub(super) sent_bytes_max: u64,
 }
 
 impl Plan {
-    /// Of moves among `brokers`, which are those that may hold something.
+    /// Sums up the moves among `brokers`, which are the brokers that may hold replicas.
     pub(super) fn new(
         moves: &[proto::Reassignment],
         partitions: &Partitions,
@@ -87,7 +87,7 @@ impl Plan {
         }
     }
 
-    /// How long it takes at so many bytes a second of each broker.
+    /// How long the plan takes if each broker sends `rate` bytes a second.
     pub(super) fn seconds_at(&self, rate: u64) -> u64 {
         self.sent_bytes_max.div_ceil(rate.max(1))
     }

@@ -1,4 +1,4 @@
-//! The throttle of replicas that catch up, set for a while and put back.
+//! Sets the replication throttle temporarily, and restores the previous value.
 
 use thalweg_proto::admin::v1 as proto;
 
@@ -8,10 +8,10 @@ use crate::client::{Failure, Server};
 /// Bytes a second that each broker sends to replicas that are not in sync.
 const CONFIG: &str = "leader.replication.throttled.rate";
 
-/// What was there before. Nothing is put back where nothing was set.
+/// Remembers the previous throttle. Nothing is restored if this command set no throttle.
 #[derive(Debug)]
 pub(super) struct Throttle {
-    /// `None`: nothing is to be put back; otherwise the value for all brokers, if there was one.
+    /// `None` if there is nothing to restore. Otherwise the previous cluster-wide value, if there was one.
     before: Option<Option<String>>,
 }
 

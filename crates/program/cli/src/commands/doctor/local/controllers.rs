@@ -1,4 +1,4 @@
-//! The way to the controllers, and what the cluster knows of a node with this directory and these addresses.
+//! Checks that the controllers are reachable, and fetches what the cluster knows of a node with this directory and these addresses.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,19 +12,19 @@ use thalweg_settings::{HostPort, Service, Settings};
 use thalweg_types::LogIndex;
 use tokio::time::{Instant, timeout};
 
-/// How long each of them is waited for.
+/// How long to wait for each controller.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// How long the cluster's metadata is waited for.
 const IMAGE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// How long, once it comes, the rest of it is waited for: the last entries of the log may hold no metadata, so that nothing tells its end.
+/// How long to wait for the rest of the metadata. The last entries of the log may hold no metadata, so its end cannot be detected.
 const REST_TIME_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Controllers {
     pub(super) asked: Vec<Asked>,
-    /// The cluster as they tell of it; `None`: they did not.
+    /// The cluster's metadata from the controllers. `None` if they did not send it.
     pub(super) image: Option<Arc<Image>>,
     pub(super) own: Own,
 }
@@ -39,12 +39,12 @@ pub(super) struct Asked {
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) quorum: proto::DescribeQuorumResponse,
-    /// How far its clock is ahead of this machine's, and how far that may be wrong.
+    /// How far its clock is ahead of this machine's, and the uncertainty of that figure.
     pub(super) clock_ahead_ms: i64,
     pub(super) clock_error_ms: u64,
 }
 
-/// By what the cluster would know this node.
+/// The details by which the cluster would recognise this node.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Own {
     pub(super) role: Option<NodeRole>,
@@ -110,7 +110,7 @@ async fn ask_one(dialer: &Dialer, endpoint: HostPort) -> Asked {
 async fn answer(dialer: &Dialer, endpoint: &str) -> Result<Answer, String> {
     let channel = dialer.channel(endpoint, Role::Controller).map_err(|error| error.to_string())?;
     let mut client = ControllerClient::new(channel);
-    // The first call may have to wait for the connection; the second tells the time.
+    // The first call may have to wait for the connection, so the second one is used to compare the clocks.
     let asked = client.describe_quorum(proto::DescribeQuorumRequest {}).await;
     asked.map_err(|status| reason(&status))?;
     let asked_at = Instant::now();
@@ -134,7 +134,7 @@ fn reason(status: &tonic::Status) -> String {
     innermost
 }
 
-/// The whole of the cluster's metadata, as a node that starts is told it, up to what a controller had applied.
+/// Fetches all of the cluster's metadata as a starting node would, up to the index that a controller had applied.
 async fn image(dialer: &Dialer, endpoints: &[HostPort], applied: LogIndex) -> Option<Arc<Image>> {
     let endpoints = endpoints.iter().map(ToString::to_string).collect();
     let channel = controllers_through(dialer.clone(), endpoints).ok()?;

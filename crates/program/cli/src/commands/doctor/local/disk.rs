@@ -1,4 +1,4 @@
-//! A data directory and what is below it: room, kind, speed, and whose it is.
+//! Examines a data directory and its file system: free space, kind, speed, and the node that it belongs to.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -15,7 +15,7 @@ use thalweg_node::{LOGS_DIR, METADATA_DIR};
 /// Flushes that are measured.
 const FLUSHES: usize = 32;
 
-/// What is written before each of them: as much as a few small batches.
+/// The bytes written before each flush: as much as a few small batches.
 const FLUSHED_BYTES: usize = 16 * 1024;
 
 /// Longest time that measuring takes, on a disk that is in trouble.
@@ -28,31 +28,31 @@ pub(super) struct Disk {
     pub(super) problem: Option<String>,
     pub(super) total_bytes: u64,
     pub(super) usable_bytes: u64,
-    /// Files that may still be made, of those the file system can hold; `None`: it has no such bound.
+    /// The percentage of the file system's inodes that are free. `None` if it has no such limit.
     pub(super) files_left_percent: Option<u64>,
     pub(super) kind: Kind,
     pub(super) flush: Option<Flush>,
-    /// What is in the directory's part for logs; `None`: nothing yet, or there is no such part.
+    /// The identity in the folder for logs. `None` if there is none yet, or no such folder.
     pub(super) logs: Option<StorageMeta>,
-    /// The same of the part for the metadata.
+    /// The identity in the folder for the metadata log.
     pub(super) voter: Option<VoterIdentity>,
 }
 
-/// What matters of a file system's kind.
+/// The kinds of file system that the checks distinguish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Made for disks of this machine.
     Local(&'static str),
-    /// In memory: gone with the machine's next start.
+    /// In memory, so its data is lost at a reboot.
     Memory,
     /// The container's own layer: gone with the container.
     Layered,
-    /// Somebody else's disk: flushes and locks are what they make of them.
+    /// A remote file system, whose flushes and locks depend on its server.
     Remote(&'static str),
     Unknown,
 }
 
-/// How long it takes until what was written is safe.
+/// How long a flush takes to make written data durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Flush {
     pub(super) median: Duration,
@@ -80,11 +80,11 @@ impl Disk {
     }
 
     fn look(&mut self, service: Service) -> Result<(), String> {
-        // The part behind an open number is made at the start.
+        // A path with the placeholder `{n}` is created when the node starts.
         let is_open = |path: &Path| path.to_str().is_some_and(|path| path.contains("{n}"));
         let there = self.path.ancestors().find(|path| !is_open(path) && path.exists());
         let there = match there {
-            // A relative path ends in nothing.
+            // The last ancestor of a relative path is empty, which means the current directory.
             None => Path::new("."),
             Some(path) if path.as_os_str().is_empty() => Path::new("."),
             Some(path) => path,

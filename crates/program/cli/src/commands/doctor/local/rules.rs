@@ -1,4 +1,4 @@
-//! What would keep a node from starting here, or from running well. No rule asks or measures anything.
+//! Finds what would keep a node from starting here, or from running well. The rules only judge facts that were already gathered.
 
 mod identity;
 #[cfg(test)]
@@ -27,7 +27,7 @@ const FLUSH_STALLED: Duration = Duration::from_millis(500);
 /// Files besides connections: segments, journals, other nodes.
 const OTHER_FILES: u64 = 512;
 
-/// Files that may still be made, of those the file system can hold.
+/// The lowest acceptable percentage of free inodes.
 const FILES_LEFT_PERCENT_MIN: u64 = 5;
 
 /// Every rule.

@@ -1,4 +1,4 @@
-//! Listeners that strangers can use, and the node's certificate among the other nodes.
+//! Checks for listeners that unauthenticated clients can use, and checks the certificate that the node shows to other nodes.
 
 use jiff::Timestamp;
 use thalweg_doctor::Finding;
@@ -8,7 +8,7 @@ use thalweg_tls::FileError;
 
 const CHECK: &str = "security";
 
-/// As the log's first warning.
+/// The same threshold as that of the first warning in the node's log.
 const DAYS_LEFT_MIN: i64 = 30;
 
 pub(super) fn judge(

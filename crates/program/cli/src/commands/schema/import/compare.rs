@@ -1,4 +1,4 @@
-//! Asks both registries what their clients ask, and lists each difference. Only one that would stop a producer fails the import.
+//! Asks both registries what clients would ask, and lists the differences. The import fails only on one that would stop a producer.
 
 use std::collections::BTreeSet;
 
@@ -54,7 +54,7 @@ impl Both<'_> {
         Ok(())
     }
 
-    /// The inner error says why the other registry did not answer. A login that may only read is often not allowed to.
+    /// The inner error says why the other registry did not answer. A read-only user often may not make this call.
     async fn ask_about(&mut self, version: &Version) -> Result<Result<(), String>, Failure> {
         let (stored, subject) = (version.schema(), encoded(&version.subject));
         let mut forms = vec![("its text", stored.clone())];

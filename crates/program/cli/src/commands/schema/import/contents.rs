@@ -1,4 +1,4 @@
-//! All that another registry holds. A member that is not understood is kept, so that it can be named.
+//! The whole contents of another registry. A JSON member that is not understood is kept, so that it can be reported.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -28,7 +28,7 @@ pub(super) struct Contents {
     pub(super) settings: BTreeMap<String, Settings>,
     /// Each alias with the subject that it stands for.
     pub(super) aliases: BTreeMap<String, String>,
-    /// Also of schemas that were deleted for good, if the registry tells.
+    /// The highest schema id. It includes permanently deleted schemas if the registry reports them.
     pub(super) id_max: i32,
 }
 
@@ -127,7 +127,7 @@ impl Contents {
     }
 }
 
-/// A registry may cut a long list without a word, and an old one ignores the page and sends all.
+/// A registry may silently truncate a long list, and an old one ignores paging and sends everything.
 async fn pages<T: DeserializeOwned + Ord>(
     foreign: &mut Foreign,
     path: &str,

@@ -87,7 +87,7 @@ impl Foreign {
         self.ask(path, None).await.map_err(Failure::Incomplete)
     }
 
-    /// With a question, it is a POST.
+    /// The request is a POST if there is a `question`.
     pub(super) async fn ask<T: DeserializeOwned>(
         &mut self,
         path: &str,

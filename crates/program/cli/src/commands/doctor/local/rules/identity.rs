@@ -1,4 +1,4 @@
-//! Whose directory this is, held against what the cluster knows: the wrong disk, a lost one, a second one of the same.
+//! Compares the directory's identity with the cluster's metadata, to find a wrong disk, a lost disk or a duplicate.
 
 use thalweg_doctor::Finding;
 use thalweg_metadata_core::Image;
@@ -113,7 +113,7 @@ fn broker(disk: &Disk, controllers: Option<&Controllers>, findings: &mut Vec<Fin
     }
 }
 
-/// A directory without anything in it: perhaps another one was here before.
+/// The directory is empty, so it may be replacing an earlier one.
 fn new_disk(image: &Image, own: &Own, findings: &mut Vec<Finding>) {
     let same_place = image
         .nodes()
