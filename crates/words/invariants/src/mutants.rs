@@ -51,7 +51,7 @@ macro_rules! catalogue {
                 }
             }
 
-            /// What is wrong while it is planted.
+            /// Describes the faulty behaviour while the bug is planted.
             pub fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$name => $meaning,)+

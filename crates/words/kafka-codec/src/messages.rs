@@ -23,7 +23,7 @@ pub trait Message: Sized + Default {
     fn encode(self, version: i16, writer: &mut Writer) -> Result<(), EncodeError>;
 }
 
-/// Who answers a call in a Thalweg cluster.
+/// The kind of node that answers a call in a Thalweg cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServedBy {
     /// The listener itself, before any backend.

@@ -46,7 +46,7 @@ pub struct BatchHeader {
     pub attributes: Attributes,
     /// Last offset minus base offset.
     pub last_offset_delta: i32,
-    /// What the records' timestamp deltas are relative to; the delete horizon where that attribute is set (KIP-534).
+    /// The base of the records' timestamp deltas. It is also the delete horizon if that attribute is set (KIP-534).
     pub base_timestamp: Timestamp,
     /// The largest timestamp of the records, or the append time (see [`Attributes::timestamp_type`]).
     pub max_timestamp: Timestamp,

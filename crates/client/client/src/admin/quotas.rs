@@ -17,7 +17,7 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// Who a quota applies to: a user, a client id, both together, or an address.
+/// The entity that a quota applies to: a user, a client id, both together, or an address.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct QuotaEntity {
     /// The user's name, without `User:`.

@@ -26,7 +26,7 @@ pub(super) struct Source<'a> {
 
 pub(super) struct Reading {
     consumer: Consumer,
-    /// What is left of the partitions that are not done.
+    /// The remaining range of each partition that is not done.
     ranges: Ranges,
 }
 

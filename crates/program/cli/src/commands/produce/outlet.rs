@@ -39,7 +39,7 @@ pub(super) struct Taken {
 pub(super) enum Stopped {
     /// A delivery has failed, and its receipt says why.
     NobodyListens,
-    /// What is wrong with the line that is being read.
+    /// The line that is being read is invalid, for this reason.
     BadLine(String),
     Failed(Failure),
 }
