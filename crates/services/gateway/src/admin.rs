@@ -36,7 +36,7 @@ const TOPICS_MAX: usize = 1_000;
 /// Implements `thalweg.admin.v1.Admin`.
 pub(crate) struct AdminService(pub(crate) Arc<Shared>);
 
-/// Each row passes a method to its `async fn(&Shared, request, &CallContext)`. The method's rights are in `rights/table.rs`.
+/// Each row passes a method to its `async fn(&Shared, request, &CallContext)`. The method's permissions are in `rights/table.rs`.
 macro_rules! methods {
     ($($method:ident($request:ident) -> $response:ident = $answer:path;)*) => {
         #[tonic::async_trait]

@@ -94,7 +94,7 @@ pub(crate) fn timestamp_type(value: TimestampType) -> common::TimestampType {
     }
 }
 
-/// Where a reader is; empty where it does not say.
+/// Validates a reader's rack, which is empty if the reader gave none.
 pub(crate) fn rack(rack: String) -> Result<String, Error> {
     at_most("the length of rack", rack.len(), RACK_BYTES_MAX)?;
     Ok(rack)

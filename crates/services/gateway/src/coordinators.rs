@@ -1,7 +1,7 @@
 //! Calls to the coordinator of a group or of a transactional id, in the Kafka protocol's messages.
 //!
-//! A coordinator that is being replaced, or still loads, is asked again for a while. It says the same when it does not know what became of its
-//! own write, so that a call that changes something may have been applied by then.
+//! A call is retried for a while if the coordinator is being replaced or is still loading. A coordinator returns the same errors when the
+//! outcome of its own write is unknown, so a retried call may have been applied already.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,13 +20,13 @@ use crate::shared::Shared;
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(20);
 const COORDINATOR_PAUSE: Duration = Duration::from_millis(100);
 
-/// Longest wait for an answer that is not a member's: those are answered within a few round trips.
+/// Response timeout for calls that do not come from a group member. Such calls take only a few round trips.
 pub(crate) const ANSWER_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// What coordinators show of calls that are not a member's.
+/// The client id of calls that do not come from a group member.
 const CLIENT_ID: &str = "thalweg-gateway";
 
-/// Asks the coordinator of `key` for a caller that is not a member, and goes on asking while it only says that it is not the one, or not ready yet.
+/// Calls the coordinator of `key` for a caller that is not a member. Retries while the coordinator has moved or is not ready.
 pub(crate) async fn ask(
     shared: &Shared,
     key: CoordinatorKey<'_>,
@@ -64,7 +64,7 @@ pub(crate) struct Call<'a> {
 
 pub(crate) struct Answer {
     pub(crate) response: Response,
-    /// The call may have been applied when it was made before: an error in the response speaks of the last time alone.
+    /// Whether an earlier attempt may have been applied. An error in the response describes only the last attempt.
     pub(crate) may_be_applied: bool,
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct Decoded {
     pub(crate) batches: Vec<Bytes>,
     /// Size of the above, as budgets and credit count it.
     pub(crate) bytes: usize,
-    /// Where to read on; `None`: where the reading began.
+    /// The offset to continue from. `None` if the position has not moved.
     pub(crate) next_offset: Option<Offset>,
     /// Where the last of `batches` ends.
     pub(crate) batches_end: Option<Offset>,

@@ -1,4 +1,4 @@
-//! Calls about groups: asked of their coordinators in the Kafka protocol's messages, answered in the words of the public protocol.
+//! The gRPC calls about groups. They are translated to Kafka requests to the coordinators, and the responses are translated back.
 
 pub(crate) mod describe;
 pub(crate) mod diagnose;
@@ -17,7 +17,7 @@ use thalweg_types::ErrorCode;
 /// Longest group id, as the Kafka protocol can say it.
 const GROUP_ID_BYTES_MAX: usize = i16::MAX as usize;
 
-/// `id`, if it can be one.
+/// Validates a group id.
 pub(crate) fn group_id(id: &str) -> Result<&str, Error> {
     let wrong = match id.len() {
         0 => "group_id must not be empty".to_owned(),

@@ -1,4 +1,4 @@
-//! The gateway behind its Kafka listener: a client that knows gateways only can do everything a client of the brokers can.
+//! The backend of the gateway's Kafka listener. A client that reaches only gateways can do everything that a client of the brokers can.
 //!
 //! ```text
 //!  Produce, Fetch, ListOffsets, ... ──► RoutedBrokers ──────► the leaders
@@ -7,9 +7,9 @@
 //!  Metadata, CreateTopics, ...      ──► kafka_cluster ──────► image and controller; the nodes shown are gateways
 //! ```
 //!
-//! Batches pass as they are, in both directions. Changes of leader are hidden as long as the outcome is known; when it is not, the client is
-//! told what a Kafka broker would tell it, and does what it does with Kafka. Nothing a client sends is bound to this gateway: another
-//! one goes on where this one ended, but for fetch and share sessions, which clients begin anew.
+//! Batches pass through unchanged in both directions. Leader changes are hidden as long as the outcome of a request is known. Otherwise the
+//! client gets the error that a Kafka broker would return, and reacts as it does with Kafka. Clients can switch to another gateway at any
+//! time: they lose only their fetch and share sessions, which they then open again.
 
 mod errors;
 mod fetch;
@@ -35,7 +35,7 @@ use thalweg_routes::{CoordinatorPort, Relay, RoutedBrokers};
 use thalweg_types::NodeId;
 use tokio::sync::watch;
 
-/// What this listener allows itself and its clients.
+/// The limits and settings of the Kafka listener.
 #[derive(Debug, Clone)]
 pub struct KafkaOptions {
     /// Whether asking for the metadata of a topic may create it.
@@ -65,7 +65,7 @@ pub struct KafkaParts {
     /// The metadata this node follows.
     pub feed: Feed,
     pub controller: ControllerClient,
-    /// Of this gateway's session, which gives it its number.
+    /// The state of this gateway's session with the controller, which provides its node id.
     pub standing: watch::Receiver<Standing>,
     pub advertised: Advertised,
     pub clock: Arc<dyn Clock>,
@@ -82,7 +82,7 @@ pub struct KafkaBackend {
     memory: FetchMemory,
     share_sessions: thalweg_share::Sessions,
     relay: Relay,
-    /// The number it had last: it is the same gateway to its clients while it registers anew.
+    /// The last node id that it had. Clients keep seeing this id while the gateway registers again.
     last_node_id: AtomicI32,
 }
 

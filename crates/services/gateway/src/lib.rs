@@ -1,8 +1,8 @@
 //! The gateway service: the public edge, over gRPC and over the Kafka protocol.
 //!
-//! It translates: requests in the public protocol to calls of the brokers ([`thalweg_routes::BrokerPort`]), of the coordinators
-//! ([`thalweg_routes::CoordinatorPort`]), of the controller, and to looks at the metadata image; what they answer back to the public protocol. It
-//! keeps no state of its own, so any number of gateways serve the same cluster.
+//! It translates public requests into calls to the brokers ([`thalweg_routes::BrokerPort`]), the coordinators
+//! ([`thalweg_routes::CoordinatorPort`]) and the controller, or into lookups in the metadata image, and translates the results back. It
+//! keeps no state of its own, so any number of gateways can serve the same cluster.
 //!
 //! ```text
 //!  clients ─► rpc's stack ─► Producer ─► batches, by key ──────► BrokerPort::produce
@@ -22,7 +22,7 @@
 //! | how much a worker holds, and for how long | `pace`, `queue::holds` |
 //! | group lag and its diagnosis | `groups::lag`, `groups::diagnose::rules` |
 //! | transactions over gRPC | `producer::transactions`; for operators `transactions` |
-//! | the rights that each method needs | `rights::table` |
+//! | the permissions that each method needs | `rights::table` |
 //! | quotas | `throttle` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |

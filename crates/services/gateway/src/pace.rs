@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 const HORIZON: Duration = Duration::from_secs(1);
 
-/// What is finished within this time shares an entry, which bounds their number.
+/// Records finished within this time share one entry, which bounds the number of entries.
 const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]

@@ -7,7 +7,7 @@
 //! | `parsing` | parses and compares schemas, off the runtime's threads |
 //! | `matching` | finds the version that a text is another spelling of |
 //! | `records` | decodes and encodes keys and values |
-//! | `rights` | the topic whose rules hold for a subject |
+//! | `rights` | finds the topic whose ACLs apply to a subject |
 
 mod changes;
 mod matching;
@@ -126,7 +126,7 @@ impl Registry {
         self.feed.catch_up(patience(context)).await
     }
 
-    /// Records are shown also while the registry's topic is down, by the schemas that are known.
+    /// Catches up only briefly, so that records are still decoded with the known schemas while the registry's topic is down.
     pub(crate) async fn prepare_to_decode(&self) {
         if self.feed.has_topic() {
             self.feed.catch_up_briefly().await;
@@ -143,7 +143,7 @@ impl Registry {
     }
 }
 
-/// It leaves the time to tell the caller why not.
+/// How long to wait. It ends before the caller's deadline, so that there is time to return the reason for a failure.
 fn patience(context: &CallContext) -> Duration {
     WAIT_MAX.min(context.deadline.remaining() / 10 * 9)
 }

@@ -1,8 +1,8 @@
-//! The rights of gRPC clients: the same as those of Kafka clients, with the same errors.
+//! Authorization of gRPC clients. They need the same permissions as Kafka clients, and get the same errors.
 //!
-//! [`guarded`] stands before each public service. It admits the client and looks up the method in the table (S2). Rights to topics,
-//! groups and transactional ids depend on the message, so the method checks those itself, before it looks anything up (S3). A stream
-//! checks again for each message (S4).
+//! [`guarded`] wraps each public service. It admits the client and looks up the method in the table (S2). Permissions on topics, groups and
+//! transactional ids depend on the message, so the method checks those itself, before it looks anything up (S3). A stream checks again for
+//! each message (S4).
 
 mod table;
 
@@ -24,7 +24,7 @@ use tower::Service;
 
 use table::Row;
 
-/// A service behind the table.
+/// A service whose calls are checked against the table of permissions.
 #[derive(Clone)]
 pub(crate) struct Guarded<S> {
     service: S,

@@ -1,6 +1,6 @@
 //! The Security service: changes go to the controller, questions are answered from the image and the audit log.
 //!
-//! The caller's rights were checked before a method is reached (`rights.rs`).
+//! The caller's permissions were checked before a method is reached (`rights.rs`).
 
 mod audit;
 mod quotas;
@@ -21,13 +21,13 @@ use tonic::{Request, Response, Status};
 
 use crate::shared::Shared;
 
-/// Rules or members in one call.
+/// ACLs or members in one call.
 const CHANGES_MAX: usize = 1_000;
 
 /// Implements `thalweg.security.v1.Security`.
 pub(crate) struct SecurityService {
     pub(crate) shared: Arc<Shared>,
-    /// Knows who may send a password. Without one, nobody may.
+    /// Decides which callers may send a password. If it is `None`, no caller may.
     pub(crate) authenticator: Option<Authenticator>,
 }
 

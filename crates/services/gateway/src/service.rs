@@ -37,7 +37,7 @@ use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
 use crate::throttle::throttled;
 
-/// Reflection shows itself, too.
+/// The reflection service also lists itself.
 const REFLECTION_NAMES: [&str; 2] =
     ["grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
 
@@ -145,7 +145,7 @@ impl GatewayHandle {
         self.services.clone()
     }
 
-    /// The same behind the listener's limits, logins and metrics, for calls that clients make through another listener.
+    /// The same services behind the listener's limits, authentication and metrics, for calls that arrive through another listener.
     pub fn stack(&self) -> GrpcService {
         self.server.service()
     }

@@ -97,7 +97,7 @@ impl<S: CallService> Service<Request<Body>> for Throttled<S> {
     }
 }
 
-/// A waiting call takes one of the server's places, so it waits only briefly.
+/// A waiting call occupies one of the server's concurrency slots, so it waits only briefly.
 async fn wait_for_turn(account: &Account, flow: Option<Flow>) -> Result<(), Error> {
     let bytes = flow.filter(|flow| !flow.is_stream).map(|flow| flow.kind);
     for kind in bytes.into_iter().chain([QuotaKind::RequestTime]) {
@@ -131,7 +131,7 @@ impl Changing {
         }
     }
 
-    /// Once this node has seen the change.
+    /// Charges the change. Call it once this node has seen the change.
     pub(crate) fn finish(self) {
         self.0.finish(&self.1);
     }
@@ -155,7 +155,7 @@ impl Flow {
 }
 
 impl Charged {
-    /// In steps, so that a raised quota helps soon.
+    /// Waits in short steps, so that a raised quota takes effect soon.
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
         loop {
             if let Some(pause) = &mut self.pause {

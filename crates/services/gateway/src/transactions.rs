@@ -17,7 +17,7 @@ use thalweg_types::TRANSACTIONAL_ID_BYTES_MAX;
 use crate::convert;
 use crate::shared::Shared;
 
-/// `id`, if it can be one.
+/// Validates a transactional id.
 pub(crate) fn transactional_id(id: &str) -> Result<&str, Error> {
     if id.is_empty() {
         return Err(Error::invalid_request("transactional_id must not be empty"));

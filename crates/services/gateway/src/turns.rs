@@ -1,4 +1,4 @@
-//! Turns at something scarce, such as the threads for filters. One user cannot take them all, nor fill the queue ahead of the others.
+//! Shares a scarce resource, such as the threads for filters, among users. One user cannot take all of it, or fill the queue for it.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode, Proof};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Clients without a login are told apart by their address.
+/// Unauthenticated clients are distinguished by their address.
 type User = (Arc<str>, Option<IpAddr>);
 
 pub(crate) struct Turns {
@@ -35,7 +35,7 @@ impl Turns {
         Self::new(1, 1)
     }
 
-    /// For threads: one more than a user may have.
+    /// Allows one more turn in total than a single user may have, so that one is always left for others.
     pub(crate) fn with_spare(per_user: usize) -> Self {
         Self::new(per_user, per_user + 1)
     }

@@ -1,4 +1,4 @@
-//! Changes: checked, handed to the controller, and answered when this node has seen them too.
+//! Admin calls that change the cluster. Each is validated, sent to the controller, and answered once this node has seen the change.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::throttle::Changing;
 /// Longest time a change may take.
 pub(super) const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Longest time a question about the quorum may take: the rest of the answer does not need it.
+/// Timeout for describing the quorum. It is short because the rest of the response does not depend on the result.
 const QUESTION_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Partitions of one topic.
@@ -191,12 +191,12 @@ fn new_topic(topic: proto::NewTopic) -> Result<NewTopic, Error> {
     let placed = |one: proto::ReplicaAssignment| (PartitionIndex(one.partition), nodes(one));
     new.assignments = topic.assignments.into_iter().map(placed).collect();
     new.configs = topic.configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
-    // The same request must always read the same.
+    // Sorted, so that the same request always converts to the same value.
     new.configs.sort();
     Ok(new)
 }
 
-/// Counts beside assignments must say the same.
+/// If a topic has explicit assignments, its partition count and replication factor must agree with them.
 fn check_assignments(topic: &proto::NewTopic, partitions: u32, replicas: u32) -> Result<(), Error> {
     let assignments = &topic.assignments;
     if assignments.is_empty() {

@@ -1,4 +1,4 @@
-//! Who is connected. The active controller asks every node.
+//! Lists the connected clients. The active controller collects them from every node.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes, quorum and replicas: questions about them from the image and the quorum, commands to the controller.
+//! Admin calls for nodes, the quorum and replicas. Queries are answered from the image and the quorum; commands go to the controller.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -195,7 +195,7 @@ pub(super) fn public_name(name: controller::PartitionName) -> proto::TopicPartit
     proto::TopicPartition { topic: name.topic, partition: name.partition }
 }
 
-/// A partition that can be meant.
+/// Checks that the partition is given, and that its topic name and index are valid.
 fn named(partition: Option<proto::TopicPartition>) -> Result<proto::TopicPartition, Error> {
     let partition =
         partition.ok_or_else(|| Error::invalid_request("partition is required").not_applied())?;

@@ -1,4 +1,4 @@
-//! Configs of topics, brokers and groups: told by the brokers, changed by the controller.
+//! Configs of topics, brokers and groups. The brokers describe them, and the controller changes them.
 
 use thalweg_access::Rights;
 use thalweg_controller_client::{Alteration, ConfigEdit};
@@ -70,7 +70,7 @@ pub(super) async fn alter(
     Ok(proto::AlterConfigsResponse { resources })
 }
 
-/// Has the controller decide, and waits until its decision is in force here.
+/// Sends the changes to the controller, and waits until they are in force on this node.
 async fn ask(
     shared: &Shared,
     alterations: Vec<Alteration>,

@@ -1,4 +1,4 @@
-//! Questions, answered from one consistent image.
+//! Read-only admin calls, each answered from one consistent metadata image.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::shared::{Shared, unknown_topic};
 const PAGE_SIZE_DEFAULT: u32 = 1_000;
 const PAGE_SIZE_MAX: u32 = 10_000;
 
-/// Partitions as one node has them.
+/// The numbers of leaders, replicas and out-of-sync replicas on one node.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Shares {
     leaders: u32,
@@ -26,7 +26,7 @@ pub(crate) struct Shares {
     out_of_sync: u32,
 }
 
-/// A page is named by the last topic before it.
+/// The page token is the last topic of the previous page.
 pub(super) async fn list_topics(
     shared: &Shared,
     request: proto::ListTopicsRequest,
@@ -100,7 +100,7 @@ pub(super) async fn describe_cluster(
     })
 }
 
-/// Counts the partitions of all topics, in all and for each node. Those in the trash count only for their nodes.
+/// Counts partitions for the whole cluster and for each node. Deleted topics that can be restored count only in the nodes' numbers.
 pub(crate) fn count_partitions(
     image: &Image,
 ) -> (proto::PartitionHealth, BTreeMap<NodeId, Shares>) {

@@ -1,4 +1,4 @@
-//! Features of the whole cluster: told from the image, changed by the controller.
+//! The cluster's feature versions. They are read from the metadata image and changed by the controller.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Groups by the public protocol: checked, passed on, paged.
+//! The gRPC admin calls for groups: validates requests, forwards them to the coordinators, and pages the results.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const SCOPE_PARTITIONS_MAX: usize = 10_000;
 /// Coordinators asked at the same time.
 const CALLS_IN_FLIGHT_MAX: usize = 8;
 
-/// Longer than consumers let pass between two commits.
+/// Longer than the usual interval between a consumer's commits.
 const WATCH_MS_DEFAULT: u32 = 12_000;
 const WATCH_MS_MAX: u32 = 60_000;
 

@@ -52,7 +52,7 @@ async fn run(
 ) -> Result<Vec<ReplicaStatus>, Error> {
     let calls = calls(shared, topic, partition, maintenance)?;
     if maintenance != Maintenance::Describe {
-        // The topic may have been created, or the feature level raised, a moment ago.
+        // The topic may have been created, or the feature version raised, a moment ago.
         shared.broker.served(shared.feed.image().position().index).await;
     }
     let asked = calls.into_iter().map(|(broker, call)| async move {

@@ -1,4 +1,4 @@
-//! RemoveGroupMembers: an operator lets members leave their group.
+//! RemoveGroupMembers: an operator removes members from their group.
 
 use thalweg_kafka::messages::leave_group::MemberIdentity;
 use thalweg_kafka::messages::{LeaveGroupRequest, Response};

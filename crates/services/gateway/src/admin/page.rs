@@ -1,4 +1,4 @@
-//! One page of a list that is sorted by id. A page is named by the last id before it.
+//! One page of a list that is sorted by id. The page token is the last id of the previous page.
 
 use thalweg_rpc::Error;
 

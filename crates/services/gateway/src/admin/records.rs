@@ -45,7 +45,7 @@ pub(super) async fn delete(
     Ok(proto::DeleteRecordsResponse { partitions })
 }
 
-/// [`Offset::NONE`] keeps nothing. No default or negative number may come to mean that.
+/// The first offset to keep. [`Offset::NONE`] deletes all records, so a missing or negative offset must never convert to it.
 fn first_kept(request: &proto::DeleteRecordsRequest) -> Result<Offset, Error> {
     let problem = match request.records {
         Some(Records::All(true)) => return Ok(Offset::NONE),

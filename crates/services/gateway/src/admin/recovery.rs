@@ -10,7 +10,7 @@ use super::cluster::BROKERS_MAX;
 use crate::convert;
 use crate::shared::Shared;
 
-/// Every partition changes.
+/// The timeout is long because a recovery changes every partition.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(120);
 
 pub(super) async fn recover(

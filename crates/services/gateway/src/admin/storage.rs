@@ -1,4 +1,4 @@
-//! What brokers say of their log directories and of what they run on, asked of all of them at once.
+//! Asks the brokers, concurrently, to describe their log directories and the machines that they run on.
 
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_metadata_core::{Image, NodeRole};
@@ -35,7 +35,7 @@ pub(super) async fn describe(
     Ok(proto::DescribeStorageResponse { brokers, version, now_ms: shared.clock.now().0 })
 }
 
-/// In order, each once, and whether it is a broker at all.
+/// The nodes to ask, sorted and without duplicates, each with whether it is a broker. No names means all live brokers.
 fn wanted(image: &Image, named: &[i32]) -> Vec<(NodeId, bool)> {
     if named.is_empty() {
         return image.live_brokers().map(|node| (node.id, true)).collect();
@@ -53,7 +53,7 @@ async fn ask(shared: &Shared, id: NodeId, sizes: bool) -> proto::BrokerStorage {
     let (now_ms, answered_ns) = (shared.clock.now().0, shared.clock.monotonic_ns());
     match answer {
         Ok(storage) => {
-            // The broker looked at its clock at some time in between; half of it is how far that may be wrong.
+            // The broker read its clock at some point during the call, so the estimate may be wrong by half the round trip.
             let half_ms = answered_ns.saturating_sub(asked_ns) / 2_000_000;
             let middle_ms = now_ms.saturating_sub(i64::try_from(half_ms).unwrap_or(i64::MAX));
             let ahead_ms = storage.now.0.saturating_sub(middle_ms);

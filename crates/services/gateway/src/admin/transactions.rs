@@ -1,4 +1,4 @@
-//! Transactions for operators, by the public protocol: checked, passed on, paged.
+//! The gRPC admin calls for transactions: validates requests, forwards them, and pages the results.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

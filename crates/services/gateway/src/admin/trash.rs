@@ -1,4 +1,4 @@
-//! Deleted topics that can still be restored. Rights go by the name that a topic had.
+//! Deleted topics that can still be restored. Permissions are checked against the name that the topic had.
 
 use thalweg_access::{NamedTopic, Refusal, Rights};
 use thalweg_metadata_core::{Image, Topic, Trashed};
@@ -23,7 +23,7 @@ pub(super) async fn list(
     let visible =
         image.trash().filter(|(_, it)| rights.allows(Describe.on_topic(it.name.as_str())));
     let mut all: Vec<_> = visible.map(|(topic, trashed)| listing(topic, trashed)).collect();
-    // The text of ids has another order than their bytes.
+    // Topic ids sort differently as text than as bytes.
     all.sort_unstable_by(|one, other| one.topic_id.cmp(&other.topic_id));
     let (topics, next_page_token) = page.cut(all.into_iter(), |topic| &topic.topic_id);
     Ok(proto::ListDeletedTopicsResponse { topics, next_page_token })
@@ -50,7 +50,7 @@ pub(super) async fn restore(
     convert::topic_name(&name)?;
     let wanted = (!topic_id.is_empty()).then(|| convert::topic_id(&topic_id)).transpose()?;
     let rights = shared.rights(context)?;
-    // Under a new name, other rules apply to its records. So the caller must have been able to read them.
+    // Under a new name, other ACLs apply to its records. So the caller must have been able to read them.
     rights.check(Read.on_topic(&old))?;
     rights.check(Delete.on_topic(&old))?;
     rights.check_creation(&name)?;
@@ -81,7 +81,7 @@ fn find(image: &Image, name: &str, wanted: Option<TopicId>) -> Result<TopicId, E
     })
 }
 
-/// Delete on a topic that may be in the trash. To a caller who may not describe it, its id is unknown there.
+/// Checks the Delete permission on a topic that may be deleted already. If the caller may not describe it, its id is treated as unknown.
 pub(super) fn check_deletion(
     image: &Image,
     rights: Rights<'_>,

@@ -1,4 +1,4 @@
-//! Unclean elections: only for who says that losing records is accepted.
+//! Unclean leader elections. The caller must state that it accepts the loss of records.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::shared::Shared;
 /// Partitions of one call.
 const PARTITIONS_MAX: usize = 1_000;
 
-/// Every replica is asked before.
+/// The timeout includes the time to query every replica before the election.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn elect(

@@ -1,4 +1,4 @@
-//! Committed offsets by the public protocol.
+//! The gRPC calls that commit offsets and look them up.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +39,7 @@ pub(super) async fn commit(
     Ok(proto::CommitResponse { partitions: order.into_iter().map(answer).collect() })
 }
 
-/// Who commits, and what. Also for the offsets of a transaction.
+/// Validates the member and the offsets of a commit. Also used for the offsets of a transaction.
 pub(crate) fn check_commit(
     committer: Option<proto::GroupMembership>,
     offsets: Vec<proto::OffsetToCommit>,

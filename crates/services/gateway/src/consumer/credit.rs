@@ -15,7 +15,7 @@ const FIRST_GRANT_WAIT: Duration = Duration::from_millis(500);
 pub(super) enum Credit {
     /// Nothing was granted, and there is nothing to send yet.
     Unknown,
-    /// Nothing was granted. From this moment on, nothing needs to be.
+    /// The client has granted nothing. From this instant on, the stream sends without credit.
     Waived(Instant),
     /// Below zero when a message took more than was left.
     Granted(i128),
@@ -30,14 +30,14 @@ impl Credit {
         Ok(credit)
     }
 
-    /// The stream could send from now on.
+    /// Starts the wait for a first grant. Called when the stream is ready to send.
     pub(super) fn begin_waiting(&mut self) {
         if let Self::Unknown = self {
             *self = Self::Waived(Instant::now() + FIRST_GRANT_WAIT);
         }
     }
 
-    /// No grant can come any more.
+    /// Ends the wait for a first grant, because none can arrive any more.
     pub(super) fn stop_waiting(&mut self) {
         if !matches!(self, Self::Granted(_)) {
             *self = Self::Waived(Instant::now());

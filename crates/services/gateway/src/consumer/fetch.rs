@@ -1,4 +1,4 @@
-//! One fetch: checked, asked of the brokers, answered in the form wanted.
+//! The Fetch call: validates the request, fetches from the brokers, and returns records or batches as requested.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -57,7 +57,7 @@ pub(super) async fn fetch(
     let call = FetchCall {
         partitions,
         bounds: Bounds {
-            // More than the answer may hold can never be there.
+            // A minimum above the response's maximum size could never be reached.
             min_bytes: min_bytes.min(max_bytes) as usize,
             max_bytes: max_bytes as usize,
             max_wait: Duration::from_millis(max_wait_ms.into()).min(patience),
@@ -83,10 +83,10 @@ pub(super) async fn fetch(
     Ok(proto::FetchResponse { partitions: answers })
 }
 
-/// What is left for the partitions further down.
+/// The bytes left in the response for the remaining partitions.
 struct Budget {
     left_bytes: usize,
-    /// Something is in the answer: nothing needs to be let through any more.
+    /// Whether the response has data already. Only its first data may exceed the budget.
     is_used: bool,
 }
 
@@ -117,7 +117,7 @@ async fn answer(
     let bytes_max = budget.left_bytes.min(limit_bytes);
     let hidden = Hidden::new(fetched.aborted);
     match decode::decode(form, fetched.batches, &hidden, from, bytes_max).await {
-        // Decompressed, even its first record is more than what is left, and others are in the answer.
+        // The first record, once decompressed, exceeds the remaining budget, and the response has other records already.
         Ok(decoded) if budget.is_used && decoded.bytes > budget.left_bytes => {
             budget.left_bytes = 0;
             answered

@@ -1,4 +1,4 @@
-//! A fetch on behalf of a client: it reads only the topics that the client may.
+//! Fetches on behalf of a client, from only those topics that the client is allowed to read.
 
 use std::time::Duration;
 
@@ -32,11 +32,11 @@ pub(super) async fn read(
         if call.partitions.is_empty() {
             return Ok(refused.among([]));
         }
-        // As with any other error, the client does not wait for records to hear of it.
+        // As with any other error, report it at once instead of waiting for records.
         call.bounds.max_wait = Duration::ZERO;
     }
     let mut fetched = shared.broker.fetch(call).await?;
-    // The right may have gone during the wait.
+    // The permission may have been revoked during the wait.
     for one in fetched.iter_mut().filter(|one| size_bytes(one) > 0) {
         if let Err(error) = check(rights, &one.topic) {
             one.result = Err(error);

@@ -1,4 +1,4 @@
-//! Where a fetch begins that names the beginning, the end or a time instead of an offset.
+//! Finds the offset of a fetch that starts at the log's beginning, at its end, or at a timestamp.
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_access::Rights;

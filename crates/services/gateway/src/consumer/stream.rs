@@ -64,7 +64,7 @@ pub(super) fn records(
             result = follow(&shared, &context.caller, requests, &messages) => result,
         };
         if let Err(error) = result {
-            // Only fails when the client is gone, and then nobody is interested.
+            // The send fails only if the client has disconnected.
             let _ = messages.send(Err(error.into())).await;
         }
     });
@@ -120,7 +120,7 @@ struct Grants {
 }
 
 impl Grants {
-    /// Waits for the next grant. Pends for ever when there can be none.
+    /// Waits for the next grant. Never resolves if no grant can arrive any more.
     async fn granted(&mut self) -> Result<(), Error> {
         if self.is_final {
             return std::future::pending().await;
@@ -165,7 +165,7 @@ struct Reader {
     min_bytes: usize,
     max_bytes: usize,
     max_wait: Duration,
-    /// At their next offsets, without those in hand. Those come back behind the others, so that each is the first to be filled at some time.
+    /// The partitions to fetch next. A partition with unsent data is left out and rejoins at the back, so each gets to be filled first.
     partitions: Vec<FetchPartition>,
     in_hand: VecDeque<InHand>,
     /// Partitions that no leader answers for, and since when.
@@ -235,14 +235,14 @@ impl Reader {
         loop {
             tokio::select! {
                 biased;
-                // First, or a stream that needs no credit and never waits for records would not hear of a grant.
+                // Polled first. Otherwise a stream that needs no credit and never waits for records would never see a grant.
                 granted = grants.granted() => granted?,
                 fetched = &mut asking => return fetched.map(Some),
             }
         }
     }
 
-    /// Takes in hand what has something to tell.
+    /// Queues the results that have data or an error for sending. The other partitions are fetched again.
     fn take(&mut self, fetched: Vec<FetchedPartition>, leader_wait_max: Duration) {
         let asked = std::mem::take(&mut self.partitions);
         for (partition, fetched) in asked.into_iter().zip(fetched) {
@@ -255,7 +255,7 @@ impl Reader {
         }
     }
 
-    /// Whether an answer only says that the leader is changing, and that has not taken too long: the reader goes on as if there were no new
+    /// Whether the result is a leader error that has lasted less than `wait_max`. The reader then continues as if there were no new
     /// records.
     fn is_ridden_out(&mut self, fetched: &FetchedPartition, wait_max: Duration) -> bool {
         let name = (fetched.topic.clone(), fetched.partition);
@@ -271,7 +271,7 @@ impl Reader {
         }
     }
 
-    /// Records wait for credit as long as the client likes, and the right to them can go meanwhile.
+    /// Replaces fetched records by an error if the client's permission was revoked while they waited for credit.
     fn withhold_forbidden(&mut self, rights: Rights<'_>) {
         for hand in self.in_hand.iter_mut().filter(|hand| !hand.is_empty()) {
             if let Err(error) = reading::check(rights, &hand.partition.topic) {
@@ -280,7 +280,7 @@ impl Reader {
         }
     }
 
-    /// The next message out of what is in hand; `None` if that has nothing to tell.
+    /// Builds the next message from the fetched data. `None` if there is nothing to send.
     async fn next_message(&mut self) -> Option<proto::FetchStreamResponse> {
         let mut message = proto::FetchStreamResponse::default();
         let mut used_bytes = 0;

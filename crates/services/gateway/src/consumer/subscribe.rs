@@ -1,4 +1,4 @@
-//! One Subscribe: a member of a group on behalf of a client.
+//! The Subscribe stream: the gateway joins a consumer group on behalf of a gRPC client.
 //!
 //! ```text
 //!  coordinator ◄── heartbeats ── membership ── changes ──┐
@@ -7,8 +7,8 @@
 //!  brokers ─────────── records ───────────────────────►  └────── records, notices ────────────►
 //! ```
 //!
-//! The session is one task: it hears the client and the membership, asks the brokers, sends, commits. It holds one fetch at most and the records
-//! of one batch, as FetchStream does, and a few notices.
+//! The session is one task: it handles client messages and membership changes, fetches, sends and commits. Like FetchStream, it buffers at
+//! most one fetch and the decoded records of one batch, plus a few notices.
 
 mod commits;
 mod driver;
@@ -46,7 +46,7 @@ use session::Session;
 /// Messages made but not yet taken by the connection: one on its way, one ready.
 const MESSAGES_WAITING_MAX: usize = 2;
 
-/// Longest last commit of a client that has gone.
+/// Timeout of the final commit after the client has disconnected.
 const LAST_COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 type Messages = mpsc::Sender<Result<proto::SubscribeResponse, Status>>;
@@ -60,7 +60,7 @@ pub(super) fn records(
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
     tokio::spawn(async move {
         if let Err(error) = subscribe(shared, requests, context, &messages).await {
-            // Only fails when the client is gone, and then nobody is interested.
+            // The send fails only if the client has disconnected.
             let _ = messages.send(Err(error.into())).await;
         }
     });
@@ -101,7 +101,7 @@ async fn subscribe(
         error = holding.ended() => Err(error),
         result = session.run(&mut requests, messages) => result,
     };
-    // What was acknowledged is not lost with the client.
+    // Commit once more, so that the client's last acknowledgements are not lost.
     match timeout(LAST_COMMIT_WAIT_MAX, session.commit(false)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(group, %error, "subscriber's final offset commit failed"),

@@ -1,4 +1,4 @@
-//! Groups as their coordinators know them, of all types in one shape.
+//! Lists, describes and deletes groups through their coordinators, in one format for all group types.
 
 use thalweg_kafka::consumer_protocol::{PROTOCOL_TYPE, Subscription, decode_assignment};
 use thalweg_kafka::messages::{
@@ -14,18 +14,18 @@ use crate::coordinators::{ask, ask_each, error_of, unexpected};
 use crate::shared::Shared;
 
 const CONSUMER_DESCRIBE_VERSION: i16 = 1;
-/// The first in which a group that is not there is an error of its own.
+/// The first version that returns an error for a group that does not exist.
 const DESCRIBE_VERSION: i16 = 6;
 const LIST_VERSION: i16 = 5;
 const DELETE_VERSION: i16 = 2;
 
-/// The groups of all coordinators, and who could not be asked.
+/// The groups of all coordinators, and the coordinators that could not be reached.
 pub(crate) struct Listed {
     pub(crate) groups: Vec<proto::GroupListing>,
     pub(crate) unreached: Vec<(NodeId, Error)>,
 }
 
-/// What there is, in order of the ids.
+/// Lists all groups, sorted by id.
 pub(crate) async fn list(shared: &Shared, context: &CallContext) -> Result<Listed, Error> {
     let answers = ask_each(shared, ListGroupsRequest::default(), LIST_VERSION, context).await?;
     let mut listed = Listed { groups: Vec::new(), unreached: Vec::new() };
@@ -56,7 +56,7 @@ fn listing(response: Response) -> Result<Vec<proto::GroupListing>, Error> {
     Ok(response.groups.into_iter().map(one).collect())
 }
 
-/// One group. As Kafka's tools do it: to those who ask for consumer groups, one of the classic type is not there.
+/// Describes a group as Kafka's tools do: ConsumerGroupDescribe does not find a classic group, so DescribeGroups is tried next.
 pub(crate) async fn describe(
     shared: &Shared,
     group: &str,
@@ -102,7 +102,7 @@ pub(crate) async fn delete(
     let Response::DeleteGroups(mut response) = answer.response else { return Err(unexpected()) };
     let result = response.results.pop().ok_or_else(unexpected)?;
     match error_of(result.error_code, None, &what(group)) {
-        // It may be this call itself by which the group is gone.
+        // An earlier attempt of this call may have deleted the group.
         Some(error) if answer.may_be_applied => Err(error.outcome_unknown()),
         Some(error) => Err(error),
         None => Ok(()),
@@ -171,7 +171,7 @@ fn classic_group(group: classic::DescribedGroup) -> proto::GroupDescription {
     }
 }
 
-/// What members tell each other is readable only where they are consumers; bytes that are not what they should be are shown as nothing.
+/// Subscription and assignment are decoded only if the members are consumers. Malformed bytes are shown as empty.
 fn classic_member(
     member: classic::DescribedGroupMember,
     are_consumers: bool,
@@ -202,7 +202,7 @@ fn classic_member(
 
 // ------------------------------------------------------------------- Words
 
-/// Kafka spells states as its classes are called.
+/// Parses a state name, which Kafka spells in CamelCase.
 pub(super) fn state(name: &str) -> proto::GroupState {
     match name {
         "Empty" => proto::GroupState::Empty,

@@ -14,19 +14,19 @@ use tokio::time::{Instant, sleep_until};
 use super::{describe, lag};
 use crate::shared::Shared;
 
-/// Pause between two looks at the members.
+/// Pause between two samples of the members.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// What was seen of a group.
+/// The observations of a group during one watch.
 #[derive(Debug, Clone, Default)]
 struct Watched {
     /// As it was at the beginning and at the end.
     first: proto::GroupLag,
     last: proto::GroupLag,
-    /// Times it was looked at in between, and how often it was found handing partitions round.
+    /// The number of samples, and the number in which the group was rebalancing.
     looks: u32,
     unsettled_looks: u32,
-    /// How often the group began to share out its partitions anew.
+    /// The number of rebalances that began.
     changes: u32,
     time: Duration,
 }
@@ -71,7 +71,7 @@ fn is_unsettled(group: &proto::GroupDescription) -> bool {
     )
 }
 
-/// Counts rebalances by what a group looks like. Partitions wander for several looks after one cause, which is one change.
+/// Counts rebalances by comparing samples. Partitions may keep moving for several samples after one cause, which counts as one change.
 #[derive(Debug, Default)]
 struct Changes {
     before: Option<proto::GroupDescription>,

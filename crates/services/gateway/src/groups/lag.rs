@@ -6,7 +6,7 @@
 //!                                            ▲ its timestamp against now is the lag in time
 //! ```
 //!
-//! Records are counted by their offsets: what compaction has removed counts as well. What retention has removed does not.
+//! Lag is a difference of offsets, so it includes records removed by compaction. Records removed by retention are not counted.
 //!
 //! A coordinator does not know its members' isolation level. A group is taken to read committed records, and so is not blamed for what an open
 //! transaction holds back, unless it has committed an offset beyond the last stable one.
@@ -129,7 +129,7 @@ pub(crate) async fn lag(
     })
 }
 
-/// Who reads what.
+/// The id of the member that each partition is assigned to.
 fn readers(description: &proto::GroupDescription) -> BTreeMap<Name, String> {
     let mut readers = BTreeMap::new();
     for member in &description.members {
@@ -180,7 +180,7 @@ fn with_ends(row: &mut proto::PartitionLag, ends: &Result<Ends, Error>) {
     }
 }
 
-/// How the group is taken to read, and up to where it can.
+/// The isolation level that the group is assumed to use, and the offset up to which it can read.
 fn view(committed: i64, ends: Ends) -> (IsolationLevel, Offset) {
     if committed > ends.stable.0 {
         (IsolationLevel::ReadUncommitted, ends.end)

@@ -1,4 +1,4 @@
-//! Committed offsets: kept, looked up, deleted.
+//! Commits, looks up and deletes the offsets of groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
 const DELETE_VERSION: i16 = 0;
 
-/// In whose name offsets are committed. The default: nobody's, in a group without members.
+/// The identity that offsets are committed with. The default is no member, for a group without members.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     pub(crate) member_id: String,
@@ -43,7 +43,7 @@ pub(crate) struct Position {
     pub(crate) metadata: String,
 }
 
-/// What is kept for one partition.
+/// The committed position of one partition.
 pub(crate) type Kept = Result<Option<Position>, Error>;
 
 impl Default for Member {
@@ -58,7 +58,7 @@ impl Position {
     }
 }
 
-/// Commits what the client may, and tells what became of each partition.
+/// Commits the offsets that the client is allowed to commit, and returns a result for each partition.
 pub(crate) async fn commit(
     shared: &Shared,
     group: &str,
@@ -156,7 +156,7 @@ fn refusal(group: &str, (topic, partition): &Name) -> String {
     format!("the offset of {topic}-{partition} was not committed for group {group:?}")
 }
 
-/// What is kept for `names`, or for everything when there are none: then only what is there is in the answer.
+/// The committed offsets of `names`. If `names` is empty, returns every offset that the group has committed.
 pub(crate) async fn committed(
     shared: &Shared,
     group: &str,
@@ -178,7 +178,7 @@ pub(crate) async fn committed(
     let Response::OffsetFetch(mut response) = response else { return Err(unexpected()) };
     let Some(answer) = response.groups.pop() else { return Err(unexpected()) };
     if let Some(error) = error_of(answer.error_code, None, &format!("offsets of group {group:?}")) {
-        // A group that nobody has heard of has committed nothing.
+        // An unknown group has committed nothing.
         if error.code != ErrorCode::GroupIdNotFound {
             return Err(error);
         }
@@ -217,7 +217,7 @@ fn fetch_topics(names: Vec<Name>) -> Vec<OffsetFetchRequestTopics> {
         .collect()
 }
 
-/// What became of each partition's offset.
+/// Deletes committed offsets, and returns a result for each partition.
 pub(crate) async fn delete(
     shared: &Shared,
     group: &str,

@@ -1,7 +1,7 @@
-//! Sets where a group without members reads on.
+//! Resets the offsets of a group without members.
 //!
-//! That it has no members is looked at first, to say who is in it; the coordinator checks it again with the commit itself, so that a member
-//! that joins in between makes it fail and nothing is changed.
+//! The gateway first checks that the group is empty, so that an error can name the members. The coordinator checks again with the commit,
+//! so if a member joins in between, the commit fails and changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +85,7 @@ pub(crate) async fn reset(
     if dry_run { Ok(rows) } else { commit(shared, (group, is_share_group), rows, context).await }
 }
 
-/// A group that is not there has no members either: its offsets are set for readers to come. Returns its type.
+/// Checks that the group has no members, and returns its type. A group that does not exist passes, so offsets can be set in advance.
 async fn check_empty(
     shared: &Shared,
     group: &str,
@@ -144,7 +144,7 @@ fn in_scope(shared: &Shared, scopes: Vec<proto::ResetScope>) -> Result<BTreeSet<
     Ok(names)
 }
 
-/// Where one partition shall be read on: always within its log.
+/// The new offset of one partition, which is always within its log.
 async fn target(
     shared: &Shared,
     (topic, partition): &Name,
@@ -221,7 +221,7 @@ async fn commit(
     Ok(rows)
 }
 
-/// To coordinators, whoever commits without being a member of a group that has some is unknown.
+/// Translates UNKNOWN_MEMBER_ID, which a coordinator returns when a non-member commits for a group that has members.
 fn in_other_words(error: &Error) -> Error {
     match error.code {
         ErrorCode::UnknownMemberId => {

@@ -12,7 +12,7 @@ pub(super) enum TopicRef<'a> {
 }
 
 impl TopicRef<'_> {
-    /// The topic that is meant, where it is not any of its name.
+    /// The topic id, if the request names the topic by id.
     pub(super) fn id(self) -> Option<TopicId> {
         match self {
             Self::Name(_) => None,

@@ -66,8 +66,8 @@ fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Sessi
     });
 }
 
-/// What was found of every partition, in the order of the session. For a reader that says where it is (`client.rack`), replicas there are
-/// asked: it sees gateways only, so it cannot be sent to them.
+/// Returns a result for every partition, in the order of the session. If the reader names its rack (`client.rack`), the gateway reads from
+/// replicas in that rack. The reader sees only gateways, so it cannot be redirected to those replicas.
 async fn read(
     backend: &KafkaBackend,
     reading: &Reading,
@@ -98,8 +98,8 @@ async fn read(
 }
 
 impl Reading {
-    /// What is asked of the brokers, in the order in which it is to be answered; and of each partition the topic's id, if it was named by
-    /// that, and where in the session it is.
+    /// Builds the call to the brokers, with the partitions in the order in which to fill them. Also returns each partition's topic id, if
+    /// it was named by id, and its index in the session.
     fn call(&self, rack: String) -> (FetchCall, Vec<Option<TopicId>>, Vec<usize>) {
         let first = self.first.min(self.partitions.len());
         let places = (first..self.partitions.len()).chain(0..first);
@@ -111,7 +111,7 @@ impl Reading {
             Some(((partition, topic_id), place))
         });
         let ((partitions, topic_ids), places): ((Vec<_>, Vec<_>), Vec<_>) = found.unzip();
-        // A reader should not wait to learn that it is lost.
+        // If a partition has an error already, report it without waiting for records.
         let is_whole = partitions.len() == self.partitions.len();
         let max_wait = if is_whole { self.bounds.max_wait } else { Duration::ZERO };
         let call = FetchCall { partitions, bounds: Bounds { max_wait, ..self.bounds }, rack };
@@ -120,7 +120,7 @@ impl Reading {
 }
 
 impl Asked {
-    /// What is told unless something is found.
+    /// The response for this partition if the brokers return no result for it.
     fn refusal(&self) -> PartitionData {
         refused_partition(
             self.target.as_ref().err().copied().unwrap_or(ErrorCode::NotLeaderOrFollower),

@@ -1,8 +1,8 @@
 //! DescribeLogDirs: the log directories of the brokers that this gateway stands for.
 //!
-//! A client asks every node it is shown and puts the answers together. It is shown gateways, so each of them answers for its share of the
-//! brokers, and all of them together for every broker once. A directory is named with its broker, `3:/var/lib/thalweg/logs`: brokers have
-//! the same path more often than not, and clients tell directories of one answer apart by nothing else.
+//! A client asks every node in its metadata and merges the responses. It sees only gateways, so each gateway answers for a share of the
+//! brokers, and together they cover every broker once. A directory's name includes its broker, as in `3:/var/lib/thalweg/logs`, because
+//! brokers usually have the same path, and clients tell the directories of one response apart only by name.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -22,7 +22,7 @@ use super::KafkaBackend;
 /// Brokers asked at a time.
 const ASKED_AT_ONCE: usize = 32;
 
-/// What is said of a file system that does not tell its size.
+/// The size reported for a file system whose size is unknown.
 const UNKNOWN_BYTES: i64 = -1;
 
 /// Partitions of interest by topic; `None`: all.
@@ -81,7 +81,7 @@ fn described(
             topics: sizes(storage, wanted),
             ..Default::default()
         },
-        // Its path is not known; that it is missing must be.
+        // The path is unknown, but the client must still learn that this broker's directories are missing.
         Err(error) => failed(error.code, format!("{id}:")),
     }
 }

@@ -1,4 +1,4 @@
-//! The gateway as one of the nodes that answer for the whole cluster. Its clients are shown gateways only.
+//! Lets the gateway answer Kafka's cluster-wide requests. Its clients see only gateways in the metadata.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl Member for KafkaBackend {
 
     fn view<'a>(&'a self, image: &'a Image, listener: &'a str) -> View<'a> {
         let Advertised { endpoints, rack } = &self.parts.advertised;
-        // Every client has come in on one of them.
+        // Every client has connected through one of these endpoints.
         let own = endpoints.iter().find(|endpoint| endpoint.listener == listener);
         let (host, port) = own.map_or(("", 0), |own| (own.host.as_str(), own.port));
         let me = Listed {
@@ -39,7 +39,7 @@ impl Member for KafkaBackend {
         &self.parts.controller
     }
 
-    /// Until the brokers go by it: what was created can be written to by the client's next request.
+    /// Waits until the brokers have applied `index`, so that the client's next request can write to a topic that it has just created.
     async fn served(&self, index: LogIndex) {
         self.parts.brokers.served(index).await;
     }
@@ -64,7 +64,7 @@ impl Member for KafkaBackend {
     }
 
     async fn new_producer_id(&self) -> Result<ProducerId, Error> {
-        // A new id begins with epoch 0, whoever hands it out.
+        // A new producer id always begins with epoch 0.
         self.parts.brokers.init_producer().await.map(|(id, _)| id)
     }
 

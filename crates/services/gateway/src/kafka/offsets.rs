@@ -1,6 +1,6 @@
 //! ListOffsets, OffsetForLeaderEpoch and DeleteRecords: each partition is asked for at its leader, many of them at a time.
 //!
-//! A leader that does not answer holds up its own partitions, and the request no longer than a client waits.
+//! An unresponsive leader delays only its own partitions, and the request still ends before the client's timeout.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ const ASKED_AT_ONCE: usize = 1_000;
 /// Longest time for all partitions of a request together: a third of what clients wait by default.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// What is said of a partition whose log start did not move.
+/// The low watermark reported for a partition whose log start offset did not move.
 const NO_LOW_WATERMARK: i64 = -1;
 
 // ---- ListOffsets ----------------------------------------------------------------------------------------------------------------

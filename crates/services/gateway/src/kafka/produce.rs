@@ -20,10 +20,10 @@ use super::errors::{TopicRef, write_code};
 /// First version that may carry zstd (KIP-110).
 const ZSTD_SINCE: i16 = 7;
 
-/// Time to find a leader, however short the producer waits for replicas.
+/// Minimum time to find a leader, however short the producer's timeout is.
 const ROUTING_TIME_MIN: Duration = Duration::from_secs(2);
 
-/// Who waits for no replica has the time of Kafka's default, `request.timeout.ms`.
+/// Longest timeout with acks=0 or acks=1: Kafka's default of `request.timeout.ms`.
 const UNREPLICATED_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(super) async fn produce(
@@ -79,7 +79,7 @@ pub(super) async fn produce(
     Reply::Response(Response::Produce(ProduceResponse { responses, ..Default::default() }))
 }
 
-/// The batch as it is handed on, or why it is not. What is in it is for the broker to judge.
+/// Builds the call to the broker, or refuses the batch. The broker validates the batch's content.
 fn check(
     image: &Image,
     topic: &Result<TopicName, ErrorCode>,
@@ -108,7 +108,7 @@ fn check(
     Ok(ProduceCall { topic, partition, batch, acks, timeout, expected_offset: None, transaction })
 }
 
-/// A tenth less than the client's own patience, so that it hears what became of its batches.
+/// A tenth less than the client's timeout, so that the client gets the results before it gives up.
 fn time_for(acks: Acks, timeout_ms: i32) -> Duration {
     let asked = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     match acks {

@@ -51,7 +51,7 @@ impl LagMetrics {
         );
     }
 
-    /// Shows what was found, and nothing of what was shown before.
+    /// Replaces all published values with `found`.
     pub(crate) fn show(&self, found: BTreeMap<Labels, TopicLag>, left_out: usize) {
         let mut shown = self.shown.lock();
         for labels in shown.iter().filter(|labels| !found.contains_key(*labels)) {

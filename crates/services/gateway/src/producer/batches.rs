@@ -21,8 +21,8 @@ use crate::shared::Shared;
 const HEADERS_MAX: usize = 1_000;
 const HEADER_KEY_BYTES_MAX: usize = 32 * 1024;
 
-/// Up to here compressing takes less time than handing the work to another thread is worth; beyond it, it would hold up the other
-/// calls of this one.
+/// Up to this size, compressing inline is cheaper than handing the work to another thread. Above it, compressing would delay the other
+/// calls on this thread.
 const COMPRESS_INLINE_BYTES_MAX: usize = 64 * 1024;
 
 /// The most that a record takes in a batch besides its key, value and headers, and the same for each header.
@@ -38,16 +38,16 @@ pub(super) struct Part {
     pub(super) record_indexes: Vec<u32>,
 }
 
-/// How records become batches: everything the work needs, so that it can be done elsewhere.
+/// Everything needed to turn records into batches, so that another thread can do the work.
 struct Recipe {
-    /// Where everything goes, if that was said.
+    /// The partition for all records, if the request names one.
     partition: Option<PartitionIndex>,
     partition_count: u32,
     /// Where records without a key go.
     keyless: PartitionIndex,
     now: Timestamp,
     compression: CompressionType,
-    /// With the sequence of the partitions that `sequences` does not reach.
+    /// The producer's id and epoch, and the sequence for partitions that are beyond the end of `sequences`.
     producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
     sequences: Vec<Sequence>,
     is_transactional: bool,
@@ -103,7 +103,7 @@ async fn run(
     })
 }
 
-/// The batches of a request that goes to a topic of `partition_count` partitions at the beginning of time.
+/// Packs a request for a topic of `partition_count` partitions, with the current time fixed at 0.
 #[cfg(feature = "fuzzing")]
 pub(super) fn pack_at(order: &Order, load: Load, partition_count: u32) -> Result<Vec<Part>, Error> {
     const BATCH_BYTES_MAX: usize = 500;
@@ -115,7 +115,7 @@ pub(super) fn pack_at(order: &Order, load: Load, partition_count: u32) -> Result
     split(&recipe, &records, pack(&recipe, &records)?, BATCH_BYTES_MAX)
 }
 
-/// A batch the client made: it must be one whole batch; the rest of its checks are the log's.
+/// Checks that a batch built by the client is exactly one whole batch. The log makes the other checks.
 fn ready_made(partition: PartitionIndex, batch: Bytes) -> Result<Part, Error> {
     let header = BatchHeader::parse(&batch).map_err(|error| refused(&error))?;
     let (needed, have) = (header.size_bytes(), batch.len());
@@ -127,7 +127,7 @@ fn ready_made(partition: PartitionIndex, batch: Bytes) -> Result<Part, Error> {
     }
     let record_count = u32::try_from(header.record_count)
         .map_err(|_| Error::new(ErrorCode::InvalidRecord, "the record count is negative"))?;
-    // The log stamps it in place. Whoever else holds the received frame makes this a copy.
+    // The log writes into the batch in place. If the received frame is still shared, the batch is copied here.
     let batch = batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     Ok(Part { partition, batch, record_count, record_indexes: Vec::new() })
 }
@@ -180,7 +180,7 @@ fn split(
     Ok(all)
 }
 
-/// The cuts depend on neither the time nor the compression, so that every attempt at a request makes the same.
+/// The split depends on neither the time nor the compression, so every attempt at a request builds the same batches.
 fn pieces_of(
     recipe: &Recipe,
     records: &[proto::Record],

@@ -1,4 +1,4 @@
-//! Batches to the brokers, and what became of them to one answer.
+//! Sends the batches of a request to the brokers, and combines their results into one response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +86,7 @@ pub(super) async fn deliver(
 }
 
 impl Delivery {
-    /// The batches of one partition. Each waits for the one before, so what is stored is always a beginning of them.
+    /// Sends one partition's batches. Each waits for the previous one, so the stored batches are always a prefix of them.
     async fn deliver_in_order(&self, parts: &mut [Part]) -> Vec<Result<Produced, Error>> {
         let (count, mut results) = (parts.len(), Vec::new());
         let give_up_at = Instant::now() + self.timeout;
@@ -201,7 +201,7 @@ fn errors_of(results: &[Delivered]) -> impl Iterator<Item = &Error> {
     results.iter().filter_map(|(_, result)| result.as_ref().err())
 }
 
-/// One error for the whole request; `None` if no batch has failed. It is the first, or with `by_weight` the first that is final.
+/// One error for the whole request: the first, or with `by_weight` the first that is not retriable. `None` if no batch has failed.
 fn common_failure(results: &[Delivered], by_weight: bool) -> Option<Error> {
     let errors: Vec<&Error> = errors_of(results).collect();
     let first = Error::clone(errors.iter().min_by_key(|error| by_weight && error.retriable)?);

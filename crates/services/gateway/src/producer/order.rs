@@ -1,4 +1,4 @@
-//! A produce request, checked: what is wanted, in the vocabulary's words, and the load that goes with it.
+//! A validated produce request: its options as domain types, and its records or batch.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) struct Order {
     pub(super) expected_offset: Option<Offset>,
 }
 
-/// What is to be written.
+/// The data to write.
 pub(super) enum Load {
     Records(Vec<proto::Record>),
     Batch { partition: PartitionIndex, batch: Bytes },

@@ -54,8 +54,8 @@ pub(super) async fn plan(
             return Err(split_too_early());
         }
         for part in &parts {
-            // A leader lets a producer that it does not know begin anywhere, so a later batch could take the place of a first one that
-            // failed. A transaction must begin at 0.
+            // A leader accepts any first sequence from an unknown producer, so a later batch could take the place of a first one that
+            // failed. Transactions are safe from this, because they must begin at sequence 0.
             let is_first = turn.count(part.partition, part.record_count);
             goes_alone |= is_first && order.transaction.is_none();
         }
@@ -63,7 +63,7 @@ pub(super) async fn plan(
     Ok(Plan { order, parts, topic_is_new, turn, goes_alone })
 }
 
-/// Its batches would push those of earlier requests out of the leader's memory, and their repetition would fail.
+/// A split request could push earlier requests' batches out of the leader's deduplication state, and their retries would then fail.
 fn split_too_early() -> Error {
     let message = "this request must be split, so it can be sent only when all earlier ones are \
                    answered; repeat it with the newest producer_token";

@@ -61,7 +61,7 @@ pub(super) fn answers(
             () = answers.closed() => {}
             result = pipeline.run(requests, &answers) => {
                 if let Err(error) = result {
-                    // Only fails when the client is gone, and then nobody is interested.
+                    // The send fails only if the client has disconnected.
                     let _ = answers.send(Err(error.into())).await;
                 }
             }
@@ -138,7 +138,7 @@ impl Pipeline {
             && (self.bytes_in_flight < BYTES_IN_FLIGHT_MAX || self.delivering.is_empty())
     }
 
-    /// Takes up a request. When this returns, its batches are in the brokers' hands before those of any later request, or it goes alone.
+    /// Starts a request. On return, its batches are queued ahead of any later request's, or later requests wait for its response.
     async fn begin(&mut self, request: proto::ProduceRequest) {
         let (size_bytes, is_numbered) = (request.encoded_len(), request.request_number > 0);
         let mut begun = Begun { size_bytes, is_numbered, ..Begun::default() };

@@ -12,7 +12,7 @@ use thalweg_types::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequen
 
 use crate::convert;
 
-/// Requests that may lack an answer: a leader recognises the repetition of no more batches.
+/// Most requests that may be unanswered. A leader recognises duplicates of only this many batches.
 pub(super) const UNANSWERED_MAX: u64 = 5;
 
 /// A token's first byte. A later release can tell its own tokens by it.
@@ -165,7 +165,7 @@ impl Token {
     }
 }
 
-/// What a gateway knows of the requests that the client has no answer to.
+/// The gateway's knowledge of the requests that the client has no response to yet.
 #[derive(Clone, Copy)]
 pub(super) enum Ahead<'a> {
     NoStream,
@@ -219,8 +219,8 @@ impl Turn {
             state.partition_count = growth.partition_count;
         }
         if state.growth.is_none() && count_of(topic) > state.partition_count {
-            // Another attempt at this request may not have seen them. No client can send that number before it has the token that announces
-            // it, so all attempts at it agree.
+            // Another attempt at this request may not have seen the new partitions, so they are used only from a later request on. No
+            // client can send that request before it has the token that announces the change, so all attempts at it agree.
             let from_number = number + UNANSWERED_MAX;
             state.growth = Some(Growth { partition_count: count_of(topic), from_number });
         }

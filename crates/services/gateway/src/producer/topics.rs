@@ -1,4 +1,4 @@
-//! What a request must know of its topic: its partitions and its largest batch. Creates it first if that was asked for.
+//! Looks up the partition count and the batch size limit of a request's topic. Creates the topic first if the request asks for that.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use thalweg_types::{ErrorCode, TopicName};
 use super::order::Order;
 use crate::shared::Shared;
 
-/// Longest time a creation on the way may take.
+/// Timeout for creating a topic during a produce request.
 const CREATE_TIME_MAX: Duration = Duration::from_secs(15);
 
 const BATCH_LIMIT: &str = "max.message.bytes";
@@ -74,7 +74,7 @@ async fn create(shared: &Shared, topic: &TopicName, context: &CallContext) -> Re
     let controller = shared.controller_for(context, CREATE_TIME_MAX);
     let answer = controller.create_topics(vec![topic], false).await?;
     match answer.items.into_iter().next() {
-        // Somebody else was faster.
+        // Another request may have created the topic first, which is not an error.
         Some(Err(error)) if error.code != ErrorCode::TopicAlreadyExists => return Err(error),
         _ => shared.see(answer.index, context.deadline).await,
     }

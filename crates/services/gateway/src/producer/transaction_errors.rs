@@ -1,7 +1,7 @@
 //! Sorts the errors of a transaction by what its producer must do: repeat the call, abort, or stop.
 //!
-//! An old epoch means one of two things: the transaction has timed out, or the producer is fenced. Only an abort tells which, because it
-//! succeeds after a timeout. The gateway asks that way, because a fenced producer that starts over would fence its successor.
+//! An old epoch means that the transaction has timed out, or that the producer is fenced. Only an abort tells which, because it succeeds
+//! after a timeout. The gateway tries one, because a fenced producer that starts over would fence its successor.
 
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;

@@ -27,12 +27,12 @@ use crate::shared::Shared;
 use crate::transactions::{check_enabled, transactional_id};
 
 const INIT_VERSION: i16 = 5;
-/// The first that also adds the group to the transaction.
+/// The first version that also adds the group to the transaction.
 const OFFSET_COMMIT_VERSION: i16 = 5;
-/// The first that raises the epoch.
+/// The first version that raises the epoch.
 const END_VERSION: i16 = 5;
 
-/// That of Kafka's clients.
+/// The default of Kafka's clients.
 const TIMEOUT_MS_DEFAULT: i32 = 60_000;
 
 type Producer = (ProducerId, ProducerEpoch);
@@ -237,7 +237,7 @@ pub(crate) async fn end(
     })
 }
 
-/// Only for an epoch that is over, whose abort decides nothing.
+/// Finds out by an abort whether the producer is fenced. Call it only for an epoch that has ended, where the abort changes nothing.
 pub(crate) async fn is_fenced(
     shared: &Shared,
     id: &str,

@@ -21,7 +21,7 @@ use super::parsing::{self, Candidate, Purpose, Reading};
 use super::questions::{self, settings_on_the_wire};
 use super::{Answer, Registry, patience, rights};
 
-/// A log that has moved without new committed entries has an append under way.
+/// Pause before a retry if the log has grown but has no new committed entries, which means that another append is in progress.
 const UNCOMMITTED_PAUSE: Duration = Duration::from_millis(2);
 
 /// One change, with what the audit log calls it.
@@ -58,7 +58,7 @@ pub(super) async fn register(
     let candidate = parsing::candidate(registry, context, schema, reading).await?;
     let registration = registration(subject, &candidate, normalize, version, imported)?;
     let subject = &registration.subject;
-    // Registering what the subject has counts as a read (E3).
+    // Registering a schema that the subject already has counts as a read (E3).
     let known = registry.feed.copy().state.registered(&registration);
     if let Some(found) = known {
         let version = questions::described(registry, context, subject, found, false).await?;

@@ -1,4 +1,4 @@
-//! What a subject's versions mean for a text that a client sends: it may be one of them in another spelling, or share their flaws.
+//! Matches a client's schema text with a subject's versions: it may be one of them formatted differently, or be invalid in the same way.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) struct Sent<'a> {
 }
 
 impl Registry {
-    /// What `sent` stands for, if the subject has that: itself, or else the latest version that it is another spelling of.
+    /// The subject's schema that matches `sent`: an exact match, or else the latest version that is an equivalent text.
     pub(super) fn version_like(
         &self,
         sent: &Sent<'_>,
@@ -72,7 +72,7 @@ impl Registry {
         last_resort
     }
 
-    /// An import may have brought a flaw. Its schema can then serve other subjects, and its subject is read as leniently as before.
+    /// Whether to parse `sent` leniently: it is a stored schema that the caller may read, or the subject's latest is an invalid import.
     pub(super) fn inherits_flaw(&self, sent: &Sent<'_>, subject: &str, rights: Rights<'_>) -> bool {
         let (latest, linked) = {
             let state = &self.feed.copy().state;
@@ -98,7 +98,7 @@ impl Registry {
         rights: Rights<'_>,
     ) -> bool {
         if sent.format == Format::Avro && sent.stored.references.is_empty() {
-            // A match would confirm a guess at what the references hold.
+            // Needs permission, because a match would confirm a guess at the content of the referenced schemas.
             return rights::check_references(rights, &self.feed.copy().state, id).is_ok();
         }
         // The old registry may have a version for each client's spelling of one file. A client that looks that file up here gets the latest.
@@ -120,7 +120,7 @@ impl Registry {
         true
     }
 
-    /// Both schemas, if they are spellings of one text.
+    /// Both schemas, if their texts are equivalent.
     fn twins(&self, format: Format, a: Id, b: Id) -> Option<[Arc<Stored>; 2]> {
         let pair = [self.schema(format, a)?, self.schema(format, b)?];
         let (a, b) = (self.likeness(format, a, &pair[0])?, self.likeness(format, b, &pair[1])?);

@@ -20,9 +20,9 @@ use super::matching::Sent;
 use super::{Answer, Registry, rights};
 use crate::turns::Abandoned;
 
-/// Of the texts of the cached schemas. Parsed, they take some ten times as much.
+/// Limit on the texts of the cached schemas. A parsed schema takes about ten times as much memory as its text.
 const CACHE_BYTES_MAX: usize = 8 << 20;
-/// A transitive level may have thousands of versions parsed.
+/// A transitive compatibility level may require parsing thousands of versions.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(5);
 const REFERENCE_NAME_BYTES_MAX: usize = 1024;
 
@@ -33,7 +33,7 @@ pub(super) struct Cache(Mutex<(HashMap<String, Arc<Schema>>, usize)>);
 /// A schema that a client has sent.
 #[derive(Clone)]
 pub(super) struct Candidate {
-    /// If the subject has it in another spelling, this is that version's.
+    /// If the subject has an equivalent schema with a different text, this is that stored schema.
     pub(super) stored: Arc<Stored>,
     parsed: Arc<Schema>,
 }
@@ -46,7 +46,7 @@ pub(super) struct Reading {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Also the check whether one would succeed.
+    /// A registration, or a check of whether one would succeed.
     Registration,
     LookUp(Deleted),
     Import,
@@ -178,7 +178,7 @@ fn stored(
     })
 }
 
-/// It is stored, so what goes into it must never change.
+/// The hash is stored, so its inputs must never change.
 fn hash(format: Format, form: &str, references: &[Reference]) -> Digest {
     let mut references: Vec<_> =
         references.iter().map(|it| (&it.name, &it.subject, it.version, it.id)).collect();
@@ -210,7 +210,7 @@ impl Registry {
         Ok(schema)
     }
 
-    /// The faults against the first of `checks` that has any. What cannot be checked is a fault too (E6).
+    /// The faults against the first of `checks` that has any. A check that cannot be completed counts as a fault too (E6).
     pub(super) async fn incompatibilities(
         self: &Arc<Self>,
         context: &CallContext,

@@ -1,4 +1,4 @@
-//! Answers from this gateway's copy. It is first brought to the log's end (E2), except for an id that it knows (E5).
+//! Answers queries from this gateway's copy of the registry. The copy first catches up with the log (E2), except for a known id (E5).
 
 use std::sync::Arc;
 
@@ -116,7 +116,7 @@ pub(super) async fn get(
     Ok(response)
 }
 
-/// A caller without the right is not told whether the id exists (S3).
+/// A caller without permission does not learn whether the id exists (S3).
 pub(super) fn readable(
     state: &State,
     rights: Rights<'_>,
@@ -251,7 +251,7 @@ pub(super) async fn settings(
     })
 }
 
-/// What comes before every question about one subject.
+/// The steps that precede every query about one subject.
 pub(super) async fn begin(
     registry: &Arc<Registry>,
     context: &CallContext,
@@ -262,7 +262,7 @@ pub(super) async fn begin(
     Ok(registry.catch_up(context).await?)
 }
 
-/// 0 names none.
+/// Version 0 means that the request names no version.
 pub(super) fn which(version: i32) -> Result<Option<Which>, Refusal> {
     (version != 0).then(|| Which::of(version)).transpose()
 }

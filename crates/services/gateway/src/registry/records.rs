@@ -1,4 +1,4 @@
-//! Keys and values to JSON and back, by the schemas that their reader may see.
+//! Converts record keys and values to JSON and back, using only the schemas that the caller may read.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ struct Readable {
     registry: Arc<Registry>,
     authorizer: Authorizer,
     caller: Arc<Caller>,
-    /// It spares most records the check of rights.
+    /// A cache that saves the permission check for most records.
     recent: Mutex<HashMap<SchemaId, Found>>,
 }
 
@@ -133,7 +133,7 @@ pub(super) async fn encode(
     registry.off_thread(context, work).await
 }
 
-/// People write a key that is a string without its quotes.
+/// Also accepts a string without its quotes, because that is how people type keys.
 fn encode_text(schema: &Schema, text: &str, message: Option<&str>) -> Result<Vec<u8>, Mismatch> {
     schema.encode(text, message).or_else(|mismatch| {
         match text.trim_start().starts_with(['{', '[']) {
@@ -188,7 +188,7 @@ impl Readable {
 }
 
 impl Schemas for Readable {
-    /// Eight bytes count as a schema's data only if they fit it, and if it is a schema for this place.
+    /// Eight bytes may be a plain integer. They are decoded with a schema only if they fit it, and its subject suits this topic and part.
     fn decode(
         &self,
         topic: &str,
@@ -206,7 +206,7 @@ impl Schemas for Readable {
     }
 }
 
-/// Mirrors and topics of dead letters have the name of their source within their own. Values are copied more freely, and are seldom integers.
+/// Mirror and dead letter topics contain their source's name. Values need no matching name: they are copied more, and are seldom integers.
 fn may_describe(subject: &str, topic: &str, part: Part) -> bool {
     match (part, subject.strip_suffix("-key")) {
         (Part::Key, Some(source)) => topic.is_empty() || topic.contains(source),

@@ -1,6 +1,6 @@
-//! Rights to subjects. `TOPIC-key` and `TOPIC-value` go by the rules of TOPIC.
+//! Permissions on subjects. The ACLs of TOPIC apply to `TOPIC-key` and `TOPIC-value`.
 //!
-//! Other subjects are shared: every user reads them, and a change needs its right on the registry's own topic, as the global settings do.
+//! Other subjects are shared: every user may read them. A change needs permission on the registry's own topic, as the global settings do.
 
 use std::collections::BTreeSet;
 
@@ -16,18 +16,18 @@ pub(super) fn check(rights: Rights<'_>, operation: Operation, subject: &str) -> 
     right(operation, subject).map_or(Ok(()), |right| Ok(rights.check(right)?))
 }
 
-/// Nothing is reported.
+/// Like `check`, but does not report a denial.
 pub(super) fn allows(rights: Rights<'_>, operation: Operation, subject: &str) -> bool {
     rights.mode() != Mode::On || right(operation, subject).is_none_or(|right| rights.allows(right))
 }
 
-/// An id needs one subject that the caller may read.
+/// A caller may read an id if it may read at least one subject that uses it.
 pub(super) fn may_read_id(rights: Rights<'_>, state: &State, id: Id) -> bool {
     state.uses(id).any(|(subject, _)| allows(rights, Operation::Describe, subject))
 }
 
-/// Decoding, encoding and comparing show the fields of the schemas that one refers to. The readers of a topic need them. A shared subject
-/// must not show them to everybody.
+/// Decoding, encoding and comparing reveal the fields of referenced schemas. The readers of a topic need those fields, but a shared subject
+/// must not reveal them to everybody.
 pub(super) fn check_references(rights: Rights<'_>, state: &State, id: Id) -> Result<(), Refusal> {
     let (mut pending, mut seen) = (vec![id], BTreeSet::from([id]));
     while let Some(next) = pending.pop().filter(|_| rights.mode() == Mode::On) {

@@ -1,4 +1,4 @@
-//! The rights that each public method needs (S2). `docs/guides/authorization.md` has the same table for users.
+//! The permissions that each public method needs (S2). `docs/guides/authorization.md` has the same table for users.
 
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_types::access::{Operation, Right};
@@ -7,9 +7,9 @@ use Row::{Known, Named, Needs};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Row {
-    /// Every client that has logged in, where a listener demands that.
+    /// Any client, provided that it has authenticated if the listener requires that.
     Known,
-    /// One right, whatever the message holds.
+    /// One fixed permission, whatever the request contains.
     Needs(Right<'static>),
     /// The method checks what the message names, and filters its lists.
     Named,

@@ -1,4 +1,4 @@
-//! Reads the audit log: to list it, to verify it, and to suggest rules.
+//! Reads the audit log: to list it, to verify it, and to suggest ACLs.
 
 use std::collections::HashMap;
 

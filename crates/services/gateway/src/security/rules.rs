@@ -1,4 +1,4 @@
-//! Listing and changing rules, and what they decide.
+//! Lists and changes ACLs, and explains their decisions.
 
 use std::net::IpAddr;
 
@@ -34,7 +34,7 @@ pub(super) fn list(
     Ok(proto::ListRulesResponse { rules })
 }
 
-/// A rule that cannot be read fails the whole call, and nothing is changed.
+/// An invalid ACL fails the whole call, and nothing is changed.
 pub(super) async fn change(
     shared: &Shared,
     rules: Vec<proto::Rule>,
@@ -62,7 +62,7 @@ pub(super) fn explain(
     }
     convert::at_most("the length of name", right.name.len(), NAME_BYTES_MAX)?;
     let (identity, host) = subject(request, caller)?;
-    // The answer shows rules, so it needs the right to list them unless they are the caller's own.
+    // The response shows ACLs, so the caller needs permission to list them unless they are its own.
     let is_own = identity.principal == caller.identity.principal
         && identity.groups.iter().all(|group| caller.identity.groups.contains(group));
     if !is_own {

@@ -68,7 +68,7 @@ pub(super) async fn set_password(
     Ok(proto::SetPasswordResponse {})
 }
 
-/// The rules go last: if the user cannot be deleted, it keeps everything.
+/// The ACLs are removed last, so a user that cannot be deleted keeps everything.
 pub(super) async fn delete(
     shared: &Shared,
     request: proto::DeleteUserRequest,
@@ -95,7 +95,7 @@ pub(super) async fn delete(
     Ok(proto::DeleteUserResponse { removed_rules, left_roles })
 }
 
-/// Each credential is a change of its own. The controller would delete the first of the last admin's, and refuse only the second.
+/// Tries the deletions first. Each is a separate change: the controller would delete the last admin's first credential, then refuse.
 fn check_whole(image: &Image, caller: &Caller, deletions: &[SecurityChange]) -> Result<(), Error> {
     let trial = image.decide_alter_security(&caller.into(), deletions, &Policy::default());
     match trial.response.as_slice() {

@@ -1,7 +1,7 @@
 //! An operator's aborts: of a transaction through its coordinator, or of a hanging one in a single partition.
 //!
-//! The second kind goes past the coordinators. If one of them knew the transaction after all, it could commit the other partitions, and the
-//! transaction would be torn. So every partition of `__transaction_state` must have answered before the marker is written.
+//! The second kind bypasses the coordinators. If one of them knew the transaction after all, it could commit the other partitions, which
+//! would break atomicity. So every partition of `__transaction_state` must have answered before the marker is written.
 
 use std::collections::BTreeMap;
 
@@ -132,8 +132,8 @@ pub(crate) async fn abort_hanging(
 
 /// The assignments of `__transaction_state`, once each partition's coordinator has answered for it.
 ///
-/// A coordinator lists only the partitions that it knows to be its own, so a list may silently miss one that is moving. It does not if this
-/// gives the same assignments before and after it.
+/// A coordinator lists only the partitions that it knows it owns, so a listing may silently miss a partition that is moving. The listing is
+/// complete if this function returns the same assignments before and after it.
 async fn serving_coordinators(
     shared: &Shared,
     context: &CallContext,

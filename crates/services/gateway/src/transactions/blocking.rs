@@ -1,4 +1,4 @@
-//! The open transactions of partitions, and who will end them.
+//! Finds the open transactions of partitions, and the transactional ids that own them.
 //!
 //! Leaders know a transaction by its producer id, and coordinators by its transactional id. One that no coordinator knows either hangs, or has
 //! ended since its leader was asked. A second look at the leader tells which.
@@ -40,7 +40,7 @@ pub(crate) fn places<'a>(names: impl IntoIterator<Item = (&'a str, i32)>) -> Vec
 pub(crate) async fn open(shared: &Shared, places: Vec<TopicPartition>) -> Open {
     let mut open = Open::default();
     let image = shared.feed.image();
-    // A call would wait for their next leaders, and this is asked when a cluster is in trouble.
+    // Skip leaderless partitions: a call would wait for their next leaders, and operators ask this when a cluster is in trouble.
     let (offline, led): (Vec<_>, Vec<_>) = places.into_iter().partition(|at| {
         image.partition(at.topic.as_str(), at.partition).is_some_and(|it| it.leader.is_none())
     });

@@ -27,7 +27,7 @@ const STATE_NAMES: [(State, &str); 6] = [
 pub(super) const UNFINISHED: [State; 3] =
     [State::Ongoing, State::PrepareCommit, State::PrepareAbort];
 
-/// The ids of all coordinators, and who could not be asked.
+/// The transactional ids of all coordinators, and the coordinators that could not be reached.
 #[derive(Default)]
 pub(crate) struct Listed {
     /// Sorted by id.

@@ -1,4 +1,4 @@
-//! One partition of a search: what is left of its range, the batches in hand, and its matches.
+//! The state of one partition in a search: its unsearched range, its fetched batches, and its matches.
 //!
 //! A log can only be read forwards. To go backwards, a lane gathers a window of batches that ends where its range does, and scans that from
 //! its end. Either way, what has been searched is one run of offsets, so a search can stop at any record.
@@ -20,7 +20,7 @@ use super::page::{Order, Terms, Undecided};
 use crate::decode::{self, Hidden};
 use crate::registry;
 
-/// A page in order needs a look at every partition, so the first fetch is small.
+/// An ordered search must read from every partition, so the first fetch is small.
 const FETCH_BYTES_MIN: usize = 16 << 10;
 const FETCH_BYTES_MAX: usize = 1 << 20;
 
@@ -47,12 +47,12 @@ pub(super) struct Lane {
     pub(super) frontier: Option<i64>,
     pub(super) found: Vec<Found>,
     pub(super) found_bytes: usize,
-    /// When it last got batches.
+    /// The page's turn counter when this lane last received batches.
     pub(super) turn: u64,
 }
 
 enum State {
-    /// A fetch was outside the log.
+    /// The fetch offset was out of range.
     Outside(Error),
     Reading,
     /// It has read all that is written so far.
@@ -189,7 +189,7 @@ impl Lane {
         }
     }
 
-    /// Looks at the records in hand, at least at one.
+    /// Runs the filter over the fetched records. It always scans at least one.
     pub(super) fn scan(&mut self, scan: &mut Scan<'_>) {
         while let Some((_, batch)) =
             if self.is_backward { self.held.back() } else { self.held.front() }
@@ -208,7 +208,7 @@ impl Lane {
         self.release();
     }
 
-    /// Gives the matches after the first `count` back to its range.
+    /// Keeps the first `count` matches. The offsets of the others count as unsearched again.
     pub(super) fn keep(&mut self, count: usize) {
         let Some(&Found { offset, .. }) = self.found.get(count) else { return };
         match self.is_backward {

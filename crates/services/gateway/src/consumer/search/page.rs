@@ -1,7 +1,7 @@
-//! The matches of all partitions as one page, and which partitions must be read next to complete it.
+//! Merges the matches of all partitions into one page of search results, and decides which partitions to read next.
 //!
-//! Lanes are merged by the rank of their first match, so each keeps its own order whatever its timestamps do. Once the page is full, only
-//! lanes that have not yet passed its highest rank are read further.
+//! Each partition is read by a [`Lane`]. A record's rank is its sort key, derived from its timestamp. The merge repeatedly takes the lane
+//! whose next match has the lowest rank, so each lane keeps its order. Once the page is full, lanes are read only up to its highest rank.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -22,18 +22,18 @@ pub(super) enum Order {
     NewestFirst,
 }
 
-/// What a search looks for, and how much of it.
+/// The filter, order and size limits of a search.
 pub(super) struct Terms {
     pub(super) filter: Filter,
     pub(super) decoders: Decoders,
-    /// Whether matches carry what the decoders make of them.
+    /// Whether the response includes the decoded form of each match.
     pub(super) decodes: bool,
     pub(super) order: Order,
     pub(super) records_max: usize,
     pub(super) bytes_max: usize,
 }
 
-/// Records for which the expression had no result.
+/// Counts the records for which the filter could not be evaluated.
 #[derive(Default)]
 pub(super) struct Undecided {
     count: u64,
@@ -43,7 +43,7 @@ pub(super) struct Undecided {
 pub(super) struct Page {
     terms: Terms,
     pub(super) lanes: Vec<Lane>,
-    /// The highest rank on it, once it is full.
+    /// The highest rank on the page. `None` until the page is full.
     rank_max: Option<i64>,
     undecided: Undecided,
     turns: u64,
@@ -90,7 +90,7 @@ impl Page {
         (0..self.lanes.len()).filter(|index| self.lanes[*index].is_at_end()).collect()
     }
 
-    /// The lanes for the next fetch: those that gather a window, then those that are furthest behind.
+    /// Chooses the lanes for the next fetch: first those with a partly fetched window, then those whose last scanned rank is lowest.
     pub(super) fn due(&self, round_bytes: usize) -> Vec<usize> {
         let is_due = |lane: &Lane| {
             lane.needs_fetch() && self.rank_max.is_none_or(|max| lane.frontier < Some(max))
@@ -99,7 +99,7 @@ impl Page {
         due.retain(|_| !self.is_done());
         due.sort_by_key(|(_, lane)| (!lane.is_gathering(), lane.frontier, lane.turn));
         let mut bytes = 0;
-        // Without an order, the brokers fill the fetch from whichever lanes have records.
+        // An unordered search asks for all lanes, and the brokers fill the fetch from those that have records.
         let fitting = due.into_iter().take_while(|(_, lane)| {
             let has_room = bytes < round_bytes;
             bytes += lane.fetch_bytes;
@@ -122,7 +122,7 @@ impl Page {
         }
     }
 
-    /// Scans the lanes that are ready, or as much of them as there is time for.
+    /// Scans the fetched batches of each lane, and stops when the time `until` is reached.
     pub(super) fn scan(&mut self, until: Instant) {
         for index in 0..self.lanes.len() {
             let lane = &mut self.lanes[index];
@@ -158,12 +158,12 @@ impl Page {
         }
     }
 
-    /// Without an order, no later match could take the place of one on a full page.
+    /// An unordered search is done once its page is full, because no later match could displace one on the page.
     fn is_done(&self) -> bool {
         self.terms.order == Order::AsRead && self.rank_max.is_some()
     }
 
-    /// Gives back the matches that have no room.
+    /// If the page is full, drops the matches that do not fit. Their offsets count as unsearched again, so the next call finds them.
     fn trim(&mut self) {
         let sizes = self.lanes.iter().map(|lane| (lane.found.len(), lane.found_bytes));
         let (count, bytes) = sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1));
@@ -176,7 +176,7 @@ impl Page {
         self.rank_max = self.lanes.iter().flat_map(|lane| &lane.found).map(|it| it.rank).max();
     }
 
-    /// For each match that has room, in order, its lane.
+    /// Returns the lane index of each match that fits on the page, in page order.
     fn merge(&self) -> Vec<usize> {
         let head = |index: usize, place: usize| {
             let lane = &self.lanes[index];

@@ -1,4 +1,4 @@
-//! What becomes of a commit, for the slots and for the client.
+//! Applies the results of an offset commit to the slots, and decides which results the client gets.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::slots::Slots;
 use crate::convert::Name;
 use crate::groups::offsets::Position;
 
-/// Takes the answers into the slots; what is left is what the client has to know: everything if it has asked, else what will not pass.
+/// Records successful commits in the slots. Returns all results if the client asked for the commit, and otherwise only lasting errors.
 pub(super) fn settle(
     slots: &mut Slots,
     positions: &BTreeMap<Name, Position>,
@@ -34,7 +34,7 @@ pub(super) fn settle(
     told
 }
 
-/// The commit is tried again with the next one: the coordinator moves, or the member is about to learn that it has another epoch.
+/// Whether the error is transient, so that the next commit retries: the coordinator is moving, or the member's epoch is out of date.
 pub(super) fn passes(error: &Error) -> bool {
     error.retriable
         || matches!(

@@ -30,7 +30,7 @@ pub(super) struct Driver {
     shared: Arc<Shared>,
     joining: Joining,
     hosted: Hosted,
-    /// Moment 0.
+    /// The origin of the member's clock.
     began: Instant,
     /// The identity that the session commits with.
     pub(super) member: watch::Sender<Member>,
@@ -90,7 +90,7 @@ impl Driver {
         self.say_goodbye().await;
     }
 
-    /// Reports what has changed, then makes the call that is due. Returns whether there was one; an error is the end.
+    /// Reports the member's changes, then makes the call that is due. Returns whether it made a call. An error ends the membership.
     async fn step(&mut self) -> Result<bool, Error> {
         let assigning = self.look_up();
         let call = self.hosted.poll_call(self.now());
@@ -106,7 +106,7 @@ impl Driver {
         let sent_at = Instant::now();
         let answer = match self.ask(call, HEARTBEAT_WAIT_MAX).await {
             Ok(answer) => answer,
-            // A member's calls may be repeated, even if nobody knows what became of the last one.
+            // A member's calls are safe to repeat, even if the outcome of the last one is unknown.
             Err(error) if error.retriable || error.code == ErrorCode::RequestTimedOut => {
                 Answer::Lost
             }
@@ -130,7 +130,7 @@ impl Driver {
         let Some(call) = self.hosted.goodbye() else { return };
         let code = self.ask(call, LEAVE_WAIT_MAX).await.map(|answer| answer.code());
         let group = self.joining.terms.group.as_str();
-        // The coordinator misses the member when its session ends.
+        // If leaving fails, the coordinator removes the member when its session times out.
         match code {
             Ok(ErrorCode::None) => {}
             _ if self.is_classic() => {
@@ -170,7 +170,7 @@ impl Driver {
         })
     }
 
-    /// The error that ends the stream. If the answer has none, it was the member that could not accept it.
+    /// The error that ends the stream. If the response has no error code, the member itself rejected the response.
     fn refusal(&self, answer: &Answer, code: ErrorCode, message: Option<&str>) -> Error {
         if answer.code() != ErrorCode::None {
             let what = format!(

@@ -15,7 +15,7 @@ use thalweg_types::{Claim, ErrorCode, HOLDER_SILENCE_MS, Holder, MemberId, Uuid}
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Less than the coordinator promises, because clocks do not run alike.
+/// Shorter than the time that the coordinator guarantees, to allow for clock drift.
 const HEARTBEAT_TRUSTED: Duration = Duration::from_millis(HOLDER_SILENCE_MS / 4 * 3);
 
 /// Shared by a stream's session and its membership.

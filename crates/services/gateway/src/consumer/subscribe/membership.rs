@@ -24,7 +24,7 @@ pub(super) const JOINS: i32 = 0;
 
 pub(super) const LEAVE_WAIT_MAX: Duration = Duration::from_secs(3);
 
-/// Changes told and not yet worked off: the next one waits until the delivery is through with those before.
+/// Capacity of the channel of changes. When it is full, the driver waits until the session has handled earlier ones.
 const CHANGES_AHEAD_MAX: usize = 4;
 
 /// How the member enters its group.
@@ -39,27 +39,27 @@ pub(super) struct Joining {
     pub(super) pattern: Option<Pattern>,
 }
 
-/// What the delivery has to do.
+/// A change of the membership that the session must act on.
 #[derive(Debug)]
 pub(super) enum Change {
-    /// In the group, under this name.
+    /// The member has joined the group.
     Joined,
     /// Read these from now on.
     Assigned(BTreeSet<Name>),
-    /// Give these up, and say so by this number.
+    /// Give up these partitions, then confirm with this number.
     Revoke(u64, BTreeSet<Name>),
-    /// Everything is somebody else's already: nothing may be committed of it. What comes after is committed in this name.
+    /// All partitions are lost, and their offsets must not be committed. Later commits use this identity.
     Lost(watch::Receiver<Member>),
-    /// It cannot go on.
+    /// The membership has ended with an error.
     Failed(Error),
 }
 
-/// The delivery's end of a membership. Dropping it makes the member leave.
+/// The session's handle on a membership. Dropping it makes the member leave.
 pub(super) struct Membership {
     pub(super) changes: mpsc::Receiver<Change>,
-    /// What was asked to be given up under this number is.
+    /// Confirms that the revocation with this number is complete.
     pub(super) given_up: mpsc::Sender<u64>,
-    /// In whose name offsets are committed now, until everything is lost.
+    /// The identity that offsets are committed with, until the next `Change::Lost`.
     pub(super) member: watch::Receiver<Member>,
     leave: Option<mpsc::Sender<()>>,
     task: tokio::task::JoinHandle<()>,
@@ -76,11 +76,11 @@ impl Membership {
         Self { changes, given_up, member, leave: Some(leave), task }
     }
 
-    /// Leaves the group, within bounds.
+    /// Leaves the group, waiting at most `LEAVE_WAIT_MAX`.
     pub(super) async fn leave(mut self) {
         self.leave = None;
         self.changes.close();
-        // A member that could not say good-bye is missed when its session ends.
+        // If the member cannot leave in time, the coordinator removes it when its session times out.
         let _ = timeout(LEAVE_WAIT_MAX, self.task).await;
     }
 }

@@ -1,4 +1,4 @@
-//! What a client asks for at the start, checked.
+//! The validated options from the first message of a Subscribe stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,10 +30,10 @@ const REVOCATION_WAIT_MS: (u32, u32) = (10_000, 120_000);
 const IDLE_WAIT_MS: (u32, u32) = (300_000, 86_400_000);
 const SESSION_TIMEOUT_MS: (u32, u32) = (45_000, 86_400_000);
 
-/// What classic members offer unless they say otherwise: what Kafka's own consumers do.
+/// The assignors that classic members offer by default, as in Kafka's own consumers.
 const ASSIGNORS_DEFAULT: [Assignor; 2] = [Assignor::Range, Assignor::CooperativeSticky];
 
-/// What the coordinator waits for a revocation beyond what the client is given: the last commit, and heartbeats.
+/// The coordinator waits this much longer for a revocation than the client may take, to allow for the last commit and heartbeats.
 const REVOCATION_MARGIN: Duration = Duration::from_secs(30);
 
 /// Heartbeats of a classic member within one session timeout: one that is lost, or late, costs nothing.
@@ -45,7 +45,7 @@ const HEARTBEAT_INTERVAL_MS: u64 = 5_000;
 /// Pause after a call to the coordinator that failed in a way that may pass.
 const RETRY_MS: u64 = 500;
 
-/// What clients are called that do not call themselves anything.
+/// The client id of a client that gives none.
 const CLIENT_ID_DEFAULT: &str = "grpc";
 
 /// Where reading begins without a committed offset.
@@ -153,7 +153,7 @@ impl Options {
     }
 }
 
-/// Without the instance id and the rebalance timeout.
+/// Builds the member's terms. The caller sets the instance id and the rebalance timeout.
 fn terms(start: &proto::SubscribeStart) -> Result<Terms, Error> {
     let topics = start.topics.iter().map(|topic| convert::topic_name(topic));
     let mut terms = Terms {

@@ -1,6 +1,6 @@
-//! Finds where reading begins in partitions that were just assigned, or goes on where a position is not in the log any more.
+//! Finds the starting offset of newly assigned partitions, and a new offset for partitions whose position is out of range.
 //!
-//! The delivery goes on with its other partitions meanwhile: one without a leader holds up nothing but itself.
+//! Meanwhile the session keeps delivering its other partitions, so a partition without a leader delays only itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use crate::groups::offsets;
 use crate::groups::offsets::Kept;
 use crate::shared::Shared;
 
-/// Pause before what was not found is looked for again.
+/// Pause before failed lookups are retried.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Partitions whose ends are asked for at the same time. Brokers answer at once, but those without a leader keep their place for seconds.
 const LOOKS_IN_FLIGHT_MAX: usize = 256;
-/// Positions told at the same time.
+/// Most positions returned at a time.
 const FOUND_MAX: usize = 1_000;
 const COMMITTED_WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -34,7 +34,7 @@ const COMMITTED_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Found {
     pub(super) name: Name,
     pub(super) offset: i64,
-    /// It was the end of the log, which moves on: whoever looks later finds another one.
+    /// Whether the offset is the end of the log. The end moves, so a later lookup would find a different offset.
     pub(super) is_end: bool,
 }
 
@@ -43,12 +43,12 @@ type Looks = BoxStream<'static, Vec<Result<Found, Error>>>;
 pub(super) struct Search {
     shared: Arc<Shared>,
     options: Arc<Options>,
-    /// They begin where the group has committed, or else where the client says.
+    /// Newly assigned partitions. They start at the committed offset, or else where the client's reset policy says.
     assigned: BTreeSet<Name>,
-    /// What was committed of them is of no use: only the client's word is left.
+    /// Partitions whose position is out of range. Only the client's reset policy applies to them, not the committed offset.
     astray: BTreeSet<Name>,
     looks: Option<Looks>,
-    /// No look before.
+    /// The earliest time for the next lookup.
     look_at: Instant,
 }
 
@@ -70,13 +70,13 @@ impl Search {
         self.start_over();
     }
 
-    /// Looks for another position, since there is nothing at the one that was read from.
+    /// Looks for another position, because the partition's current one is out of range.
     pub(super) fn replace(&mut self, name: Name) {
         self.astray.insert(name);
         self.start_over();
     }
 
-    /// What was found out of a partition before it was lost and assigned again is outdated.
+    /// Drops the lookups in progress: a result from before a partition was lost and assigned again would be outdated.
     fn start_over(&mut self) {
         (self.looks, self.look_at) = (None, Instant::now());
     }
@@ -85,12 +85,12 @@ impl Search {
         self.astray.contains(name)
     }
 
-    /// The client has said itself where to go on.
+    /// Stops looking for a replacement, because the client has chosen a position itself.
     pub(super) fn keep(&mut self, name: &Name) {
         self.astray.remove(name);
     }
 
-    /// Looks for it no longer. Whether it did.
+    /// Stops looking for the partition's position. Returns whether it was being looked for.
     pub(super) fn forget(&mut self, name: &Name) -> bool {
         self.assigned.remove(name) || self.astray.remove(name)
     }
@@ -100,7 +100,7 @@ impl Search {
         self.astray.clear();
     }
 
-    /// The next positions; never, while none is looked for. The future may be dropped at any time.
+    /// Waits for the next positions. Never resolves while none is needed. The future may be dropped at any time.
     pub(super) async fn found(&mut self) -> Result<Vec<Found>, Error> {
         if self.assigned.is_empty() && self.astray.is_empty() {
             return std::future::pending().await;
@@ -134,7 +134,7 @@ impl Search {
         }
     }
 
-    /// One look at everything.
+    /// Starts one lookup for every partition that needs a position.
     fn look(&self) -> Looks {
         let (shared, options) = (Arc::clone(&self.shared), Arc::clone(&self.options));
         let assigned: Vec<Name> = self.assigned.iter().cloned().collect();

@@ -1,4 +1,4 @@
-//! The life of one stream: hears the client and the membership, asks the brokers, sends, commits.
+//! The main loop of a Subscribe stream: handles client messages and membership changes, fetches and sends records, and commits offsets.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -38,15 +38,15 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// Pause when brokers only say that they cannot answer now.
 const FETCH_PAUSE: Duration = Duration::from_millis(100);
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Pause before a commit that partitions wait for to be read is tried again.
+/// Pause before a failed commit of starting positions is retried. Those partitions are not read until it succeeds.
 const COMMIT_PAUSE: Duration = Duration::from_millis(250);
 /// How often records that may not be sent yet ([`Holding`]) are tried again.
 const DOUBT_PAUSE: Duration = Duration::from_millis(10);
 
-/// What a paced client holds at most.
+/// Most unacknowledged records that a paced client may have.
 const PACED_RECORDS_MAX: usize = 10_000;
 
-/// Notices that a client has not taken. One that lets so many lie does not read at all.
+/// Most notices queued for a client. A client that leaves this many is not reading at all.
 const NOTICES_MAX: usize = 256;
 
 type Fetching = BoxFuture<'static, (Vec<FetchPartition>, Result<Vec<FetchedPartition>, Error>)>;
@@ -66,16 +66,16 @@ pub(super) struct Session {
     /// The named topics that did not exist at the last look.
     missing: Vec<String>,
     fetching: Option<Fetching>,
-    /// No fetch before.
+    /// The earliest time for the next fetch.
     fetch_at: Instant,
     /// Lets another partition be the first to be filled each time.
     turn: usize,
     in_hand: VecDeque<InHand>,
     notices: VecDeque<Told>,
-    /// The revocation under way, and when it is waited for no longer.
+    /// The number of the revocation in progress, and its deadline.
     revocation: Option<(u64, Instant)>,
     commit_at: Instant,
-    /// Or when the client began to owe an acknowledgement, if that was later.
+    /// When the client was last heard from, or when it began to owe an acknowledgement, whichever is later.
     heard_at: Instant,
 }
 
@@ -191,7 +191,7 @@ impl Session {
 
     // ------------------------------------------------------------------- Time
 
-    /// Does what is due.
+    /// Runs the timed work that is due.
     async fn keep_time(&mut self) -> Result<(), Error> {
         let now = Instant::now();
         if let Some((number, until)) = self.revocation
@@ -300,7 +300,7 @@ impl Session {
         }))
     }
 
-    /// A misspelt topic would look like one without records.
+    /// Notifies the client of subscribed topics that do not exist. A misspelt topic would otherwise look like an empty one.
     fn tell_missing(&mut self) -> Result<(), Error> {
         if self.told_epoch.is_none() {
             return Ok(());
@@ -331,7 +331,7 @@ impl Session {
                 self.slots.revoke(&names);
                 self.revocation = Some((number, Instant::now() + self.options.revocation_wait));
                 self.fetching = None;
-                // The client has not heard of those that were still looked for.
+                // Partitions whose position was still being looked up are left out: the client never learnt of their assignment.
                 let partitions = refs(self.slots.revoking());
                 self.tell(Told::Revoking(proto::PartitionsRevoking { partitions }))
             }
@@ -347,7 +347,7 @@ impl Session {
         }
     }
 
-    /// Reads on where positions were found.
+    /// Starts or resumes reading at the positions that were found.
     async fn begin(&mut self, found: Vec<Found>) -> Result<(), Error> {
         let mut partitions = Vec::new();
         for one in found {
@@ -367,7 +367,7 @@ impl Session {
         self.tell(Told::Assigned(proto::PartitionsAssigned { partitions }))
     }
 
-    /// Commits what is acknowledged of what has to be given up, and lets go of it.
+    /// Commits the acknowledged offsets, then releases the partitions that are being revoked.
     async fn give_up(&mut self, number: u64) -> Result<(), Error> {
         self.commit(false).await?;
         let names = self.slots.revoking();
@@ -375,14 +375,14 @@ impl Session {
             self.slots.remove(name);
         }
         self.revocation = None;
-        // Fails when the membership has ended, which it says itself.
+        // The send fails only if the membership has ended, which the driver reports separately.
         let _ = self.membership.given_up.send(number).await;
         self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))
     }
 
     // ------------------------------------------------------------------- Commits
 
-    /// Commits what is acknowledged; what did not work and may pass is tried again the next time.
+    /// Commits the acknowledged offsets. After a transient error, the next commit retries.
     pub(super) async fn commit(&mut self, is_asked: bool) -> Result<(), Error> {
         self.commit_at = Instant::now() + self.options.commit_interval;
         // With transactions, a commit of ours could overwrite a later offset that one has committed.
@@ -498,7 +498,7 @@ impl Session {
         Ok(())
     }
 
-    /// A notice, or records; nothing if what is in hand holds no record, or is not wanted any more.
+    /// The next message for the client: a notice, or records. `None` if the fetched data has no records that are still wanted.
     async fn next_words(&mut self) -> Result<Option<Told>, Error> {
         if let Some(notice) = self.notices.pop_front() {
             return Ok(Some(notice));
@@ -536,7 +536,7 @@ impl Session {
             if hand.is_empty() {
                 self.in_hand.pop_front();
             } else if room == 0 {
-                // Or a slow client would come to the other partitions only after a whole fetch.
+                // Rotate, so that a slow client does not have to finish this partition's whole fetch before it sees the others.
                 self.in_hand.rotate_left(1);
             }
             if bytes > 0 {
@@ -552,7 +552,7 @@ impl Session {
     }
 }
 
-/// The end of the fetch under way; never, if there is none.
+/// Waits for the fetch in progress. Never resolves if there is none.
 async fn fetched(
     fetching: &mut Option<Fetching>,
 ) -> (Vec<FetchPartition>, Result<Vec<FetchedPartition>, Error>) {

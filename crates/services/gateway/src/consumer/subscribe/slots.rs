@@ -1,12 +1,12 @@
-//! The partitions a member has, and how far each of them is.
+//! The partitions assigned to a member, and the offsets that it has reached in each.
 //!
 //! ```text
 //!      committed ──── acknowledged ──── sent ──── next to be read
 //!  0 ──────│────────────────│─────────────│────────────│──► offsets
 //! ```
 //!
-//! Never in another order; a seek moves all but the committed one to its place. Only what is acknowledged is committed. What lies between the
-//! last record sent and the next to be read (markers and aborted records of transactions, records removed by compaction) counts as acknowledged with that record.
+//! The offsets keep this order; a seek moves all but the committed one. Only acknowledged offsets are committed. The gap after the last
+//! record sent (transaction markers, aborted records, records removed by compaction) counts as acknowledged together with that record.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,12 +20,12 @@ use crate::groups::offsets::Position;
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Slot {
-    /// Everything before it has been worked off.
+    /// The client has acknowledged everything before this offset.
     acknowledged: i64,
-    /// Behind the last record sent to the client.
+    /// The offset after the last record sent to the client.
     sent: i64,
     next: i64,
-    /// What was last committed. `None`: nothing from which another member would read on where this one does; then it is not read yet.
+    /// The last committed offset. `None` until a position at the log's end is committed: no reading yet, as a successor would start later.
     committed: Option<i64>,
     /// The offsets of the records that wait for their acknowledgement, if they are counted.
     held: VecDeque<i64>,
@@ -33,11 +33,11 @@ struct Slot {
     is_revoking: bool,
 }
 
-/// All of them.
+/// The slots of all assigned partitions.
 #[derive(Debug, Default)]
 pub(super) struct Slots {
     slots: BTreeMap<Name, Slot>,
-    /// The most that was ever sent of a partition, also before a seek or when it was assigned before: acknowledgements of that may still come.
+    /// The highest offset ever sent of each partition, even before a seek or in an earlier assignment. Late acknowledgements may reach it.
     furthest: BTreeMap<Name, i64>,
 }
 
@@ -76,7 +76,7 @@ impl Slot {
 }
 
 impl Slots {
-    /// Reads on where a position was found. Whether the partition is new.
+    /// Moves a partition to the position that was found. Returns whether the partition is new.
     pub(super) fn place(&mut self, found: &Found) -> bool {
         let is_new = !self.slots.contains_key(&found.name);
         let slot = self.slots.entry(found.name.clone()).or_insert_with(|| Slot::at(found.offset));
@@ -95,7 +95,7 @@ impl Slots {
         std::mem::take(&mut self.slots).into_keys().collect()
     }
 
-    /// Where reading goes on in those that are to be read.
+    /// The partitions that may be fetched, each with its next offset.
     pub(super) fn readable(&self) -> impl Iterator<Item = (&Name, Offset)> {
         let readable = self.slots.iter().filter(|(_, slot)| slot.is_read());
         readable.map(|(name, slot)| (name, Offset(slot.next)))
@@ -117,7 +117,7 @@ impl Slots {
         }
     }
 
-    /// Counts these records until they are acknowledged. Offsets would not do, because they can have gaps.
+    /// Counts these records until they are acknowledged. Subtracting offsets would give a wrong count, because offsets can have gaps.
     pub(super) fn hold(&mut self, name: &Name, offsets: impl Iterator<Item = i64>) {
         if let Some(slot) = self.slots.get_mut(name) {
             slot.held.extend(offsets);
@@ -128,7 +128,7 @@ impl Slots {
         self.slots.values().map(|slot| slot.held.len()).sum()
     }
 
-    /// Takes an acknowledgement. What is not assigned any more, or was sent before a seek, is passed over; what was never sent is an error.
+    /// Applies an acknowledgement. Ignores it for a lost partition or records sent before a seek. Fails for records that were never sent.
     pub(super) fn acknowledge(&mut self, name: &Name, next: i64) -> Result<(), Error> {
         let Some(slot) = self.slots.get_mut(name) else { return Ok(()) };
         let furthest = self.furthest.get(name).map_or(slot.next, |sent| slot.next.max(*sent));
@@ -154,7 +154,7 @@ impl Slots {
         }
     }
 
-    /// Reads on elsewhere; that place is what is committed next, also when it lies before.
+    /// Moves the partition to `offset`. That offset is committed next, even if it is below the committed one.
     pub(super) fn seek(&mut self, name: &Name, offset: i64) {
         if let Some(slot) = self.slots.get_mut(name).filter(|slot| !slot.is_revoking) {
             slot.move_to(offset);
@@ -169,7 +169,7 @@ impl Slots {
         }
     }
 
-    /// Everything that is to be given up is acknowledged as far as it was sent.
+    /// Whether all records sent from the partitions being revoked are acknowledged.
     pub(super) fn can_give_up(&self) -> bool {
         !self.slots.values().any(|slot| slot.is_revoking && slot.is_waiting())
     }
@@ -184,13 +184,13 @@ impl Slots {
         self.slots.values().any(Slot::is_waiting)
     }
 
-    /// What is acknowledged and not committed.
+    /// The acknowledged positions that are not committed yet.
     pub(super) fn to_commit(&self) -> BTreeMap<Name, Position> {
         let news = self.slots.iter().filter(|(_, slot)| slot.committed != Some(slot.acknowledged));
         news.map(|(name, slot)| (name.clone(), Position::at(slot.acknowledged))).collect()
     }
 
-    /// Something is not read before it is committed.
+    /// Whether a partition cannot be read until its starting position is committed.
     pub(super) fn is_held_up(&self) -> bool {
         self.slots.values().any(|slot| slot.committed.is_none())
     }

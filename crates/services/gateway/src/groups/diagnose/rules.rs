@@ -1,16 +1,16 @@
-//! Why a group is behind, by what was seen of it: pure rules, the most important cause first.
+//! Diagnoses why a group is behind, from samples taken while it was watched. The rules are pure, and the most important cause comes first.
 //!
-//! | cause | seen |
+//! | cause | symptom |
 //! |---|---|
-//! | nobody is there | records wait, no members |
-//! | rebalance storm | the group changes again and again, or is hardly ever settled |
+//! | no members | the group has lag but no members |
+//! | rebalance storm | the group rebalances repeatedly, or is rebalancing in most samples |
 //! | open transaction | records wait behind a last stable offset that has not moved |
-//! | stuck member | records wait in its partitions, and it commits nothing for longer than consumers let pass between commits |
-//! | hot partition | one partition has most of what waits |
-//! | unread partition | records wait where nobody reads, or were removed before they were read |
-//! | too few members, or as many as partitions | what is left is not worked off as fast as it comes, by members that were there all the time |
-//! | watch longer | the same, but the group has just shared out its partitions, or nobody had the time to commit |
-//! | idle member | has no partition |
+//! | stuck member | its partitions have lag, and it has committed nothing for longer than the usual commit interval |
+//! | hot partition | one partition has most of the lag |
+//! | unread partition | an unassigned partition has lag, or records were deleted before they were read |
+//! | too few members, or as many as partitions | the remaining lag does not shrink, although the assignment was stable throughout |
+//! | watch longer | the lag does not shrink, but the group has just rebalanced, or the watch was too short to see a commit |
+//! | idle member | a member has no partition |
 
 mod queues;
 mod transactions;
@@ -23,20 +23,20 @@ use thalweg_proto::admin::v1 as proto;
 use super::Watched;
 use proto::DiagnosisKind as Kind;
 
-/// Changes within one watch that are a storm. One is a rebalance, two are a member that comes back.
+/// This many changes within one watch are a storm. One change is a normal rebalance, and two are a member that leaves and rejoins.
 const STORM_CHANGES_MIN: u32 = 3;
 
-/// Kafka's consumers commit every 5 s unless told otherwise: who has committed nothing in twice that time is not just about to.
+/// Kafka's consumers commit every 5 s by default. A member that has committed nothing in twice that time counts as stuck.
 const SILENT_MIN: Duration = Duration::from_secs(10);
-/// A watch too short for that judges by how long the first unread record has waited.
+/// In a shorter watch, a member that commits nothing counts as stuck only if its oldest unread record has waited this long.
 const SILENT_LAG_MS_MIN: i64 = 30_000;
 
-/// A partition is hot with this share of what waits, in percent, and this many times what the others have on average.
+/// A partition is hot if it has this percentage of the lag, and this many times the average lag of the other partitions.
 const HOT_PERCENT_MIN: i64 = 50;
 const HOT_TIMES_MIN: i64 = 4;
 
-/// What came in while the group was watched, or so recently, is on its way: not behind, unless it waits for longer than consumers let pass
-/// between commits.
+/// Recent records do not show that a group is behind. A record counts as recent for the duration of the watch, but for at least this long,
+/// and for at most `SILENT_MIN`.
 const FRESH_MIN: Duration = Duration::from_secs(1);
 
 pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
@@ -53,13 +53,13 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     let committed = committed(watched);
     let stuck = stuck_members(watched);
     found.extend(stuck.iter().map(|member| stuck_member(member, committed, watched.time)));
-    // What lies before a stuck member is no heap of its own making.
+    // The lag of a stuck member's partitions does not show that a partition is hot.
     let stuck: BTreeSet<_> = stuck.iter().map(|member| member.member_id.as_str()).collect();
     let is_of_stuck = |row: &proto::PartitionLag| stuck.contains(row.member_id.as_str());
     let hot = hot_partition(last).filter(|hot| is_behind(hot, watched) && !is_of_stuck(hot));
     found.extend(hot.map(|hot| hot_diagnosis(hot, last)));
     found.extend(unread_partitions(last));
-    // What is explained already does not also ask for more members.
+    // Lag that another diagnosis explains is no reason to recommend more members.
     let is_explained = |row: &proto::PartitionLag| {
         is_of_stuck(row) || hot.is_some_and(|hot| hot == row) || row.member_id.is_empty()
     };
@@ -82,7 +82,7 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     found
 }
 
-/// Records that the group has committed between the two looks.
+/// The number of records that the group committed between the first and the last sample.
 pub(super) fn committed(watched: &Watched) -> i64 {
     watched.last.partitions.iter().map(|row| progress(row, watched).max(0)).sum()
 }
@@ -99,12 +99,12 @@ fn progress(row: &proto::PartitionLag, watched: &Watched) -> i64 {
 fn before<'a>(row: &proto::PartitionLag, watched: &'a Watched) -> Option<&'a proto::PartitionLag> {
     let name = (&row.topic, row.partition);
     let rows = &watched.first.partitions;
-    // They are in order of their names.
+    // The rows are sorted by topic and partition.
     let at = rows.binary_search_by(|other| (&other.topic, other.partition).cmp(&name));
     rows.get(at.ok()?)
 }
 
-/// Records wait that did not just come, and they are not becoming fewer.
+/// Whether the partition has unread records that are not recent, and its lag has not shrunk.
 fn is_behind(row: &proto::PartitionLag, watched: &Watched) -> bool {
     let waiting = row.lag_records.unwrap_or(0);
     if waiting == 0 {
@@ -116,7 +116,7 @@ fn is_behind(row: &proto::PartitionLag, watched: &Watched) -> bool {
     is_old && waiting >= waited
 }
 
-/// Partitions have just changed hands, or nobody has committed in a time in which nobody need have: what was seen is no measure of the members.
+/// Whether it is too early to judge the members' capacity: partitions have just moved, or the watch was too short to see a commit.
 fn is_too_early(behind: &[&proto::PartitionLag], watched: &Watched) -> bool {
     let has_changed = watched.changes > 0 || watched.unsettled_looks > 0;
     let has_new_reader = |row: &&proto::PartitionLag| {
@@ -251,7 +251,7 @@ fn hot_diagnosis(hot: &proto::PartitionLag, lag: &proto::GroupLag) -> proto::Dia
     }
 }
 
-/// The worst of each kind: nobody reads it, or it was removed unread.
+/// Reports a partition whose records were deleted before they were read, or else one that has lag and is not assigned to any member.
 fn unread_partitions(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     let is_lost = |row: &&proto::PartitionLag| match (row.committed_offset, row.log_start_offset) {
         (Some(committed), Some(start)) => committed < start,
@@ -386,7 +386,7 @@ fn seconds(time: Duration) -> String {
     format!("{:.0} s", time.as_secs_f64())
 }
 
-/// For how long the first record has waited.
+/// The part of a finding that says how long the oldest record has waited.
 fn age(age_ms: Option<i64>) -> String {
     match age_ms {
         Some(ms) if ms > 0 => format!(", the oldest for {:.1} s", ms as f64 / 1_000.0),
