@@ -21,7 +21,7 @@ use crate::brokers::{self, Address, Brokers};
 use crate::error::CallError;
 use crate::task::DecisionQueue;
 
-/// More than the second for which a leader waits, and less than the time for which it refuses appends.
+/// Longer than the one second that a leader waits for its writes to finish, and shorter than the time for which it refuses appends.
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(1_500);
 
 /// By leader: where it is, and the epochs that a decision would end.

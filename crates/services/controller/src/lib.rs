@@ -18,7 +18,7 @@
 //! | the metadata stream | `server::watch` |
 //! | noticing that a node has died | `server::hold` |
 //! | letting writes finish before partitions move | `drain` |
-//! | unclean elections | `server::unclean` |
+//! | unclean leader elections | `server::unclean` |
 
 mod balancing;
 mod brokers;

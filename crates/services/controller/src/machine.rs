@@ -27,7 +27,7 @@ const POSITION_BYTES: usize = 16;
 pub(crate) struct AppliedState {
     pub(crate) feed: Feed,
     pub(crate) history: Arc<Mutex<History>>,
-    /// The feature levels at which this controller can apply records.
+    /// The feature versions at which this controller can apply records.
     pub(crate) features: SupportedFeatures,
 }
 
@@ -72,7 +72,7 @@ impl StateMachine for MetadataMachine {
         Ok(())
     }
 
-    /// Panics on a record that this build cannot decode, or on a feature level that it does not support, before anything of the entry is
+    /// Panics on a record that this build cannot decode, or on a feature version that it does not support, before anything of the entry is
     /// stored. The panic stops the quorum member, which must not continue with a misread state.
     fn apply(&mut self, at: thalweg_raft::Position, facts: &[Bytes]) -> Vec<KvChange> {
         let position = Position {

@@ -67,7 +67,7 @@ pub(crate) async fn hand_over_when_unreached(
             }
             _ => None,
         };
-        // One look may catch a starting broker on its way from another voter to this one.
+        // Two checks must agree: a single check may catch a starting broker on its way from another voter to this one.
         let is_confirmed = std::mem::replace(&mut was_better, better.is_some());
         let Some(controller_id) = better.filter(|_| is_confirmed) else { continue };
         tracing::warn!(

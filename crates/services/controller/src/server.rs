@@ -71,12 +71,12 @@ pub struct Server {
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Sessions whose nodes were asked to stop. Kept only in memory, because the caller repeats the request until the node is gone.
     stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
-    /// Kept only in memory too: a turn lasts for seconds.
+    /// The brokers' turns to shut down. Also kept only in memory, because a turn lasts for seconds.
     turns: Arc<Mutex<Turns>>,
     stocks: recovery::Stocks,
     refused_topics: RefusedTopics,
     roll_calls: roll_call::RollCalls,
-    /// Held while a voter is added or a feature level changes, because each checks the other.
+    /// Held while a voter is added or a feature version changes, because each checks the other.
     compatibility: Arc<tokio::sync::Mutex<()>>,
     /// The id of the next session stream.
     holds: Arc<AtomicU64>,

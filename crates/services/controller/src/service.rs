@@ -65,9 +65,9 @@ pub struct ControllerOptions {
     pub voters: Vec<Voter>,
     /// `None` turns automatic balancing off.
     pub balancing: Option<Balancing>,
-    /// The feature levels that this controller supports.
+    /// The feature versions that this controller supports.
     pub features: SupportedFeatures,
-    /// Connects to the other voters, and to brokers before an unclean election.
+    /// Connects to the other voters, and to brokers before an unclean leader election.
     pub dialer: Dialer,
     /// Whether only nodes can reach this controller. Otherwise it stores no credentials, because any caller could read them.
     pub accepts_credentials: bool,

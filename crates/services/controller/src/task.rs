@@ -301,7 +301,7 @@ impl DecisionTask {
         if records.is_empty() {
             return Ok(index);
         }
-        // Each decision checks the feature levels itself. If one forgets, its records must not stop the nodes that cannot read them.
+        // Each decision checks the feature versions itself. If one forgets, its records must not stop the nodes that cannot read them.
         self.state.feed.image().check_levels(records)?;
         let facts = records.iter().map(encode_record).collect();
         for facts in if commit == CommitMode::InParts { proposals(facts) } else { vec![facts] } {

@@ -1,4 +1,4 @@
-//! The active controller erases the topics that have been in the trash for their grace.
+//! The active controller erases deleted topics whose grace period has ended.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::task::DecisionQueue;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs on every controller until `stop` is set. The time of a deletion is a fact, so a failover changes nothing.
+/// Runs on every controller until `stop` is set. The time of a deletion is in the metadata, so a failover changes nothing.
 pub(crate) async fn erase_expired(
     calls: DecisionQueue,
     feed: Feed,

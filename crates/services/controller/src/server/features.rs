@@ -1,4 +1,4 @@
-//! Keeps the feature levels and the quorum's members compatible. Controllers do not register, so they are asked what they support.
+//! Keeps the feature versions and the quorum's members compatible. Controllers do not register, so they are asked what they support.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::{Server, quorum, translate};
 use crate::error::CallError;
 use crate::transport::GrpcTransport;
 
-/// How long a controller may take to report its levels.
+/// How long a controller may take to report its feature versions.
 const IDENTIFY_TIME_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn update(
@@ -56,7 +56,7 @@ pub(super) async fn update(
     Ok(proto::UpdateFeaturesResponse { index: index.0 })
 }
 
-/// Refuses a controller that does not support the cluster's feature levels.
+/// Refuses a controller that does not support the cluster's feature versions.
 pub(super) async fn check_new_voter(server: &Server, endpoint: &str) -> Result<(), Status> {
     require_active(server).await?;
     let (_, build) = identify(server, endpoint).await.map_err(|error| {
@@ -78,7 +78,7 @@ fn others(quorum: &Quorum) -> impl Iterator<Item = Member> {
     members.filter(|member| member.node_id != quorum.own().node_id)
 }
 
-/// The feature levels of the other members that respond, by the id that each reports.
+/// The feature versions of the other members that respond, by the id that each reports.
 async fn ask_members(server: &Server) -> BTreeMap<u64, SupportedFeatures> {
     let asked = others(&server.quorum)
         .map(|member| async move { identify(server, &member.peer.endpoint).await });

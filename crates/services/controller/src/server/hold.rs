@@ -63,7 +63,7 @@ pub(super) async fn start(
         let pass_on = async {
             while roll_calls.changed().await.is_ok() {
                 let roll_call = *roll_calls.borrow_and_update();
-                // A node that has not taken the previous one counts as silent.
+                // A node that has not read the previous roll call counts as silent.
                 let _ = sender.try_send(Ok(proto::HoldSessionResponse { roll_call }));
             }
         };

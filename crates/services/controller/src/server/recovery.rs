@@ -1,4 +1,4 @@
-//! The brokers that wait because the controllers went back in time (C6), and the command that ends their wait (C7).
+//! Tracks the brokers that wait because the controllers' metadata is older than theirs (C6), and runs the recovery that ends the wait (C7).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tonic::Status;
 use super::Server;
 use crate::error::CallError;
 
-/// A waiting broker offers its stock twice a second. One that is silent for this long has stopped, and its disk may change.
+/// A waiting broker reports what its disk holds (its stock) twice a second. After this silence it has stopped, and its disk may change.
 const STOCK_TIME_MAX_MS: u64 = 3_000;
 
 /// More brokers than a cluster has.

@@ -26,7 +26,7 @@ const CONNECTIONS_DEFAULT: u32 = 1000;
 
 #[derive(Clone, Default)]
 pub(super) struct RollCalls {
-    /// The number of the latest one. The session streams watch it.
+    /// The number of the latest roll call. The session streams watch it.
     pub(super) called: watch::Sender<u64>,
     current: Arc<Mutex<Weak<RollCall>>>,
 }
@@ -38,7 +38,7 @@ struct RollCall {
 }
 
 impl RollCalls {
-    /// Callers at the same time share one.
+    /// Joins the roll call in progress, or starts one. Concurrent callers share a roll call.
     fn join(&self) -> Arc<RollCall> {
         let mut current = self.current.lock();
         current.upgrade().filter(|call| Instant::now() < call.until).unwrap_or_else(|| {

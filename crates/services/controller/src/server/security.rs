@@ -1,4 +1,4 @@
-//! Changes of users, rules, roles, quotas and the authorization mode.
+//! Changes of users, ACLs, roles, quotas and the authorization mode.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Calls that take topics out of the trash.
+//! Restores deleted topics, or erases them early to free disk space.
 
 use thalweg_metadata_feed::codec::uuid_from_proto;
 use thalweg_proto::internal::controller::v1 as proto;

@@ -1,4 +1,4 @@
-//! Unclean elections on an operator's command (R14): ask every live replica what it holds, then elect the one with the most.
+//! Unclean leader elections on an operator's command (R14): asks every live replica about its log, then elects the most complete one.
 //!
 //! ```text
 //!  look ─► partitions without a leader, their live replicas ─► asked, broker by broker ─► decide: nothing has changed since ─► commit
