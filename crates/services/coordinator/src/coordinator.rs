@@ -1,4 +1,4 @@
-//! The coordinator as a whole: started, asked, stopped.
+//! The [`Coordinator`]: starts and stops it, and routes each request to the partition of its group or transactional id.
 
 mod calls;
 mod cores;
@@ -30,13 +30,13 @@ use crate::shards::{LOAD_CHECK_INTERVAL, Resources, Shards, Unserved};
 use crate::transactions::{Outside, Totals, TransactionTenant};
 use calls::refusal_of;
 
-/// How often the session is looked at while there is none.
+/// How often to check the session's lease while there is no lease.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Longest wait for a partition to be loaded: at a start, or a first use.
 const READY_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Longest wait for an internal topic to be created, and for this node to hear of it.
+/// Longest wait for an internal topic to be created and to appear in this node's metadata.
 const CREATION_TIME_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Default)]
@@ -132,13 +132,13 @@ impl Coordinator {
         })
     }
 
-    /// Hands the partitions over to others and gives up those that nobody takes. The caller bounds the wait.
+    /// Hands the partitions over to other coordinators, and stops those that none takes. The caller bounds the wait.
     pub async fn leave(&self) {
         self.session.leave().await;
         self.stop();
     }
 
-    /// Gives everything up at once.
+    /// Stops serving all partitions at once.
     pub fn stop(&self) {
         self.followers.iter().for_each(JoinHandle::abort);
         self.transactions.clear();
@@ -196,7 +196,7 @@ impl Coordinator {
         }
     }
 
-    /// This node, as the cluster knows it; [`NodeId::NONE`] while it does not.
+    /// This node's id, or [`NodeId::NONE`] while it is not registered.
     pub fn node_id(&self) -> NodeId {
         match &*self.session.standing().borrow() {
             Standing::Held(registered) => registered.node_id,
@@ -204,15 +204,15 @@ impl Coordinator {
         }
     }
 
-    /// Waits until the session may have ended without this node having been told: the cluster may go on without it, and what it knows of
-    /// the cluster may be out of date.
+    /// Resolves when the lease has expired. The controller may then have ended the session without this node's knowledge, and this node's
+    /// metadata may be out of date.
     pub(crate) async fn cut_off(&self) {
         loop {
             let now = Moment(self.clock.monotonic_ns() / 1_000_000);
             let pause = match self.session.lease_until() {
                 Some(until) if until <= now => return,
                 Some(until) => Duration::from_millis(until.ms_since(now)),
-                // It registers, which is to be in touch, or it has left and tells clients where to go.
+                // The node is registering, which counts as being in contact, or it has left and only redirects clients.
                 None => SESSION_CHECK_INTERVAL,
             };
             tokio::time::sleep(pause).await;
@@ -228,7 +228,7 @@ impl Coordinator {
     ) -> Response {
         let refused = |error| Response::refused(&request, error);
         match &request {
-            // Members repeat theirs, but tools that set offsets may not.
+            // Members retry their commits, but tools that set offsets may not, so those commits wait for the partition to load.
             Request::CommitOffsets(commit) if commit.member.is_empty() => {
                 self.groups.hold_in_order(group, || self.node_id()).await;
             }
@@ -244,7 +244,7 @@ impl Coordinator {
         }
     }
 
-    /// Asks for several groups, each where it is: `make` makes the request for some of them. Answers come in no particular order.
+    /// Asks the partitions of several groups. `make` builds the request for one partition's groups. The responses are unordered.
     pub(crate) async fn ask_groups(
         &self,
         client: &ClientRef,
@@ -322,7 +322,7 @@ impl Drop for Coordinator {
     }
 }
 
-/// Whether a consumer needs the answer before it can go on, or a tool that may not retry asks.
+/// Whether the call should wait for its partition to load: a consumer is blocked on it, or it comes from a tool that may not retry.
 fn is_first_call(request: &Request) -> bool {
     match request {
         Request::Join(_) | Request::FetchOffsets(_) | Request::CommitInTransaction(_) => true,

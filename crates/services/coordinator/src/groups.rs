@@ -1,4 +1,4 @@
-//! The tenant of `__consumer_offsets`: `group-core` as the runtime hosts it, and the cluster's topics as the groups see them.
+//! The [`Tenant`] of `__consumer_offsets`: adapts `group-core` to the runtime, and gives the groups their view of the cluster's topics.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(crate) struct Ask {
     pub(crate) request: core::Request,
 }
 
-/// Topics were made, have grown or are gone, the rights to them have changed, or a registration has ended.
+/// Topics were created, have grown or were deleted, their ACLs have changed, or a node's registration has ended.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MetadataChanged;
 
@@ -47,7 +47,7 @@ pub(crate) struct Hosted {
     figures_due: Moment,
 }
 
-/// How much a partition has, as of a moment ago.
+/// The metrics of one partition, which may be slightly out of date.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
     pub(crate) groups: AtomicU64,
@@ -59,7 +59,7 @@ pub(crate) struct Figures {
     pub(crate) records: AtomicU64,
 }
 
-/// Counting looks at every group of the partition: not with every call.
+/// Counting visits every group of the partition, so it is done at this interval and not with every call.
 const FIGURES_INTERVAL_MS: u64 = 2_000;
 
 impl Tenant for GroupTenant {
@@ -206,7 +206,7 @@ impl Core for Hosted {
         }
     }
 
-    /// Most heartbeats say that a member is there, and nothing else.
+    /// Most heartbeats only show that a member is alive, and change nothing else.
     fn is_light(ask: &Ask) -> bool {
         match &ask.request {
             core::Request::Heartbeat(_) => true,

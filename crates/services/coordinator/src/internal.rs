@@ -1,4 +1,4 @@
-//! What other nodes ask: Kafka's own messages within gRPC or frames, markers for pending offsets, and an operator's abort.
+//! The service for other nodes: Kafka requests over gRPC or frames, transaction markers for pending offsets, and an operator's abort.
 
 use std::sync::Arc;
 
@@ -21,22 +21,22 @@ use tonic::{Request, Response, Status};
 use crate::coordinator::Coordinator;
 use crate::group_markers;
 
-/// Calls at a time that the listener this is mounted on should take. Every member that waits for others behind a broker or gateway is one.
+/// The listener's limit on concurrent calls. Each member that waits for a rebalance through a broker or gateway occupies one.
 pub const CALLS_MAX: usize = 48 * 1024;
 
-/// Of them, those that wait for others: two groups of the largest usual size, 10,000 members.
+/// The share of calls that may wait for a rebalance: enough for two groups of the largest usual size, 10,000 members.
 const REBALANCING_MAX: usize = CALLS_MAX / 2;
 
-/// Of them, those that may wait for the markers of a transaction. The rest is for heartbeats, commits and the markers themselves, which
-/// nobody who waits may keep out.
+/// The share of calls that may wait for transaction markers. The rest is reserved for heartbeats, commits and the markers themselves, which
+/// waiting calls must never crowd out.
 const TRANSACTING_MAX: usize = CALLS_MAX / 3;
 
 /// Implements `thalweg.internal.coordinator.v1.Coordinator`.
 pub struct InternalService {
     coordinator: Arc<Coordinator>,
-    /// Places for calls that wait for others.
+    /// Permits for calls that wait for a rebalance.
     rebalancing: Semaphore,
-    /// Places for calls that may wait for markers.
+    /// Permits for calls that may wait for transaction markers.
     transacting: Semaphore,
 }
 
@@ -115,7 +115,7 @@ impl InternalService {
         Ok(writer.finish().to_bytes())
     }
 
-    /// Takes a place if the answer may have to wait for more than the coordinator's log.
+    /// Takes a permit if the response may have to wait for more than the coordinator's log.
     fn place_for(&self, request: &KafkaRequest) -> Result<Option<SemaphorePermit<'_>>, Error> {
         let (places, waiting) = match request {
             // The leader's SyncGroup brings the assignment that the others wait for.

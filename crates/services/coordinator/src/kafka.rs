@@ -12,7 +12,7 @@ use thalweg_routes::ClientRef;
 
 use crate::coordinator::Coordinator;
 
-/// Of each thread; a few hundred KiB.
+/// Size of each thread's cache of host names: a few hundred KiB.
 const KNOWN_HOSTS_MAX: usize = 4_096;
 
 /// A [`Coordinator`] as the Kafka listener sees it.
@@ -50,7 +50,7 @@ impl Backend for KafkaBackend {
                 None => Reply::Close,
             };
         }
-        // What every node answers, one that is cut off leaves to the others: a client whose connection ends asks one of them.
+        // If this node is cut off, its metadata may be stale. It closes the connection, so that the client asks another node.
         tokio::select! {
             biased;
             () = self.coordinator.cut_off() => Reply::Close,
@@ -68,7 +68,7 @@ fn client_of(context: &RequestContext) -> ClientRef {
     }
 }
 
-/// An address as Kafka writes it. The last ones are kept: heartbeats come from the same clients over and over.
+/// Formats an address as Kafka does. Recent results are cached, because heartbeats keep coming from the same clients.
 fn host_of(address: IpAddr) -> Arc<str> {
     thread_local! {
         static KNOWN: RefCell<HashMap<IpAddr, Arc<str>>> = RefCell::default();

@@ -1,4 +1,4 @@
-//! The coordinator service: the groups, committed offsets and transactions of the partitions it was given.
+//! The coordinator service: serves the groups, committed offsets and transactions of the partitions assigned to it.
 //!
 //! ```text
 //!   Kafka clients ──► KafkaBackend ──┐                      ┌── Shell: coordinator-runtime hosting a core, one per partition
@@ -6,10 +6,10 @@
 //!                                                           └── LogPort: the partition's leader, over gRPC
 //! ```
 //!
-//! It keeps nothing on disk. The controller assigns it partitions of `__consumer_offsets` and `__transaction_state`; the metadata says which,
-//! and it loads and serves them until it says otherwise. `group-core` and `txn-core` decide, and `coordinator-runtime` sees to it that nobody
-//! else writes to a partition. Here they are put together and given a way in and a way out: requests are translated and led to the partition
-//! of their group or transactional id, and appends and markers to whichever broker leads theirs.
+//! It keeps nothing on disk. The controller assigns it partitions of `__consumer_offsets` and `__transaction_state` through the metadata,
+//! and it loads and serves them until the assignment changes. `group-core` and `txn-core` make the decisions, and `coordinator-runtime`
+//! ensures that each partition has only one writer. This crate connects them to the network: it translates requests and routes them to the
+//! partition of their group or transactional id, and sends appends and transaction markers to the partition leaders.
 //!
 //! | question | file |
 //! |---|---|

@@ -12,13 +12,13 @@ use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Outcome, TopicPartition};
 use tokio::time::timeout;
 
-/// Longest time for the leader to say where the log stands, or to begin to send what is in it.
+/// Longest time for the leader to report the log's offsets, or to begin to send its records.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Longest time for an append to be committed. After that its outcome is unknown, and the partition is reloaded.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Of one read while loading. Records of it are replayed in one go: some milliseconds.
+/// Size of one read while loading. Its records are replayed without yielding, which takes some milliseconds.
 const READ_BYTES_MAX: usize = 2 << 20;
 
 /// Opens the logs of partitions.

@@ -1,4 +1,4 @@
-//! The coordinator as one of the nodes that answer for the whole cluster.
+//! Lets the coordinator answer Kafka's cluster-wide requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::coordinator::Coordinator;
 
-/// Longest wait for this node's metadata. One that takes longer is behind for everybody.
+/// Longest wait for a change to reach this node's metadata. A node that takes longer is behind for all of its clients anyway.
 const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[async_trait]
@@ -49,7 +49,7 @@ impl Member for Coordinator {
         &self.options.static_configs
     }
 
-    /// From any broker that lives, or of a broker from itself.
+    /// Asks any live broker. A broker's own configs are requested from that broker.
     async fn describe_configs(&self, target: &ConfigTarget) -> Result<Vec<Entry>, Refusal> {
         if let ConfigTarget::Broker(id) = target
             && self.feed.image().node(*id).is_none()
@@ -60,7 +60,7 @@ impl Member for Coordinator {
         entries.map_err(|error| (error.code, error.message))
     }
 
-    /// Brokers give them out; one of them is asked.
+    /// Asks a broker, because brokers hand out the producer ids.
     async fn new_producer_id(&self) -> Result<ProducerId, Error> {
         self.brokers.init_producer().await.map(|(id, _)| id)
     }

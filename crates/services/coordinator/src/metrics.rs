@@ -1,4 +1,4 @@
-//! The coordinator's figures, read when somebody asks.
+//! The coordinator's metrics, read at each scrape.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::coordinator::Coordinator;
 
-/// Names what a coordinator has counted, as long as it lives.
+/// Reports a coordinator's metrics for as long as the coordinator exists.
 pub struct Metrics(Weak<Coordinator>);
 
 /// A name without its prefix, a description, and the value.

@@ -31,7 +31,7 @@ const REVIVAL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a call is held while its partition loads: less than the shortest session of a group's member.
 const HOLD_MAX: Duration = Duration::from_secs(5);
 
-/// Lines of held calls. With the usual number of partitions, each has its own.
+/// The number of queues for held calls. With the usual number of partitions, each partition has its own.
 const LINES: usize = 64;
 
 /// How often a call that waits for a load looks at its partition.
@@ -155,12 +155,12 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         shard.is_some_and(|shard| shard.shell.standing() == Phase::Serving)
     }
 
-    /// Clients back off for seconds when they hear of a load, which mostly takes a fraction of one. `node` tells this node's id.
+    /// Holds a call while its partition loads. A load usually takes under a second, but clients back off for seconds. `node` gives our id.
     pub(crate) async fn hold_while_loading(&self, key: &str, node: impl Fn() -> NodeId) {
         self.hold_until(key, node, Instant::now() + HOLD_MAX).await;
     }
 
-    /// The same for calls that overlap: they go on in the order in which they came.
+    /// Like `hold_while_loading`, but concurrent calls continue in the order in which they arrived.
     pub(crate) async fn hold_in_order(&self, key: &str, node: impl Fn() -> NodeId) {
         let deadline = Instant::now() + HOLD_MAX;
         let partition = self.partition_of(key).map_or(0, |index| index.0.unsigned_abs() as usize);
@@ -222,7 +222,7 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         }
     }
 
-    /// Begins and ends partitions until they are those that the metadata gives to this node.
+    /// Starts and stops partitions until they match those that the metadata assigns to this node.
     pub(crate) fn settle(&self, image: &Image, node: Option<NodeId>) {
         let mut wanted = HashMap::new();
         if let Some(node) = node {
@@ -282,12 +282,12 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         self.hosted.read().len()
     }
 
-    /// One figure, of all partitions together.
+    /// One metric, summed over all partitions.
     pub(crate) fn sum(&self, figure: impl Fn(&T::Figures) -> &AtomicU64) -> u64 {
         self.each(figure).into_iter().sum()
     }
 
-    /// One figure of each partition.
+    /// One metric for each partition.
     pub(crate) fn each(&self, figure: impl Fn(&T::Figures) -> &AtomicU64) -> Vec<u64> {
         let hosted = self.hosted.read();
         hosted.values().map(|shard| figure(&shard.figures).load(Ordering::Relaxed)).collect()

@@ -26,7 +26,7 @@ pub(crate) trait Tenant: Send + Sync + 'static {
     /// The metrics of one partition. They survive reloads.
     type Figures: Default + Send + Sync + 'static;
 
-    /// Whether the cluster's feature levels allow its records.
+    /// Whether the cluster's feature versions allow its records.
     fn is_on(_image: &Image) -> bool {
         true
     }

@@ -1,4 +1,4 @@
-//! A coordinator for tests. Nobody leads its partition: it is being loaded for as long as anybody looks.
+//! A coordinator for tests. Its partition has no leader, so it never finishes loading.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -43,7 +43,7 @@ impl Tenant for TransactionTenant {
     type Orders = Orders;
     type Figures = Figures;
 
-    /// Anybody can create the topic earlier, but nothing is stored in it.
+    /// A client can create the topic before transactions are on, but nothing is stored in it until then.
     fn is_on(image: &Image) -> bool {
         image.has_transactions()
     }
@@ -75,7 +75,7 @@ impl Hosted {
     }
 }
 
-/// An id without a transaction has nothing that a restored job could ask for.
+/// Warns unless the id never had a transaction: only then can no restored job need it to repeat a commit.
 fn report_eviction(id: &TransactionalId, state: State) {
     let transactional_id = id.as_str();
     match state {

@@ -31,14 +31,14 @@ pub(crate) async fn answer(
     Box::pin(answer_transaction_call(&called, version, request)).await
 }
 
-/// The code by which clients know that they may ask again: not every one of them is known to be an answer to every call.
+/// The error code for a request that was not served. It depends on the request, because clients do not retry every code for every call.
 pub(crate) fn refusal_of(request: &group_core::Request, why: Unserved) -> ErrorCode {
     use group_core::Request as Asked;
     let is_loading = matches!(why, Unserved::Refused(Refusal::Loading | Refusal::Interrupted));
     match request {
-        // What was not committed of a rebalance is gone: its members join again.
+        // The uncommitted state of a rebalance is lost, so the members must join again.
         Asked::Sync(_) if is_loading => ErrorCode::RebalanceInProgress,
-        // Nobody is missed before the partition is loaded.
+        // No session expires before the partition is loaded, so the heartbeat can succeed.
         Asked::Heartbeat(_) if is_loading => ErrorCode::None,
         // A read stores nothing, wherever it was interrupted.
         Asked::FetchOffsets(_)
@@ -49,7 +49,7 @@ pub(crate) fn refusal_of(request: &group_core::Request, why: Unserved) -> ErrorC
         {
             ErrorCode::CoordinatorLoadInProgress
         }
-        // Java consumers before 3.9 give up on it.
+        // Java consumers before 3.9 give up on COORDINATOR_NOT_AVAILABLE.
         Asked::FetchOffsets(_) if why.code() == ErrorCode::CoordinatorNotAvailable => {
             ErrorCode::NotCoordinator
         }

@@ -1,4 +1,4 @@
-//! The coordinator's cores, as the translation of Kafka's calls reaches them.
+//! Gives `kafka-coordination`, which translates Kafka's calls, access to this coordinator's cores.
 
 use std::time::Duration;
 

@@ -52,7 +52,7 @@ impl Coordinator {
     /// Asks about one transactional id.
     pub(crate) async fn ask_transaction(&self, request: Request) -> Response {
         let id = request.id().cloned().unwrap_or_default();
-        // EndTxn takes a place among the calls that never wait.
+        // EndTxn is not held, because it counts against the limit for calls that never wait.
         if !matches!(request, Request::End(_)) {
             self.transactions.hold_while_loading(id.as_str(), || self.node_id()).await;
         }
@@ -114,7 +114,7 @@ impl Coordinator {
         });
         let mut listed = Listed::default();
         for answer in join_all(asked).await {
-            // Clients repeat the call after this code, whatever became of the partition.
+            // Clients retry after this code, whatever happened to the partition.
             let Ok(Response::List(some)) = answer else {
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             };

@@ -1,4 +1,4 @@
-//! The metrics of transactions, as the cores publish them for whoever scrapes.
+//! The metrics of transactions, which the cores publish for scraping.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use thalweg_types::Moment;
 /// Counting looks at every id of the partition, so it is not done with every call.
 const INTERVAL_MS: u64 = 500;
 
-/// What one partition has, as of a moment ago.
+/// The metrics of one partition, which may be slightly out of date.
 #[derive(Debug, Default)]
 pub(crate) struct Figures {
     pub(crate) ids: AtomicU64,
