@@ -1,8 +1,8 @@
-//! Checks clients against the rules in the metadata.
+//! Checks clients against the ACLs in the metadata.
 //!
-//! A request is checked in two steps. [`Authorizer::admit`] asks whether the client's identity still holds, and returns its [`Rights`].
-//! Those are then asked for each thing that the request names. Every question reads the newest image, so a right that is taken away is
-//! gone at once (S4). The answers come from [`Access::decide`] alone (S5).
+//! A request is checked in two steps. [`Authorizer::admit`] checks that the client's identity is still valid, and returns its [`Rights`].
+//! These are then checked for each resource that the request names. Every check reads the newest image, so revoking a permission takes
+//! effect at once (S4). All decisions come from [`Access::decide`] (S5).
 
 mod advice;
 mod kept;
@@ -52,7 +52,7 @@ pub struct Rights<'a> {
 }
 
 impl Authorizer {
-    /// The metadata that it goes by.
+    /// The feed of the metadata that it checks against.
     pub fn feed(&self) -> &Feed {
         &self.0.feed
     }
@@ -78,7 +78,7 @@ impl Authorizer {
         self.0.report.observe(observer);
     }
 
-    /// While `is_in_contact` is false, rules and passwords may have changed unseen, so clients that depend on them are not admitted. Only
+    /// While `is_in_contact` is false, ACLs and passwords may have changed unnoticed, so clients that depend on them are not admitted. Only
     /// the first call has an effect.
     pub fn require_contact(&self, is_in_contact: impl Fn() -> bool + Send + Sync + 'static) {
         self.0.is_in_contact.get_or_init(|| Box::new(is_in_contact));
@@ -110,7 +110,7 @@ impl Authorizer {
         admitted.inspect_err(|refusal| shared.report.turned_away(caller, refusal))
     }
 
-    /// For a request that was admitted earlier. It runs to its end even if the login ends meanwhile.
+    /// For a request that was admitted earlier. It runs to its end even if the client's authentication expires meanwhile.
     pub fn rights_of_admitted<'a>(&'a self, caller: &'a Caller) -> Rights<'a> {
         Rights { shared: &self.0, caller }
     }
@@ -131,7 +131,7 @@ impl Rights<'_> {
         self.shared.feed.with_image(|image| image.access().mode())
     }
 
-    /// For what a request names. Refusals and allowed changes are reported; a rehearsal reports the refusal and allows.
+    /// Checks a resource that a request names. Refusals and allowed changes are reported. Dry-run mode reports a refusal but allows.
     pub fn check(self, right: Right<'_>) -> Result<(), Refusal> {
         self.shared.feed.with_image(|image| self.check_in(image, right, Naming::Open))
     }
@@ -145,7 +145,7 @@ impl Rights<'_> {
     ///
     /// # Errors
     ///
-    /// Also for an unknown id: whoever serves the request might find the topic a moment later.
+    /// Also for an unknown id, because the code that serves the request might find the topic a moment later.
     pub fn check_topic_id(self, operation: Operation, id: TopicId) -> Result<(), Refusal> {
         self.shared.feed.with_image(|image| match image.topic_by_id(id) {
             Some(topic) => {
@@ -156,7 +156,7 @@ impl Rights<'_> {
         })
     }
 
-    /// Like [`Self::allows`]. No rule allows a topic that is not known.
+    /// Like [`Self::allows`]. No ACL allows a topic that is not known.
     pub fn allows_topic_id(self, operation: Operation, id: TopicId) -> bool {
         self.shared.feed.with_image(|image| match image.topic_by_id(id) {
             Some(topic) => self.allows_in(image, operation.on_topic(topic.name.as_str())),
@@ -176,7 +176,7 @@ impl Rights<'_> {
         })
     }
 
-    /// What setting these configs of a group needs, beyond AlterConfigs on the group.
+    /// Checks the permissions that setting these configs of a group needs, beyond AlterConfigs on the group.
     pub fn check_group_settings<'s>(
         self,
         group: &str,
@@ -186,7 +186,7 @@ impl Rights<'_> {
         rights.into_iter().try_for_each(|right| self.check(right))
     }
 
-    /// For what no rule can allow while rules are enforced.
+    /// Checks an action that only admins may take while ACLs are enforced. No ACL can allow it.
     pub fn check_admin(self, action: &str) -> Result<(), Refusal> {
         self.shared.feed.with_image(|image| {
             let access = image.access();
@@ -223,7 +223,7 @@ impl Rights<'_> {
             Mode::Rehearse => Outcome::Rehearsed,
             Mode::On => Outcome::Refused,
         };
-        // Only the result is kept. The rule behind it is needed too rarely to share it between threads.
+        // The cache holds only the result. The deciding ACL is needed too rarely to be shared between threads, so look it up again.
         let verdict = &self.decide(access, right);
         self.shared.report.decided(&Decision { caller: self.caller, right, outcome, verdict });
         let identity = &self.caller.identity;
@@ -242,7 +242,7 @@ impl Rights<'_> {
         image.access().mode() != Mode::On || self.is_granted(image.access(), right)
     }
 
-    /// What the rules say, whatever the mode.
+    /// Whether the ACLs grant the permission, whatever the mode.
     fn is_granted(self, access: &Arc<Access>, right: Right<'_>) -> bool {
         let question = kept::Question { identity: &self.caller.identity, host: self.host(), right };
         kept::answer(access, question, || self.decide(access, right).is_allowed())

@@ -1,4 +1,4 @@
-//! Applies the security metadata to clients: credentials, rights, quotas and audit.
+//! Applies the security metadata to clients: credentials, ACLs, quotas and audit.
 //!
 //! | topic | modules |
 //! |---|---|

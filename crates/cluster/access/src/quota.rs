@@ -47,7 +47,7 @@ struct Shared {
 
 type Labels = [(&'static str, &'static str); 1];
 
-/// One client's way to its quotas. It follows their changes, so a connection or stream may keep it.
+/// One client's handle on its quotas. It follows quota changes, so a connection or stream may keep it.
 pub struct Account {
     meters: Meters,
     principal: Arc<str>,
@@ -113,7 +113,7 @@ impl Meters {
     }
 
     pub fn account(&self, caller: &Caller, client_id: &str) -> Account {
-        // No quota names a longer id, and the buckets of default quotas keep it.
+        // Truncated, because the buckets of default quotas store the id. No quota can name an id this long.
         let client_id = client_id.chars().take(NAME_BYTES_MAX + 1).collect();
         let principal = Arc::clone(&caller.identity.principal);
         Account { meters: self.clone(), principal, client_id, found: Mutex::default() }

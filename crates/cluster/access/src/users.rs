@@ -1,4 +1,4 @@
-//! The users that clients log in as, read from the latest metadata.
+//! The users that clients authenticate as, read from the latest metadata.
 
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! The events that are not written yet. No I/O, and time is an argument.
 //!
-//! The first of several equal events is queued at once. The others of the same window are counted, and queued as one when the window ends.
-//! A flood of different events fills the window or the queue; further ones are dropped and counted. Changes have room of their own, so
-//! that a stranger's failed logins cannot push them out. Refusals cost a client nothing, and neither does asking for a change under ever
-//! new names that a prefix allows. So each principal has a share of the window for them: otherwise any user could make retention delete
-//! the whole log within minutes.
+//! The first of several equal events is queued at once. Repeats within the same time window are counted, and queued as one event when the
+//! window ends. If a flood of different events fills the window or the queue, further events are dropped and counted. Changes have reserved
+//! room, so that an unauthenticated client's failed attempts cannot push them out. A client can cheaply cause refusals, or ask for changes
+//! under ever new names that a prefix ACL allows. So each principal gets only a share of the window for these events. Otherwise any user
+//! could make retention delete the whole log within minutes.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -18,10 +18,10 @@ pub(crate) const WINDOW_NS: u64 = 10_000_000_000;
 /// Of the different events in one window. This also limits how fast clients can make retention delete older records.
 const WINDOW_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Different refusals of one principal in one window, and as many failed logins. Further ones lose their particulars, and so merge.
+/// Most distinct refusals of one principal in a window, and likewise failed authentications. Further ones lose their details and merge.
 const REFUSALS_MAX: usize = 50;
 
-/// The same for changes that a right allowed. Tools create or delete many topics at once.
+/// The same limit for changes that a permission allowed. Tools create or delete many topics at once.
 const ALLOWED_MAX: usize = 1_000;
 
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -76,7 +76,7 @@ impl Backlog {
             self.lose(time, 1);
             return has_ended;
         } else if event.right().is_none() {
-            // Beyond its share, so there is one for each principal.
+            // This event exceeded its principal's share and lost its details, so there is at most one such entry for each principal.
             window.repeats.insert(event.clone(), Tally::default());
         }
         self.push(Counted { time, count: 1, event });

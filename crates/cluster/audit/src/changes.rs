@@ -1,4 +1,4 @@
-//! Changes of users, rules, roles, quotas and the mode, and unclean elections, in words. No part of a credential is recorded (S8).
+//! Describes changes of users, ACLs, roles, quotas and the mode, and unclean leader elections. No part of a credential is recorded (S8).
 
 use thalweg_controller_client::ChangeObserver;
 use thalweg_metadata_core::access::{Altered, Membership, SecurityChange};
@@ -10,7 +10,7 @@ use thalweg_types::{Caller, Outcome};
 use crate::recorder::Recorder;
 
 impl Recorder {
-    /// A change of schemas or backups. In a cluster without logins or rules, it does not start an audit log.
+    /// A change of schemas or backups. In a cluster without authentication or ACLs, it does not start an audit log.
     pub fn record_change_if_secured(
         &self,
         caller: &Caller,
@@ -42,7 +42,7 @@ impl ChangeObserver for Recorder {
         }
     }
 
-    /// An election alone does not start an audit log. In a secured cluster, its client's login or right was recorded before it.
+    /// An election alone does not start an audit log. In a secured cluster, its client's authentication or permission was recorded earlier.
     fn elected_unclean(&self, caller: &Caller, election: &UncleanElection) {
         let UncleanElection { partition, leader, leader_epoch, log_end, .. } = election;
         let Some(name) = partition.as_ref().filter(|_| self.is_in_use()) else { return };
@@ -67,7 +67,7 @@ impl ChangeObserver for Recorder {
     }
 }
 
-/// The actions are stored, so they keep their names.
+/// The action names are stored, so they must not change.
 fn describe(change: &SecurityChange) -> (&'static str, String) {
     let membership = |Membership { member, role }: &Membership| format!("{member} in role {role}");
     match change {

@@ -40,7 +40,7 @@ pub enum Kind {
     Login,
     LoginFailed,
     Refused,
-    /// Allowed only because the rules were being rehearsed.
+    /// Allowed only because authorization was in dry-run mode.
     Rehearsed,
     Change,
     /// Stands for events that were dropped.
@@ -85,7 +85,7 @@ impl Event {
         self.kind == kind.name()
     }
 
-    /// The right that was checked, if any.
+    /// The permission that was checked, if any.
     pub fn right(&self) -> Option<Right<'_>> {
         let operation =
             Operation::ALL.into_iter().find(|it| operation_name(*it) == self.operation)?;

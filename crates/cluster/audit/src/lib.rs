@@ -1,4 +1,4 @@
-//! The audit log: who logged in, who was refused, and who changed what.
+//! The audit log: who authenticated, who was refused, and who changed what.
 //!
 //! ```text
 //!  logins, decisions, changes ─► Recorder ─► backlog ─► Writer ─► __audit ─► Entry ─► Verifier, Suggestions

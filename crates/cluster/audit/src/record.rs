@@ -1,4 +1,4 @@
-//! The records of `__audit`. They are stored for ever, and other programs read them.
+//! The format of the records of `__audit`. It must stay stable, because stored records outlive releases and other programs read them.
 //!
 //! A record has no key. Its timestamp is the time of writing. Its value is one line of JSON in UTF-8:
 //!
@@ -13,9 +13,9 @@
 //! | `count` | how many equal events the record stands for |
 //! | `kind` | `login`, `login-failed`, `refused`, `rehearsed`, `change` or `lost` |
 //! | `principal`, `groups`, `host`, `listener` | who, and from where |
-//! | `action` | the mechanism of a login, or the kind of a change |
-//! | `operation`, `resource`, `name` | the right that was checked, such as `write`, `topic`, `orders` |
-//! | `detail` | for people: the deciding rule, the cause of a failure, or what was changed |
+//! | `action` | the authentication mechanism, or the kind of a change |
+//! | `operation`, `resource`, `name` | the permission that was checked, such as `write`, `topic`, `orders` |
+//! | `detail` | for people: the deciding ACL, the cause of a failure, or what was changed |
 //!
 //! The fields after `kind` are left out when empty. A record whose write had an unknown outcome is sent again, so it may be stored twice,
 //! byte for byte.

@@ -1,4 +1,4 @@
-//! Where a node's events come in. Every call takes a short lock and never waits for the disk.
+//! Collects a node's audit events. Every call takes a short lock and never waits for the disk.
 
 use std::fmt;
 use std::sync::Arc;

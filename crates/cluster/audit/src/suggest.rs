@@ -1,6 +1,6 @@
-//! Turns what a rehearsal recorded into the fewest literal rules that would have allowed it.
+//! Turns the refusals recorded in dry-run mode into the fewest literal ACLs that would have allowed those requests.
 //!
-//! The client chose the names in the events. So there is no rule for a name that means more in a rule than it did in the request.
+//! The client chose the names in the events. So no ACL is suggested for a name that would act as a wildcard.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::record::Entry;
 
 const SUGGESTIONS_MAX: usize = 10_000;
 
-/// Takes audit events, and keeps those of one principal that the rules still refuse.
+/// Takes audit events, and keeps those of one principal that the ACLs still refuse.
 #[derive(Debug)]
 pub struct Suggestions<'a> {
     access: &'a Access,
     principal: &'a str,
-    /// The count and the denying rule of each.
+    /// For each needed ACL: how often it was needed, and the ACL that denies it, if any.
     needed: BTreeMap<Rule, (u64, Option<Rule>)>,
     is_incomplete: bool,
 }
@@ -28,7 +28,7 @@ pub struct Suggestions<'a> {
 pub struct Suggestion {
     pub rule: Rule,
     pub count: u64,
-    /// While this rule exists, `rule` does not help.
+    /// While this deny ACL exists, `rule` does not help.
     pub denied_by: Option<Rule>,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Suggestions<'a> {
         self.is_incomplete
     }
 
-    /// Leaves out what the other suggestions imply, such as Describe beside Read. A trial image lets the rules themselves decide that (S5).
+    /// Leaves out ACLs that other suggestions imply, such as Describe beside Read. Evaluating the ACLs on a trial image decides that (S5).
     pub fn finish(self) -> Vec<Suggestion> {
         use Operation::{Describe, DescribeConfigs, IdempotentWrite};
         let mut needed: Vec<_> = self.needed.into_iter().collect();

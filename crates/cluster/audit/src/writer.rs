@@ -1,6 +1,6 @@
 //! The task that writes a node's events to `__audit`, one batch at a time, so that its chain is stored in order.
 //!
-//! The first event creates the topic. A cluster that has no logins and no rules has no events, and so no topic.
+//! The first event creates the topic. A cluster without authentication and ACLs has no events, and so no topic.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +113,7 @@ fn next_batch(recorder: &Recorder, chain: &mut Chain) -> Option<BytesMut> {
     batch.finish().ok()
 }
 
-/// Sends the same bytes until they are acknowledged: a gap in the chain would look like tampering, and a copy does not.
+/// Resends the same bytes until they are acknowledged. A gap in the chain would look like tampering, but a duplicate does not.
 async fn deliver<F: Future<Output = Result<(), Error>>>(
     batch: &BytesMut,
     write: &mut impl FnMut(BytesMut) -> F,

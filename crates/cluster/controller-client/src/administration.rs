@@ -1,4 +1,4 @@
-//! What operators ask the controller, over gRPC or the Kafka protocol: moves, elections, nodes, the quorum.
+//! Operators' calls to the controller, for gRPC and the Kafka protocol: partition reassignments, elections, nodes and the quorum.
 
 use thalweg_metadata_core::{FeatureUpdate, PartitionReference, Reassign};
 use thalweg_proto::admin::v1 as admin;
@@ -9,7 +9,7 @@ use thalweg_types::{BrokerEpoch, Caller, LogIndex, NodeId};
 use crate::{Answer, ControllerClient, outcome};
 
 impl ControllerClient {
-    /// Starts, replaces or cancels moves.
+    /// Starts, replaces or cancels partition reassignments.
     pub async fn reassign(&self, moves: Vec<Reassign>) -> Result<Answer<()>, Error> {
         let step = |step: Reassign| proto::Move {
             topic: step.topic,
@@ -57,7 +57,7 @@ impl ControllerClient {
         Ok(self.client.clone().elect_preferred_leaders(self.timed(request)).await?.into_inner())
     }
 
-    /// Makes those replicas of these partitions lead that have most of their logs; each partition may be named once.
+    /// Elects the replica with the most complete log in each of these partitions. Each partition may be named once.
     pub async fn elect_unclean_leaders(
         &self,
         caller: &Caller,
@@ -116,7 +116,7 @@ impl ControllerClient {
         Ok(())
     }
 
-    /// Raises or lowers the levels of features, all or none; returns the metadata log index at which they hold.
+    /// Raises or lowers feature versions, all or none. Returns the metadata log index from which they apply.
     pub async fn update_features(
         &self,
         updates: Vec<FeatureUpdate>,
@@ -130,7 +130,7 @@ impl ControllerClient {
         self.call_feature_update(updates.into_iter().map(update).collect(), validate_only).await
     }
 
-    /// Like [`Self::update_features`], for levels that may be out of range: the controller refuses those.
+    /// Like [`Self::update_features`], for versions that may be out of range: the controller refuses those.
     pub async fn call_feature_update(
         &self,
         updates: Vec<proto::FeatureUpdate>,

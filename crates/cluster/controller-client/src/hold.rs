@@ -1,5 +1,5 @@
-//! Holding a session with the active controller by a stream beside the heartbeats: when this process dies the stream ends, and the
-//! controller need not wait until it misses them.
+//! Keeps a session stream open to the active controller, in addition to the heartbeats. When this process dies, the stream ends, so the
+//! controller notices without waiting for missed heartbeats.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -10,16 +10,16 @@ use tokio::time::{Instant, sleep};
 
 use crate::{ControllerClient, Registered};
 
-/// Between two tries to open the stream; doubled after each that came to nothing.
+/// Pause between two attempts to open the stream. It doubles after each failed attempt.
 const OPEN_INTERVAL_FIRST: Duration = Duration::from_millis(20);
 const OPEN_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// A stream that lived for so long was not just turned away.
+/// A stream that stays open this long counts as a success, and resets the pause.
 const HELD_TIME_MIN: Duration = Duration::from_secs(1);
 
 impl ControllerClient {
-    /// Holds a session until this is dropped, by one stream after the other. Says in `held` whether there is one: when it ends although this
-    /// process lives, a heartbeat must say so within the controllers' `broker.return_timeout_ms`.
+    /// Keeps a session stream open until this future is dropped, and reopens it when it ends. `held` shows whether a stream is open. If one
+    /// ends while this process lives, a heartbeat must reach the controllers within their `broker.return_timeout_ms`.
     pub async fn hold_session(&self, session: Registered, held: watch::Sender<bool>) -> Infallible {
         let Registered { node_id, broker_epoch, .. } = session;
         let request =

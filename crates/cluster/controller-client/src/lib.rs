@@ -1,7 +1,7 @@
-//! The controller as other nodes call it: its internal gRPC service, in this system's own words.
+//! The client of the controller's internal gRPC service, with domain types instead of protobuf messages.
 //!
-//! Every call goes to whichever controller is the active one ([`LeaderChannel`]) and is repeated only where that is harmless. What the
-//! controller refuses comes back as a typed [`Error`], of the whole call or of one of its items.
+//! Every call goes to the active controller ([`LeaderChannel`]) and is retried only where that is harmless. A refusal comes back as a typed
+//! [`Error`], for the whole call or for one of its items.
 //!
 //! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`.
 
@@ -53,7 +53,7 @@ pub struct ControllerClient {
     time_max: Option<Duration>,
 }
 
-/// Who registers.
+/// A node's registration request.
 #[derive(Debug, Clone)]
 pub struct Registering {
     pub role: NodeRole,
@@ -76,27 +76,27 @@ pub struct Registering {
     pub stock: Option<proto::Stock>,
 }
 
-/// A node's sign of life.
+/// A node's heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Beat {
     pub node_id: NodeId,
     pub broker_epoch: BrokerEpoch,
-    /// Metadata up to here has been taken over.
+    /// The node has applied the metadata up to this index.
     pub applied: LogIndex,
     /// Of the node's latest image.
     pub seen: Seen,
     pub health: HealthReport,
     pub log_dir_failed: bool,
-    /// It wants to stop: what it leads is given to others (R12).
+    /// The node wants to stop, so the controller moves its leaderships to other nodes (R12).
     pub want_shutdown: bool,
 }
 
-/// The controller's answer to it.
+/// The controller's response to a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BeatAnswer {
-    /// Or it was, and does not know yet what others were given meanwhile.
+    /// Also true if the node was fenced, and has not yet learnt what was reassigned in the meantime.
     pub fenced: bool,
-    /// It leads nothing any more, everybody knows, and it may stop.
+    /// The node leads nothing any more and the other nodes know that, so it may stop.
     pub may_shut_down: bool,
     /// An operator has asked for it to stop.
     pub shutdown_requested: bool,
@@ -169,7 +169,7 @@ pub struct Alteration {
     pub owner: ConfigTarget,
     /// By name of config.
     pub edits: Vec<(String, ConfigEdit)>,
-    /// What the edits do not name goes back to its default as well.
+    /// Whether configs that the edits do not name are reset to their defaults.
     pub replace: bool,
 }
 
@@ -178,7 +178,7 @@ pub enum ConfigEdit {
     Set(String),
     /// Back to the default.
     Delete,
-    /// Items to be added to the list that holds when the controller decides.
+    /// Items to append to the list, as it is when the controller decides.
     Append(String),
     /// Items to be taken out of it.
     Subtract(String),
@@ -218,7 +218,7 @@ impl ControllerClient {
         }
     }
 
-    /// The addresses of the voters, as heartbeats tell them. Calls try them without being asked.
+    /// The addresses of the voters, as reported in heartbeat responses. Calls try these addresses automatically.
     pub fn voters(&self) -> watch::Receiver<Vec<String>> {
         self.voters.subscribe()
     }
@@ -316,7 +316,7 @@ impl ControllerClient {
         })
     }
 
-    /// What a broker that wants to stop must still wait for. `None`: it is its turn.
+    /// Asks whether this broker may stop now. Returns what it must still wait for, or `None` if it is its turn.
     pub async fn ask_turn(
         &self,
         node_id: NodeId,
@@ -353,7 +353,7 @@ impl ControllerClient {
         self.remove_topics(topics, false).await
     }
 
-    /// With `now`, the topics do not go into the trash, and are also looked for there.
+    /// With `now`, the topics are erased at once and cannot be restored. This also applies to topics that were deleted earlier.
     pub async fn remove_topics(
         &self,
         topics: Vec<TopicSelector>,
@@ -369,7 +369,7 @@ impl ControllerClient {
         Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
     }
 
-    /// Takes a topic out of the trash, and calls it `name`.
+    /// Restores a deleted topic under `name`.
     pub async fn restore_topic(&self, id: TopicId, name: String) -> Result<LogIndex, Error> {
         let request = proto::RestoreTopicRequest { topic_id: codec::uuid_to_proto(id.0), name };
         Ok(LogIndex(

@@ -1,4 +1,4 @@
-//! Lets the audit log hear of the changes that clients make through this node, whichever protocol they speak.
+//! Notifies the audit log of the changes that clients make through this node, in either protocol.
 
 use std::fmt::Debug;
 

@@ -11,9 +11,9 @@ use thalweg_types::{BrokerEpoch, ErrorCode, LogIndex, NodeId, TopicIdPartition};
 use crate::ControllerClient;
 
 impl ControllerClient {
-    /// AlterPartition (R7), of one leader and for several partitions: each as it is once the change is committed, or why nothing was
-    /// changed. An error of the whole call leaves it open whether anything was applied, unless it says otherwise; it must not be
-    /// repeated as it is (R8).
+    /// AlterPartition (R7) for several partitions of one leader. Returns each partition's state after the change is committed, or the
+    /// reason why it was not changed. After an error of the whole call, the outcome is unknown unless the error says otherwise, and the
+    /// same request must not be sent again (R8).
     pub async fn alter_partitions(
         &self,
         node_id: NodeId,
@@ -88,7 +88,7 @@ pub(super) fn topic_id_partition(id: &TopicIdPartition) -> proto::TopicIdPartiti
     }
 }
 
-/// Of an answer: what was asked may have been done.
+/// The error for a response that cannot be decoded. The request may have been applied.
 pub(super) fn unreadable(what: &str) -> Error {
     Error::new(ErrorCode::UnknownServerError, format!("the controller sent {what}"))
 }

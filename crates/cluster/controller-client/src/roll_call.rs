@@ -1,4 +1,4 @@
-//! Who is connected: asking the controller for the clients of all nodes, and reporting this node's own.
+//! Lists connected clients: asks the controller for the clients of all nodes, and reports this node's own.
 
 use std::cmp::Reverse;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Changes of users, rules, roles, quotas and the authorization mode.
+//! Changes of users, ACLs, roles, quotas and the authorization mode.
 
 use thalweg_metadata_core::access::{Altered, Requester, SecurityChange};
 use thalweg_metadata_feed::codec::{rule_from_proto, security_request_to_proto};
@@ -9,8 +9,8 @@ use thalweg_types::{Caller, ErrorCode, LogIndex};
 use crate::{Answer, ControllerClient};
 
 impl ControllerClient {
-    /// Makes the changes in order, for a client whose right on the cluster this node has checked (S7). The controller checks what only
-    /// an admin may do.
+    /// Makes the changes in order, for a client whose permission on the cluster this node has checked (S7). The controller checks the
+    /// changes that only an admin may make.
     pub async fn alter_security(
         &self,
         caller: &Caller,

@@ -7,10 +7,10 @@
 //!                 └── leave: what it does is given to others, then it is forgotten
 //! ```
 //!
-//! While heartbeats are answered the controller takes the node for alive. From outside, a node that is cut off cannot be told from one that
-//! is gone: what it did is given to others a session timeout after the controller heard of it last, or soon after the stream has ended by
-//! which the node holds its session. The node knows when that may be: [`NodeSession::lease_until`]. That is not more than it says; a part
-//! of what a live node does may be given to another at any time, which the metadata tells.
+//! The controller counts the node as alive while its heartbeats arrive. It cannot tell a node that is cut off from a dead one, so it
+//! reassigns the node's work one session timeout after the last heartbeat, or soon after the session stream has ended.
+//! [`NodeSession::lease_until`] tells the node the earliest time at which that can happen. The lease guarantees nothing else: part of a
+//! live node's work may be reassigned at any time, and the node learns that from the metadata.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -33,45 +33,45 @@ use crate::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered, Regist
 /// After a call that was not answered, or refused for now.
 const RETRY_WAIT: Duration = Duration::from_millis(100);
 
-/// Between two heartbeats of a node that waits for its first metadata, or to be let go.
+/// Heartbeat interval of a node that waits for its first metadata, or for permission to shut down.
 const IMPATIENT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How long one registration may take to be answered: it waits for a flush of every controller.
 const REGISTRATION_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Part of the time for which the controller waits for a node to come back that the node's lease lasts, in percent: the rest is for clocks
-/// that do not run alike.
+/// The length of the lease, as a percentage of the time that the controller waits for a node to return. The rest is a margin for clock
+/// drift.
 const TRUSTED_PERCENT: u32 = 75;
 
-/// Heartbeats in the time for which the controller waits: so many, less the one that is under way, renew a lease.
+/// Heartbeats sent within the time that the controller waits. All but the one in flight renew the lease.
 const RENEWALS: u32 = 4;
 
-/// Who registers, and how it keeps its session.
+/// The node's identity, and the timing of its session.
 #[derive(Debug, Clone)]
 pub struct SessionOptions {
-    /// Of a broker it would be only half of what a broker tells.
+    /// A coordinator or a gateway. A broker has more to report than this session sends.
     pub role: NodeRole,
     /// The node's identity: kept in its data directory, or one for this process.
     pub identity: DirId,
-    /// This life of the process.
+    /// Identifies this run of the process.
     pub incarnation: IncarnationId,
     pub endpoints: Vec<Endpoint>,
     pub rack: Option<String>,
     pub heartbeat_interval: Duration,
-    /// As the controllers have it, or shorter.
+    /// The controllers' setting, or a shorter time.
     pub session_timeout: Duration,
-    /// How long the controllers wait for a node whose stream has ended; as they have it, or shorter.
+    /// How long the controllers wait for a node whose stream has ended. It is their setting, or a shorter time.
     pub return_timeout: Duration,
     pub clock: Arc<dyn Clock>,
 }
 
-/// What a node is to the cluster.
+/// The state of a node's registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Standing {
-    /// Nothing yet, or nothing any more: it tries.
+    /// The node has no session yet, or has lost it, and is trying to register.
     Registering,
     Held(Registered),
-    /// The controller will not have it. It does not try again.
+    /// The controller has refused the node. It does not try again.
     Refused(Error),
     /// Another process has registered with its identity. It does not try again.
     Replaced,
@@ -79,7 +79,7 @@ pub enum Standing {
     Left,
 }
 
-/// A session that is kept until this is dropped, as if the process had died, or [`Self::leave`].
+/// A session that lasts until [`Self::leave`] is called or this is dropped. To the controller, dropping it looks like a crash.
 #[derive(Debug)]
 pub struct NodeSession {
     shared: Arc<Shared>,
@@ -112,7 +112,7 @@ trait Calls: Send + Sync + 'static {
     ) -> impl Future<Output = Infallible> + Send;
 }
 
-/// What keeps the session.
+/// The task that registers the node and sends its heartbeats.
 struct Keeper<C> {
     calls: C,
     feed: Feed,
@@ -154,7 +154,7 @@ impl NodeSession {
         Self { shared, standing, task: tokio::spawn(keeper.run()) }
     }
 
-    /// What this node is to the cluster, and what it becomes.
+    /// Watches the state of this node's registration.
     pub fn standing(&self) -> watch::Receiver<Standing> {
         self.standing.clone()
     }
@@ -189,8 +189,8 @@ impl NodeSession {
         }
     }
 
-    /// Until when nobody can have been given what this node does for want of a sign of life: somewhat less than
-    /// [`SessionOptions::return_timeout`] after the last answered heartbeat was sent. `None`: somebody may have, or nothing was given yet.
+    /// Until this time, the controller cannot have reassigned this node's work because of its silence. It is somewhat less than
+    /// [`SessionOptions::return_timeout`] after the last answered heartbeat was sent. `None`: it may have, or the node has no work yet.
     pub fn lease_until(&self) -> Option<Moment> {
         match self.shared.lease_until.load(Ordering::Acquire) {
             0 => None,
@@ -198,7 +198,7 @@ impl NodeSession {
         }
     }
 
-    /// Whether the lease holds now. That of a node that is leaving does not, because the controller lets it go without waiting.
+    /// Whether the lease is valid now. A node that is leaving has no lease, because the controller releases it without waiting.
     pub fn has_lease(&self) -> bool {
         !*self.shared.leaving.borrow()
             && self.lease_until().is_some_and(|until| self.shared.now() < until)
@@ -210,11 +210,11 @@ impl NodeSession {
         move || shared.now().0 < shared.contact_until.load(Ordering::Relaxed)
     }
 
-    /// Asks to be let go, and waits until what this node did was given to others and the brokers know. The caller bounds the wait.
+    /// Asks to shut down, and waits until this node's work is reassigned and the brokers know that. The caller bounds the wait.
     pub async fn leave(&self) {
         self.shared.leaving.send_replace(true);
         let mut standing = self.standing();
-        // The keeper is gone: that is the same.
+        // An error means that the keeper task has ended, which also ends the wait.
         let _ = standing
             .wait_for(|now| {
                 matches!(now, Standing::Left | Standing::Replaced | Standing::Refused(_))
@@ -246,7 +246,7 @@ impl<C: Calls> Keeper<C> {
             let registered = tokio::select! {
                 registered = self.register() => registered,
                 _ = leaving.wait_for(|leaving| *leaving) => {
-                    // If a registration is still on its way, it ends as one that is never heard of.
+                    // If a registration is still in flight, its session expires for lack of heartbeats.
                     self.standing.send_replace(Standing::Left);
                     return;
                 }
@@ -292,7 +292,7 @@ impl<C: Calls> Keeper<C> {
         }
     }
 
-    /// Until it is registered.
+    /// Retries until the node is registered.
     ///
     /// # Errors
     ///
@@ -302,7 +302,7 @@ impl<C: Calls> Keeper<C> {
             match timeout(REGISTRATION_PATIENCE, self.calls.register(self.registering())).await {
                 Ok(Ok(registered)) => return Ok(registered),
                 Ok(Err(error)) if is_final(error.code) => return Err(error),
-                // Who holds the session may be this node's last life: the controller will notice.
+                // The session may still belong to this node's previous process. The controller will notice that it is gone.
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "node cannot register with the controller; retrying");
                 }
@@ -332,7 +332,7 @@ impl<C: Calls> Keeper<C> {
         }
     }
 
-    /// Until there is no session any more.
+    /// Keeps the session alive until it ends.
     async fn keep(&self, registered: Registered) -> End {
         let (held, told) = watch::channel(false);
         tokio::select! {
@@ -341,7 +341,7 @@ impl<C: Calls> Keeper<C> {
         }
     }
 
-    /// `held`: whether there is a stream. Whenever one has ended, the controller hears at once that it was not the node.
+    /// `held` shows whether the session stream is open. When it ends, an immediate heartbeat tells the controller that the node is alive.
     async fn beat_until_over(
         &self,
         registered: Registered,
@@ -363,7 +363,7 @@ impl<C: Calls> Keeper<C> {
                     if is_waiting { IMPATIENT_INTERVAL } else { self.interval() }
                 }
                 Ok(Err(error)) => match error.code {
-                    // The answer that let it go was lost.
+                    // The response that allowed the node to shut down was lost.
                     ErrorCode::BrokerIdNotRegistered if is_leaving => return End::Left,
                     ErrorCode::BrokerIdNotRegistered => return End::Forgotten,
                     ErrorCode::StaleBrokerEpoch => return End::Replaced,
@@ -442,7 +442,7 @@ impl Calls for ControllerClient {
     }
 }
 
-/// Whether the controller would say the same again.
+/// Whether a retry would get the same error.
 fn is_final(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,7 +1,7 @@
 //! DescribeAcls, CreateAcls and DeleteAcls (KIP-140, KIP-290).
 //!
 //! While authorization is off they answer SECURITY_DISABLED, like Kafka without an authorizer. Tools take a successful answer to mean
-//! that rules are enforced.
+//! that ACLs are enforced.
 
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::create_acls::{AclCreation, AclCreationResult};
@@ -104,7 +104,7 @@ fn rule(creation: &AclCreation) -> Result<Rule, Error> {
     })
 }
 
-/// `None`: it matches nothing, because no rule has such a host.
+/// `None`: the filter matches nothing, because no ACL can have such a host.
 fn filter(filter: DeleteAclsFilter) -> Result<Option<RuleFilter>, Error> {
     let Ok(host) = filter.host_filter.as_ref().map(host).transpose() else { return Ok(None) };
     Ok(Some(RuleFilter {
@@ -134,7 +134,7 @@ fn unless_any<T>(what: &str, code: i8, from_code: fn(i8) -> Option<T>) -> Result
     (code != ANY).then(|| known(what, code, from_code)).transpose()
 }
 
-/// The rules of one resource.
+/// The ACLs of one resource.
 fn resource(rules: &[&Rule]) -> Option<DescribeAclsResource> {
     let first = rules.first()?;
     let acls = rules.iter().map(|rule| AclDescription {

@@ -1,7 +1,7 @@
-//! AlterConfigs and IncrementalAlterConfigs: handed to the controller, answered resource by resource as they were asked.
+//! AlterConfigs and IncrementalAlterConfigs: forwarded to the controller, with one result for each resource in request order.
 //!
-//! What a list becomes is decided by the controller, on the newest image: two clients that append at once both count. An answer that
-//! reports success is sent when this node has taken the change over: the next batch it gets is measured by it.
+//! The controller applies list operations to the newest image, so two concurrent appends both take effect. Success is reported only after
+//! this node has applied the change, so the next batch that it receives is checked against the new config.
 
 use std::collections::BTreeMap;
 
@@ -25,18 +25,18 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// A resource as the client named it, and what became of it.
+/// A resource as the client named it, and the result of altering it.
 struct Altered {
     resource_type: i8,
     resource_name: KafkaString,
     result: Result<(), Refusal>,
 }
 
-/// The same before it is carried out.
+/// A resource as the client named it, and the change that it asks for.
 struct Wanted {
     resource_type: i8,
     resource_name: KafkaString,
-    /// What the controller is asked for, or why it is not.
+    /// The change to send to the controller, or the reason why it is refused here.
     alteration: Result<Alteration, Refusal>,
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn incremental_alter_configs(
     }
 }
 
-/// Asks the controller for everything that can be asked of it, in one call.
+/// Sends all valid changes to the controller in one call.
 async fn alter(call: &Call<'_>, wanted: Vec<Wanted>, validate_only: bool) -> Vec<Altered> {
     let mut asked: Vec<_> =
         wanted.iter().filter_map(|one| one.alteration.as_ref().ok()).cloned().collect();
@@ -117,7 +117,7 @@ async fn alter(call: &Call<'_>, wanted: Vec<Wanted>, validate_only: bool) -> Vec
     merge(wanted, results)
 }
 
-/// Puts the controller's results, which are for what it was asked only, where they belong.
+/// Merges the controller's results, which cover only the valid changes, with the local refusals.
 fn merge(wanted: Vec<Wanted>, results: Vec<Result<(), Error>>) -> Vec<Altered> {
     let mut results = results.into_iter();
     let mut result_of = |alteration: Result<Alteration, Refusal>| {

@@ -1,4 +1,4 @@
-//! Configs as brokers tell them, put together with the catalogue that every node has.
+//! Combines the config values that a broker reports with this node's catalogue of configs.
 
 use thalweg_metadata_core::ConfigTarget;
 use thalweg_metadata_core::config::{
@@ -6,7 +6,7 @@ use thalweg_metadata_core::config::{
 };
 use thalweg_proto::internal::broker::v1 as proto;
 
-/// The entries of a broker's answer about `target`. What this node's catalogue does not know is left out: a newer broker's configs cannot be explained here.
+/// The entries of a broker's response about `target`. A newer broker's configs that this node's catalogue lacks are left out.
 pub fn entries_told(target: &ConfigTarget, configs: Vec<proto::Config>) -> Vec<Entry> {
     configs
         .into_iter()

@@ -131,7 +131,7 @@ fn wanted(components: &[QuotaFilter]) -> Result<BTreeMap<&str, Wanted>, Error> {
     Ok(wanted)
 }
 
-/// An address has several spellings.
+/// Normalises an IP address, which can be written in several ways.
 fn as_stored(part: &str, name: &str) -> String {
     match QuotaEntity::from_parts([(part, Some(name))]) {
         Ok(QuotaEntity::Address(Some(address))) => address.to_string(),

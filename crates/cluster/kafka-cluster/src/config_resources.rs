@@ -1,4 +1,4 @@
-//! ListConfigResources: what has configs, or can have them, by kind (KIP-1142).
+//! ListConfigResources: lists the resources that have or can have configs, by type (KIP-1142).
 //!
 //! Topics and nodes are listed whether or not something is set on them, groups only when it is. There are no client metrics.
 

@@ -70,7 +70,7 @@ async fn entries(call: &Call<'_>, target: &ConfigTarget) -> Result<Vec<Entry>, R
     }
     let mut entries = call.member.describe_configs(target).await?;
     if *target == ConfigTarget::Cluster {
-        // Kafka's tools take everything that is told of all brokers for set.
+        // Kafka's tools treat every cluster-wide entry as explicitly set, so leave out the others.
         let is_set = |value: &SourcedValue| value.source == Source::DynamicDefaultBroker;
         entries.retain(|entry| entry.source == Source::DynamicDefaultBroker);
         entries.iter_mut().for_each(|entry| entry.synonyms.retain(is_set));
@@ -78,7 +78,7 @@ async fn entries(call: &Call<'_>, target: &ConfigTarget) -> Result<Vec<Entry>, R
     Ok(entries)
 }
 
-/// Kafka lists a broker config in another unit, such as `log.retention.hours`, only behind a value of the main one.
+/// Kafka lists a synonym in another unit, such as `log.retention.hours`, only after a value of the main broker config.
 fn with_kafkas_synonyms(mut entry: Entry, target: &ConfigTarget) -> Entry {
     let main = match target {
         ConfigTarget::Topic(_) => {

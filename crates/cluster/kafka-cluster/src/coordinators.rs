@@ -1,7 +1,7 @@
-//! FindCoordinator: who coordinates a group or a transactional id, as the image says.
+//! FindCoordinator: looks up the coordinator of a group or a transactional id in the metadata image.
 //!
-//! The topic that holds the keys is made when the first coordinator is asked for. Until it is there, while nobody coordinates the key's
-//! partition and while the one who does is about to go, a client is told to ask again.
+//! The internal topic is created by the first request. A client gets a retriable error until the topic exists, while the key's partition
+//! has no coordinator, and while its coordinator is shutting down.
 
 use thalweg_controller_client::NewTopic;
 use thalweg_kafka::KafkaString;
@@ -19,10 +19,10 @@ pub(crate) const GROUP: i8 = 0;
 pub(crate) const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
 
-/// What a client is told when it may ask again.
+/// The message that goes with the retriable error.
 const NO_COORDINATOR: &str = "no coordinator is currently available for this key";
 
-/// Clients try again for ever after most codes. On this one librdkafka and Java both give up and show the message.
+/// Clients retry endlessly after most codes. On this one, librdkafka and Java both give up and show the message.
 const FINAL: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
 const NO_SHARE_GROUPS: &str = "Thalweg does not support share groups";
 
@@ -52,7 +52,7 @@ pub(crate) async fn find_coordinator(
     let found = found.next().unwrap_or_default();
     FindCoordinatorResponse {
         error_code: found.error_code,
-        // Kafka says this where all is well.
+        // Kafka sends this message on success.
         error_message: if found.error_code == 0 {
             Some("NONE".into())
         } else {
@@ -65,7 +65,7 @@ pub(crate) async fn find_coordinator(
     }
 }
 
-/// Once there is somebody to write to it. What fails is answered by the image afterwards: nobody coordinates the key.
+/// Creates the internal topic once a coordinator is live. After a failure, the lookup finds no coordinator and reports that.
 async fn make_topic(call: &Call<'_>, topic: &str) {
     let image = call.member.image();
     if image.topic(topic).is_some() || image.live_coordinators().next().is_none() {
@@ -74,7 +74,7 @@ async fn make_topic(call: &Call<'_>, topic: &str) {
     let topics = vec![NewTopic::with_defaults(topic)];
     match call.member.controller().create_topics(topics, false).await {
         Ok(answer) => {
-            // Somebody else may have been faster.
+            // Another node may have created the topic first.
             let refused = answer.items.iter().filter_map(|item| item.as_ref().err());
             for error in refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
                 tracing::warn!(%error, topic, "controller rejected the creation of an internal topic");

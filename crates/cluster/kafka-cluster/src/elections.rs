@@ -1,4 +1,4 @@
-//! ElectLeaders: leadership to the preferred leaders, or (KIP-460) to whoever has most of a log that nobody has whole.
+//! ElectLeaders: elects the preferred leaders or, in an unclean leader election (KIP-460), the replicas with the most complete logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ const UNCLEAN: i8 = 1;
 const PARTITIONS_PER_CALL: usize = 5_000;
 const UNCLEAN_PER_CALL: usize = 1_000;
 
-/// What became of the election of one partition.
+/// The result of one partition's election.
 type Elected = (PartitionReference, Result<(), Error>);
 
 pub(crate) async fn elect_leaders(
@@ -44,7 +44,7 @@ pub(crate) async fn elect_leaders(
     match elected {
         Ok(mut elected) => {
             if wants_all {
-                // As in Kafka: who asks for all is told only of those that were in need of it.
+                // As in Kafka, a request for all partitions reports only those that needed an election.
                 elected.retain(|(_, result)| !is_not_needed(result));
             }
             ElectLeadersResponse {
@@ -90,7 +90,7 @@ async fn elect_preferred(
     Ok(elected)
 }
 
-/// R14: who asks for this has chosen to go on with what is left; what that is, the controller finds out and says in its log.
+/// R14: the caller accepts the loss of records. The controller finds out what each replica has left, and logs that.
 async fn elect_unclean(
     call: &Call<'_>,
     wanted: Vec<PartitionReference>,

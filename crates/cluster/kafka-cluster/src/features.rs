@@ -14,10 +14,10 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// First version that says which way a level is to go.
+/// First request version that says whether a feature is upgraded or downgraded.
 const UPGRADE_TYPE_SINCE: i16 = 1;
 
-/// What this build can do, and what of it is on.
+/// The features that this build supports, and those that are enabled.
 pub fn features(image: &Image) -> Features {
     let own = thalweg_metadata_feed::own_features();
     let supported = FEATURES.iter().map(|feature| {
@@ -53,7 +53,7 @@ pub(crate) async fn update_features(
 fn update(image: &Image, version: i16, wanted: FeatureUpdateKey) -> Result<FeatureUpdate, Error> {
     let (name, level) = (wanted.feature.to_string(), wanted.max_version_level);
     let may_lower = match wanted.upgrade_type {
-        // Then it is allowed, not asked for.
+        // In older requests the flag only permits a downgrade. It does not ask for one.
         _ if version < UPGRADE_TYPE_SINCE => {
             wanted.allow_downgrade && level < image.feature_level(&name)
         }
@@ -67,7 +67,7 @@ fn update(image: &Image, version: i16, wanted: FeatureUpdateKey) -> Result<Featu
     Ok(FeatureUpdate { name, level, may_lower })
 }
 
-/// All happened, or none: what is wrong with one is told of the call, and of each in the versions that have a place for it.
+/// The updates are atomic, so one error is reported for the whole call, and for each feature in the versions that have such a field.
 fn answer(names: &[KafkaString], updated: &Result<LogIndex, Error>) -> UpdateFeaturesResponse {
     let (error_code, error_message) = match updated {
         Ok(_) => (ErrorCode::None.code(), None),

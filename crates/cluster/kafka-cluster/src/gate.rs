@@ -1,4 +1,4 @@
-//! Checks every Kafka request against the client's rights, before any backend sees it (S3, S7).
+//! Checks every Kafka request against the client's permissions, before any backend sees it (S3, S7).
 //!
 //! ```text
 //!  listener ─► admit ─► table: refuse the whole, or take out the forbidden parts ─► backend
@@ -6,7 +6,7 @@
 //!  listener ◄──────────── add the refusals ◄───────────────┘ ◄── review: filter lists ◄┘
 //! ```
 //!
-//! Nothing waits before the backend is called, so produce requests and commits keep their order. What is allowed passes without a copy.
+//! Nothing waits before the backend is called, so produce requests and commits keep their order. Allowed requests are not copied.
 
 mod admin;
 mod check;
@@ -34,7 +34,7 @@ pub use response::HIDDEN_TOPICS;
 pub const SHARE_GROUPS_OFF: &str = "share groups are off in this cluster (share.version=0): \
      once every node is upgraded, run `thalweg cluster features --latest`";
 
-/// A backend behind the rules. Brokers, coordinators and gateways all have one.
+/// A backend whose requests are checked against the ACLs. Brokers, coordinators and gateways all have one.
 pub struct Gate<B> {
     backend: Arc<B>,
     authorizer: Authorizer,
@@ -99,7 +99,7 @@ impl<B: Backend> Backend for Gate<B> {
 
     async fn handle(self: &Arc<Self>, mut context: RequestContext, mut request: Request) -> Reply {
         let (caller, version) = (Arc::clone(&context.caller), context.api_version);
-        // The protocol has no error for it. The client connects again, and then logs in or finds another node.
+        // The protocol has no error for a failed admission. The client reconnects, and then authenticates or finds another node.
         let Ok(rights) = self.authorizer.admit(&caller) else { return Reply::Close };
         let refused = match self.rule(rights, &mut context, &mut request) {
             Ruling::Pass | Ruling::PassWithPermit => None,
@@ -120,7 +120,7 @@ impl<B: Backend> Backend for Gate<B> {
     }
 }
 
-/// A salted password is enough to log in (KIP-554).
+/// A salted password is enough to authenticate (KIP-554).
 fn in_the_clear() -> Refusal {
     let message = "passwords can only be changed over TLS or from the same host: use a listener \
                    with the protocol SSL or SASL_SSL, or set sasl.allow_cleartext";

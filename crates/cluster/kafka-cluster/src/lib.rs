@@ -1,13 +1,13 @@
-//! The Kafka calls that every node answers alike: questions about the cluster from the metadata image, changes of it by the controller.
+//! The Kafka calls that every node answers alike. Queries are answered from the metadata image, and changes go to the controller.
 //!
-//! Clients send these to whichever node they know, so brokers, coordinators and gateways all take them. What differs from node to node is
-//! behind [`Member`]; which nodes and leaders a client is shown is a [`View`].
+//! Clients send these calls to any node, so brokers, coordinators and gateways all serve them. The [`Member`] trait hides the differences
+//! between nodes, and a [`View`] decides which nodes and leaders a client sees.
 //!
-//! An answer that reports a change is sent when the node that sends it goes by the change, so that the client's next request finds it.
+//! A change is reported as successful only after the answering node has applied it, so that the client's next request sees it.
 //!
 //! | topic | modules |
 //! |---|---|
-//! | the rights that each call needs | `gate::table` |
+//! | the permissions that each call needs | `gate::table` |
 //! | quotas | `throttle` |
 //! | FindCoordinator | `coordinators` |
 //! | calls meant for another kind of node | `refused` |
@@ -62,7 +62,7 @@ pub use throttle::KafkaQuotas;
 pub use transactions::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
 pub use view::{Listed, View};
 
-/// A request that cannot be answered, and what the client is told.
+/// The error code and message for a request that cannot be served.
 pub type Refusal = (ErrorCode, String);
 
 /// The node that answers.
@@ -76,7 +76,7 @@ pub trait Member: Send + Sync {
 
     fn controller(&self) -> &ControllerClient;
 
-    /// Waits, within bounds, until this node goes by the metadata up to `index`.
+    /// Waits, for a limited time, until this node has applied the metadata up to `index`.
     async fn served(&self, index: LogIndex);
 
     /// Why this node cannot host its replicas of a topic, if it has any and cannot.
@@ -204,8 +204,8 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
     }
 }
 
-/// The code for a failed administrative call. Kafka reports a controller that cannot be reached as a timeout, which its clients know
-/// as passing; Java's take BROKER_NOT_AVAILABLE as final, and librdkafka and Sarama take NETWORK_EXCEPTION so.
+/// The code for a failed admin call. Like Kafka, it reports an unreachable controller as a timeout, which clients retry. Java's clients
+/// treat BROKER_NOT_AVAILABLE as final, and librdkafka and Sarama treat NETWORK_EXCEPTION as final.
 fn admin_code(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::NetworkException | ErrorCode::BrokerNotAvailable => ErrorCode::RequestTimedOut,

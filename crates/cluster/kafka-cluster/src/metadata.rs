@@ -99,7 +99,7 @@ pub(crate) fn describe_cluster(
     }
 }
 
-/// As Kafka takes them. A request that names a large topic over and over would otherwise get an answer thousands of times its size.
+/// Removes duplicates, as Kafka does. Otherwise a request that repeats a large topic could get a response thousands of times its size.
 fn each_once(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
     let (mut ids, mut names) = (HashSet::new(), HashSet::new());
     wanted.retain(|topic| match topic.topic_id.is_zero() {
@@ -109,8 +109,8 @@ fn each_once(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic>
     wanted
 }
 
-/// Creates the topics that are asked for by a valid name and do not exist. What fails is answered by the image afterwards: the topic
-/// is simply not there. Returns those that the client may see but not create.
+/// Creates the missing topics that are requested by a valid name. If creation fails, the response just reports the topic as unknown.
+/// Returns the topics that the client may see but not create.
 async fn create_missing(call: &Call<'_>, wanted: &[MetadataRequestTopic]) -> HashSet<String> {
     let (image, permit) = (call.member.image(), &call.context.permit);
     let (missing, forbidden): (Vec<TopicName>, Vec<TopicName>) = wanted

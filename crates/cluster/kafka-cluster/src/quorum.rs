@@ -83,7 +83,7 @@ fn described(quorum: &proto::DescribeQuorumResponse, now_ms: i64) -> DescribeQuo
     }
 }
 
-/// Only the active controller knows of the others; -1 is for what nobody told.
+/// Only the active controller knows the state of the other members. Unknown values are -1.
 fn replica_state(
     quorum: &proto::DescribeQuorumResponse,
     member: &proto::QuorumMember,
@@ -121,7 +121,7 @@ fn node(member: &proto::QuorumMember) -> Option<Node> {
     Some(Node { node_id: number(member.node_id), listeners: vec![listener] })
 }
 
-/// The offset behind the entry: entries count from 1.
+/// The offset after the entry. Entries are counted from 1.
 fn end(index: u64) -> i64 {
     i64::try_from(index.saturating_add(1)).unwrap_or(i64::MAX)
 }

@@ -92,7 +92,7 @@ pub(crate) async fn alter(
     }
 }
 
-/// After an error, what was asked for in the calls before is under way: to ask for it again changes nothing.
+/// Sends the moves in several calls. After an error, the moves of earlier calls are under way, and requesting them again is harmless.
 async fn in_calls<F>(
     steps: &[Reassign],
     ask: impl Fn(Vec<Reassign>) -> F,
@@ -113,7 +113,7 @@ where
 fn check_factor(image: &Image, step: &Reassign) -> Option<Error> {
     let target = step.target.as_ref()?;
     let partition = image.partition(&step.topic, step.partition)?;
-    // Of a partition that is being moved: what it is to have afterwards.
+    // During a reassignment, this is the replication factor that the partition will have afterwards.
     let factor = partition.replicas.len() - partition.removing.len();
     (target.len() != factor).then(|| {
         let message =
@@ -122,7 +122,7 @@ fn check_factor(image: &Image, step: &Reassign) -> Option<Error> {
     })
 }
 
-/// From the image: a move that this node was asked for is in it.
+/// Answers from the image, which already has every reassignment that was started through this node.
 pub(crate) fn list(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,

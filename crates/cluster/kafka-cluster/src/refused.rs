@@ -1,4 +1,4 @@
-//! Answers to calls that are another node's: about groups or transactions at a broker, about records at a coordinator.
+//! Refuses calls that reach the wrong kind of node: group or transaction calls at a broker, and record calls at a coordinator.
 //!
 //! Clients take every node that they are shown for a Kafka broker. They judge the cluster by the calls that any one of them offers, and
 //! send some calls to all. So every node offers every call, and answers like a broker that leads or coordinates nothing.

@@ -1,4 +1,4 @@
-//! What a cluster without authentication and authorization answers when it is asked about them.
+//! The authorized operations that a cluster without authentication and authorization reports.
 
 // One bit for each operation, at Kafka's number of it (KIP-430).
 const READ: i32 = 1 << 3;
@@ -13,7 +13,7 @@ const ALTER_CONFIGS: i32 = 1 << 11;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 const NOT_ASKED: i32 = i32::MIN;
 
-/// The kinds of things that a client has rights on.
+/// The kinds of resources that a client has permissions on.
 #[derive(Debug, Clone, Copy)]
 pub enum Resource {
     Topic,

@@ -1,4 +1,4 @@
-//! Sends the changes of a request about rules, users or quotas to the controller.
+//! Sends the changes of a request about ACLs, users or quotas to the controller.
 
 use thalweg_kafka::KafkaString;
 use thalweg_metadata_core::FACTS_PER_REQUEST_MAX;

@@ -1,7 +1,7 @@
 //! CreateTopics, DeleteTopics and CreatePartitions: handed to the controller, answered item by item as they were asked.
 //!
-//! Any node takes them (clients send them to whatever node they believe to be the controller). An answer that reports success is
-//! sent when this node goes by what was created, so that the client's next request finds it.
+//! Any node accepts them, because clients send them to the node that they believe to be the controller. Success is reported only after this
+//! node has applied the change, so that the client's next request sees it.
 
 use std::collections::HashSet;
 
@@ -153,7 +153,7 @@ fn unless_unhosted<T>(call: &Call<'_>, topic: &str, result: Result<T, Error>) ->
     result.and_then(|done| call.member.hosting_failure(topic).map_or(Ok(done), Err))
 }
 
-/// By name or by id. With both, they may be of two topics: one that is gone, and one that was made in its place.
+/// Selects by name or by id. Both together are refused: they could mean a deleted topic and a new one with the same name.
 fn selector(topic: &DeleteTopicState) -> Result<TopicSelector, Error> {
     match &topic.name {
         None => Ok(TopicSelector::Id(TopicId(topic.topic_id))),
@@ -165,7 +165,7 @@ fn selector(topic: &DeleteTopicState) -> Result<TopicSelector, Error> {
     }
 }
 
-/// The topic as the controller takes it, which cannot say that a partition is assigned twice.
+/// Converts the topic for the controller. A partition that is assigned twice is refused here, because the controller would not see that.
 fn new_topic(topic: CreatableTopic) -> Result<NewTopic, Error> {
     let mut partitions = HashSet::new();
     for assignment in &topic.assignments {

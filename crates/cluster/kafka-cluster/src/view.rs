@@ -1,8 +1,8 @@
-//! Which nodes a client is shown, and who leads in its eyes.
+//! Decides which nodes a client sees in the metadata, and which of them it sees as leaders and coordinators.
 //!
-//! A client talks to every node it is shown and to no other. Inside the cluster's network it is shown brokers, which stand in for the
-//! coordinators. Whoever talks to a gateway reaches gateways only: each stands for a part of the partitions, as their leader. Replica and
-//! in-sync lists name brokers in both views, since they are about where the records are, and some clients wait until they are complete.
+//! A client connects only to the nodes that it sees. A client inside the cluster's network sees brokers, which stand in for the
+//! coordinators. A client of a gateway sees only gateways, each as the leader of a share of the partitions. Replica and ISR lists name
+//! brokers in both views, because they show where the records are, and some clients wait until these lists are complete.
 //!
 //! Until the cluster [has stand-ins](Image::has_stand_ins), coordinators are shown beside the brokers, and gateways under their node ids.
 
@@ -11,10 +11,10 @@ use std::borrow::Cow;
 use thalweg_metadata_core::{Image, Node, NodeRole, Partition};
 use thalweg_types::{CoordinatorKey, NodeId, PartitionIndex, TopicId, TopicIdPartition};
 
-/// Clients know gateways by ids from this one up to twice as much, which no cluster gives to a node.
+/// Clients see gateways under ids from this value up to twice this value. No cluster gives such an id to a node.
 const FIRST_GATEWAY_ID: i32 = 1_000_000;
 
-/// A node as a client is told of it.
+/// A node as it appears to clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed<'a> {
     pub id: NodeId,
@@ -32,7 +32,7 @@ pub struct View<'a> {
     listener: &'a str,
     /// The node that answers, as clients know it.
     me: NodeId,
-    /// The same, as it is registered.
+    /// The registered id of the node that answers.
     own_id: NodeId,
     /// In order of id, the fenced ones included.
     nodes: Vec<Listed<'a>>,
@@ -135,8 +135,8 @@ impl<'a> View<'a> {
         self.nodes.iter().filter(|node| !node.fenced)
     }
 
-    /// Any live node will do, since all of them take what is for the controller; this one is the closest. Before it is listed itself,
-    /// and when it is about to leave, there is none. A coordinator that is not shown names a broker.
+    /// The controller id shown to clients. Every node accepts admin calls, so this node names itself, unless it is not listed yet or is
+    /// about to leave. A coordinator that clients do not see names a broker.
     pub fn controller_id(&self) -> NodeId {
         let is_listed = self.live_nodes().any(|node| node.id == self.me);
         let is_staying = self.is_gateways || self.image.is_live(self.me);
@@ -149,7 +149,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// To whom a client goes for a partition: as long as it is led at all.
+    /// The node that a client sees as the partition's leader. `None` if the partition has no live leader.
     pub fn leader(
         &self,
         topic: TopicId,
@@ -168,8 +168,8 @@ impl<'a> View<'a> {
         self.stand_in_for_partition(TopicIdPartition { topic_id: topic, partition: index })
     }
 
-    /// To whom a client goes for a group of this partition of an internal topic. Among brokers that is the partition's leader, as in
-    /// Kafka: the group depends on it anyway.
+    /// The node that a client sees as the coordinator for this partition of an internal topic. Among brokers that is the partition's
+    /// leader, as in Kafka, because the group depends on that broker anyway.
     pub fn coordinator(&self, id: TopicIdPartition) -> Option<&Listed<'a>> {
         let node = self.image.coordinator_node(id)?;
         if !self.has_stand_ins() {
@@ -189,7 +189,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the node that answers stands for a node that clients are not shown: of all that they are shown, one does.
+    /// Whether the answering node stands in for `node`, which clients do not see. Exactly one visible node does.
     pub fn stands_for(&self, node: NodeId) -> bool {
         match self.has_stand_ins() {
             true => self.stand_in_for_node(node) == Some(self.me),
@@ -216,8 +216,8 @@ impl<'a> View<'a> {
         self.stand_in_for(high ^ low.rotate_left(32) ^ u64::from(id.partition.0.unsigned_abs()))
     }
 
-    /// One live node for what is named by `key`. It stays the same while that node lives, whoever else comes and goes (rendezvous
-    /// hashing), and every node says the same.
+    /// Picks a live node for `key` by rendezvous hashing. Every node picks the same one, and the choice does not change when other nodes
+    /// leave.
     fn stand_in_for(&self, key: u64) -> Option<NodeId> {
         let weight = |node: &&Listed<'_>| mix(mix(key) ^ u64::from(node.id.0.unsigned_abs()));
         self.live_nodes().max_by_key(weight).map(|node| node.id)
@@ -229,7 +229,7 @@ impl<'a> Listed<'a> {
         (&self.host, self.port) == (&other.host, other.port)
     }
 
-    /// A gateway gets a new node id at every start. This one lasts: librdkafka's transactions hang when their coordinator's id disappears.
+    /// A stable id. A gateway's node id changes at every start, and librdkafka's transactions hang if a coordinator's id disappears.
     fn id_of_address(&self) -> NodeId {
         let hash =
             self.host.bytes().fold(mix(self.port.into()), |hash, byte| mix(hash ^ u64::from(byte)));

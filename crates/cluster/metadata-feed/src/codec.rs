@@ -1,7 +1,7 @@
 //! Facts as protobuf messages and as bytes.
 //!
-//! Decoding checks what the types demand: identities of 16 bytes, valid names, known enum values. A fact this build does not know is
-//! an error, never skipped: an image that lacks a committed fact would be a lie.
+//! Decoding checks what the types require: ids of 16 bytes, valid names, known enum values. A fact (metadata record) that this build does
+//! not know is an error and is never skipped, because an image that lacks a committed fact would be wrong.
 
 mod decode;
 mod encode;

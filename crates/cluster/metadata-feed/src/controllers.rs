@@ -1,10 +1,10 @@
-//! The way to the controllers: to the active one, whichever it is.
+//! Builds the channel that routes calls to the active controller.
 
 use std::time::Duration;
 
 use thalweg_rpc::{Dialer, InvalidEndpoints, LeaderChannel, LeaderOptions};
 
-/// Calls that change nothing, or that a node may make again without harm: an unheard answer costs a new session, or ids that nobody uses.
+/// Calls that are safe to retry. They change nothing, or a lost response costs only a new session or some unused producer ids.
 const REPEATABLE: &[&str] = &[
     "RegisterNode",
     "Heartbeat",

@@ -1,7 +1,7 @@
 //! The feed: one node's image, kept up to date from the controller's stream.
 //!
-//! Only committed entries arrive, in order; the feed insists on it. An entry that does not follow the last one, or comes from an older
-//! controller, ends the stream, and the next one begins where the image stands. An image never goes back.
+//! The feed accepts only committed entries, in order. An entry that does not follow the last one, or comes from an older controller, ends
+//! the stream, and the next stream resumes at the image's position. The image never goes back to an earlier state.
 
 mod follow;
 mod subscription;
@@ -24,11 +24,11 @@ pub use subscription::{Change, Subscription};
 /// Changes a subscriber may be behind before it is given the whole image instead.
 const CHANGES_KEPT_MAX: usize = 256;
 
-/// Deletions of topics that such a subscriber still learns of: an image does not show them. What is older goes unnoticed until the next
-/// start. Ids and positions only, a few hundred kilobytes.
+/// The number of topic deletions kept for such a subscriber, because an image does not show them. Older deletions go unnoticed until the
+/// next start. Only ids and positions are kept, which takes a few hundred kilobytes.
 const DELETIONS_KEPT_MAX: usize = 10_000;
 
-/// Follows the metadata. Cheap to clone; the last clone's end ends the stream.
+/// Follows the metadata. Cheap to clone. Dropping the last clone ends the stream.
 #[derive(Debug, Clone)]
 pub struct Feed {
     shared: Arc<Shared>,
@@ -49,7 +49,7 @@ pub struct FeedOptions {
 #[error("the metadata feed has ended")]
 pub struct FeedStopped;
 
-/// Writes a feed's image by hand: for tests, and for the node that decides itself.
+/// Writes a feed's image directly: for tests, and for a controller, which applies the metadata itself.
 #[derive(Debug)]
 pub struct Publisher {
     shared: Arc<Shared>,
@@ -75,11 +75,11 @@ struct Shared {
     expected: watch::Sender<LogIndex>,
     /// The latest, oldest first.
     deletions: Mutex<VecDeque<(LogIndex, TopicId)>>,
-    /// Its sender belongs to the publisher: when that goes, subscribers are told.
+    /// The publisher owns the sender, so subscribers notice when the publisher is dropped.
     changes: broadcast::WeakSender<Arc<Applied>>,
 }
 
-/// Ends with its last owner.
+/// Aborts the task when its last owner drops it.
 #[derive(Debug)]
 struct Task(JoinHandle<()>);
 

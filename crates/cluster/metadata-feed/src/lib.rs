@@ -1,4 +1,4 @@
-//! Facts on the wire, and the image that follows them behind an atomic pointer.
+//! Encodes metadata records (facts), and keeps a node's metadata image up to date behind an atomic pointer.
 //!
 //! ```text
 //!  controller ── WatchMetadata ──► Feed task ── apply ──► Image ──► ArcSwap ──► feed.image()     (no lock, no call)

@@ -1,4 +1,4 @@
-//! Rules, rights and the mode, to and from the public protobuf messages. The controller checks the names in a rule.
+//! Converts ACLs, permissions and the authorization mode to and from the public protobuf messages. The controller checks an ACL's names.
 
 use thalweg_metadata_core::Image;
 use thalweg_metadata_core::access::{Altered, Host, InvalidHost, Mode, Pattern, Permission, Rule};

@@ -1,4 +1,4 @@
-//! A node that has proved itself on a connection, in the metadata's words.
+//! Converts the authenticated identity of a calling node to the metadata core's type.
 
 use thalweg_metadata_core::{Fingerprint, NodeRole, Sender};
 use thalweg_rpc::{NodeIdentity, Role};

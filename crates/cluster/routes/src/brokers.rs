@@ -1,4 +1,4 @@
-//! The brokers of a cluster, as one: every call goes to the leader that the metadata names.
+//! Presents all brokers of a cluster as one: every call goes to the leader that the metadata names.
 //!
 //! ```text
 //!  produce ──► lane (a partition's batches, in order) ──► link (one stream of appends to a broker) ──► broker
@@ -61,10 +61,10 @@ const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct RoutedOptions {
     pub dialer: Dialer,
-    /// Batches without an answer, of all producers together. Those for one broker may take half of what the others leave.
+    /// Limit on the unanswered batches of all producers. One broker's batches may use half of what the other brokers leave free.
     pub append_bytes_max: usize,
-    /// How long a broker that does not lead a partition any more may take to say what became of the batches it was sent. Then they end
-    /// as unknown, or go to the new leader if they are idempotent.
+    /// How long to wait for a former leader's responses to the batches in flight. After that their outcome is unknown, or they are resent
+    /// to the new leader if they are idempotent.
     pub drain_time_max: Duration,
     /// How long a marker, or a call that only reads, looks for a leader.
     pub leader_wait_max: Duration,
@@ -81,7 +81,7 @@ impl Default for RoutedOptions {
     }
 }
 
-/// All brokers of a cluster. Dropping it ends its connections; what is under way then ends as unknown.
+/// All brokers of a cluster. Dropping it closes its connections, and calls in flight end with an unknown outcome.
 #[derive(Debug)]
 pub struct RoutedBrokers {
     feed: Feed,
@@ -108,7 +108,7 @@ impl RoutedBrokers {
         Self { feed, appends, markers: Markers::default(), reads }
     }
 
-    /// Appends as [`BrokerPort::produce`] does, and with an id to no other topic than that.
+    /// Like [`BrokerPort::produce`]. With a topic id, it never appends to another topic of the same name.
     pub async fn produce_to(
         &self,
         topic_id: Option<TopicId>,
@@ -117,8 +117,8 @@ impl RoutedBrokers {
         self.appends.produce(topic_id, call).await.map_err(errors::for_clients)
     }
 
-    /// Reads as [`BrokerPort::fetch`] does, counting in `memory` what is not sent yet. Each partition has its place in `topic_ids`: with an id
-    /// it is read of no other topic than that.
+    /// Like [`BrokerPort::fetch`], and charges unsent records to `memory`. `topic_ids` has one entry for each partition. With an id, the
+    /// partition is never read from another topic of the same name.
     pub async fn fetch_within(
         &self,
         call: FetchCall,
@@ -128,7 +128,7 @@ impl RoutedBrokers {
         fetch::fetch(&self.reads, call, topic_ids, Some(memory)).await
     }
 
-    /// Finds an offset for a reader that believes in `reader_epoch`.
+    /// Finds an offset for a reader that expects the leader epoch `reader_epoch`.
     pub async fn find_offset(
         &self,
         at: TopicPartition,

@@ -24,7 +24,7 @@ pub struct ProduceCall {
     pub acks: Acks,
     /// Longest wait for replicas.
     pub timeout: Duration,
-    /// The offset that its first record gets, if it is to be appended at all.
+    /// For a conditional append: the offset that its first record must get.
     pub expected_offset: Option<Offset>,
     /// Required for a transactional batch, ignored for any other.
     pub transaction: Option<Transaction>,
@@ -134,7 +134,7 @@ pub struct ListedOffset {
     pub leader_epoch: LeaderEpoch,
 }
 
-/// Where a leader epoch ends in a log: offset of the record behind its last.
+/// The end of a leader epoch in a log: the offset after its last record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
     pub epoch: LeaderEpoch,
@@ -142,7 +142,7 @@ pub struct EpochEnd {
 }
 
 impl Fetched {
-    /// The offset behind its last batch; `None` without batches.
+    /// The offset after its last batch; `None` without batches.
     pub fn end_offset(&self) -> Option<Offset> {
         let last_of =
             |slice: &Bytes| Batches::new(slice).flatten().last().map(|(header, _)| header);

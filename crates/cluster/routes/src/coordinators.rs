@@ -1,4 +1,4 @@
-//! The coordinators of a cluster, as one: a call goes to the node that the metadata names for the group or transactional id.
+//! Presents all coordinators as one: a call goes to the node that the metadata names for the group or transactional id.
 //!
 //! If the node answers NOT_COORDINATOR, the metadata on one side is stale, and the call is retried. The internal topics are created
 //! on first use. A call that was sent and not answered is not resent: that decision is the client's.
@@ -44,10 +44,10 @@ const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(3);
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// How often a call without an answer looks whether its coordinator still has the key.
+/// How often an unanswered call checks whether its key has moved to another coordinator.
 const REPLACEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Longest time for a coordinator to answer what it need not wait for.
+/// Timeout for a request that the coordinator can answer without waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// All coordinators of a cluster. Dropping it ends its connections.
@@ -148,14 +148,14 @@ impl RoutedCoordinators {
             Ok(answer) => answer.items.into_iter().find_map(Result::err),
             Err(error) => Some(error),
         };
-        // Somebody else may have been faster.
+        // Another node may have created the topic first.
         if let Some(error) = refused.filter(|error| error.code != ErrorCode::TopicAlreadyExists) {
             tracing::warn!(%error, topic, "failed to create an internal topic");
         }
     }
 
-    /// Calls the coordinator of `key`, and stops waiting if it is replaced. One that stands still would hold the call until its connection
-    /// times out, and with it a transaction and that transaction's readers.
+    /// Calls the coordinator of `key`, and stops waiting if it is replaced. A frozen coordinator would otherwise block the call until its
+    /// connection times out, and with it a transaction and that transaction's readers.
     async fn call_for<T>(
         &self,
         key: CoordinatorKey<'_>,
@@ -165,7 +165,7 @@ impl RoutedCoordinators {
         call: impl Fn(Client) -> BoxFuture<'static, Result<T, Error>>,
     ) -> Result<Option<T>, Error> {
         let mut calling = pin!(self.call_node(image, node, pace, call));
-        // Members wait for a long time and by the thousand, so they do not look.
+        // Thousands of members may wait for a rebalance for a long time, so these calls skip the check.
         if pace == Pace::Rebalance {
             return calling.await;
         }

@@ -30,7 +30,7 @@ const PROTOCOL_2_SINCE: i16 = 12;
 /// First version of Fetch whose reader understands zstd (KIP-110).
 const ZSTD_SINCE: i16 = 10;
 
-/// Timestamps that stand for something else.
+/// Special timestamps in ListOffsets requests.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;

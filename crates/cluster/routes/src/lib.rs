@@ -1,4 +1,4 @@
-//! The way to partition leaders and to coordinators, for every service that needs one.
+//! Routes calls to partition leaders and to coordinators, for every service that needs them.
 //!
 //! ```text
 //!  gateway ─────► BrokerPort ──────► RoutedBrokers ──────► the leader that the metadata names

@@ -54,7 +54,7 @@ pub trait BrokerPort: Send + Sync + 'static {
     ///
     /// | error | meaning |
     /// |---|---|
-    /// | `UNKNOWN_TOPIC_OR_PARTITION` | This node's metadata has no such partition. A broker's word is not taken for it. |
+    /// | `UNKNOWN_TOPIC_OR_PARTITION` | This node's metadata has no such partition. The same code from a broker is not passed on. |
     /// | `TRANSACTION_COORDINATOR_FENCED` | The author was replaced. |
     /// | `INVALID_PRODUCER_EPOCH` | The producer has a later transaction open there, so this one is over (X5). |
     /// | `INVALID_REQUEST`, `INVALID_TOPIC_EXCEPTION` | Nobody may write this marker, or none to this topic. |
@@ -98,8 +98,8 @@ pub trait BrokerPort: Send + Sync + 'static {
     /// A new identity for an idempotent producer.
     async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error>;
 
-    /// The way through the brokers' internal service, also within one process. A call that is not on the path of records takes this
-    /// way, and so needs no method here and no second implementation.
+    /// The route through the brokers' internal service, even within one process. Calls that are not on the data path use it, so they need
+    /// no method in this trait and no second implementation.
     fn routed(&self) -> &RoutedBrokers;
 }
 

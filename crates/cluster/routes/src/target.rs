@@ -12,7 +12,7 @@ use crate::errors;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Target {
     pub at: TopicPartition,
-    /// The topic that is meant, whatever else has its name by now. `None`: any of that name.
+    /// The topic's id, so that a new topic of the same name does not match. `None` matches any topic of that name.
     pub topic_id: Option<TopicId>,
 }
 

@@ -119,7 +119,7 @@ impl fmt::Debug for RoutedVerifier {
     }
 }
 
-/// Owns one entry of `unsent`. If its runtime ends before it runs, it removes the entry, or later questions would wait there for ever.
+/// Owns one entry of `unsent`. If its runtime ends before it runs, it removes the entry, or later questions would never be sent.
 struct Gathering {
     shared: Arc<Shared>,
     of: Option<Transaction>,

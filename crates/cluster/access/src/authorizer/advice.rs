@@ -1,29 +1,29 @@
 //! The commands that a refusal suggests.
 //!
-//! An operator pastes them into a shell, and the client chose the names in them. So every word is quoted, and there is no command for a
-//! name that would mean more than it says, or that a terminal would not show as it is.
+//! An operator pastes these commands into a shell, and the client chose the names in them. So every word is quoted, and no command is
+//! suggested for a name that would act as a wildcard, or that a terminal would not display faithfully.
 
 use std::borrow::Cow;
 
 use thalweg_metadata_core::access::{Pattern, Rule, WILDCARD};
 use thalweg_types::access::{Operation, ResourceType, Right};
 
-/// A longer name would not leave the command whole within the message of a gRPC error.
+/// With a longer name, the command would be truncated in the message of a gRPC error.
 const NAME_BYTES_MAX: usize = 255;
 
 const UUID_BYTES: usize = 36;
 
 /// The command that grants `right` to `principal` and nothing more; `None` if there is no such command.
 pub fn allow_command(principal: &str, right: Right<'_>) -> Option<String> {
-    // In a rule, these stand for all names.
+    // In an ACL, these are wildcards.
     if right.name == WILDCARD || principal.ends_with(":*") {
         return None;
     }
     command("allow", principal, right.operation, right.resource, right.name)
 }
 
-/// The command that lets a producer use this transactional id. Frameworks end their ids with a counter or a UUID, so such an id gets a
-/// rule for its prefix.
+/// The command that lets a producer use this transactional id. Frameworks end their ids with a counter or a UUID, so such an id gets an ACL
+/// for its prefix.
 pub(super) fn transact_command(principal: &str, id: &str) -> Option<String> {
     let mut stem = id.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');
     // Kafka Streams puts a UUID before the counter.
@@ -45,7 +45,7 @@ fn is_uuid(text: &str) -> bool {
     text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && text.split('-').all(is_hex)
 }
 
-/// The command that removes a rule that denies.
+/// The command that removes a deny ACL.
 pub(super) fn remove_command(deny: &Rule) -> Option<String> {
     let mut words = command("remove", &deny.principal, deny.operation, deny.resource, &deny.name)?;
     if deny.pattern == Pattern::Prefix {

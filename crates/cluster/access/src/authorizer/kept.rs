@@ -1,7 +1,7 @@
-//! Decisions that a thread has made, kept until the rules change.
+//! A per-thread cache of authorization decisions, valid until the ACLs change.
 //!
-//! Each thread has its own, so a kept decision takes no lock and writes no shared memory. A decision is found by a hash and then compared
-//! in full: a client that makes hashes collide only gets its decisions made again.
+//! Each thread has its own cache, so a hit takes no lock and writes no shared memory. An entry is found by its hash and then compared in
+//! full, so a client that provokes hash collisions only causes cache misses.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ thread_local! {
     static KEPT: RefCell<Kept> = RefCell::default();
 }
 
-/// Everything that a decision depends on, besides the rules.
+/// Everything that a decision depends on, besides the ACLs.
 #[derive(Clone, Copy)]
 pub(super) struct Question<'a> {
     pub(super) identity: &'a Identity,
@@ -32,7 +32,7 @@ pub(super) struct Question<'a> {
 
 #[derive(Default)]
 struct Kept {
-    /// The rules that decided. A weak pointer reserves their address, but does not keep old rules in memory.
+    /// The ACLs behind the cached decisions. A weak pointer reserves their address, but does not keep old ACLs in memory.
     access: Weak<Access>,
     entries: HashMap<u64, Entry, Hashing>,
     bytes: usize,
@@ -48,11 +48,11 @@ struct Entry {
     is_allowed: bool,
 }
 
-/// A hash of one multiplication for each eight bytes. The standard one alone would take half the time that a decision may.
+/// A hash with one multiplication for each eight bytes. The standard hasher alone would use half of a decision's time budget.
 #[derive(Default)]
 struct Fold(u64);
 
-/// The kept decision, or that of `decide`.
+/// Returns the cached decision, or else calls `decide`.
 pub(super) fn answer(
     access: &Arc<Access>,
     question: Question<'_>,

@@ -1,6 +1,6 @@
-//! Why a client may not do something, in words for the client.
+//! The error that explains to a client why it is not authorized.
 //!
-//! The words depend on the request and the rules alone, never on whether the resource exists (S3).
+//! The message depends only on the request and the ACLs, never on whether the resource exists (S3).
 
 use thalweg_metadata_core::access::Verdict;
 use thalweg_rpc::Error;
@@ -9,7 +9,7 @@ use thalweg_types::{ErrorCode, Identity, TopicId};
 
 use super::advice::{allow_command, remove_command, transact_command};
 
-/// Longest part of a client's name for a resource that is repeated.
+/// Most bytes of a resource name that are quoted back to the client.
 const NAME_BYTES_MAX: usize = 255;
 
 /// Nothing of the refused part of a request was applied.
@@ -17,7 +17,7 @@ const NAME_BYTES_MAX: usize = 255;
 #[error("{message}")]
 pub struct Refusal {
     pub code: ErrorCode,
-    /// For a missing right: the rule that decided, and the command that changes it.
+    /// For a missing permission: the ACL that decided, and the command that changes it.
     pub message: String,
 }
 

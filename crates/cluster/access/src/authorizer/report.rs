@@ -1,4 +1,4 @@
-//! Makes decisions known: to the metrics, the log and an observer such as the audit log.
+//! Reports authorization decisions to the metrics, the log and an observer such as the audit log.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, Hash};
@@ -20,13 +20,13 @@ const WINDOW_NS: u64 = 10_000_000_000;
 /// Clients must not be able to fill the log.
 const LINES_PER_WINDOW_MAX: usize = 50;
 
-/// Hears refusals, rehearsed refusals and allowed changes, but nothing while authorisation is off.
+/// Receives refusals, including those of dry-run mode, and allowed changes. It receives nothing while authorization is off.
 pub trait Observer: Send + Sync {
     /// Runs on the thread of the request, so it must not block.
     fn decided(&self, decision: &Decision<'_>);
 }
 
-/// One right that a client needed.
+/// The decision on one permission that a client needed.
 #[derive(Debug, Clone, Copy)]
 pub struct Decision<'a> {
     pub caller: &'a Caller,
@@ -39,7 +39,7 @@ pub struct Decision<'a> {
 pub enum Outcome {
     /// Reported only for Create, Delete, Alter and AlterConfigs. The change itself may still fail.
     Allowed,
-    /// Allowed only because the rules are being rehearsed.
+    /// Allowed only because authorization is in dry-run mode.
     Rehearsed,
     Refused,
 }

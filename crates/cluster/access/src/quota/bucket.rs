@@ -1,4 +1,4 @@
-//! What the clients of one entity have used of one quota, in one atomic number (the generic cell rate algorithm).
+//! Tracks one entity's use of one quota in a single atomic number, with the generic cell rate algorithm.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use thalweg_metadata_core::access::{Quota, QuotaEntity, QuotaKind};
 /// An idle client saves up at most one second of its rate.
 const BURST_NS: u64 = 1_000_000_000;
 
-/// More is forgiven: one large request under a tiny quota must not shut a client out for days.
+/// Any debt above this is forgiven: one large request under a tiny quota must not shut a client out for days.
 const OWED_NS_MAX: u64 = 3600 * BURST_NS;
 
 /// Under a default quota, clients make a bucket for each id that they invent. Beyond this, buckets without a client are dropped with
@@ -64,7 +64,7 @@ impl Bucket {
     }
 }
 
-/// How long to wait for something that is paid at this time.
+/// How long to wait until a debt that is paid off at `paid_at_ns` no longer blocks the client.
 pub(super) fn owed(paid_at_ns: u64, now_ns: u64) -> Duration {
     Duration::from_nanos(paid_at_ns.saturating_sub(now_ns + BURST_NS))
 }

@@ -1,4 +1,4 @@
-//! Rows of the calls that manage topics, configs and transactions: each item is allowed or refused by itself.
+//! Permission checks for the calls that manage topics, configs and transactions. Each item is allowed or refused separately.
 
 use thalweg_access::Refusal;
 use thalweg_kafka::messages::{

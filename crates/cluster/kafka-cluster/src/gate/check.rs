@@ -1,4 +1,4 @@
-//! The means of a row of the table: asking for rights, and taking forbidden items out of a request.
+//! Building blocks for the checks in `table`: checking permissions, and removing forbidden items from a request.
 
 use std::cell::Cell;
 
@@ -10,7 +10,7 @@ use thalweg_types::{TopicId, Uuid};
 /// Refusals of one response that carry a message. A message is many times the size of the item that it refuses.
 const MESSAGES_MAX: usize = 1_000;
 
-/// What becomes of a request that is not refused as a whole.
+/// How to proceed with a request that is not refused as a whole.
 #[derive(Debug)]
 pub(super) enum Ruling {
     Pass,
@@ -36,7 +36,7 @@ impl<'a> Check<'a> {
         Self { rights, version, messages_left: Cell::new(MESSAGES_MAX) }
     }
 
-    /// For a call that needs one right, whatever it holds.
+    /// For a call that needs one permission, whatever the request contains.
     pub(super) fn whole(&self, right: Right<'_>) -> Result<Ruling, Refusal> {
         self.rights.check(right).map(|()| Ruling::Pass)
     }

@@ -1,4 +1,4 @@
-//! Rows of the calls about groups that name several groups or topics.
+//! Permission checks for the group calls that name several groups or topics.
 
 use thalweg_access::Refusal;
 use thalweg_kafka::KafkaString;

@@ -1,4 +1,4 @@
-//! Rows of the calls about partitions: each topic is allowed or refused by itself.
+//! Permission checks for the calls about partitions. Each topic is allowed or refused separately.
 
 use thalweg_access::Refusal;
 use thalweg_kafka::messages::add_partitions_to_txn::AddPartitionsToTxnTopicResult;

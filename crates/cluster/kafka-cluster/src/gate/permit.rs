@@ -1,4 +1,4 @@
-//! The client's rights, for the calls that a backend checks itself.
+//! The client's permissions, for the calls that a backend checks itself.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(super) fn of(authorizer: &Authorizer, caller: &Arc<Caller>) -> Permit {
 }
 
 impl Client {
-    /// Not admitted again: the backend could only report a missing right, on which clients give up instead of reconnecting.
+    /// Skips a second admission. The backend could report its failure only as a missing permission, on which clients give up for good.
     fn rights(&self) -> Rights<'_> {
         self.authorizer.rights_of_admitted(&self.caller)
     }

@@ -78,7 +78,7 @@ pub(super) fn review(rights: Rights<'_>, version: i16, response: &mut Response) 
     }
 }
 
-/// A fetch may wait as long as its client likes, and the right can go meanwhile (S4).
+/// A fetch may wait as long as its client likes, and the permission can be revoked meanwhile (S4).
 fn withhold_records(rights: Rights<'_>, version: i16, response: &mut FetchResponse) {
     for topic in &mut response.responses {
         if topic.partitions.iter().all(|partition| partition.records.is_empty()) {
@@ -152,7 +152,7 @@ pub(super) fn narrow(rights: Rights<'_>, on: Right<'_>, operations: &mut i32) {
     }
 }
 
-/// As in Kafka, a client that may not describe the cluster learns nothing of its rights there.
+/// As in Kafka, a client that may not describe the cluster learns nothing of its permissions there.
 fn narrow_cluster(rights: Rights<'_>, operations: &mut i32) {
     match *operations == NOT_ASKED || rights.allows(Describe.on_cluster()) {
         true => narrow(rights, Describe.on_cluster(), operations),

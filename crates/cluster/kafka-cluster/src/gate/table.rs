@@ -1,4 +1,4 @@
-//! The rights that each call needs (S2). `docs/guides/authorization.md` has the same table for users.
+//! The permissions that each call needs (S2). `docs/guides/authorization.md` has the same table for users.
 
 use thalweg_access::Refusal;
 use thalweg_kafka::messages::{ShareAcknowledgeRequest, ShareFetchRequest};

@@ -1,4 +1,4 @@
-//! Following the controller's stream, again and again.
+//! Follows the controller's metadata stream, and reopens it whenever it ends.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::codec::{
 /// Largest message of the stream that is read: one entry of the log, at most 8 MiB, and its framing.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// How long a stream may withhold what is known to be committed. Its connection would take 15 seconds to notice a cut.
+/// How long a stream may be silent while committed entries are outstanding. The connection would take 15 seconds to notice a failure.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Why a stream ended. The next one begins where the image stands.
+/// Why a stream ended. The next stream resumes at the image's position.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
     #[error("the controller closed the stream")]

@@ -1,4 +1,4 @@
-//! Changes of the image, one after the other, for those who must act on each.
+//! Delivers the changes of the image in order, for components that must act on each change.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::{Applied, Feed, FeedStopped};
 /// One step from an image to a newer one.
 #[derive(Debug, Clone)]
 pub enum Change {
-    /// Look at all of it: the first image, or one that is several steps newer than the last.
+    /// The subscriber must examine the whole image: it is the first one, or several steps newer than the last.
     Replaced {
         image: Arc<Image>,
         /// Topics that were deleted in these steps, as far as they are known; they are known unless the feed itself was given an image.
@@ -22,7 +22,7 @@ pub enum Change {
     Applied { image: Arc<Image>, records: Arc<[Record]> },
 }
 
-/// A reader of changes. A slow one misses steps, never the result: it is then given the whole image.
+/// A reader of changes. A slow reader may miss steps, and then receives the whole image instead.
 #[derive(Debug)]
 pub struct Subscription {
     feed: Feed,
@@ -59,7 +59,7 @@ impl Subscription {
         let image = self.feed.image();
         let index = image.position().index;
         let before = self.seen.replace(index);
-        // Nobody has acted on a topic that was deleted before the first look.
+        // The first image lists no deletions, because the subscriber never saw those topics.
         let deleted = before.map_or_else(Vec::new, |before| {
             let deletions = self.feed.shared.deletions.lock();
             let missed = deletions.iter().filter(|(at, _)| *at > before && *at <= index);
@@ -68,7 +68,7 @@ impl Subscription {
         Change::Replaced { image, deleted }
     }
 
-    /// `None` for what an image given out before held already.
+    /// `None` if an image that the subscriber has received already includes this step.
     fn step(&mut self, applied: &Applied) -> Option<Change> {
         let index = applied.image.position().index;
         if self.seen.is_some_and(|seen| index <= seen) {

@@ -30,7 +30,7 @@ use link::LinkId;
 /// with it everybody's batches under way.
 const BATCH_BYTES_MAX: usize = REQUEST_BYTES_MAX - 1024;
 
-/// How much longer than its producer said a batch that was sent is waited for: the broker counts the same time from when it came.
+/// Extra wait, beyond the producer's timeout, for a batch in flight. The broker counts the same timeout from the batch's arrival.
 const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
 /// The appends of one node.
@@ -45,7 +45,7 @@ struct Shared {
     feed: Feed,
     nodes: Arc<Nodes>,
     lanes: Mutex<Lanes>,
-    /// Lanes want to be planned.
+    /// Wakes the planner.
     plan: Notify,
 }
 
@@ -141,7 +141,7 @@ impl Shared {
         result
     }
 
-    /// Does with a lane what can be done now; returns when to look again if nothing happens before.
+    /// Sends what a lane can send now. Returns when to try again if nothing happens earlier.
     fn advance(self: &Arc<Self>, lanes: &mut Lanes, id: LaneId, image: &Image) -> Option<Instant> {
         let leader = match leader(image, lanes.target(id)?) {
             Ok(leader) => leader,
@@ -194,7 +194,7 @@ impl Shared {
     }
 }
 
-/// Keeps lanes going that cannot be sent at once: whenever the metadata changes, a lane stalls or drains, or a pause is over.
+/// Advances the lanes that cannot send at once. It runs when the metadata changes, a lane stalls or drains, or a pause ends.
 async fn planner(shared: Arc<Shared>) {
     let mut changed = shared.feed.changed();
     let mut is_new = true;
@@ -214,7 +214,7 @@ async fn planner(shared: Arc<Shared>) {
         tokio::select! {
             change = changed.changed() => match change {
                 Ok(()) => is_new = true,
-                // No news will come; lanes still have to be tried again.
+                // The feed has ended, but lanes must still be retried.
                 Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
             },
             () = shared.plan.notified() => {}
@@ -223,7 +223,7 @@ async fn planner(shared: Arc<Shared>) {
     }
 }
 
-/// An error: there is no such partition.
+/// Fails if the partition does not exist.
 fn leader(image: &Image, target: &Target) -> Result<Leader, Error> {
     target.check_topic(image)?;
     let Target { at, .. } = target;

@@ -1,13 +1,13 @@
 //! Reading from several brokers at once as if they were one.
 //!
-//! Each broker is asked for the partitions it leads and waits for its part of `min_bytes`. If together there is enough, some broker has its
-//! part; so whenever one answers, either there is enough, or it is asked again for correspondingly more. When the wait is over, those that
-//! still wait are asked for what they have, without waiting.
+//! Each broker is asked for the partitions that it leads, and waits for its share of `min_bytes`. If there is enough data in total, at
+//! least one broker has its share. So when a broker responds, either the total is enough, or that broker is asked again for more. When the
+//! wait is over, the brokers that are still waiting are asked for what they have now.
 //!
 //! A reader that names its rack is served by an in-sync replica in that rack (KIP-392), or else by the leader.
 //!
-//! A partition without a leader, or whose leader does not answer, is looked for again whenever the metadata changes, as long as there is
-//! nothing to answer with; then its error is in its place.
+//! If a partition has no leader, or its leader does not respond, it is routed again whenever the metadata changes. That continues while
+//! there is nothing else to return. After that, the response carries the partition's error.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::calls::{FetchCall, FetchPartition, Fetched, FetchedPartition};
 use crate::target::Target;
 use crate::{errors, wire};
 
-/// Longest time for a broker to answer what it need not wait for.
+/// Timeout for a request that the broker can answer without waiting.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The same when others have answered already.
 const LAST_LOOK_TIME_MAX: Duration = Duration::from_millis(250);
@@ -48,7 +48,7 @@ struct Share {
     indexes: Vec<usize>,
     /// Found so far.
     bytes: usize,
-    /// Its answer does not count any more: the partitions are asked for elsewhere.
+    /// Its response is ignored, because its partitions are now fetched from other brokers.
     is_void: bool,
 }
 
@@ -307,7 +307,7 @@ impl<'a> Fetch<'a> {
         share.bytes = 0;
         for (index, answer) in std::mem::take(&mut share.indexes).into_iter().zip(answers) {
             self.answers[index] = match answer {
-                // Only the leader knows whether the reader is wrong.
+                // Only the leader can tell whether the reader's request is really wrong, so retry there.
                 Err(_) if !self.refused.contains(&index) && is_followed(index) => {
                     self.refused.insert(index);
                     unrouted.push(index);
@@ -338,7 +338,7 @@ impl<'a> Fetch<'a> {
             || self.answers.iter().flatten().any(is_final)
     }
 
-    /// Asks a broker that has answered for more than it had; false if it has all it may send.
+    /// Asks a broker that has responded to wait for more data. Returns false if it has reached the most that it may send.
     fn asks_again(&mut self, number: usize, asking: &mut Asking<'a>) -> bool {
         let missing = self.call.bounds.min_bytes.saturating_sub(self.found_bytes());
         let Some(share) = self.shares.get(number).filter(|share| !share.is_void) else {
@@ -406,11 +406,11 @@ impl<'a> Fetch<'a> {
     }
 }
 
-/// For how much a broker waits.
+/// The amount of data that a broker waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Min {
     Nothing,
-    /// The same when the call has waited already: brokers that were silent lately are not asked.
+    /// Like `Nothing`, after the call has already waited. Brokers that were recently unresponsive are skipped.
     NothingMore,
     /// Its part of what the call asks for.
     Part,

@@ -1,4 +1,4 @@
-//! Markers on their way to the leaders: one `WriteMarkers` stream to each broker, shared by all partitions.
+//! Sends transaction markers to the leaders: one `WriteMarkers` stream to each broker, shared by all partitions.
 //!
 //! Markers that wait together leave in one message. The broker answers each when it is committed, so a partition that cannot commit delays
 //! no other. A stream that ends fails its unanswered markers, and the next marker opens a new one.

@@ -1,8 +1,8 @@
 //! Connections to brokers, by node: made when they are needed, dropped when the metadata names another address.
 //!
-//! Appends and reads have connections of their own, so that neither waits behind the other's bytes. Reads have several: one holds at most
-//! some thousand calls, and each reader that waits for records is a call. A thread with a runtime of its own, as those of the Kafka listener are,
-//! has its own for fetches: records then arrive where they are sent on.
+//! Appends and reads use separate connections, so that neither waits behind the other's bytes. Reads use several, because a connection
+//! carries at most a few thousand calls, and each waiting reader is a call. A thread with its own runtime, such as a thread of the Kafka
+//! listener, has its own connections for fetches, so that records arrive on the thread that forwards them.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::errors;
 
 pub(super) type Client = BrokerClient<Channel>;
 
-/// How long a broker that did not answer in time is not waited for.
+/// After a broker has timed out, calls do not wait for it during this time.
 const SILENCE_REMEMBERED: Duration = Duration::from_secs(5);
 
-/// Connections to one broker for reads, which take turns. As many for each thread that has its own.
+/// Connections to one broker for reads, used in turn. A thread with its own connections has the same number.
 const READ_CONNECTIONS: usize = 4;
 
 #[derive(Debug)]

@@ -28,10 +28,10 @@ use crate::{errors, wire};
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(10);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Longest time for one broker to answer what it answers from memory.
+/// Timeout for a request that a broker answers from memory.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The way to the brokers for calls that change nothing.
+/// Routes the calls to brokers that change nothing.
 #[derive(Debug)]
 pub(super) struct Reads {
     pub(super) feed: Feed,
@@ -46,7 +46,7 @@ impl Reads {
         Self { feed, nodes, leader_wait_max, turn: AtomicUsize::new(0) }
     }
 
-    /// Finds an offset at the leader, for a reader that believes in `reader_epoch`.
+    /// Finds an offset at the leader, for a reader that expects the leader epoch `reader_epoch`.
     pub(super) async fn find_offset(
         &self,
         at: TopicPartition,
@@ -97,10 +97,10 @@ impl Reads {
             partition: at.partition.0,
             before_offset: before.0,
         };
-        // A second time, what is committed may be more than the caller meant.
+        // A retry of "delete everything" could delete records that were committed after the first attempt.
         let is_retried = |error: &Error| {
             let is_same_again = before != Offset::NONE || error.outcome == Outcome::NotApplied;
-            // The leader has waited for the other replicas as long as the caller does.
+            // The leader has already waited for the other replicas for the caller's whole timeout.
             let is_over = error.code == ErrorCode::RequestTimedOut;
             errors::is_read_elsewhere(error) && is_same_again && !is_over
         };
@@ -169,7 +169,7 @@ impl Reads {
         let asked = ask(&image, node)?;
         tokio::select! {
             answer = asked => answer,
-            // The former leader may have done it all the same.
+            // The former leader may still have applied the call.
             () = self.moved(at, node) => Err(errors::leaderless(at).outcome_unknown()),
         }
     }
@@ -179,12 +179,12 @@ impl Reads {
         let mut changed = self.feed.changed();
         let has_moved = |_: &LogIndex| leader(&self.feed.image(), at).ok() != Some(node);
         if changed.wait_for(has_moved).await.is_err() {
-            // No news will come any more.
+            // The feed has ended, so the leader will never change.
             std::future::pending::<()>().await;
         }
     }
 
-    /// Configs of a topic or group from any broker that lives, or of a broker from itself.
+    /// Asks any live broker for the configs of a topic or group. A broker's own configs are requested from that broker.
     pub(super) async fn describe_configs(&self, target: ConfigTarget) -> Result<Vec<Entry>, Error> {
         use proto::describe_configs_request::Target;
         let (wire_target, only) = match &target {
@@ -237,7 +237,7 @@ impl Reads {
         Ok(answer.map_err(|_| Error::timed_out(ANSWER_TIME_MAX))??.into_inner().replicas)
     }
 
-    /// From any broker that lives.
+    /// Asks any live broker.
     pub(super) async fn init_producer(&self) -> Result<(ProducerId, ProducerEpoch), Error> {
         let answer = self
             .ask_any(None, |mut client| {

@@ -1,7 +1,7 @@
 //! Connections to one coordinator: as many as the calls under way need.
 //!
-//! One connection takes only so many calls at a time, and every member that waits for the others of its group is one. Calls that wait have
-//! connections of their own: however many they are, a heartbeat or the end of a transaction finds its way.
+//! A connection carries a limited number of concurrent calls, and each member that waits for a rebalance occupies one. Calls that wait use
+//! separate connections, so that they can never block a heartbeat or the end of a transaction.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use super::multiplexer::Multiplexer;
 use crate::errors;
 
-/// Of each kind. On so many, more members wait than a coordinator lets wait at a time.
+/// For each kind of call. These connections can carry more waiting members than a coordinator accepts.
 const CONNECTIONS_MAX: usize = 25;
 
 /// The two ways to a coordinator.

@@ -7,7 +7,7 @@ use thalweg_types::ErrorCode;
 pub(super) enum Verdict {
     /// It goes to the caller.
     Final,
-    /// It refuses a change of offsets or groups, or a part of one. That holds only if no other node was asked before.
+    /// It refuses all or part of a change of offsets or groups. The refusal is definite only if no other node was asked before.
     Unchanged,
     /// The node does not coordinate the key, or no longer.
     Elsewhere,

@@ -1,7 +1,7 @@
 //! Passes a client's calls on to coordinators.
 //!
-//! When no coordinator answers, the client is told `COORDINATOR_NOT_AVAILABLE`, on which it looks for the coordinator and asks again. That
-//! code leaves the outcome open.
+//! If no coordinator responds, the client gets `COORDINATOR_NOT_AVAILABLE`, so it looks up the coordinator and retries. That code does not
+//! say whether the call was applied.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::port::ClientRef;
 /// Keys of one request that are asked for at a time.
 const ASKED_AT_ONCE: usize = 64;
 
-/// Coordinators of release 0.2.0 know no later one, which adds only an optional message.
+/// Coordinators of release 0.2.0 know no later version, which adds only an optional message.
 const DELETE_GROUPS_VERSION_MAX: i16 = 2;
 
-/// What each coordinator has listed.
+/// Each coordinator's response to a list request.
 pub(super) type Listings = Vec<(NodeId, Result<Response, Error>)>;
 
-/// On whose behalf, and in which version.
+/// Forwards calls on behalf of one client, in its request version.
 pub(super) struct Forwarder<'a> {
     pub(super) relay: &'a Relay,
     pub(super) version: i16,
@@ -82,7 +82,7 @@ where
     stream::iter(items.into_iter().map(ask)).buffered(ASKED_AT_ONCE).concat().await
 }
 
-/// Each name where it stands first: what is named very often is not described as often.
+/// Removes duplicate names, so that a name that is repeated many times is described only once.
 pub(super) fn each_once(mut names: Vec<KafkaString>) -> Vec<KafkaString> {
     let mut known = HashSet::new();
     names.retain(|name| known.insert(name.clone()));

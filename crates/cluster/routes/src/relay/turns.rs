@@ -1,7 +1,7 @@
-//! Turns: the offset commits of one connection for one group go one after the other.
+//! Forwards the offset commits of one connection for one group one at a time, in order.
 //!
-//! A consumer commits again before it has heard of the commit before, and the last one has to win. On the way to the coordinator, and while
-//! that is looked for, one call could overtake the other.
+//! A consumer may commit again before the previous commit is answered, and the last commit must win. Without this queue, one call could
+//! overtake another on the way to the coordinator, or while the coordinator is being looked up.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ type Line = (u64, KafkaString);
 
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    /// Everyone who stands in line, each called when it is the first. No line is empty.
+    /// The queue of waiting calls for each line. A call is notified when it reaches the front. Empty queues are removed.
     lines: Mutex<HashMap<Line, VecDeque<Arc<Notify>>>>,
 }
 
@@ -43,7 +43,7 @@ impl Turns {
 }
 
 impl Place<'_> {
-    /// Resolves, once, when nobody stands before it.
+    /// Resolves once, when this call is first in its line.
     pub(super) async fn called(&self) {
         self.called.notified().await;
     }

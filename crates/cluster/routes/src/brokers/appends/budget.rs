@@ -1,6 +1,6 @@
-//! Memory for batches without an answer, one budget for all of them.
+//! One memory budget for all batches that have no response yet.
 //!
-//! Those for one broker may take half of what the others leave: a broker that does not answer uses up its own share and nobody else's.
+//! The batches for one broker may use half of what the other brokers leave free, so an unresponsive broker exhausts only its own share.
 
 use std::collections::HashMap;
 

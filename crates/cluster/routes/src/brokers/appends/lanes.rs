@@ -1,4 +1,4 @@
-//! Which batch is where: the bookkeeping of all appends under way, without any waiting.
+//! Tracks the state of every append in flight. Nothing in this module waits.
 //!
 //! A *lane* holds the unanswered batches of one [`Target`] in their order. A *link* is one stream to one broker. A batch waits in its lane,
 //! is queued at the lane's link, and counts as sent from the moment the link takes it out of the queue:
@@ -11,8 +11,8 @@
 //!                              or lost, if it may be repeated
 //! ```
 //!
-//! A lane stalls when one of its batches has to go again. Then nothing of it is sent until every batch that was sent has an answer; after
-//! that all go again in their order, in a new round. So two batches of a partition never change places.
+//! A lane stalls when one of its batches must be resent. It then sends nothing until every batch in flight has a response. After that it
+//! resends the remaining batches in order, in a new round. So two batches of a partition are never reordered.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::task::Waker;
@@ -37,7 +37,7 @@ use crate::transactions::Transaction;
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// Brokers asked one after the other, as each names the next.
+/// Most leader hints that are followed in a row without a pause.
 const TRIES_AT_ONCE_MAX: u32 = 3;
 
 /// The result of an append.
@@ -46,7 +46,7 @@ pub(super) type Verdict = Result<Produced, Error>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct LaneId(u64);
 
-/// Finds a batch again.
+/// Identifies a batch in its lane.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ticket {
     pub(super) lane: LaneId,
@@ -66,9 +66,9 @@ pub(super) struct NewBatch {
     pub(super) bytes: Bytes,
     pub(super) acks: Acks,
     pub(super) deadline: Instant,
-    /// Brokers recognise it when it comes again.
+    /// Whether brokers recognise a resent copy as a duplicate.
     pub(super) is_idempotent: bool,
-    /// Its place, if it may have no other.
+    /// For a conditional append: the offset that the batch must get.
     pub(super) expected_offset: Option<Offset>,
     pub(super) transaction: Option<Transaction>,
 }
@@ -78,7 +78,7 @@ pub(super) struct NewBatch {
 pub(super) enum Plan {
     /// Dispatch what waits.
     Send(Leader),
-    /// Nothing before something happens, or before this moment.
+    /// Do nothing until the next event, or until this time.
     Wait(Option<Instant>),
 }
 
@@ -88,7 +88,7 @@ pub(super) enum Plan {
 pub(super) struct Effects {
     verdicts: Vec<(oneshot::Sender<Verdict>, Verdict)>,
     wakers: Vec<Waker>,
-    /// A lane has stalled, or has drained: somebody must plan on.
+    /// A lane has stalled or has drained, so the planner must run.
     pub(super) needs_plan: bool,
 }
 
@@ -101,7 +101,7 @@ pub(super) struct Lanes {
     stalled: BTreeSet<LaneId>,
     links: HashMap<LinkId, Link>,
     links_by_node: HashMap<NodeId, LinkId>,
-    /// Counts lanes, links and rounds: none of them ever comes again.
+    /// The next id for a lane, link or round. Ids are never reused.
     next: u64,
     effects: Effects,
 }
@@ -112,7 +112,7 @@ struct Lane {
     /// By position.
     entries: BTreeMap<u64, Entry>,
     next_position: u64,
-    /// From here on all entries wait.
+    /// All entries from this position on are waiting.
     waiting_from: u64,
     sent_count: usize,
     route: Option<Route>,
@@ -127,7 +127,7 @@ struct Lane {
 struct Entry {
     batch: NewBatch,
     place: Place,
-    /// It was sent once without learning what became of it.
+    /// An earlier attempt to send it had an unknown outcome.
     is_in_doubt: bool,
     /// `None`: nobody waits for the verdict any more.
     verdict: Option<oneshot::Sender<Verdict>>,
@@ -157,7 +157,7 @@ struct Stall {
     /// The leader that refused.
     refused_by: Option<Leader>,
     retry_at: Instant,
-    /// When batches sent to a leader of the past are given up.
+    /// When to stop waiting for the responses of a former leader.
     drain_until: Option<Instant>,
     error: Error,
 }
@@ -181,7 +181,7 @@ impl Lanes {
         }
     }
 
-    /// Puts a batch behind all others of its target, which `leader` is said to lead.
+    /// Appends a batch to the lane of its target, whose leader is believed to be `leader`.
     ///
     /// # Errors
     ///
@@ -212,8 +212,8 @@ impl Lanes {
         Ok((Ticket { lane: id, position }, receiver))
     }
 
-    /// The producer does not wait any more, or will not much longer. What was not sent is withdrawn; `None` if its verdict is there or, unless
-    /// `is_final`, may still come.
+    /// Called when the producer's wait ends, or is about to. Withdraws the batch if it is not in flight, and returns its error. Returns
+    /// `None` if the verdict has arrived or, unless `is_final`, may still arrive.
     pub(super) fn give_up(&mut self, ticket: Ticket, is_final: bool) -> Option<Error> {
         let lane = self.lanes.get_mut(&ticket.lane)?;
         let entry = lane.entries.get_mut(&ticket.position)?;
@@ -348,7 +348,7 @@ impl Lanes {
         }
     }
 
-    /// Waits for the answers to what was sent; not for long, when another broker leads by now.
+    /// Waits for the responses to the batches in flight, but only briefly if the leader has changed.
     fn drain(&mut self, id: LaneId, has_moved: bool, now: Instant) -> Plan {
         let drain_until = now + self.drain_time_max;
         let stall = self.lanes.get_mut(&id).and_then(|lane| lane.stall.as_mut());
@@ -366,7 +366,7 @@ impl Lanes {
         Plan::Wait(None)
     }
 
-    /// Does not wait any longer for answers of a broker that does not lead any more.
+    /// Stops waiting for the responses of a broker that is no longer the leader.
     fn abandon(&mut self, id: LaneId, now: Instant) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
         let link = lane.route.map(|route| route.link);
@@ -390,8 +390,8 @@ impl Lanes {
         }
     }
 
-    /// Sends what waits in a lane to `link`, which leads to `leader`; not before all that was sent over another link is answered, as when the
-    /// leader has a new address.
+    /// Queues a lane's waiting batches at `link`, which connects to `leader`. If batches are in flight on another link, as when the leader
+    /// has a new address, their responses must arrive first.
     pub(super) fn dispatch(&mut self, id: LaneId, link: LinkId, leader: Leader) {
         let round = self.count();
         let Some(lane) = self.lanes.get_mut(&id) else { return };
@@ -497,7 +497,7 @@ impl Lanes {
         }
     }
 
-    /// Open links, for those who know whether they are still wanted.
+    /// The open links, so that the caller can retire those that are no longer needed.
     pub(super) fn open_links(&self) -> Vec<(NodeId, String, LinkId)> {
         let of = |(node, id): (&NodeId, &LinkId)| {
             Some((*node, self.links.get(id)?.endpoint.clone(), *id))
@@ -594,7 +594,7 @@ impl Lanes {
     pub(super) fn close(&mut self) {
         for mut link in std::mem::take(&mut self.links).into_values() {
             link.abort();
-            // The connection keeps what it is sent from until that ends.
+            // Wake the connection, which holds the link's outgoing stream until that stream ends.
             self.effects.wakers.extend(link.wake());
         }
         self.links_by_node.clear();
@@ -606,7 +606,7 @@ impl Lanes {
         self.links.get(&id).is_some_and(Link::is_open)
     }
 
-    /// To whom the lane's batches went last.
+    /// The leader that the lane's batches were last sent to.
     fn leader_of(&self, id: LaneId) -> Option<Leader> {
         self.lanes.get(&id).and_then(|lane| lane.route).map(|route| route.leader)
     }

@@ -1,4 +1,4 @@
-//! One stream of appends to one broker: what is queued for it, what it was sent, and the task that keeps it.
+//! One stream of appends to one broker: its queue, its requests in flight, and the task that runs it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -50,7 +50,7 @@ pub(super) enum Taken {
     Once(proto::AppendRequest),
     /// Nothing at present; the waker is kept.
     Nothing,
-    /// Nothing ever.
+    /// The link will never send anything again.
     Finished,
 }
 
@@ -150,7 +150,7 @@ impl Link {
         self.sent.remove(&number)
     }
 
-    /// Its answer is not waited for.
+    /// Stops waiting for the response to this request.
     pub(super) fn forget(&mut self, number: u64) {
         self.sent.remove(&number);
     }
