@@ -24,7 +24,7 @@ pub struct Lineage {
     pub compared: Vec<(NodeId, Seen)>,
 }
 
-/// The term of one active controller.
+/// The period during which one controller is active.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tenure {
     pub id: Uuid,

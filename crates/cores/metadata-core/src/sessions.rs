@@ -218,7 +218,7 @@ impl Sessions {
     }
 
     /// R13.4: refuses a registration while another process has a session of the same node. Only sessions that this controller has heard
-    /// from count: two processes need a copied disk, and after a restart of the cluster no node should wait for dead processes.
+    /// from count: a second process requires a copy of the disk, and after a cluster restart no node should wait for dead processes.
     pub fn check_registration(
         &self,
         image: &Image,

@@ -2,7 +2,7 @@
 //!
 //! A start loads the vote, the log, the snapshot and the stored state, checks that they belong together, and campaigns. Nothing is served
 //! yet: which entries were committed is known only once a leader elected since the start has applied an entry of its own term (C3). Only
-//! then does [`Leadership`] report a leader.
+//! then does that member report [`Leadership::Leading`].
 
 mod change;
 mod contradiction;

@@ -11,7 +11,7 @@
 //!
 //! Journal entries of this log below the file's covered position are ignored, or the truncated batches would come back. A start cuts the
 //! segments back to the file's facts again. Bytes beyond them were either truncated and not removed yet, or appended later, and then the
-//! journal keeps them until the dir's checkpoint covers them. From then on, the file only says where in the journal the log's current
+//! journal keeps them until the dir's checkpoint covers them. Once it does, the file only says where in the journal the log's current
 //! history begins. If the dir's checkpoint is lost, it is unknown whether that point was reached. The file is then *settled*: it is
 //! replaced by one that only marks that journal position, and the segments are taken as they are.
 

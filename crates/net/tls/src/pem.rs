@@ -119,7 +119,7 @@ impl Pem {
     }
 
     /// This file's certificates with the key in `key`, and a summary of the first certificate. The chain must be valid at `now`, and its
-    /// earliest end counts. CA certificates in it do not count, because peers use their own copies.
+    /// earliest end counts. Self-issued CA certificates in it do not count, because peers use their own copies.
     pub(crate) fn with_key(
         &self,
         key: &Self,

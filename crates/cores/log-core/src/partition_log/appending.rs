@@ -9,7 +9,7 @@ use crate::marker;
 use crate::producers::SequenceCheck;
 use crate::segment::{self, Placement, RollReason};
 
-/// With this many producers or more, a segment does not roll until it is as large as their snapshot, estimated by the next constant.
+/// With this many producers or more, a segment does not roll by size until it is as large as their snapshot's estimated size.
 const MANY_PRODUCERS: u64 = 1_000;
 const SNAPSHOT_BYTES_PER_PRODUCER: u64 = 64;
 

@@ -23,7 +23,7 @@ use super::{ALLOW_EVERYONE, Membership, Mode, QuotaEntity, QuotaKind, Rate, Rule
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityFact {
     ModeSet(Mode),
-    /// Whether resources that no ACL names are open. Needs version 2.
+    /// Whether resources that no ACL names are open. Needs `security.version` 2.
     UnnamedOpenSet(bool),
     /// Written once, with the cluster's first credential.
     SaltSecretSet(SaltSecret),

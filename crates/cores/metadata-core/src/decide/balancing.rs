@@ -1,6 +1,6 @@
 //! Automatic balancing, in small steps and only while the cluster is healthy.
 //!
-//! Preferred leader elections are cheap, so they come first; then replicas are moved, a few at a time. No move starts while a replica is
+//! Preferred leader elections are cheap, so they come first; then replicas are moved, a few at a time. Neither starts while a replica is
 //! out of sync or a partition has no leader: a broker may be down only briefly, and moves would add to the load on the remaining brokers.
 
 use thalweg_types::PartitionIndex;
@@ -34,7 +34,7 @@ pub enum Balanced {
     Begun(usize),
     /// The limit on concurrent reassignments is reached.
     Waiting,
-    /// No move starts until this condition ends.
+    /// No election or move starts until this condition ends.
     Paused(Pause),
 }
 

@@ -148,8 +148,8 @@ impl Image {
         Ok(Decision { records, response: Some(recovery) })
     }
 
-    /// Picks the latest copy. Log indexes compare only within one history, so a copy first ranks by its recoveries and the copies it
-    /// contains.
+    /// Picks the latest copy. Log indexes compare only within one history, so copies rank first by their number of recoveries, then
+    /// by how many of the other copies they descend from.
     fn latest_of<'a>(&self, stocks: &[&'a Stock]) -> Option<(NodeId, &'a Stock)> {
         let ahead = stocks.iter().copied().filter(|stock| self.is_behind(stock));
         let latest = ahead.max_by_key(|stock| {

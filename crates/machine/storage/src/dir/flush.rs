@@ -91,7 +91,7 @@ impl Inner {
         }
         self.report_flushed(&mut flushing.unreported)?;
         journaled?;
-        // The flush has emptied the stage, which may have made room.
+        // The frames of this flush have left the stage, which may have made room.
         shared.report_room();
         Ok(bytes.is_some())
     }

@@ -427,8 +427,8 @@ impl Log {
     }
 }
 
-/// Decides where the producer states are stored. A few go into the checkpoint itself. Otherwise the sound snapshot file is reused if
-/// `is_near` and few have changed, and those go into the checkpoint. Otherwise a new snapshot file is written at the log end.
+/// Decides where the producer states are stored. While the last snapshot is recent (`is_near`), the checkpoint holds them all if they are
+/// few, or else the few that changed since the sound snapshot file. In all other cases they go into a snapshot file at the log end.
 fn place_producers(
     core: &PartitionLog,
     sound_snapshot: Option<Offset>,
