@@ -1,8 +1,8 @@
 //! Checked blocks in memory, and what a consumer gets of them.
 //!
-//! The rules are the same as for the local log. A consumer gets no empty batches. If compaction may have removed all records from the
-//! consumer's offset on out of the first batch, a second batch is added. A run that ends in such batches therefore also holds the next
-//! batch with records, so that it can answer a read at any of its offsets without another run.
+//! The rules are the same as for the local log. A consumer gets no empty batches. After compaction, the first batch may have no record at
+//! or after the consumer's offset, and then another batch is added. A run that ends in such batches therefore also holds the next batch
+//! with records, so that it can answer a read at any of its offsets without another run.
 
 use bytes::Bytes;
 use thalweg_record::{Batches, surely_has_record_from, without_empty_batches};

@@ -205,7 +205,7 @@ impl ObjectWriter {
         Ok(())
     }
 
-    /// O3: each batch must begin where the previous one ended, and must end within the limit.
+    /// O3: each batch must continue the previous one, and end within the limit. Only the first batch may begin earlier, down to `floor`.
     fn check_place(&self, header: &BatchHeader) -> Result<(), UploadError> {
         let (found, end) = (header.base_offset, header.next_offset());
         let floor = if self.blocks.is_empty() { self.floor } else { self.next };

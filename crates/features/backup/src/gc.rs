@@ -26,7 +26,7 @@ use crate::{Backups, Error, REQUESTS_AT_ONCE, shortened};
 const FORGOTTEN_AT_ONCE: usize = 10_000;
 
 impl Backups {
-    /// Deletes the backups that are too old or are numbered `below`, and then the garbage. Returns a description of each problem.
+    /// Deletes the backups that are too old or whose number is less than `below`, and then the garbage. Returns the problems, in words.
     pub(crate) async fn collect_garbage(&self, below: u64) -> Vec<String> {
         let (_gc_lock, mut problems) = (self.gc_lock.lock().await, Vec::new());
         let outcome = self.collect_garbage_into(below, &mut problems).await;

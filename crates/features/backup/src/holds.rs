@@ -93,7 +93,7 @@ impl Backups {
         Ok(proto::AdoptSourceResponse {})
     }
 
-    /// Keeps a hold in exactly those other folders in which a complete verification has found objects.
+    /// Writes a hold in each other folder in which verification found needed objects. Releases the rest only if verification was complete.
     pub(crate) async fn update_holds(&self, verified: &Verified) -> Result<(), Error> {
         let Some(restoration) = self.image().restoration() else { return Ok(()) };
         // A cluster that holds this folder may have backups that the verification does not know.

@@ -120,7 +120,7 @@ struct Found {
 }
 
 impl Backups {
-    /// Nothing happens by itself unless [`keep`](Self::run) runs.
+    /// Nothing happens in the background until [`run`](Self::run) is called.
     pub fn new(parts: Parts) -> Self {
         Self {
             parts,

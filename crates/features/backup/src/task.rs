@@ -130,7 +130,7 @@ impl Backups {
         if image.restoration().is_some() && stored(&image).count() == 1 {
             self.gc_wanted.notify_one();
         }
-        // Garbage collections are hours apart, and the metric should show a hold sooner.
+        // Garbage collection runs hours apart, and the metric should show a hold sooner.
         if taken.is_ok()
             && let Err(error) = self.own_holds().await
         {

@@ -47,7 +47,7 @@ fn client(number: u32) -> String {
 pub struct Variant {
     /// A broker is restored from a copy. Then no bits flip, which the copy would bring back.
     pub restores: bool,
-    /// The clients' topics have remote logs, and backups and garbage collections follow each other.
+    /// The clients' topics are tiered, and backups and garbage collection run often.
     pub tiered_storage: bool,
     /// The only fault of the run.
     pub lasting: Option<LastingFault>,

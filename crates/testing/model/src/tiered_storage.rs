@@ -1,6 +1,6 @@
 //! Every way in which one partition's remote log can go, within bounds.
 //!
-//! There are two models, because their product would be too large. `bucket` has the objects, backups, garbage collections and a restore, and no records.
+//! There are two models, because their product would be too large. `bucket` has the objects, backups, garbage collection and a restore, and no records.
 //! `replicas` has the records and the local logs, and takes an upload as one step. Both call the rules of
 //! [`tiered-storage-core`](thalweg_tiered_storage_core) and the controller's checks.
 

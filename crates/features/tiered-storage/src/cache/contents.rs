@@ -24,7 +24,7 @@ const INDEX_BONUS_MS: u64 = 600_000;
 const SLOT_BYTES: usize = 400;
 
 /// Identifies the manifests of one leader between two rewrites. They all have the same records at an offset, so a cached run stays valid
-/// when a newer one is written.
+/// when a newer manifest is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct History(TopicIdPartition, ClusterId, LeaderEpoch, u64, u64);
 

@@ -82,7 +82,7 @@ impl TieringTask {
         Ok(())
     }
 
-    /// Cuts the deleted records off the first object, and gives the objects of failed uploads to the garbage collection (O6).
+    /// Cuts the deleted records off the first object, and leaves the objects of failed uploads to garbage collection (O6).
     async fn erase(
         &self,
         Leadership { epoch, names, .. }: &mut Leadership,

@@ -81,7 +81,7 @@ impl<'a> Creation<'a> {
         Ok(created)
     }
 
-    /// Checks the configs of a remote log, and adds one if that is the default.
+    /// Checks the topic's tiered storage configs, and turns tiering on if that is the default.
     fn settle_remote_log(&self, topic_id: TopicId, records: &mut Vec<Record>) -> ItemResult<()> {
         // A request may have thousands of topics, so the image is not copied for each.
         let (mut image, settings) = (self.image.without_topics(), &self.policy.settings);

@@ -1,7 +1,7 @@
 //! What must hold after each step of the operator.
 //!
 //! Every running cluster reads its records, and every backup that is listed as complete restores whole. A loss passes only if it is reported,
-//! and if it has a cause: the test broke the object, the operator accepted the loss, or another copy of the same cluster swept it.
+//! and if it has a cause: the test broke the object, the operator accepted the loss, or another copy of the same cluster deleted it.
 
 use super::*;
 
@@ -9,12 +9,12 @@ use super::*;
 pub(super) struct Judge {
     /// The paths of the objects that may be broken.
     excused: BTreeSet<String>,
-    /// The clusters whose garbage collections may take what somebody else needs, because they were cloned or a hold on them was forced open.
+    /// The clusters whose garbage collection may delete what another one needs, because they were cloned or a hold on them was forced open.
     unguarded: BTreeSet<String>,
     /// Of those, the ones that the test has broken, and the ones that it has cloned.
     damaged: BTreeSet<String>,
     cloned: BTreeSet<String>,
-    /// What garbage collections have deleted. An older disk may lead to it.
+    /// The objects that garbage collection has deleted. An older disk may still reference them.
     collected: BTreeSet<String>,
     /// Backups that have restored since anything was last broken or deleted.
     restored: BTreeSet<(ClusterId, String)>,

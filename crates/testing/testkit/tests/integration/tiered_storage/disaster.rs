@@ -8,7 +8,7 @@ use thalweg_testkit::{Client, Cluster, Library, Plan, cluster_loop};
 
 use super::*;
 
-/// Records leave the disks at once, and garbage collections delete all that the newest backup does not need.
+/// Records leave the disks at once, and garbage collection deletes all that the newest backup does not need.
 const CONFIGS: &str = "thalweg.remote.storage.default=true log.local.retention.bytes=0 \
     thalweg.backup.interval.ms=1000 thalweg.backup.keep.ms=0 thalweg.sweep.interval.ms=1500";
 
