@@ -79,13 +79,13 @@ pub(crate) fn of_lines(
     if batch.is_empty() { Ok(()) } else { take(finished(batch)?) }
 }
 
-pub(crate) fn finished(builder: BatchBuilder) -> Result<Batch, Error> {
+fn finished(builder: BatchBuilder) -> Result<Batch, Error> {
     let bytes = Bytes::from(builder.finish()?.to_vec());
     let records = u64::from(BatchHeader::parse(&bytes)?.record_count.unsigned_abs());
     Ok(Batch { bytes, records })
 }
 
-pub(crate) fn now() -> Timestamp {
+fn now() -> Timestamp {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
 }

@@ -1,36 +1,34 @@
-//! Systems side by side on the same load.
+//! Compares Thalweg with a warmed-up Apache Kafka on the same loads, mostly with Kafka's own clients and kcat.
 //!
-//! [`steady`] keeps its servers running. The other sets are short runs, described here.
-//!
-//! What is claimed is a ratio from one run: the same client, the same machine, fresh processes and wiped directories for each run, systems
-//! taking turns so that a machine that grows slower or faster does so for all of them. Each run first warms the system up on another
-//! topic, because a virtual machine of Java is slow until it has compiled itself, and a fresh directory is dear for everybody. The
-//! memory that a run may need is touched and given back before it, so that the first system does not pay for the page faults of all.
+//! Each system starts once for each [`Stage`] and stays up, idle while the others take their turns. It first carries the selected cases
+//! until its JIT compiler is quiet. A turn has its own topics and deletes them at its end.
 
 mod cases;
-mod replicas;
-mod steady;
-pub(crate) mod table;
+mod ceilings;
+mod clients;
+mod cloud_volume;
+mod disk;
+mod queues;
+mod table;
+mod turn;
 
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use clap::{Args, ValueEnum};
-use thalweg_types::CompressionType;
+use clap::Args;
 
 use crate::error::Error;
-use crate::figures::Figures;
-use crate::system::{self, Running, Site, System};
-use crate::{Fetch, Place, Produce, fetch, produce};
+use crate::system::{self, Site, System};
 use cases::Case;
+use ceilings::Ceilings;
+use clients::Clients;
+use disk::SlowDisk;
 use table::Table;
+use turn::{Contender, Turn};
 
-/// A topic of at most this many bytes is read from memory by a reader that comes at once.
-const CAUGHT_UP_BYTES: u64 = 160 << 20;
-
-/// Until what the warm-up has left in memory is on the disk.
-const SETTLING: Duration = Duration::from_secs(3);
+/// A system is warm when its compiler takes less than this share of its CPU time in one pass over the cases.
+const COMPILER_SHARE_MAX: f64 = 0.05;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Compare {
@@ -39,56 +37,26 @@ pub(crate) struct Compare {
     /// Another `thalweg` program to measure by turns, with default settings.
     #[arg(long, value_name = "PROGRAM")]
     baseline: Option<PathBuf>,
-    /// Do not measure Apache Kafka. `steady` still uses its clients.
+    /// Do not measure Apache Kafka. Its clients are still used.
     #[arg(long)]
     without_kafka: bool,
-    /// Set of workloads to run.
-    #[arg(long, value_enum, default_value = "steady")]
-    cases: Cases,
     /// Run only the workloads whose printed name contains this text. Repeat it to add more.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
-    /// Multiplies all amounts and the warm-up of `steady`; 0.1 gives a first impression.
+    /// Multiplies all amounts and the warm-up; 0.1 gives a first impression.
     #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
     scale: f64,
-    /// The file system on the slow disk of `steady`.
+    /// The file system on the slow disk.
     #[arg(long, default_value = "ext4", value_parser = ["ext4", "xfs"])]
     file_system: String,
-    /// Duration of each workload with a fixed rate. Not for `steady`.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    seconds: u64,
     /// Number of runs per system and workload.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Bytes of batches in each run at full speed; `replicas` sends half of it. Not for `steady`.
-    #[arg(long, default_value_t = 512 << 20)]
-    bytes: u64,
-    /// Bytes of batches to warm each system up with. Not for `steady`.
-    #[arg(long, default_value_t = 256 << 20)]
-    warm_up_bytes: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Cases {
-    /// Beside a warm Kafka, with its own clients and kcat: live readers, full speed, backlogs, a slow disk, gRPC.
-    Steady,
-    /// One connection, records of 1 KiB, batches of 16 KiB, 64 KiB and 1 MiB.
-    Sizes,
-    /// One connection, batches of 64 KiB, 1 and 1,000 partitions.
-    Partitions,
-    /// Acknowledgement latency: one batch in flight, one 1 KiB record per batch.
-    Latency,
-    /// Latency at fixed rates of 20, 60 and 120 MB/s: eight connections, batches of 64 KiB.
-    Rates,
-    /// Every combination of protocol, record size, batch size and connections; Thalweg only.
-    Matrix,
-    /// Three brokers and three replicas: fixed rates and full speed, 1 and 100 partitions, CPU time by kind of thread.
-    Replicas,
 }
 
 impl Compare {
-    fn systems(&self, usual: fn(&Site) -> Vec<System>) -> Vec<System> {
-        let mut systems = usual(&self.site);
+    fn systems(&self) -> Vec<System> {
+        let mut systems = system::with_defaults(&self.site);
         systems.retain(|system| system.is_ours() || !self.without_kafka);
         systems.extend(self.baseline.as_deref().map(system::baseline));
         systems
@@ -100,54 +68,160 @@ fn parse_scale(text: &str) -> Result<f64, &'static str> {
     scale.ok_or("expected a number from 0.01 to 4")
 }
 
-/// What one system did with one load in one round.
-struct Outcome {
-    produced: Figures,
-    fetched: Figures,
-    /// From the start of the process to the first topic made.
-    ready_in: Duration,
-    /// Resident before the load.
-    idle_bytes: Option<u64>,
+/// What the systems run on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    OneNode,
+    ThreeNodes,
+    SlowDisk,
 }
 
-/// Prints the table when all is done, and how it goes on standard error.
+impl Stage {
+    /// The share of the cases' amounts in one pass of the warm-up, and the seconds that all passes may take.
+    fn warm_up(self) -> (f64, f64) {
+        match self {
+            Self::OneNode => (0.2, 120.0),
+            Self::ThreeNodes => (2.0, 70.0),
+            Self::SlowDisk => (0.2, 70.0),
+        }
+    }
+}
+
+struct Run<'a> {
+    arguments: &'a Compare,
+    systems: Vec<System>,
+    clients: Clients,
+    failure_count: usize,
+}
+
+/// Prints each table when it is complete, and each round's figures on standard error. What fails does not stop the rest.
 pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
-    let cases = match arguments.cases {
-        Cases::Steady => return steady::run(arguments),
-        Cases::Sizes => cases::sizes(),
-        Cases::Partitions => cases::partitions(),
-        Cases::Latency => cases::latency(),
-        Cases::Rates => cases::rates(),
-        Cases::Matrix => cases::matrix(),
-        Cases::Replicas => return replicas::run(arguments),
-    };
-    let cases = select(cases, &arguments.only)?;
-    let mut systems = arguments.systems(system::all);
-    systems.retain(|system| system.is_ours() || arguments.cases != Cases::Matrix);
-    let mut table = Table::new(&systems);
-    arguments.site.clear()?;
-    for round in 0..arguments.rounds as usize {
-        for case in &cases {
-            for index in turns(round, systems.len()) {
-                let Some(system) = systems.get(index).filter(|system| system.speaks(case.protocol))
-                else {
-                    continue;
-                };
-                let outcome = run_once(arguments, system, case)?;
-                eprintln!(
-                    "round {} of {}, {case}, {}: {:.0} MB/s, {:.2} CPU s/GB",
-                    round + 1,
-                    arguments.rounds,
-                    system.name,
-                    outcome.produced.megabytes_per_second(),
-                    outcome.produced.cpu_seconds_per_gigabyte().unwrap_or(f64::NAN)
-                );
-                table.add(case, index, outcome);
+    let cases = select(cases::all(), &arguments.only)?;
+    let systems = arguments.systems();
+    let clients = Clients::prepare(&arguments.site)?;
+    let mut run = Run { arguments, systems, clients, failure_count: 0 };
+    println!(
+        "Medians of {} rounds (least-most), at scale {}. CPU time is the servers', without a JIT compiler's. Disk bytes are the whole \
+         device's.\n",
+        arguments.rounds, arguments.scale
+    );
+    for cases in cases.chunk_by(|a, b| a.group.stage == b.group.stage) {
+        let stage = cases[0].group.stage;
+        let outcome = match stage {
+            Stage::SlowDisk => run.on_slow_disk(cases),
+            _ => run.on(&arguments.site, stage, cases),
+        };
+        run.note(cases[0].group.title, outcome);
+    }
+    if run.failure_count == 0 { Ok(()) } else { Err(Error::Incomplete(run.failure_count)) }
+}
+
+impl Run<'_> {
+    fn on_slow_disk(&mut self, cases: &[Case]) -> Result<(), Error> {
+        let site = &self.arguments.site;
+        match SlowDisk::make(site, self.arguments.scale, &self.arguments.file_system) {
+            Ok(disk) => self.on(&site.on(disk.path()), Stage::SlowDisk, cases),
+            Err(error) => {
+                println!("The slow disk is skipped: {error}\n");
+                Ok(())
             }
         }
     }
-    println!("{table}");
-    arguments.site.clear()
+
+    /// Starts the systems, warms them up and measures the cases, which all belong to the stage.
+    fn on(&mut self, site: &Site, stage: Stage, cases: &[Case]) -> Result<(), Error> {
+        let Compare { rounds, scale, .. } = *self.arguments;
+        let ceilings = match stage {
+            Stage::OneNode => Some(Ceilings::of_machine(site.volume(), scale, rounds)?),
+            Stage::ThreeNodes => None,
+            Stage::SlowDisk => Some(Ceilings::of_slow_disk(site.volume())?),
+        };
+        ceilings.iter().for_each(|ceilings| println!("{ceilings}"));
+        let sites: Vec<_> = (0..self.systems.len()).map(|index| site.part(index)).collect();
+        let mut contenders = Vec::new();
+        for (system, site) in self.systems.iter().zip(&sites) {
+            let started = Contender::start(site, system, stage == Stage::ThreeNodes);
+            contenders.push(started.map_err(|error| error.during(&system.name))?);
+        }
+        for contender in &mut contenders {
+            self.warm_up(contender, stage, cases);
+        }
+        for cases in cases.chunk_by(|a, b| a.group == b.group) {
+            let table = self.measure(&mut contenders, cases);
+            println!("{}", table.markdown(cases[0].group.title, ceilings.as_ref()));
+        }
+        drop(contenders);
+        sites.iter().try_for_each(Site::clear)
+    }
+
+    fn warm_up(&mut self, contender: &mut Contender, stage: Stage, cases: &[Case]) {
+        let (share, seconds_max) = stage.warm_up();
+        let time_max = Duration::from_secs_f64(seconds_max * self.arguments.scale.min(1.0));
+        let (name, started) = (contender.name, Instant::now());
+        loop {
+            let (before, pass_started) = (contender.cpu(), Instant::now());
+            let mut turn = Turn::new(contender, &self.clients, self.arguments, share, None);
+            for case in cases {
+                if let Err(error) = (case.run)(&mut turn) {
+                    eprintln!("warm-up, {name}, {case}: {error}");
+                }
+            }
+            let ended = turn.end();
+            self.note(name, ended);
+            let compiling = contender.cpu().compiler_share_since(before);
+            let reached = format!(
+                "{name} after {:.0} s of warm-up: {:.1} % of the last pass's CPU time in a JIT compiler.",
+                started.elapsed().as_secs_f64(),
+                compiling * 100.0
+            );
+            eprintln!("{reached}");
+            let is_late = started.elapsed() + pass_started.elapsed() / 2 > time_max;
+            if compiling < COMPILER_SHARE_MAX || is_late {
+                if !contender.is_ours {
+                    println!("{reached}\n");
+                }
+                return;
+            }
+        }
+    }
+
+    /// All rounds of the cases of one group.
+    fn measure(&mut self, contenders: &mut [Contender], cases: &[Case]) -> Table {
+        let mut table = Table::new(contenders.iter().map(|contender| contender.name));
+        let rounds = self.arguments.rounds as usize;
+        for round in 0..rounds {
+            for index in turns(round, contenders.len()) {
+                let contender = &mut contenders[index];
+                let step = format!("round {} of {rounds}, {}", round + 1, contender.name);
+                let mut turn =
+                    Turn::new(contender, &self.clients, self.arguments, 1.0, Some(round));
+                let mut failures = Vec::new();
+                for case in cases {
+                    let started = Instant::now();
+                    match (case.run)(&mut turn) {
+                        Ok(readings) if readings.is_empty() => {}
+                        Ok(readings) => {
+                            let (line, took) = (table::line(&readings), started.elapsed());
+                            eprintln!("{step}, {case} ({took:.1?}): {line}");
+                            table.add(case.name, index, round, &readings);
+                        }
+                        Err(error) => failures.push(error.during(case)),
+                    }
+                }
+                failures.extend(turn.end().err());
+                failures.into_iter().for_each(|error| self.note(&step, Err(error)));
+            }
+        }
+        table
+    }
+
+    /// A failure goes among the tables, whose figures it leaves short of a round.
+    fn note(&mut self, step: &str, outcome: Result<(), Error>) {
+        if let Err(error) = outcome {
+            println!("Failed: {step}: {error}\n");
+            self.failure_count += 1;
+        }
+    }
 }
 
 /// Keeps the loads whose name contains one of the texts, or all if there is no text. A text that matches nothing is an error.
@@ -166,61 +240,8 @@ pub(crate) fn turns(round: usize, system_count: usize) -> impl Iterator<Item = u
     (0..system_count).map(move |turn| (turn + round) % system_count)
 }
 
-fn run_once(arguments: &Compare, system: &System, case: &Case) -> Result<Outcome, Error> {
-    touch(2 * arguments.bytes.min(1 << 30));
-    let running = Running::start(&arguments.site, system)?;
-    let ready_in = running.make_topic("load", case.partitions)?;
-    std::thread::sleep(Duration::from_millis(500));
-    let idle_bytes = running.resident_bytes();
-    if arguments.warm_up_bytes > 0 {
-        running.make_topic("warm-up", case.partitions)?;
-        let unpaced = Case { rate: None, ..*case };
-        produce::run(&load(&running, &unpaced, "warm-up", arguments.warm_up_bytes))?;
-        fetch::run(&reading(&running, case, "warm-up"))?;
-        if case.rate.is_some() {
-            // How long answers take at a steady rate is asked, not what a load at full rate leaves to be written.
-            std::thread::sleep(SETTLING);
-        }
-    }
-    let bytes = case.bytes(arguments.bytes, arguments.seconds);
-    let produced = produce::run(&load(&running, case, "load", bytes))?;
-    let fetched = fetch::run(&reading(&running, case, "load"))?;
-    running.stop()?;
-    Ok(Outcome { produced, fetched, ready_in, idle_bytes })
-}
-
-fn load(running: &Running, case: &Case, topic: &str, bytes: u64) -> Produce {
-    Produce {
-        place: place(running, case, topic),
-        file: None,
-        bytes,
-        record_bytes: case.record_bytes,
-        batch_bytes: case.batch_bytes,
-        in_flight: case.in_flight,
-        rate: case.rate,
-        compression: CompressionType::None,
-    }
-}
-
-fn reading(running: &Running, case: &Case, topic: &str) -> Fetch {
-    Fetch { place: place(running, case, topic), output: None, fetch_bytes: 4 << 20 }
-}
-
-fn place(running: &Running, case: &Case, topic: &str) -> Place {
-    Place {
-        protocol: case.protocol,
-        address: Some(running.address(case.protocol)),
-        tls: None,
-        topic: topic.to_owned(),
-        partition: 0,
-        partitions: case.partitions,
-        connections: case.connections,
-        server_pid: Some(running.pid()),
-    }
-}
-
-/// Has the machine find this much memory, and gives it back.
-pub(crate) fn touch(bytes: u64) {
+/// Touches this much memory and frees it, so that the load that follows does not wait for the host to provide it.
+fn touch(bytes: u64) {
     const PAGE_BYTES: usize = 4096;
     let mut memory = vec![0_u8; usize::try_from(bytes).unwrap_or(0)];
     for page in memory.chunks_mut(PAGE_BYTES) {

@@ -4,7 +4,7 @@ use std::sync::Barrier;
 use std::thread;
 
 use crate::error::Error;
-use crate::figures::{Figures, Meter, Tally};
+use crate::measurement::{Measurement, Meter, Tally};
 
 /// A connection that is ready waits for the others. Dropped instead, it lets them go all the same, so that one connection's failure
 /// does not leave the others waiting.
@@ -33,17 +33,7 @@ pub(crate) fn run(
     count: u32,
     server_pid: Option<u32>,
     work: impl Fn(u32, Start<'_>) -> Result<Tally, Error> + Sync,
-) -> Result<Figures, Error> {
-    run_after(|| (), count, server_pid, work)
-}
-
-/// Like [`run`], and calls `on_ready` when all connections are open and none has begun.
-pub(crate) fn run_after(
-    on_ready: impl FnOnce(),
-    count: u32,
-    server_pid: Option<u32>,
-    work: impl Fn(u32, Start<'_>) -> Result<Tally, Error> + Sync,
-) -> Result<Figures, Error> {
+) -> Result<Measurement, Error> {
     let barrier = Barrier::new(count as usize + 1);
     thread::scope(|scope| {
         let running: Vec<_> = (0..count)
@@ -54,7 +44,6 @@ pub(crate) fn run_after(
             })
             .collect();
         barrier.wait();
-        on_ready();
         let meter = Meter::start(server_pid);
         barrier.wait();
         let mut total = Tally::default();
@@ -82,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_measurement_gets_ready_between_opening_and_sending() {
+    fn no_connection_sends_before_all_are_open() {
         let events = Mutex::new(Vec::new());
         let note = |event| events.lock().unwrap().push(event);
         let work = |_, start: Start<'_>| {
@@ -91,8 +80,8 @@ mod tests {
             note("send");
             Ok(Tally::default())
         };
-        run_after(|| note("ready"), 2, None, work).unwrap();
-        assert_eq!(*events.lock().unwrap(), ["open", "open", "ready", "send", "send"]);
+        run(2, None, work).unwrap();
+        assert_eq!(*events.lock().unwrap(), ["open", "open", "send", "send"]);
     }
 
     #[test]

@@ -22,10 +22,8 @@ pub(crate) enum Error {
     Encode(#[from] thalweg_kafka::EncodeError),
     #[error("cannot decode a response: {0}")]
     Decode(#[from] thalweg_kafka::DecodeError),
-    #[error("cannot use the root in {0}: {1}")]
-    Root(String, String),
-    #[error("`thalweg {0}` failed: {1}")]
-    Command(String, String),
+    #[error("cannot use the CA certificate in {0}: {1}")]
+    Ca(String, String),
     #[error("{0} failed: {1}")]
     Failed(String, String),
     #[error(transparent)]
@@ -46,8 +44,6 @@ pub(crate) enum Error {
     Ended(ExitStatus, String),
     #[error("cannot read /proc/{0}/task/*/schedstat")]
     NoThreadTimes(u32),
-    #[error("Java printed no thread dump; see {0}")]
-    NoThreadDump(String),
     #[error("partition {partition} of {topic} has {count} in-sync replicas, expected {expected}")]
     NotInSync { topic: String, partition: i32, count: usize, expected: usize },
     #[error("topic {topic} has leaders on {count} brokers, expected {expected}")]
@@ -58,12 +54,8 @@ pub(crate) enum Error {
     During(String, Box<Error>),
     #[error("cannot list offsets after {0} attempts; check that the partitions have leaders")]
     NotLed(u32),
-    #[error("topic {0} was not compacted; see server.log in the work directory")]
-    NotCompacted(&'static str),
-    #[error("the compacted log has {records} records for {keys} keys")]
-    WronglyCompacted { records: u64, keys: u64 },
-    #[error("a reader got {records} committed records, expected {expected}")]
-    WronglyCommitted { records: u64, expected: u64 },
+    #[error(transparent)]
+    Chart(#[from] crate::chart::ChartError),
 }
 
 impl Error {

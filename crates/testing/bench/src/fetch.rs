@@ -6,11 +6,11 @@ use std::io::{BufWriter, Write};
 use thalweg_record::{BatchError, Batches, DecompressLimits, records, verify_crc};
 
 use crate::error::Error;
-use crate::figures::{Figures, Tally};
+use crate::measurement::{Measurement, Tally};
 use crate::{Fetch, Protocol, connections, grpc, kafka};
 
 /// Reads everything that is there. With an output, each batch's CRC is checked and each value written; without, batches are counted.
-pub(crate) fn run(arguments: &Fetch) -> Result<Figures, Error> {
+pub(crate) fn run(arguments: &Fetch) -> Result<Measurement, Error> {
     let place = &arguments.place;
     connections::run(place.connections, place.server_pid, |index, start| {
         let mut partitions = place.share(index);

@@ -29,7 +29,7 @@ const LEADER_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// Sends batches down one `ProduceStream`.
 pub(crate) struct Producer {
-    pub(crate) runtime: Runtime,
+    runtime: Runtime,
     topic: String,
     requests: mpsc::UnboundedSender<producer::ProduceRequest>,
     answers: Streaming<producer::ProduceStreamResponse>,
@@ -51,24 +51,6 @@ impl Producer {
         })?;
         Ok(Self { runtime, topic: place.topic.clone(), requests, answers })
     }
-
-    pub(crate) fn send_request(&self, request: producer::ProduceRequest) -> Result<(), Error> {
-        self.requests.send(request).map_err(|_| Error::Malformed("the stream ended early"))
-    }
-
-    /// Fails if any of its records did.
-    pub(crate) fn take_response(&mut self) -> Result<producer::ProduceResponse, Error> {
-        use producer::produce_stream_response::Result as Outcome;
-        let answer = self.runtime.block_on(self.answers.message())?;
-        match answer.and_then(|answer| answer.result) {
-            Some(Outcome::Produced(produced)) => {
-                let error = produced.partitions.iter().find_map(|batch| batch.error.clone());
-                error.map_or(Ok(produced), |error| Err(error.into()))
-            }
-            Some(Outcome::Error(error)) => Err(error.into()),
-            None => Err(Error::Malformed("the stream ended early")),
-        }
-    }
 }
 
 impl produce::Sender for Producer {
@@ -80,11 +62,20 @@ impl produce::Sender for Producer {
             payload: Some(producer::produce_request::Payload::Batch(batch.clone())),
             ..Default::default()
         };
-        self.send_request(request)
+        self.requests.send(request).map_err(|_| Error::Malformed("the stream ended early"))
     }
 
     fn take_answer(&mut self) -> Result<(), Error> {
-        self.take_response().map(drop)
+        use producer::produce_stream_response::Result as Outcome;
+        let answer = self.runtime.block_on(self.answers.message())?;
+        match answer.and_then(|answer| answer.result) {
+            Some(Outcome::Produced(produced)) => {
+                let error = produced.partitions.into_iter().find_map(|batch| batch.error);
+                error.map_or(Ok(()), |error| Err(error.into()))
+            }
+            Some(Outcome::Error(error)) => Err(error.into()),
+            None => Err(Error::Malformed("the stream ended early")),
+        }
     }
 }
 

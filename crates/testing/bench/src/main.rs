@@ -1,7 +1,7 @@
 //! Moves records through a server and measures what that costs: time, and the server's CPU and memory.
 //!
 //! Clients as thin as they can be, so that the server is what is measured. On the Kafka protocol: blocking sockets, prebuilt
-//! batches, and fixed versions that every broker since Kafka 0.11 answers. Transactions need newer versions.
+//! batches, and fixed versions that every broker since Kafka 0.11 answers.
 //! On gRPC: the public streams. `compare` runs whole systems side by side on the same load.
 
 use std::net::SocketAddr;
@@ -11,31 +11,21 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use thalweg_types::CompressionType;
 
-mod archive;
-mod bare;
 mod batches;
+mod chart;
 mod client;
-mod cluster;
-mod compact;
 mod compare;
 mod connections;
-mod console;
-mod doors;
 mod error;
 mod fetch;
-mod figures;
-mod flood;
-mod groups;
 mod grpc;
 mod kafka;
+mod measurement;
 mod pace;
 mod produce;
-mod recover;
-mod schemas;
-mod search;
-mod security;
+mod summary;
 mod system;
-mod transact;
+mod tiered_storage;
 mod usage;
 
 /// Measures throughput and latency of a Kafka listener or a gRPC gateway.
@@ -49,9 +39,8 @@ mod usage;
   thalweg-bench fetch --topic lines --output lines.txt
   thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5
   thalweg-bench compare --kafka-jars target/kafka/libs --only backlog --scale 0.1 --rounds 1
-  thalweg-bench compare --cases replicas --baseline old/thalweg --only '16 KiB, 10 MB/s'
-  thalweg-bench compact --kafka-jars target/kafka/libs
-  thalweg-bench transact --kafka-jars target/kafka/libs --producers 1,16")]
+  thalweg-bench compare --kafka-jars target/kafka/libs --baseline old/thalweg --only 'slow disk'
+  thalweg-bench chart docs/reference/performance.md docs/reference/speed.svg")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -65,41 +54,20 @@ enum Command {
     Fetch(Fetch),
     /// Run systems side by side, by turns, and print medians and ratios as Markdown.
     Compare(compare::Compare),
-    /// Compact the same log with each system by turns, and print rate, CPU, memory and the latency of a producer meanwhile.
-    Compact(compact::Compact),
-    /// Commit transactions with each system by turns, and print rate, latency, CPU and the cost of reading past aborted records.
-    Transact(transact::Transact),
-    /// Measure what TLS, new TLS connections and authorisation cost, with each system by turns.
-    Security(security::Security),
+    /// Draw the tables of `compare` in a Markdown page as a bar chart.
+    Chart {
+        /// The Markdown page to read.
+        page: PathBuf,
+        /// The SVG file to write.
+        svg: PathBuf,
+    },
     /// Run our client library and librdkafka by turns on one core, and print rate, CPU and latency.
     Client(client::Client),
     /// One turn of our client in `client`.
     #[command(hide = true)]
     ClientRun(client::Run),
-    /// Time the console's pages with few and many topics, and a producer beside open pages.
-    Console(console::Console),
-    /// Time searches beside a plain fetch, and a producer beside a search.
-    Search(search::Search),
-    /// Time the schema registry beside plain requests, its check beside a produce without it, and a start with many schemas.
-    Schemas(schemas::Schemas),
-    /// Time writing, reading, moving and restoring with a bucket, for the program that THALWEG_BIN names.
-    Archive(archive::Archive),
-    /// Kill a server under load and print how long it takes to acknowledge again.
-    Recover(recover::Recover),
-    /// Measure failover and many partitions on a cluster of the program that THALWEG_BIN names.
-    #[command(subcommand)]
-    Cluster(cluster::Measure),
-    /// Measure a group coordinator of the program that THALWEG_BIN names.
-    #[command(subcommand)]
-    Groups(groups::Measure),
-    /// The server that only answers in `groups steady`.
-    #[command(hide = true)]
-    Answer,
-    /// Start the program that THALWEG_BIN names, and time a gRPC client's calls beside HTTP/2 floods.
-    Flood(flood::Floods),
-    /// Run a minimal server for `produce` that only writes and flushes, as a baseline for this
-    /// machine.
-    Bare(bare::Bare),
+    /// Measure tiered storage: writing, reading, reassignment and restore, with the program that THALWEG_BIN names.
+    TieredStorage(tiered_storage::TieredStorage),
 }
 
 /// How the server is talked to.
@@ -116,7 +84,7 @@ struct Place {
     /// Address of the partition leader's Kafka listener [default: 127.0.0.1:9092], or of the gateway [default: 127.0.0.1:50051].
     #[arg(long)]
     address: Option<SocketAddr>,
-    /// Connect to the Kafka listener with TLS 1.3 and AES-128-GCM, and trust the root in this PEM file.
+    /// Connect to the Kafka listener with TLS 1.3 and AES-128-GCM, and trust the CA certificate in this PEM file.
     #[arg(long = "ca", value_name = "FILE", value_parser = kafka::Tls::trusting, conflicts_with = "protocol")]
     tls: Option<kafka::Tls>,
     #[arg(long)]
@@ -227,21 +195,10 @@ fn main() -> ExitCode {
         Command::Produce(arguments) => ("produce", produce::run(&arguments).map(print("produce"))),
         Command::Fetch(arguments) => ("fetch", fetch::run(&arguments).map(print("fetch"))),
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
-        Command::Compact(arguments) => ("compact", compact::run(&arguments)),
-        Command::Transact(arguments) => ("transact", transact::run(&arguments)),
-        Command::Security(arguments) => ("security", security::run(&arguments)),
+        Command::Chart { page, svg } => ("chart", chart::run(&page, &svg).map_err(Into::into)),
         Command::Client(arguments) => ("client", client::run(&arguments)),
         Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
-        Command::Console(arguments) => ("console", console::run(&arguments)),
-        Command::Search(arguments) => ("search", search::run(&arguments)),
-        Command::Schemas(arguments) => ("schemas", schemas::run(&arguments)),
-        Command::Archive(arguments) => ("archive", archive::run(&arguments)),
-        Command::Recover(arguments) => ("recover", recover::run(&arguments)),
-        Command::Cluster(measure) => ("cluster", cluster::run(&measure)),
-        Command::Groups(measure) => ("groups", groups::run(&measure)),
-        Command::Answer => ("answer", groups::answer()),
-        Command::Flood(arguments) => ("flood", flood::run(&arguments)),
-        Command::Bare(arguments) => ("bare", bare::run(&arguments)),
+        Command::TieredStorage(arguments) => ("tiered-storage", tiered_storage::run(&arguments)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -252,8 +209,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn print(name: &str) -> impl Fn(figures::Figures) {
-    move |figures| println!("{name}: {figures}")
+fn print(name: &str) -> impl Fn(measurement::Measurement) {
+    move |measurement| println!("{name}: {measurement}")
 }
 
 #[cfg(test)]

@@ -3,16 +3,15 @@
 use std::collections::VecDeque;
 use std::fs::File;
 use std::io::BufReader;
-use std::net::SocketAddr;
 use std::time::Instant;
 
 use bytes::Bytes;
 
 use crate::batches::{self, Batch};
 use crate::error::Error;
-use crate::figures::{Figures, Tally};
+use crate::measurement::{Measurement, Tally};
 use crate::pace::Pace;
-use crate::{Place, Produce, Protocol, connections, grpc, kafka};
+use crate::{Produce, Protocol, connections, grpc, kafka};
 
 /// One connection that batches are sent over. Answers come in the order of the batches; one that is a refusal is an error.
 pub(crate) trait Sender {
@@ -20,29 +19,8 @@ pub(crate) trait Sender {
     fn take_answer(&mut self) -> Result<(), Error>;
 }
 
-/// The server and the partitions of one connection.
-#[derive(Debug, Clone)]
-pub(crate) struct Route {
-    pub(crate) address: SocketAddr,
-    pub(crate) partitions: Vec<i32>,
-}
-
 /// Sends everything and waits for every answer. A batch that is refused ends the run.
-pub(crate) fn run(arguments: &Produce) -> Result<Figures, Error> {
-    let place = &arguments.place;
-    run_routed(
-        arguments,
-        |index| Route { address: place.address(), partitions: place.share(index) },
-        || (),
-    )
-}
-
-/// Like [`run`], with a route for each connection. Calls `on_ready` just before the first batch.
-pub(crate) fn run_routed(
-    arguments: &Produce,
-    route_of: impl Fn(u32) -> Route + Sync,
-    on_ready: impl FnOnce(),
-) -> Result<Figures, Error> {
+pub(crate) fn run(arguments: &Produce) -> Result<Measurement, Error> {
     let place = &arguments.place;
     let generated = match arguments.file {
         Some(_) => None,
@@ -52,9 +30,8 @@ pub(crate) fn run_routed(
             arguments.record_bytes,
         )?),
     };
-    connections::run_after(on_ready, place.connections, place.server_pid, |index, start| {
-        let Route { address, partitions } = route_of(index);
-        let place = &Place { address: Some(address), ..place.clone() };
+    connections::run(place.connections, place.server_pid, |index, start| {
+        let partitions = place.share(index);
         let sender: Box<dyn Sender> = match place.protocol {
             Protocol::Kafka => Box::new(kafka::Producer::open(place, &partitions)?),
             Protocol::Grpc => Box::new(grpc::Producer::open(place, &partitions)?),
@@ -90,7 +67,7 @@ pub(crate) fn run_routed(
 }
 
 /// Keeps a bounded number of batches in flight, and the time each took.
-pub(crate) struct Flow {
+struct Flow {
     sender: Box<dyn Sender>,
     in_flight_max: usize,
     in_flight: VecDeque<Instant>,
@@ -98,17 +75,12 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    pub(crate) fn new(sender: Box<dyn Sender>, in_flight_max: usize) -> Self {
+    fn new(sender: Box<dyn Sender>, in_flight_max: usize) -> Self {
         Self { sender, in_flight_max, in_flight: VecDeque::new(), tally: Tally::default() }
     }
 
     /// `due` is when it ought to have been sent; by default, now.
-    pub(crate) fn send(
-        &mut self,
-        partition: i32,
-        batch: &Batch,
-        due: Option<Instant>,
-    ) -> Result<(), Error> {
+    fn send(&mut self, partition: i32, batch: &Batch, due: Option<Instant>) -> Result<(), Error> {
         while self.in_flight.len() >= self.in_flight_max {
             self.take_answer()?;
         }
@@ -119,7 +91,7 @@ impl Flow {
         Ok(())
     }
 
-    pub(crate) fn take_answer(&mut self) -> Result<(), Error> {
+    fn take_answer(&mut self) -> Result<(), Error> {
         self.sender.take_answer()?;
         if let Some(sent) = self.in_flight.pop_front() {
             let took_us = sent.elapsed().as_micros();
@@ -128,7 +100,7 @@ impl Flow {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Result<Tally, Error> {
+    fn finish(mut self) -> Result<Tally, Error> {
         while !self.in_flight.is_empty() {
             self.take_answer()?;
         }

@@ -11,7 +11,7 @@ const TICKS_PER_SECOND: f64 = 100.0;
 const ROUNDING_SECONDS: f64 = 2.0 / TICKS_PER_SECOND;
 
 /// Part of the names of Java's JIT compiler threads, as far as the kernel keeps them.
-pub(crate) const COMPILER_THREAD: &str = "CompilerThre";
+const COMPILER_THREAD: &str = "CompilerThre";
 
 /// The counters of one process at one moment.
 #[derive(Debug)]
@@ -22,21 +22,11 @@ pub(crate) struct Sample {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Thread {
-    pub(crate) id: u32,
+struct Thread {
+    id: u32,
     /// The kernel keeps only the first 15 bytes.
-    pub(crate) name: String,
+    name: String,
     cpu_ns: u64,
-    /// How often the thread was put on a CPU.
-    switch_count: u64,
-}
-
-/// The cost of several processes between two samples of each.
-#[derive(Debug, Default)]
-pub(crate) struct Cost {
-    pub(crate) cpu_seconds_by_kind: BTreeMap<String, f64>,
-    /// Context switches. Those of threads that have ended are missing.
-    pub(crate) switch_count: u64,
 }
 
 impl Sample {
@@ -50,6 +40,16 @@ impl Sample {
             .map(|thread| (thread.id, thread))
             .collect();
         (!threads.is_empty()).then_some(Self { cpu_seconds, threads })
+    }
+
+    /// The CPU time since an earlier sample. Live threads are counted exactly, and ended ones as the remainder of the process's time.
+    pub(crate) fn seconds_since(&self, before: &Self) -> f64 {
+        let spent_ns = |thread: &Thread| {
+            thread.cpu_ns.saturating_sub(before.threads.get(&thread.id).map_or(0, |old| old.cpu_ns))
+        };
+        let live_seconds = self.threads.values().map(spent_ns).sum::<u64>() as f64 / 1e9;
+        let all_seconds = self.cpu_seconds - before.cpu_seconds;
+        if all_seconds - live_seconds > ROUNDING_SECONDS { all_seconds } else { live_seconds }
     }
 
     pub(crate) fn compiler_seconds(&self) -> f64 {
@@ -72,43 +72,14 @@ impl Thread {
     }
 
     /// `schedstat` holds the time on a CPU, the time waiting for one, and the number of time slices.
-    pub(crate) fn parse(id: u32, comm: &str, schedstat: &str) -> Option<Self> {
-        let mut fields = schedstat.split_ascii_whitespace();
-        let cpu_ns = fields.next()?.parse().ok()?;
-        let switch_count = fields.nth(1)?.parse().ok()?;
-        Some(Self { id, name: comm.trim_end().to_owned(), cpu_ns, switch_count })
-    }
-}
-
-impl Cost {
-    /// Adds one process. Time that no live thread accounts for belongs to ended threads, and `kind_of` gets `None` for it.
-    pub(crate) fn add(
-        &mut self,
-        before: &Sample,
-        after: &Sample,
-        kind_of: impl Fn(Option<&Thread>) -> String,
-    ) {
-        let mut remainder_seconds = after.cpu_seconds - before.cpu_seconds;
-        for thread in after.threads.values() {
-            let (cpu_ns, switch_count) =
-                before.threads.get(&thread.id).map_or((0, 0), |old| (old.cpu_ns, old.switch_count));
-            let seconds = thread.cpu_ns.saturating_sub(cpu_ns) as f64 / 1e9;
-            *self.cpu_seconds_by_kind.entry(kind_of(Some(thread))).or_default() += seconds;
-            self.switch_count += thread.switch_count.saturating_sub(switch_count);
-            remainder_seconds -= seconds;
-        }
-        if remainder_seconds > ROUNDING_SECONDS {
-            *self.cpu_seconds_by_kind.entry(kind_of(None)).or_default() += remainder_seconds;
-        }
-    }
-
-    pub(crate) fn cpu_seconds(&self) -> f64 {
-        self.cpu_seconds_by_kind.values().sum()
+    fn parse(id: u32, comm: &str, schedstat: &str) -> Option<Self> {
+        let cpu_ns = schedstat.split_ascii_whitespace().next()?.parse().ok()?;
+        Some(Self { id, name: comm.trim_end().to_owned(), cpu_ns })
     }
 }
 
 /// User and system time of a process so far.
-pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
+fn cpu_seconds(pid: u32) -> Option<f64> {
     parse_cpu_seconds(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
@@ -160,12 +131,6 @@ mod tests {
         Sample { cpu_seconds, threads: threads.iter().map(parse).collect() }
     }
 
-    fn cost(before: &Sample, after: &Sample) -> Cost {
-        let mut cost = Cost::default();
-        cost.add(before, after, |thread| thread.map_or("ended", |live| &live.name).to_owned());
-        cost
-    }
-
     #[test]
     fn cpu_time_is_found_behind_any_program_name() {
         let line = "42 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 250 150 0 0 20 0 1 0";
@@ -181,18 +146,16 @@ mod tests {
 
     #[test]
     fn a_thread_has_its_running_time_and_not_its_waiting_time() {
-        let expected = Thread { id: 7, name: "G1 Conc#0".to_owned(), cpu_ns: 500, switch_count: 3 };
+        let expected = Thread { id: 7, name: "G1 Conc#0".to_owned(), cpu_ns: 500 };
         assert_eq!(Thread::parse(7, "G1 Conc#0\n", "500 90 3\n"), Some(expected));
-        assert_eq!(Thread::parse(7, "a\n", "500 90\n"), None);
+        assert_eq!(Thread::parse(7, "a\n", "\n"), None);
     }
 
     #[test]
     fn new_threads_count_in_full_and_ended_ones_as_the_remainder() {
         let before = sample(3.0, &[(1, "a", "1000000000 0 10"), (2, "b", "2000000000 0 5")]);
         let after = sample(5.0, &[(1, "a", "2000000000 0 14"), (3, "a", "250000000 0 2")]);
-        let cost = cost(&before, &after);
-        assert_eq!(cost.cpu_seconds_by_kind, [("a".into(), 1.25), ("ended".into(), 0.75)].into());
-        assert_eq!((cost.cpu_seconds(), cost.switch_count), (2.0, 6));
+        assert_eq!(after.seconds_since(&before), 2.0);
     }
 
     #[test]
@@ -205,8 +168,8 @@ mod tests {
     #[test]
     fn rounding_is_not_taken_for_ended_threads() {
         for total in [0.49, 0.51] {
-            let cost = cost(&sample(0.0, &[]), &sample(total, &[(1, "a", "500000000 0 1")]));
-            assert_eq!(cost.cpu_seconds_by_kind, [("a".into(), 0.5)].into());
+            let after = sample(total, &[(1, "a", "500000000 0 1")]);
+            assert_eq!(after.seconds_since(&sample(0.0, &[])), 0.5);
         }
     }
 }

@@ -8,7 +8,7 @@ use thalweg_client::{Client, Delivery, Offset, Position, Topic};
 
 use super::Run;
 use crate::error::Error;
-use crate::usage::{Cost, Sample};
+use crate::usage::Sample;
 
 /// The latency of one record in this many is measured.
 const SAMPLE_EVERY: u64 = 64;
@@ -111,9 +111,8 @@ impl Stopwatch {
     }
 
     fn stop(&self) -> Result<String, Error> {
-        let (seconds, mut cost) = (self.started.elapsed().as_secs_f64(), Cost::default());
-        cost.add(&self.before, &sample()?, |_| String::new());
-        Ok(format!("{seconds} {}", cost.cpu_seconds()))
+        let seconds = self.started.elapsed().as_secs_f64();
+        Ok(format!("{seconds} {}", sample()?.seconds_since(&self.before)))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::compare::table::{Figure, Row, section};
+use crate::summary::{Figure, Row, section};
 
 const FIGURES: &[Figure<Outcome>] = &[
     Figure { name: "1,000 records/s", of: |o| Some(o.records / o.seconds / 1e3), decimals: 0 },

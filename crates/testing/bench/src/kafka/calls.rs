@@ -43,7 +43,6 @@ pub(crate) struct Replicas {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Resource<'a> {
     Group(&'a str),
-    Topic(&'a str),
     Cluster,
 }
 
@@ -121,7 +120,6 @@ pub(crate) fn set_config(
     value: &str,
 ) -> Result<(), Error> {
     let (resource_type, owner) = match resource {
-        Resource::Topic(topic) => (2, topic),
         Resource::Cluster => (4, ""),
         Resource::Group(group) => (32, group),
     };

@@ -84,11 +84,7 @@ impl Connection {
         write_all(self.stream.get_mut(), &frame.parts)
     }
 
-    pub(crate) fn send_message<Q: Message>(
-        &mut self,
-        version: i16,
-        request: Q,
-    ) -> Result<(), Error> {
+    fn send_message<Q: Message>(&mut self, version: i16, request: Q) -> Result<(), Error> {
         let key = Q::API_KEY.expect("a request belongs to an API");
         self.send(key, version, |writer| request.encode(version, writer))
     }
@@ -140,7 +136,9 @@ mod tests {
     use bytes::BufMut as _;
 
     use super::*;
-    use crate::bare::PARTITION;
+
+    /// The start of an answer to ListOffsets: one topic without a name, and its partition 0.
+    const PARTITION: [u8; 14] = [0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
 
     /// Answers ListOffsets, and does not know the topic before `known_at`.
     fn slow_broker(listener: &TcpListener, known_at: Instant) {

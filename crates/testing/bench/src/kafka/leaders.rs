@@ -1,13 +1,11 @@
-//! The leaders of a topic's partitions, and the division of connections among them.
+//! The leaders of a topic's partitions.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use super::Connection;
 use super::calls::Metadata;
-use crate::connections::share;
 use crate::error::Error;
-use crate::produce::Route;
 
 /// Each broker that leads, with its partitions. Never empty.
 #[derive(Debug)]
@@ -46,20 +44,6 @@ impl Leaders {
         }
         Ok(())
     }
-
-    /// At least `count_min` routes, the same number to each leader. Consecutive routes go to different leaders.
-    pub(crate) fn routes(&self, count_min: u32) -> Vec<Route> {
-        let per_leader = count_min.div_ceil(self.0.len() as u32);
-        let mut routes = Vec::new();
-        for index in 0..per_leader {
-            for (address, led) in &self.0 {
-                let positions = share(led.len() as u32, index, per_leader);
-                let partitions = positions.map(|position| led[position as usize]).collect();
-                routes.push(Route { address: *address, partitions });
-            }
-        }
-        routes
-    }
 }
 
 #[cfg(test)]
@@ -75,18 +59,11 @@ mod tests {
         Leaders::checked("t", &Metadata { brokers, partitions }, 3)
     }
 
-    fn routes(leaders: &Leaders, count_min: u32) -> Vec<(u16, Vec<i32>)> {
-        let routes = leaders.routes(count_min).into_iter();
-        routes.map(|route| (route.address.port(), route.partitions)).collect()
-    }
-
     #[test]
-    fn every_leader_gets_the_same_number_of_connections() {
-        let leaders = checked(&[(2, 3), (3, 3), (1, 3), (2, 3)]).unwrap();
-        assert_eq!(routes(&leaders, 1), [(1, vec![2]), (2, vec![0, 3]), (3, vec![1])]);
-        let expected = [(1, 2), (2, 0), (3, 1), (1, 2), (2, 3), (3, 1)];
-        assert_eq!(routes(&leaders, 5), expected.map(|(port, partition)| (port, vec![partition])));
-        assert_eq!(routes(&checked(&[(2, 3)]).unwrap(), 8), vec![(2, vec![0]); 8]);
+    fn partitions_are_grouped_by_their_leader() {
+        let Leaders(leaders) = checked(&[(2, 3), (3, 3), (1, 3), (2, 3)]).unwrap();
+        let led: Vec<_> = leaders.into_iter().map(|(address, led)| (address.port(), led)).collect();
+        assert_eq!(led, [(1, vec![2]), (2, vec![0, 3]), (3, vec![1])]);
     }
 
     #[test]

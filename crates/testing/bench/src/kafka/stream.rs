@@ -24,9 +24,9 @@ pub(super) enum Stream {
 }
 
 impl Tls {
-    /// Trusts the root in this PEM file.
+    /// Trusts the CA certificate in this PEM file.
     pub(crate) fn trusting(path: &str) -> Result<Self, Error> {
-        let unusable = |cause: &dyn ToString| Error::Root(path.to_owned(), cause.to_string());
+        let unusable = |cause: &dyn ToString| Error::Ca(path.to_owned(), cause.to_string());
         let root = CertificateDer::from_pem_file(path).map_err(|error| unusable(&error))?;
         let mut roots = RootCertStore::empty();
         roots.add(root).map_err(|error| unusable(&error))?;

@@ -31,18 +31,15 @@ pub(super) struct Node<'a> {
 }
 
 impl Node<'_> {
-    /// Writes the settings, with the lines of `extra`, and formats a new data directory. Returns the command that starts the node.
-    pub(super) fn prepare(&self, jars: &Path, extra: &str, site: &Site) -> Result<Command, Error> {
+    /// Writes the settings and formats a new data directory. Returns the command that starts the node.
+    pub(super) fn prepare(&self, jars: &Path, site: &Site) -> Result<Command, Error> {
         let properties = site.file(&format!("kafka-{}.properties", self.id));
-        fs::write(&properties, self.properties() + extra)?;
+        fs::write(&properties, self.properties())?;
         let classes = format!("{}/*", jars.display());
         let mut command = Command::new("java");
         // A compiler thread that ended would take its CPU time with it, which then counts as serving.
         command.args(JAVA_OPTIONS).arg("-XX:-UseDynamicNumberOfCompilerThreads");
         command.args(["-cp", &classes, "kafka.Kafka"]).arg(&properties);
-        if self.data.join("meta.properties").exists() {
-            return Ok(command);
-        }
         let formatted = Command::new("java")
             .args(["-cp", &classes, "kafka.tools.StorageTool", "format"])
             .args(["-t", "AAAAAAAAQAAAAAAAAAAAAQ", "-c"])
@@ -57,7 +54,8 @@ impl Node<'_> {
         Ok(command)
     }
 
-    /// Only addresses and paths differ from the defaults. A single node also needs unreplicated internal topics.
+    /// Besides addresses and paths, one thing differs from the defaults: the files of a deleted topic are removed at once, and not a
+    /// minute later, in another system's turn. A single node also needs unreplicated internal topics.
     fn properties(&self) -> String {
         let Self { id, broker, controller, .. } = self;
         let (voters, data) = (voter_list(self.voters), self.data.display());
@@ -69,7 +67,9 @@ impl Node<'_> {
              advertised.listeners=PLAINTEXT://{broker}\n\
              controller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-             log.dirs={data}\n"
+             log.dirs={data}\n\
+             log.segment.delete.delay.ms=100\n\
+             log.initial.task.delay.ms=100\n"
         );
         if self.voters.len() == 1 {
             text.push_str(

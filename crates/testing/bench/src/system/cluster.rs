@@ -2,7 +2,6 @@
 //!
 //! Thalweg has seven processes: three controllers, three brokers and a coordinator. Kafka has three, each both broker and controller.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
@@ -11,35 +10,26 @@ use std::time::{Duration, Instant};
 
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
 use super::thalweg::Services;
-use super::threads::Grouping;
 use super::{Server, Site, System, TopicConfigs, apache_kafka};
 use crate::error::Error;
 use crate::kafka::{self, Connection, Leaders};
-use crate::usage::{Cost, Sample};
 
 /// Also the number of controllers, and the replication factor.
-pub(crate) const BROKER_COUNT: usize = 3;
+const BROKER_COUNT: usize = 3;
 
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// All processes are killed when it is dropped.
 pub(crate) struct Cluster {
-    nodes: Vec<Node>,
+    processes: Vec<Process>,
     brokers: Vec<SocketAddr>,
     topic_configs: TopicConfigs,
 }
 
-struct Node {
-    process: Process,
-    threads: Grouping,
-}
-
-/// A node before its start: the name of its log, its command, and the grouping of its threads.
-type Planned = (String, Command, Grouping);
-
 #[derive(Default)]
 struct Plan {
-    nodes: Vec<Planned>,
+    /// Each node's command, after the name of its log.
+    nodes: Vec<(String, Command)>,
     brokers: Vec<SocketAddr>,
 }
 
@@ -49,19 +39,17 @@ impl Cluster {
         site.renew_data()?;
         let Plan { nodes, brokers } = match &system.server {
             Server::Thalweg { program, settings } => Plan::thalweg(site, program, settings)?,
-            Server::Kafka { jars, settings } => Plan::kafka(site, jars, settings)?,
+            Server::Kafka { jars } => Plan::kafka(site, jars)?,
         };
-        let mut cluster = Self { nodes: Vec::new(), brokers, topic_configs: system.topic_configs };
-        for (name, command, threads) in nodes {
+        let mut cluster =
+            Self { processes: Vec::new(), brokers, topic_configs: system.topic_configs };
+        for (name, command) in nodes {
             let process = Process::spawn(command, site.file(&format!("{name}.log")))?;
-            cluster.nodes.push(Node { process, threads });
+            cluster.processes.push(process);
         }
         let logs = site.file("*.log").display().to_string();
         let not_ready = || Error::NotReady(system.name, START_SECONDS_MAX, logs.clone());
         cluster.retry(|cluster| cluster.is_formed().then_some(()).ok_or_else(not_ready))?;
-        for node in &mut cluster.nodes {
-            node.threads.read_names(&mut node.process)?;
-        }
         Ok(cluster)
     }
 
@@ -74,7 +62,7 @@ impl Cluster {
     }
 
     /// Fails unless the topic has all its replicas in sync, and its leaders on as many brokers as possible.
-    pub(crate) fn leaders(&self, topic: &str) -> Result<Leaders, Error> {
+    fn leaders(&self, topic: &str) -> Result<Leaders, Error> {
         let ask =
             |broker| Leaders::checked(topic, &kafka::metadata(broker, Some(topic))?, BROKER_COUNT);
         // A broker that has fallen behind may also have old metadata, so all are asked.
@@ -89,25 +77,8 @@ impl Cluster {
         self.brokers[0]
     }
 
-    pub(crate) fn check_running(&mut self) -> Result<(), Error> {
-        self.nodes.iter_mut().try_for_each(|node| node.process.check_running())
-    }
-
-    pub(crate) fn sample(&self) -> Result<Vec<Sample>, Error> {
-        self.pids().map(|pid| Sample::take(pid).ok_or(Error::NoThreadTimes(pid))).collect()
-    }
-
-    /// The cost of all processes since an earlier [`sample`](Self::sample).
-    pub(crate) fn cost_since(&self, before: &[Sample]) -> Result<Cost, Error> {
-        let mut cost = Cost::default();
-        for ((node, before), after) in self.nodes.iter().zip(before).zip(self.sample()?) {
-            cost.add(before, &after, |thread| node.threads.kind_of(thread));
-        }
-        Ok(cost)
-    }
-
     pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
-        self.nodes.iter().map(|node| node.process.pid())
+        self.processes.iter().map(Process::pid)
     }
 
     fn is_formed(&self) -> bool {
@@ -123,7 +94,7 @@ impl Cluster {
     fn retry(&mut self, attempt: impl Fn(&Self) -> Result<(), Error>) -> Result<(), Error> {
         let started = Instant::now();
         loop {
-            self.check_running()?;
+            self.processes.iter_mut().try_for_each(Process::check_running)?;
             match attempt(self) {
                 Err(_) if started.elapsed().as_secs() < START_SECONDS_MAX => thread::sleep(PAUSE),
                 outcome => return outcome,
@@ -145,20 +116,20 @@ impl Plan {
         for (id, &listeners) in (1..).zip(controllers) {
             let name = format!("controller-{id}");
             let command = services.controller(id, &site.data().join(&name), listeners);
-            plan.nodes.push((name, command, Grouping::Whole("controllers")));
+            plan.nodes.push((name, command));
         }
         for (number, &listeners @ [kafka, ..]) in (1..).zip(brokers) {
             let name = format!("broker-{number}");
             let command = services.broker(&site.data().join(&name), listeners);
-            plan.nodes.push((name, command, Grouping::ByName));
+            plan.nodes.push((name, command));
             plan.brokers.push(kafka);
         }
         let command = services.coordinator(coordinator);
-        plan.nodes.push(("coordinator".to_owned(), command, Grouping::Whole("coordinator")));
+        plan.nodes.push(("coordinator".to_owned(), command));
         Ok(plan)
     }
 
-    fn kafka(site: &Site, jars: &Path, settings: &str) -> Result<Self, Error> {
+    fn kafka(site: &Site, jars: &Path) -> Result<Self, Error> {
         let addresses = free_addresses::<{ 2 * BROKER_COUNT }>()?;
         let (brokers, voters) = addresses.split_at(BROKER_COUNT);
         let mut plan = Self::default();
@@ -166,11 +137,7 @@ impl Plan {
             let name = format!("kafka-{id}");
             let data = site.data().join(&name);
             let node = apache_kafka::Node { id, broker, controller, voters, data };
-            plan.nodes.push((
-                name,
-                node.prepare(jars, settings, site)?,
-                Grouping::Kafka(BTreeMap::new()),
-            ));
+            plan.nodes.push((name, node.prepare(jars, site)?));
             plan.brokers.push(broker);
         }
         Ok(plan)

@@ -1,14 +1,11 @@
 //! A process with its log file, and addresses for a server to listen on.
 
 use std::fs::{self, File};
-use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
-
-use rustix::process::{Pid, Signal, kill_process};
 
 use crate::error::Error;
 
@@ -49,12 +46,6 @@ impl Process {
         Err(Error::Failed("a client".to_owned(), format!("{cause}; see {}", self.log.display())))
     }
 
-    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Error> {
-        // The id of an ended process may already belong to another one.
-        self.check_running()?;
-        Ok(kill_process(Pid::from_child(&self.child), signal).map_err(io::Error::from)?)
-    }
-
     pub(super) fn kill(&mut self) -> Result<(), Error> {
         self.child.kill()?;
         self.child.wait()?;
@@ -74,10 +65,6 @@ impl Process {
 
     pub(super) fn pid(&self) -> u32 {
         self.child.id()
-    }
-
-    pub(super) fn log(&self) -> &Path {
-        &self.log
     }
 }
 

@@ -22,7 +22,7 @@ impl Servers {
     /// With a replica on each node.
     pub(crate) fn make_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Error> {
         match self {
-            Self::One(running) => running.make_topic(topic, partitions).map(drop),
+            Self::One(running) => running.make_topic(topic, partitions),
             Self::Three(cluster) => cluster.make_topic(topic, partitions),
         }
     }

@@ -72,18 +72,6 @@ impl Site {
         Ok(())
     }
 
-    /// The offset up to which the running server has compacted the topic's first partition.
-    pub(crate) fn clean_end(&self, topic: &str) -> Option<u64> {
-        // Our log directory, and Kafka's.
-        let log_dirs = [self.data().join("logs"), self.data()];
-        let read =
-            |log_dir: &PathBuf| fs::read_to_string(log_dir.join("cleaner-offset-checkpoint")).ok();
-        let checkpoint = log_dirs.iter().find_map(read)?;
-        checkpoint
-            .lines()
-            .find_map(|line| line.strip_prefix(topic)?.strip_prefix(" 0 ")?.parse().ok())
-    }
-
     /// Makes an empty data directory. Waits until the previous run's blocks are freed, so that the next run does not pay for that.
     pub(super) fn renew_data(&self) -> Result<(), Error> {
         let data = self.data();

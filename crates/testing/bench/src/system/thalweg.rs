@@ -26,9 +26,9 @@ pub(super) fn standalone(program: &Path, data: &Path, [kafka, grpc, http]: Liste
 }
 
 /// Settings as environment variables.
-pub(super) fn variables(settings: &[(impl AsRef<str>, String)]) -> Vec<(String, &str)> {
+pub(super) fn variables(settings: &[(String, String)]) -> Vec<(String, &str)> {
     let name = |key: &str| format!("THALWEG__{}", key.replace('.', "__").to_uppercase());
-    settings.iter().map(|(key, value)| (name(key.as_ref()), value.as_str())).collect()
+    settings.iter().map(|(key, value)| (name(key), value.as_str())).collect()
 }
 
 impl Services<'_> {

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::Compare;
 use super::clients::Clients;
 use super::disk::Traffic;
-use crate::compare::Compare;
 use crate::error::Error;
 use crate::system::{Servers, Site, System};
 use crate::usage::{self, Sample};

@@ -1,4 +1,4 @@
-//! The loads that are only about a disk with a cloud volume's limits.
+//! The loads that run only on the slow disk, which has the limits of a cloud volume.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -14,8 +14,8 @@ use thalweg_env::fs::BlockBuffer;
 
 use super::disk::SLOW_BYTES_PER_SECOND;
 use crate::batches::Noise;
-use crate::compare::table::{Spread, median};
 use crate::error::Error;
+use crate::summary::{Spread, median};
 use crate::usage::own_thread_seconds;
 
 /// Large enough for the kernel to keep several requests at the disk.

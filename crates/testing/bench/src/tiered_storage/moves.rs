@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Operator as _};
 
-use super::{ARCHIVED, COLD, RUN_BYTES, place, shape, start_bucket};
+use super::{COLD, RUN_BYTES, TIERED, place, shape, start_bucket};
 use crate::error::Error;
 use crate::{Place, Produce, produce};
 
@@ -17,16 +17,16 @@ pub(super) fn run(bytes: u64) -> Result<(), Error> {
     println!(
         "| topic | a second broker starts and takes half, s | restore and first record, s |\n|---|---|---|"
     );
-    for (bytes, is_archived) in [(SMALL_BYTES, true), (bytes, true), (bytes, false)] {
+    for (bytes, is_tiered) in [(SMALL_BYTES, true), (bytes, true), (bytes, false)] {
         let bucket = start_bucket(&std::env::temp_dir())?;
         let mut cluster = Cluster::prepare("moves", &shape(2, &bucket)).ok_or(Error::NoProgram)?;
         let first: Vec<_> = cluster.parties().into_iter().filter(|it| *it != NEW_BROKER).collect();
         first.iter().for_each(|party| cluster.spawn(*party));
         first.iter().for_each(|party| cluster.wait_ready(*party));
-        fill(&cluster, bytes, is_archived)?;
+        fill(&cluster, bytes, is_tiered)?;
         let joined = join(&mut cluster)?.as_secs_f64();
         drop(cluster);
-        let restored = match is_archived {
+        let restored = match is_tiered {
             true => {
                 let cluster =
                     Cluster::start("moves", &shape(2, &bucket)).ok_or(Error::NoProgram)?;
@@ -34,20 +34,20 @@ pub(super) fn run(bytes: u64) -> Result<(), Error> {
             }
             false => String::new(),
         };
-        let kind = if is_archived { "archived" } else { "no archive" };
+        let kind = if is_tiered { "tiered" } else { "not tiered" };
         println!("| {} MiB, {kind} | {joined:.1} | {restored} |", bytes >> 20);
     }
     Ok(())
 }
 
 /// In parts, so that the disk never has to hold everything twice.
-fn fill(cluster: &Cluster, bytes: u64, is_archived: bool) -> Result<(), Error> {
-    let configs = if is_archived { format!("{ARCHIVED} {COLD}") } else { String::new() };
+fn fill(cluster: &Cluster, bytes: u64, is_tiered: bool) -> Result<(), Error> {
+    let configs = if is_tiered { format!("{TIERED} {COLD}") } else { String::new() };
     cluster.ok(&format!("topic create load --partitions {PARTITIONS} {configs}"));
     for _ in 0..bytes.div_ceil(RUN_BYTES) {
         let place = Place { partitions: PARTITIONS, ..place(cluster, "load") };
         produce::run(&Produce::at_full_speed(place, bytes.min(RUN_BYTES)))?;
-        if is_archived {
+        if is_tiered {
             cluster.ok("backup now");
         }
     }

@@ -1,4 +1,4 @@
-//! What a bucket costs and gives, on a real S3 server with a delay on each request: writing beside uploads, reading from the bucket, and
+//! Measures tiered storage on a real S3 server with a delay on each request: writing beside uploads, reading from the bucket, and
 //! moving and restoring partitions.
 
 mod moves;
@@ -16,15 +16,14 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::s3::{BUCKET, Keys, S3, Trouble};
 use thalweg_testkit::{Cluster, Operator as _, Shape};
 
-use crate::compare::table::{Figure, Row, section};
 use crate::compare::turns;
-use crate::console::LATENCY;
 use crate::error::Error;
-use crate::figures::Figures;
+use crate::measurement::Measurement;
+use crate::summary::{Figure, Row, section};
 use crate::{Fetch, Place, Produce, fetch, grpc, produce};
 
 const LAG: Trouble = Trouble::Lag(Duration::from_millis(30));
-const ARCHIVED: &str = "--config remote.storage.enable=true";
+const TIERED: &str = "--config remote.storage.enable=true";
 /// Records leave the disk soon after their upload.
 const COLD: &str = "--config local.retention.bytes=0 --config segment.bytes=134217728";
 
@@ -40,14 +39,19 @@ const STEADY_SECONDS: u64 = 10;
 const RANGE_BYTES: u64 = 4 << 20;
 const RANGES_AT_ONCE: usize = 8;
 
-const WRITING: &[Figure<Figures>] = &[
+const WRITING: &[Figure<Measurement>] = &[
     Figure { name: "MB/s", of: |it| Some(it.megabytes_per_second()), decimals: 0 },
-    Figure { name: "broker's CPU s/GB", of: Figures::cpu_seconds_per_gigabyte, decimals: 2 },
+    Figure { name: "broker's CPU s/GB", of: Measurement::cpu_seconds_per_gigabyte, decimals: 2 },
+];
+const LATENCY: &[Figure<Measurement>] = &[
+    Figure { name: "median ms", of: |it| it.answered_ms(0.5), decimals: 2 },
+    Figure { name: "p99 ms", of: |it| it.answered_ms(0.99), decimals: 2 },
+    Figure { name: "CPU s/GB", of: Measurement::cpu_seconds_per_gigabyte, decimals: 2 },
 ];
 const READING: &[Figure<f64>] = &[Figure { name: "MB/s", of: |rate| Some(*rate), decimals: 0 }];
 
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Archive {
+pub(crate) struct TieredStorage {
     /// Number of turns.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
@@ -56,13 +60,13 @@ pub(crate) struct Archive {
     moves: Option<u64>,
 }
 
-pub(crate) fn run(Archive { rounds, moves }: &Archive) -> Result<(), Error> {
+pub(crate) fn run(TieredStorage { rounds, moves }: &TieredStorage) -> Result<(), Error> {
     if let Some(gibibytes) = moves {
         return moves::run(*gibibytes << 30);
     }
     let (bucket, rounds) = (start_bucket(Path::new(MEMORY))?, *rounds as usize);
-    let cluster = Cluster::start("archive", &shape(1, &bucket)).ok_or(Error::NoProgram)?;
-    cluster.ok(&format!("topic create cold {ARCHIVED} {COLD}"));
+    let cluster = Cluster::start("tiered-storage", &shape(1, &bucket)).ok_or(Error::NoProgram)?;
+    cluster.ok(&format!("topic create cold {TIERED} {COLD}"));
     produce::run(&Produce::at_full_speed(place(&cluster, "cold"), RUN_BYTES))?;
     cluster.ok("backup now");
 
@@ -74,14 +78,14 @@ pub(crate) fn run(Archive { rounds, moves }: &Archive) -> Result<(), Error> {
     print("reading from the bucket", READING, &reading);
 
     let mut steady =
-        ["archived", "archived, beside a cold reader", "no archive"].map(|name| (name, Vec::new()));
+        ["tiered", "tiered, beside a cold reader", "not tiered"].map(|name| (name, Vec::new()));
     for turn in (0..rounds).flat_map(|round| turns(round, 3)) {
         steady[turn].1.push(write_steadily(&cluster, turn != 2, turn == 1)?);
     }
     print("10 MB/s", LATENCY, &steady);
 
     let mut writing =
-        ["archived", "archived, the bucket hangs", "no archive"].map(|name| (name, Vec::new()));
+        ["tiered", "tiered, the bucket hangs", "not tiered"].map(|name| (name, Vec::new()));
     for turn in (0..rounds).flat_map(|round| turns(round, 3)) {
         bucket.set(Some(if turn == 1 { Trouble::Hang } else { LAG }));
         writing[turn]
@@ -126,12 +130,12 @@ fn print<T: Clone>(title: &str, figures: &[Figure<T>], rows: &[Row<T>]) {
 
 fn write(
     cluster: &Cluster,
-    is_archived: bool,
+    is_tiered: bool,
     load: impl Fn(Place) -> Produce,
-) -> Result<Figures, Error> {
-    cluster.ok(&format!("topic create load {}", if is_archived { ARCHIVED } else { "" }));
+) -> Result<Measurement, Error> {
+    cluster.ok(&format!("topic create load {}", if is_tiered { TIERED } else { "" }));
     let figures = produce::run(&load(place(cluster, "load")));
-    if is_archived {
+    if is_tiered {
         // Uploads give way to producers, so a good rate must not hide that they fell behind.
         let partition = cluster.partition("load", 0);
         let offset = |name: &str| partition[name].as_f64().unwrap_or_default();
@@ -144,9 +148,9 @@ fn write(
 
 fn write_steadily(
     cluster: &Cluster,
-    is_archived: bool,
+    is_tiered: bool,
     has_reader: bool,
-) -> Result<Figures, Error> {
+) -> Result<Measurement, Error> {
     let is_over = AtomicBool::new(false);
     let cold = fetch_of(place(cluster, "cold"));
     thread::scope(|scope| {
@@ -157,7 +161,7 @@ fn write_steadily(
             }
             Ok(())
         });
-        let written = write(cluster, is_archived, |place| Produce {
+        let written = write(cluster, is_tiered, |place| Produce {
             batch_bytes: 16 << 10,
             rate: Some(STEADY_RATE),
             ..Produce::at_full_speed(place, STEADY_RATE * STEADY_SECONDS)

@@ -23,7 +23,7 @@ pub(crate) struct Meter {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Figures {
+pub(crate) struct Measurement {
     /// With the times sorted.
     pub(crate) tally: Tally,
     pub(crate) elapsed: Duration,
@@ -47,18 +47,18 @@ impl Meter {
         Self { server_pid, server_cpu_seconds, started: Instant::now() }
     }
 
-    pub(crate) fn end(self, mut tally: Tally) -> Figures {
+    pub(crate) fn end(self, mut tally: Tally) -> Measurement {
         let elapsed = self.started.elapsed();
         let now = self.server_pid.and_then(serving_seconds);
         let server_cpu_seconds =
             now.zip(self.server_cpu_seconds).map(|(after, before)| after - before);
         let server_resident_bytes = self.server_pid.and_then(resident_bytes);
         tally.answered_us.sort_unstable();
-        Figures { tally, elapsed, server_cpu_seconds, server_resident_bytes }
+        Measurement { tally, elapsed, server_cpu_seconds, server_resident_bytes }
     }
 }
 
-impl Figures {
+impl Measurement {
     /// 10^6 bytes of batches a second.
     pub(crate) fn megabytes_per_second(&self) -> f64 {
         self.tally.bytes as f64 / 1e6 / self.elapsed.as_secs_f64().max(1e-6)
@@ -76,7 +76,7 @@ impl Figures {
     }
 }
 
-impl fmt::Display for Figures {
+impl fmt::Display for Measurement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -102,16 +102,9 @@ impl fmt::Display for Figures {
 }
 
 /// The smallest value that this share of all does not exceed.
-pub(crate) fn percentile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
+fn percentile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
     let rank = (sorted.len() as f64 * share).ceil() as usize;
     sorted.get(rank.saturating_sub(1)).copied()
-}
-
-/// `p50, p99, most` in milliseconds.
-pub(crate) fn percentiles(mut times: Vec<Duration>) -> String {
-    times.sort_unstable();
-    let at = |share| percentile(&times, share).map_or(f64::NAN, |time| time.as_secs_f64() * 1e3);
-    format!("p50 {:.2} ms, p99 {:.2} ms, most {:.2} ms", at(0.5), at(0.99), at(1.0))
 }
 
 #[cfg(test)]
@@ -119,10 +112,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn figures_say_rate_and_cost() {
+    fn a_measurement_prints_rate_and_cost() {
         let tally =
             Tally { records: 10, bytes: 2_000_000_000, answered_us: vec![1000, 2000, 9000] };
-        let figures = Figures {
+        let measurement = Measurement {
             tally,
             elapsed: Duration::from_secs(4),
             server_cpu_seconds: Some(1.0),
@@ -130,6 +123,6 @@ mod tests {
         };
         let expected = "10 records, 2000.0 MB in 4.00 s = 500.0 MB/s; answered in 2.00 ms (p99 9.00); \
                         server 1.00 CPU s = 0.50 CPU s/GB, 30 MiB resident";
-        assert_eq!(figures.to_string(), expected);
+        assert_eq!(measurement.to_string(), expected);
     }
 }
