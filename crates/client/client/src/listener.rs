@@ -252,7 +252,7 @@ impl<K: Send + 'static, V: Send + 'static> ListenerBuilder<K, V> {
     ///
     /// Write `work` as `|transaction, record| Box::pin(async move { ... })`. The order must be by partition.
     ///
-    /// Retries must be in place. While no transaction can begin, the listener waits without using up retries.
+    /// Retry topics are not allowed. While no transaction can begin, the listener waits without using up retries.
     pub async fn each_in<L, F>(self, ledger: L, work: F) -> Result<Running, Error>
     where
         L: Ledger,

@@ -39,8 +39,7 @@ const IMPATIENT_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one registration may take to be answered: it waits for a flush of every controller.
 const REGISTRATION_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The length of the lease, as a percentage of the time that the controller waits for a node to return. The rest is a margin for clock
-/// drift.
+/// The lease lasts for this percentage of the time that the controller waits for a node to return. The rest allows for clock drift.
 const TRUSTED_PERCENT: u32 = 75;
 
 /// Heartbeats sent within the time that the controller waits. All but the one in flight renew the lease.

@@ -216,8 +216,7 @@ impl<'a> View<'a> {
         self.stand_in_for(high ^ low.rotate_left(32) ^ u64::from(id.partition.0.unsigned_abs()))
     }
 
-    /// Picks a live node for `key` by rendezvous hashing. Every node picks the same one, and the choice does not change when other nodes
-    /// leave.
+    /// Picks a live node for `key` by rendezvous hashing. Every node picks the same one, and keeps it when other nodes leave.
     fn stand_in_for(&self, key: u64) -> Option<NodeId> {
         let weight = |node: &&Listed<'_>| mix(mix(key) ^ u64::from(node.id.0.unsigned_abs()));
         self.live_nodes().max_by_key(weight).map(|node| node.id)

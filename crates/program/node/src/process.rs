@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::error::StartError;
 use super::node::Node;
 
-/// Why the process ended without being asked to.
+/// Why the process failed to start, to keep running or to shut down in time.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     #[error(transparent)]

@@ -75,7 +75,7 @@ impl Hosted {
     }
 }
 
-/// Warns unless the id never had a transaction: only then can no restored job need it to repeat a commit.
+/// Warns if the id has had a transaction, because a restored job may need it to repeat its last commit.
 fn report_eviction(id: &TransactionalId, state: State) {
     let transactional_id = id.as_str();
     match state {

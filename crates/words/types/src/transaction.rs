@@ -38,7 +38,7 @@ pub struct Marker {
     /// Of the sender's partition of `__transaction_state`. [`CoordinatorEpoch::NONE`] if an operator aborts without a coordinator.
     pub coordinator_epoch: CoordinatorEpoch,
     pub result: TransactionResult,
-    /// With `V2`, the marker ends only a transaction of a lower epoch. With `V1`, it also ends one of its own epoch.
+    /// With `V2`, the epoch was raised, so the marker ends only a transaction of a lower epoch. With `V1`, also one of its own epoch.
     pub protocol: TransactionProtocol,
 }
 

@@ -13,7 +13,7 @@ const NESTING_MAX: usize = 4 * DEPTH_MAX;
 const PATTERN_BYTES_MAX: usize = 10_000;
 /// The library does not report a compiled pattern's size. The first of these limits that the pattern fits sets its cost.
 const COMPILED_BYTES: [usize; 5] = [16 << 10, 64 << 10, 256 << 10, 1 << 20, 4 << 20];
-/// The steps for the automata of all patterns together. The limit does not grow with the data, because ordinary automata stay small.
+/// The steps for the automata of all patterns together. The limit does not grow with the data, as ordinary automata are soon complete.
 const PATTERN_STEPS: usize = 200_000;
 /// One step pays for this many bytes of text that an automaton reads.
 const BYTES_PER_STEP: usize = 128;

@@ -1,4 +1,4 @@
-//! Matches a client's schema text with a subject's versions: it may be one of them formatted differently, or be invalid in the same way.
+//! Matches a client's schema text with a subject's versions: it may be one of them written differently, or be accepted despite a flaw.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(super) struct Sent<'a> {
 }
 
 impl Registry {
-    /// The subject's schema that matches `sent`: an exact match, or else the latest version that is an equivalent text.
+    /// Returns `sent` itself if the subject has it, or else the subject's latest version whose text is equivalent.
     pub(super) fn version_like(
         &self,
         sent: &Sent<'_>,
@@ -72,7 +72,8 @@ impl Registry {
         last_resort
     }
 
-    /// Whether to parse `sent` leniently: it is a stored schema that the caller may read, or the subject's latest is an invalid import.
+    /// Whether to accept `sent` although strict parsing fails. An import may have stored such a schema, and it must stay usable. So `sent`
+    /// passes if it is a stored schema that the caller may read, or if the subject's latest version fails strict parsing too.
     pub(super) fn inherits_flaw(&self, sent: &Sent<'_>, subject: &str, rights: Rights<'_>) -> bool {
         let (latest, linked) = {
             let state = &self.feed.copy().state;

@@ -206,7 +206,7 @@ impl Schemas for Readable {
     }
 }
 
-/// Mirror and dead letter topics contain their source's name. Values need no matching name: they are copied more, and are seldom integers.
+/// A mirror's or dead-letter topic's name contains its source's. Values, copied more freely and seldom integers, need no matching name.
 fn may_describe(subject: &str, topic: &str, part: Part) -> bool {
     match (part, subject.strip_suffix("-key")) {
         (Part::Key, Some(source)) => topic.is_empty() || topic.contains(source),

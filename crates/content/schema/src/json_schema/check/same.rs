@@ -1,4 +1,5 @@
-//! Checks whether two schemas, with all that they refer to, have the same rules. This lets unknown keywords pass if they are unchanged.
+//! Checks whether two schemas, with all that they refer to, have the same rules. So a keyword that the check cannot reason about passes
+//! if it is unchanged.
 
 use std::collections::BTreeMap;
 use std::mem::discriminant;

@@ -123,7 +123,7 @@ fn check_names(
     Ok(())
 }
 
-/// Whether a topic's changes override a new default. The default must not apply even briefly, because it may delete records at once.
+/// Whether a topic's changes protect its records from a new default. That default must not apply even briefly: it may delete at once.
 fn must_precede(
     changes: &[Difference<String, String>],
     defaults: &[Difference<String, String>],

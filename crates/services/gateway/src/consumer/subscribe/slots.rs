@@ -25,7 +25,7 @@ struct Slot {
     /// The offset after the last record sent to the client.
     sent: i64,
     next: i64,
-    /// The last committed offset. `None` until a position at the log's end is committed: no reading yet, as a successor would start later.
+    /// The last committed offset. `None` while a start at the log's end is uncommitted. Reading waits, as a successor would start later.
     committed: Option<i64>,
     /// The offsets of the records that wait for their acknowledgement, if they are counted.
     held: VecDeque<i64>,
