@@ -8,7 +8,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
 
-run: ## Build without optimisation and start a server to try.
+run: ## Build without optimisation and start a server to try out.
 	scripts/demo
 
 build: ## Build the optimised binary, target/release/thalweg.
@@ -52,7 +52,7 @@ soak: ## Run the slow tests, and the simulators for SECONDS=600. PARTS=name runs
 image: ## Build the container image thalweg:latest, with the release build.
 	THALWEG_RELEASE=1 scripts/cluster image
 
-up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and logins, BUCKET=1 a bucket. RELEASE=1 runs the release build.
+up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and authentication, BUCKET=1 a bucket. RELEASE=1 runs the release build.
 	$(if $(RELEASE),THALWEG_RELEASE=$(RELEASE) )$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
 
 down: ## Stop that cluster and keep its data.

@@ -1,7 +1,7 @@
 # A whole cluster on one machine: three controllers, three brokers, two coordinators, two gateways, and the edge, which gives the gateways one address.
 #
 #   make up           builds the image, starts everything, waits until it serves
-#   make up SECURE=1  the same with TLS and logins (deploy/secure.yaml)
+#   make up SECURE=1  the same with TLS and authentication (deploy/secure.yaml)
 #   make up BUCKET=1  the same with a bucket for tiered storage and backups (deploy/bucket.yaml)
 #   make up RELEASE=1 the same with the release build, which takes longer to compile than the quick one
 #   make down         stops everything; keeps the data
@@ -21,7 +21,7 @@
 x-service: &service
   image: ${THALWEG_IMAGE:-thalweg:quick}
   restart: unless-stopped
-  # Longer than a service takes to hand over what it has (operations.shutdown_timeout_ms).
+  # Longer than a service takes to hand over its work (operations.shutdown_timeout_ms).
   stop_grace_period: 40s
   read_only: true
   cap_drop: [ALL]
@@ -75,7 +75,7 @@ services:
     environment:
       <<: *controllers
       THALWEG__BROKER__TURN_WAIT_MS: "300000"
-    # After SIGTERM a broker waits for its turn, as scripts/rolling-restart wants. When all of them stop, none would get one.
+    # After SIGTERM a broker waits for its turn, which scripts/rolling-restart relies on. When all brokers stop at once, none would get a turn.
     stop_signal: SIGINT
     scale: 3
     volumes: [brokers:/var/lib/thalweg]

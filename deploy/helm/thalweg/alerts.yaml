@@ -175,7 +175,7 @@ groups:
         expr: thalweg_archive_failing_partitions > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "broker {{ $labels.instance }} fails at tiered storage for {{ $value }} partitions" }
+        annotations: { summary: "broker {{ $labels.instance }} has tiered storage failures on {{ $value }} partitions" }
 
       - alert: ThalwegRecoveryPointOld
         expr: min by (job) (thalweg_backup_recovery_point_age_seconds) > 3600
@@ -214,7 +214,7 @@ groups:
       - alert: ThalwegNodeCertificateExpires
         expr: thalweg_node_certificate_expiry_time_seconds - time() < 30 * 86400
         labels: { severity: warning }
-        annotations: { summary: "the certificate of {{ $labels.job }} {{ $labels.instance }} among the nodes expires in {{ $value | humanizeDuration }}" }
+        annotations: { summary: "the certificate of {{ $labels.job }} {{ $labels.instance }} for connections between nodes expires in {{ $value | humanizeDuration }}" }
 
       - alert: ThalwegCertificateReloadFails
         expr: thalweg_tls_reload_failing == 1 or thalweg_node_reload_failing == 1
@@ -226,7 +226,7 @@ groups:
         expr: thalweg_open_listeners > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has a listener that strangers can use" }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has a listener that unauthenticated clients can use" }
 
       - alert: ThalwegAuditEventsLost
         expr: increase(thalweg_audit_events_lost_total[1h]) > 0

@@ -11,7 +11,7 @@ image:
 security:
   # A Secret with the files of `thalweg security init`. `scripts/helm-install` makes it.
   secret: ""
-  # `accept` installs without a Secret: no TLS, no logins, and every pod of the network can do anything.
+  # `accept` installs without a Secret: no TLS, no authentication, and every pod on the network can do anything.
   open: refuse
   # The user of the upgrade's Jobs and of `helm test`. Its password is the key USER.password of `passwordSecret`, or else of `secret`.
   user: admin
@@ -33,7 +33,7 @@ bucket:
   # Instead of a Secret: a ServiceAccount of yours for the brokers, to which the cloud has given an identity.
   serviceAccount: ""
 
-# Of new topics, and of the internal ones.
+# The replication factor of new topics and of the internal topics.
 replicationFactor: 3
 
 # Any setting of docs/reference/configuration.md, for all pods. For example: { broker.auto_create_topics: false }
@@ -47,17 +47,17 @@ labels: {}
 # Fields that replace those of the pods' securityContext. The user and group are 65532, except on OpenShift, which chooses them.
 podSecurityContext: {}
 
-# For the pods of the upgrade's Jobs and of `helm test`, such as what keeps a service mesh out of them.
+# For the pods of the upgrade's Jobs and of `helm test`, for example to disable a service mesh's sidecar.
 jobs:
   labels: {}
   annotations: {}
 
 controller:
-  # It cannot change after the installation.
+  # The count cannot change after the installation.
   count: 3
   storage: { size: 2Gi, className: "" }
   resources: { requests: { cpu: 100m, memory: 256Mi }, limits: { memory: 512Mi } }
-  # The rest is for the role's pods and containers, as Kubernetes writes it.
+  # The remaining values go to the role's pods and containers, in Kubernetes' own format.
   nodeSelector: {}
   tolerations: []
   annotations: {}
@@ -70,11 +70,11 @@ controller:
   volumeMounts: []
 
 broker:
-  # For each rack, if there are racks.
+  # The number of brokers. With `racks`, it is the number in each rack.
   count: 3
-  # Zones. Each gets brokers of its own, and a partition's replicas are spread over them.
+  # Availability zones. Each gets brokers of its own, and a partition's replicas are spread over them.
   racks: []
-  # The label that names a node's rack. Empty: a rack's brokers may run on any node, so replicas can share one.
+  # The label that names a node's rack. Empty: a rack's brokers may run on any node, so replicas can share a node.
   rackLabel: topology.kubernetes.io/zone
   storage: { size: 50Gi, className: "" }
   resources: { requests: { cpu: 500m, memory: 2Gi }, limits: { memory: 2Gi } }
@@ -120,13 +120,13 @@ gateway:
 # `required` never puts two pods of one role on one node.
 antiAffinity: preferred
 
-# One address before the gateways, for clients outside Kubernetes.
+# A single address in front of the gateways, for clients outside Kubernetes.
 external:
   # LoadBalancer or NodePort. Empty: none.
   type: ""
-  # What those clients connect to. The certificate must name it.
+  # The host that those clients connect to. The certificate must name it.
   host: ""
-  # With NodePort, each must lie in the cluster's range of node ports.
+  # With NodePort, each port must be in the cluster's range of node ports.
   ports: { kafka: 9092, grpc: 50051, http: 8080 }
   # `Local` keeps the clients' addresses, which ACLs for hosts, the limits for each address and the audit log need.
   trafficPolicy: Cluster
@@ -139,7 +139,7 @@ external:
 monitoring:
   serviceMonitor: false
   prometheusRule: false
-  # By which your Prometheus selects them.
+  # The labels by which your Prometheus selects these objects.
   labels: {}
   # A Secret with `username` and `password` of a user who may describe the cluster. Secured gateways show their metrics to nobody else.
   loginSecret: ""

@@ -5,7 +5,7 @@
   {{- fail (printf "replicationFactor is %d, but there would be only %d brokers" (int $values.replicationFactor) $brokers) -}}
 {{- end -}}
 {{- if and (not $values.security.secret) (ne $values.security.open "accept") -}}
-  {{- fail "set security.secret to a Secret with the files of `thalweg security init` (scripts/helm-install does both), or accept a cluster without TLS and logins with security.open=accept" -}}
+  {{- fail "set security.secret to a Secret with the files of `thalweg security init` (scripts/helm-install does both), or accept a cluster without TLS and authentication with security.open=accept" -}}
 {{- end -}}
 {{- if and $values.tls.secret (not $values.security.secret) -}}
   {{- fail "tls.secret needs security.secret, which has the nodes' keys and the first user" -}}

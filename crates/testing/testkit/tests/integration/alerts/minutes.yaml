@@ -406,7 +406,7 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: { severity: warning, job: broker, instance: b1 }
-            exp_annotations: { summary: "broker b1 fails at tiered storage for 3 partitions" }
+            exp_annotations: { summary: "broker b1 has tiered storage failures on 3 partitions" }
       - { alertname: ThalwegRecoveryPointOld, eval_time: 65m, exp_alerts: [] }
       - alertname: ThalwegRecoveryPointOld
         eval_time: 66m
@@ -472,7 +472,7 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: warning, job: gateway, instance: g1 }
-            exp_annotations: { summary: "the certificate of gateway g1 among the nodes expires in 29d 23h 59m 0s" }
+            exp_annotations: { summary: "the certificate of gateway g1 for connections between nodes expires in 29d 23h 59m 0s" }
       - { alertname: ThalwegNodeCertificateExpires, eval_time: 4m, exp_alerts: [] }
 
   - name: the files for clients are unusable
@@ -510,7 +510,7 @@ tests:
         eval_time: 8m
         exp_alerts:
           - exp_labels: { severity: warning, job: gateway, instance: g1 }
-            exp_annotations: { summary: "gateway g1 has a listener that strangers can use" }
+            exp_annotations: { summary: "gateway g1 has a listener that unauthenticated clients can use" }
       - { alertname: ThalwegListenerOpen, eval_time: 10m, exp_alerts: [] }
 
   - name: an audit event is dropped once
