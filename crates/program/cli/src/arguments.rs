@@ -30,8 +30,8 @@ pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
 
-    /// gRPC address that client commands connect to. Put https:// before it for TLS. Of several, with
-    /// commas, the first that accepts a connection is used.
+    /// gRPC address that client commands connect to. Put https:// before it for TLS. Given a
+    /// comma-separated list, the command uses the first address that accepts a connection.
     #[arg(
         long,
         short = 'b',
@@ -71,10 +71,10 @@ pub(crate) enum Command {
     /// Inspect and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::arguments::Group),
-    /// Create, list and describe queues: share groups with retries and dead letters.
+    /// Create, list and describe queues, which are share groups with retries and dead letters.
     #[command(subcommand)]
     Queue(queue::arguments::Queue),
-    /// List the dead letters of a queue, send them back, or discard them.
+    /// List, redrive or discard the dead letters of a queue.
     #[command(subcommand)]
     Dlq(dlq::arguments::Dlq),
     /// Add, check, show, delete and import schemas.
@@ -89,34 +89,35 @@ pub(crate) enum Command {
     /// Inspect nodes, reassign partitions, elect leaders and stop brokers.
     #[command(subcommand)]
     Cluster(cluster::arguments::Cluster),
-    /// Test the bucket, release holds, and remove the folders of other clusters.
+    /// Test the bucket, release deletion holds, and remove the folders of other clusters.
     #[command(subcommand)]
     Bucket(bucket::arguments::Bucket),
     /// List, take and verify backups in the bucket.
     #[command(subcommand)]
     Backup(backup::arguments::Backup),
-    /// Remove what is deleted from the disks and the bucket now, and say where it remains.
+    /// Erase deleted data from the disks and the bucket now, and report where any remains.
     Erase(erase::arguments::Erase),
     /// Add, delete and list users, and change their passwords.
     #[command(subcommand)]
     User(user::arguments::User),
-    /// Allow and deny operations, and explain what the rules decide.
+    /// Manage ACLs, and explain what they allow.
     #[command(subcommand)]
     Acl(acl::arguments::Acl),
     /// Give roles to users and groups.
     #[command(subcommand)]
     Role(role::arguments::Role),
-    /// Limit how much users, clients and addresses may use.
+    /// Manage the quotas of users, client ids and IP addresses.
     #[command(subcommand)]
     Quota(quota::arguments::Quota),
-    /// Write topics, configs, rights, quotas and compatibility levels as a file to keep in git.
+    /// Export topics, configs, roles, ACLs, quotas and compatibility levels as a file to keep in
+    /// git.
     Export(export::arguments::Export),
-    /// Make the cluster match a file as `export` writes it.
+    /// Make the cluster match a file in the format of `export`.
     Apply(apply::arguments::Apply),
     /// Show and verify the audit log.
     #[command(subcommand)]
     Audit(audit::arguments::Audit),
-    /// Show who you are to the cluster, and your roles.
+    /// Show your principal and your roles.
     #[command(after_help = "Example:
   thalweg whoami --user alice")]
     Whoami(Output),
@@ -156,7 +157,8 @@ pub(crate) struct Kafka {
     /// cluster. TLS is used with --ca or --cert, or with SSL:// before the address.
     #[arg(id = "kafka", long, value_name = "HOST:PORT,...")]
     pub(crate) addresses: Option<String>,
-    /// How --user logs in there: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512 [default: SCRAM-SHA-512].
+    /// SASL mechanism for --user with --kafka: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512 [default:
+    /// SCRAM-SHA-512].
     #[arg(long = "sasl-mechanism", value_name = "NAME", requires = "kafka")]
     pub(crate) mechanism: Option<String>,
 }

@@ -26,11 +26,11 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
-    /// Take the connection's settings from this table of ~/.config/thalweg/profiles.toml.
+    /// Read the connection settings from this profile in ~/.config/thalweg/profiles.toml.
     // THALWEG_PROFILE is taken: it tells the scripts which build to use.
     #[arg(long, global = true, env = "THALWEG_CLI_PROFILE", value_name = "NAME")]
     profile: Option<String>,
-    /// PEM file with the roots to trust for an https:// address [default: the system's].
+    /// CA bundle (PEM) to trust for an https:// address [default: the system's].
     #[arg(long, global = true, env = "THALWEG_CA", value_name = "FILE", hide_env_values = true)]
     ca: Option<PathBuf>,
     /// PEM file with a client certificate.
@@ -41,7 +41,7 @@ pub(crate) struct Connection {
     #[arg(long = "key", global = true, env = "THALWEG_KEY", value_name = "FILE")]
     #[arg(hide_env_values = true, allow_hyphen_values = true)]
     key_file: Option<PathBuf>,
-    /// Log in as this user.
+    /// Authenticate as this user.
     #[arg(long = "user", global = true, env = "THALWEG_USER", value_name = "NAME")]
     #[arg(hide_env_values = true)]
     login_user: Option<String>,
@@ -49,7 +49,7 @@ pub(crate) struct Connection {
     #[arg(long, global = true, env = "THALWEG_PASSWORD_FILE", value_name = "FILE")]
     #[arg(hide_env_values = true, allow_hyphen_values = true)]
     password_file: Option<PathBuf>,
-    /// Log in with the OAuth token in this file.
+    /// Authenticate with the OAuth token in this file.
     #[arg(long, global = true, env = "THALWEG_TOKEN_FILE", value_name = "FILE")]
     #[arg(hide_env_values = true, allow_hyphen_values = true)]
     token_file: Option<PathBuf>,

@@ -11,36 +11,37 @@ use thalweg_notation::rights::principal;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Acl {
-    /// Add rules that allow operations.
+    /// Add ACLs that allow operations.
     #[command(after_help = "Examples:
   thalweg acl allow alice produce --topic orders
   thalweg acl allow bob consume --topic orders --group billing
   thalweg acl allow Role:shop create,delete --topic shop. --prefix
   thalweg acl allow Group:ops describe --cluster --host 10.0.0.0/8")]
     Allow(Rules),
-    /// Add rules that deny operations. They win over rules that allow.
+    /// Add ACLs that deny operations. They take precedence over ACLs that allow.
     #[command(after_help = "Example:
   thalweg acl deny Role:shop all --topic shop.payments")]
     Deny(Rules),
-    /// Remove rules, written as they were added.
+    /// Remove ACLs. Give the same arguments as when they were added.
     #[command(after_help = "Examples:
   thalweg acl remove alice produce --topic orders
   thalweg acl remove Role:shop all --topic shop.payments --deny")]
     Remove {
         #[command(flatten)]
         rules: Rules,
-        /// Remove rules that deny, instead of rules that allow.
+        /// Remove ACLs that deny, instead of ACLs that allow.
         #[arg(long)]
         deny: bool,
     },
-    /// List rules.
+    /// List ACLs.
     #[command(after_help = "Examples:
   thalweg acl list alice
   thalweg acl list --topic orders
 
-A resource selects the rules that apply to it, also by a prefix or by '*'.")]
+Given a resource, the command lists every ACL that applies to it, including
+those that match it by a prefix or by '*'.")]
     List {
-        /// Only the rules that name this principal.
+        /// Only the ACLs that name this principal.
         #[arg(value_parser = principal)]
         principal: Option<String>,
         #[command(flatten)]
@@ -48,27 +49,27 @@ A resource selects the rules that apply to it, also by a prefix or by '*'.")]
         #[command(flatten)]
         output: Output,
     },
-    /// Show whether the rules allow an operation, and which rule decides.
+    /// Show whether the ACLs allow an operation, and which ACL decides.
     #[command(after_help = "Example:
   thalweg acl explain bob consume --topic orders --group billing
 
-Exit code: 0 if the rules allow everything asked, otherwise 1.")]
+Exit code: 0 if the ACLs allow all of the operations, otherwise 1.")]
     Explain(Explain),
-    /// Propose rules for what a principal did during a rehearsal.
+    /// Suggest ACLs for what a principal did in dry-run mode (`acl mode rehearse`).
     #[command(after_help = "Examples:
   thalweg acl mode rehearse
   thalweg acl suggest alice --since 1d
   thalweg acl suggest alice --apply")]
     Suggest(Suggest),
-    /// Show or set whether rules are enforced.
+    /// Show or set whether ACLs are enforced.
     #[command(after_help = "Examples:
   thalweg acl mode
   thalweg acl mode on
   thalweg acl mode on --allow-everyone-if-no-acl-found true")]
     Mode {
         mode: Option<Mode>,
-        /// Whether a resource that no rule names is open to every client, as with Kafka's config
-        /// of this name.
+        /// Whether a resource without any ACL is open to every client, like Kafka's
+        /// allow.everyone.if.no.acl.found.
         #[arg(long, value_name = "BOOL")]
         allow_everyone_if_no_acl_found: Option<bool>,
         #[command(flatten)]
@@ -94,7 +95,7 @@ pub(crate) struct Rules {
 pub(crate) struct Explain {
     #[command(flatten)]
     pub(crate) rights: Rights,
-    /// The client's IP address [default: unknown, so rules with a host deny but do not allow].
+    /// The client's IP address [default: unknown, so ACLs with a host can deny but not allow].
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) host: Option<IpAddr>,
     /// A group in the client's token; may be repeated.
@@ -106,13 +107,13 @@ pub(crate) struct Explain {
 
 #[derive(Debug, Args)]
 pub(crate) struct Suggest {
-    /// A user's name or User:NAME. Clients that do not log in are ANONYMOUS.
+    /// A user's name or User:NAME. Unauthenticated clients are ANONYMOUS.
     #[arg(value_parser = principal)]
     pub(crate) principal: String,
     /// Ignore what happened before this age (1h), date or time.
     #[arg(long, value_name = "TIME")]
     pub(crate) since: Option<Since>,
-    /// Add the proposed rules.
+    /// Add the suggested ACLs.
     #[arg(long)]
     pub(crate) apply: bool,
     #[command(flatten)]
@@ -123,9 +124,9 @@ pub(crate) struct Suggest {
 pub(crate) enum Mode {
     /// Every client may do everything.
     Off,
-    /// Allow everything, and record what the rules would refuse.
+    /// Dry-run mode: allow everything, and record what the ACLs would refuse.
     Rehearse,
-    /// Allow only what a rule allows.
+    /// Allow only what an ACL allows.
     On,
 }
 

@@ -12,7 +12,7 @@ use crate::arguments::Output;
   thalweg apply cluster.toml --only rules --prune
 
 Nothing changes unless the whole file is valid. The steps then run in the order
-of the plan, and the first that fails ends the run.")]
+of the plan, and the command stops at the first step that fails.")]
 pub(crate) struct Apply {
     pub(crate) file: PathBuf,
     #[command(flatten)]
@@ -20,10 +20,12 @@ pub(crate) struct Apply {
     /// Check the file and show the plan, but change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Also remove the topics, configs, members, rules, quotas and levels that the file lacks.
+    /// Also remove the topics, configs, role members, ACLs, quotas and compatibility levels that
+    /// are not in the file.
     #[arg(long)]
     pub(crate) prune: bool,
-    /// Let --prune delete topics and archives, and unset configs that keep records or backups. Records can be lost for good.
+    /// Let --prune delete topics and remote logs, and unset configs that retain records or backups.
+    /// Records can be lost permanently.
     #[arg(long, requires = "prune")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]
@@ -43,7 +45,7 @@ pub(crate) enum Section {
     Configs,
     /// Topics, with their configs.
     Topics,
-    /// The configs of groups, and so of queues.
+    /// The configs of groups, including queues.
     Groups,
     Roles,
     Rules,

@@ -8,7 +8,7 @@ use crate::arguments::values::Since;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {
-    /// Show logins, refusals and changes, oldest first.
+    /// Show authentications, refused operations and changes, oldest first.
     #[command(after_help = "Examples:
   thalweg audit list --since 1h --kind refused,login-failed
   thalweg audit list alice --output json

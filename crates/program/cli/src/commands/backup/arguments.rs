@@ -13,13 +13,14 @@ pub(crate) enum Backup {
   thalweg backup list --all-clusters
   thalweg backup list --from 5L6g3nShT-eMCtK--X86sw
 
-A complete backup has every record of the archived topics that was committed
-before it began. A damaged one leads to an object that is missing or damaged.")]
+A complete backup has every record of the tiered topics that was committed
+before the backup began. A damaged backup refers to an object that is missing
+or damaged.")]
     List {
-        /// Those of another cluster.
+        /// List the backups of this other cluster.
         #[arg(long, value_name = "CLUSTER-ID", allow_hyphen_values = true)]
         from: Option<ClusterId>,
-        /// The newest one of every cluster.
+        /// List the newest backup of every cluster.
         #[arg(long, conflicts_with = "from")]
         all_clusters: bool,
         #[command(flatten)]
@@ -32,19 +33,20 @@ before it began. A damaged one leads to an object that is missing or damaged.")]
         #[command(flatten)]
         output: Output,
     },
-    /// Check that the backups would restore, and upload broken objects again.
+    /// Check that the backups can be restored, and upload broken objects again.
     #[command(after_help = "Examples:
   thalweg backup verify
   thalweg backup verify --quick
 
-Reads every object that the kept backups and the topics lead to. What is missing
-or damaged is uploaded again from a replica that has it. What none has is listed
-with its topic and offsets, and then the exit code is 1.")]
+The command reads every object that the retained backups and the topics refer
+to. A missing or damaged object is uploaded again from a replica that has its
+records. If no replica has them, the command lists their topic and offsets and
+exits with 1.")]
     Verify {
-        /// Only look whether the objects are there. That finds no damaged byte.
+        /// Only check that the objects exist. This does not detect corruption.
         #[arg(long)]
         quick: bool,
-        /// Drop the lost records permanently, so that consumers can pass them.
+        /// Drop the lost records permanently, so that consumers can read past them.
         #[arg(long)]
         accept_data_loss: bool,
         #[command(flatten)]

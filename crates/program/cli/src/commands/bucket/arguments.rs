@@ -7,41 +7,45 @@ use crate::arguments::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Bucket {
-    /// Test that all live brokers can use the bucket, and have the same one.
+    /// Test that all live brokers use the same bucket and can read and write it.
     #[command(after_help = "Example:
   thalweg bucket check
 
-Each broker writes a small object, all read them, and they are removed.")]
+Each broker writes a small object and reads those of the other brokers. The
+objects are then removed.")]
     Check {
         #[command(flatten)]
         output: Output,
     },
-    /// Remove a hold, so that this cluster deletes old backups and garbage again.
+    /// Remove a deletion hold, so that this cluster resumes deleting old backups and garbage.
     #[command(after_help = "Example:
   thalweg bucket release 5L6g3nShT-eMCtK--X86sw
 
-A restored cluster holds its source's objects until it has copied them, and
-`thalweg doctor` shows that. Run this on the source if that cluster is gone
-before. This cluster's own id removes the hold for a clone, with its backups.
-If records or backups can be lost, it lists them and changes nothing.")]
+A restored cluster keeps a hold on the objects of its source cluster until it
+has copied them. `thalweg doctor` shows such holds. If the restored cluster is
+gone before then, run this command on the source. To remove the hold that a
+clone of this cluster caused, and the clone's backups, give this cluster's own
+id. If records or backups could be lost, the command lists them and changes
+nothing without --accept-data-loss.")]
     Release {
         /// The cluster that left the hold.
         #[arg(value_name = "CLUSTER-ID", allow_hyphen_values = true)]
         holder: ClusterId,
-        /// Release it although that can lose records or backups.
+        /// Release the hold even if records or backups can be lost.
         #[arg(long)]
         accept_data_loss: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Delete all that another cluster has in the bucket.
+    /// Delete another cluster's folder from the bucket.
     #[command(after_help = "Examples:
   thalweg bucket remove 5L6g3nShT-eMCtK--X86sw
   thalweg bucket remove 5L6g3nShT-eMCtK--X86sw --accept-data-loss
 
-For a cluster that is gone for good: the source of a restore, or that of a
-drill. It is refused while a restored cluster still needs the records. Without
---accept-data-loss it lists what would go, and exits with 2.")]
+Use this for a cluster that is permanently gone, such as the source of a
+restore or a cluster from a restore drill. The command fails while a restored
+cluster still needs the records. Without --accept-data-loss, it lists what
+would be deleted and exits with 2.")]
     Remove {
         /// The cluster whose folder is deleted.
         #[arg(value_name = "CLUSTER-ID", allow_hyphen_values = true)]
@@ -52,7 +56,7 @@ drill. It is refused while a restored cluster still needs the records. Without
         #[command(flatten)]
         output: Output,
     },
-    /// Declare the source of this cluster's restore dead.
+    /// Declare that the cluster this one was restored from is permanently gone.
     #[command(after_help = "Example:
   thalweg bucket adopt 5L6g3nShT-eMCtK--X86sw
 

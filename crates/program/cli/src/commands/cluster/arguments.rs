@@ -32,12 +32,12 @@ pub(crate) enum Cluster {
   thalweg cluster clients
   thalweg cluster clients --contains alice --output json
 
-SENDS and RECEIVES are the client's bytes during the last seconds.")]
+SENDS and RECEIVES show the client's traffic during the last few seconds.")]
     Clients {
-        /// Only those with this text in their user, client id, software or address.
+        /// Only connections with this text in their user, client id, software or address.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         contains: String,
-        /// List at most so many.
+        /// Maximum number of connections to list.
         #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
         limit: u32,
         #[command(flatten)]
@@ -62,8 +62,8 @@ SENDS and RECEIVES are the client's bytes during the last seconds.")]
   thalweg cluster add-voter 4 controller-4:9190
 
 Start the controller first, with a new id and an empty data directory. List it
-and the present voters in its --voters. The command returns when it has caught
-up and votes.")]
+and the current voters in its --voters. The command returns when the new
+controller has caught up and become a voter.")]
     AddVoter {
         #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
         controller_id: u64,
@@ -90,7 +90,7 @@ The id can never be used again.")]
     Restore(Restore),
     /// Show or execute a plan that balances replicas and leaders across brokers.
     Rebalance(Rebalance),
-    /// Move partitions to other brokers.
+    /// Reassign partitions to other brokers.
     Reassign(Reassign),
     /// List reassignments in progress.
     #[command(after_help = "Example:
@@ -99,19 +99,19 @@ The id can never be used again.")]
         #[command(flatten)]
         output: Output,
     },
-    /// Elect preferred leaders, or run an unclean election for offline partitions.
+    /// Elect preferred leaders, or run an unclean leader election for offline partitions.
     Elect(Elect),
     /// Remove brokers permanently: move their replicas, then stop and unregister them.
     Decommission(Decommission),
-    /// Empty the brokers that are not named, before a supervisor removes them.
+    /// Move all replicas onto the named brokers, before a supervisor removes the other brokers.
     Fit(Fit),
-    /// Let an empty disk take the place of a broker's lost one, and rebuild its replicas.
+    /// Replace a broker's lost disk with an empty one, and rebuild its replicas.
     #[command(after_help = "Example:
   thalweg cluster replace-broker 2
 
-Use it only if the disk is lost for good. The command admits one empty data
-directory at the Kafka address of that broker, and waits until a broker starts
-there. That one gets a new id. Then the old id is decommissioned.")]
+Use this only if the disk is permanently lost. The command admits one empty
+data directory at the Kafka address of that broker, and waits until a broker
+starts there. The new broker gets a new id. Then the old id is decommissioned.")]
     ReplaceBroker {
         #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
         node_id: i32,
@@ -121,23 +121,24 @@ there. That one gets a new id. Then the old id is decommissioned.")]
         #[command(flatten)]
         output: Output,
     },
-    /// Show or set cluster-wide feature levels.
+    /// Show or set the cluster's feature versions.
     #[command(after_help = "Examples:
   thalweg cluster features
   thalweg cluster features --latest
   thalweg cluster features group.version=1
   thalweg cluster features group.version=0 --downgrade
 
-Level 0 disables a feature. A level is raised only if every node supports it.
-After that, a release without it can no longer join the cluster.")]
+LEVEL is the feature version, and 0 disables a feature. A feature version is
+raised only if every node supports it. After that, a node whose release does
+not support it can no longer join the cluster.")]
     Features {
-        /// Levels to set, applied atomically.
+        /// Feature versions to set, applied atomically.
         #[arg(value_name = "NAME=LEVEL", group = "change")]
         levels: Vec<FeatureLevel>,
-        /// Raise every feature to its highest level, to finish an upgrade.
+        /// Raise every feature to its highest version, to finish an upgrade.
         #[arg(long, group = "change", conflicts_with = "downgrade")]
         latest: bool,
-        /// Lower the levels.
+        /// Lower the feature versions.
         #[arg(long, requires = "levels")]
         downgrade: bool,
         /// Validate the changes without applying them.
@@ -199,10 +200,10 @@ pub(crate) struct Elect {
     /// Allow an out-of-sync replica to become leader if no other is available.
     #[arg(long, requires = "which")]
     pub(crate) unclean: bool,
-    /// Hold the unclean election for every partition that has no leader.
+    /// Run the unclean leader election for every partition that has no leader.
     #[arg(long, group = "which", requires = "unclean")]
     pub(crate) all: bool,
-    /// Run the unclean election, losing any records that the new leaders lack.
+    /// Run the unclean leader election, losing any records that the new leaders lack.
     #[arg(long, requires = "unclean")]
     pub(crate) accept_data_loss: bool,
     #[command(flatten)]
@@ -215,10 +216,11 @@ pub(crate) struct Elect {
   thalweg cluster recover --execute
   thalweg cluster recover --without 3 --execute
 
-A broker that has seen later metadata than the controllers hold does not serve,
-and the others wait with it. This command takes the metadata back from the
-broker that has seen most: topics, replicas, configs, users and rules. Each
-partition goes on from its best log. No log is deleted.
+If a broker has newer metadata than the controllers, it does not serve clients,
+and the other brokers wait too. This command recovers topics, replicas,
+configs, users and ACLs from the broker with the newest metadata. Each
+partition continues from the replica with the most complete log. No log is
+deleted.
 
 Without --execute, the command only shows the plan. It is safe to interrupt and
 run again.")]
@@ -355,17 +357,18 @@ pub(crate) struct Decommission {
   thalweg cluster fit --keep broker-0 broker-1 broker-2
   thalweg cluster fit --keep broker-0 broker-1 broker-2 --finish
 
-Run the first before the other brokers are removed. It changes nothing unless
-those that stay can take every replica, and leaves the emptied ones running.
+Run the first form before the other brokers are removed. It changes nothing
+unless the named brokers can take every replica, and it leaves the emptied
+brokers running.
 
-Run the second afterwards. It waits until the named brokers run and the others
-have stopped. It then unregisters the others and uncordons the named ones. If
-one of those is empty, it rebalances.")]
+Run the second form afterwards. It waits until the named brokers run and the
+others have stopped. It then unregisters the others and uncordons the named
+ones. If a named broker has no replicas, it rebalances the cluster.")]
 pub(crate) struct Fit {
     /// The hosts that the remaining brokers advertise to Kafka clients, or HOST:PORT.
     #[arg(long, value_name = "HOST", required = true, num_args = 1.., value_delimiter = ',')]
     pub(crate) keep: Vec<String>,
-    /// The brokers have been removed or added.
+    /// Finish the change, after the brokers have been removed or added.
     #[arg(long)]
     pub(crate) finish: bool,
     /// How long to wait. Units: ms, s, m, h, d.
@@ -446,18 +449,18 @@ impl FromStr for Target {
   thalweg cluster restore --from 5L6g3nShT-eMCtK--X86sw
   thalweg cluster restore --from 5L6g3nShT-eMCtK--X86sw --at 2h --execute
 
-This cluster must be new, and have the same bucket. Start consumers only
-afterwards. If the command fails, repeat it. `thalweg backup list
+This cluster must be new and use the same bucket as the source. Start consumers
+only after the restore. If the command fails, repeat it. `thalweg backup list
 --all-clusters` shows the ids.")]
 pub(crate) struct Restore {
     /// The cluster that wrote the backup.
     #[arg(long, value_name = "CLUSTER-ID", allow_hyphen_values = true)]
     pub(crate) from: ClusterId,
-    /// Take the newest complete backup that was finished by then: 2h for two hours ago, or
+    /// Restore the newest complete backup that was finished by this time: 2h for two hours ago, or
     /// 2026-01-31T12:00:00Z [default: now].
     #[arg(long, value_name = "TIME")]
     pub(crate) at: Option<Since>,
-    /// Take the backup with this number or id, even an incomplete one.
+    /// Restore the backup with this number or id, even if it is incomplete.
     #[arg(long, value_name = "NUMBER", conflicts_with = "at", value_parser = backup_choice)]
     pub(crate) backup: Option<Choice>,
     /// Execute the plan.

@@ -29,17 +29,17 @@ With --group, it runs until --count is reached or it is interrupted, and
 commits the offsets of the records it has printed. --from then applies only to
 partitions without a committed offset.
 
---where sees key, value, headers, partition, offset and timestamp_ms. Fields of
-JSON, MessagePack and records with a schema are written value.customer.name. A
-record that lacks a field does not match.
+--where can use key, value, headers, partition, offset and timestamp_ms. Write
+value.customer.name for a field of JSON, MessagePack or a record with a schema.
+A record that lacks a field does not match.
 
 --format takes %t topic, %p partition, %o offset, %T timestamp in milliseconds,
 %k key, %s value, %K and %S their lengths (-1 for null), %h headers, and %%.")]
 pub(crate) struct Consume {
     #[arg(value_name = "TOPIC", required_unless_present = "pattern")]
     pub(crate) topics: Vec<TopicName>,
-    /// Read the topics whose whole name matches this regular expression. Only a group takes up
-    /// those that are created later.
+    /// Read the topics whose whole name matches this regular expression. Topics that are created
+    /// later are read only with --group.
     #[arg(long, value_name = "REGEX", conflicts_with = "topics")]
     pub(crate) pattern: Option<TopicPattern>,
     /// Partition to read; may be repeated [default: all].
@@ -54,14 +54,15 @@ pub(crate) struct Consume {
         conflicts_with_all = ["partitions", "follow"]
     )]
     pub(crate) group: Option<String>,
-    /// Work as a member of this share group, and accept each record once it is printed. The
-    /// group's configs say where it begins and what it may see.
+    /// Read as a member of this share group, and accept each record once it is printed. The group's
+    /// configs set the start position and the isolation level.
     #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["group", "pattern", "partitions", "from", "until", "filter"])]
     #[arg(conflicts_with_all = ["follow", "isolation", "rack", "kafka", "_exit_at_end"])]
     pub(crate) queue: Option<String>,
     /// Group protocol. Partitions are assigned by the coordinator (consumer) or by one of the
-    /// members (classic) [default: consumer, or with --kafka the one that the cluster has].
+    /// members (classic) [default: consumer, or with --kafka the protocol that the cluster
+    /// supports].
     #[arg(long, value_enum, requires = "group")]
     pub(crate) protocol: Option<GroupProtocol>,
     /// Partition assignor: uniform or range. With --protocol classic: range, roundrobin, sticky,
@@ -74,7 +75,7 @@ pub(crate) struct Consume {
     #[arg(long, short = 'o', default_value = "earliest", value_name = "POSITION")]
     #[arg(allow_hyphen_values = true)]
     pub(crate) from: StartAt,
-    /// Stop before this position, which is written like --from, or else at the present end.
+    /// Stop before this position, written as for --from, or at the current end if that comes first.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["group", "follow"])]
     pub(crate) until: Option<StartAt>,
@@ -94,7 +95,7 @@ pub(crate) struct Consume {
     /// rack.
     #[arg(long, value_name = "RACK")]
     pub(crate) rack: Option<String>,
-    /// Print keys and values that name a schema as JSON.
+    /// Decode keys and values that carry a schema id, and print them as JSON.
     #[arg(long, conflicts_with = "kafka")]
     pub(crate) decode: bool,
     /// Output format: raw (values only), json (one object per line) or table.
@@ -120,7 +121,7 @@ pub(crate) struct Consume {
     pub(crate) kafka: Kafka,
 }
 
-/// Conditions that the gateway checks, so that only the matching records travel.
+/// Conditions that the gateway checks, so that it sends only the matching records.
 #[derive(Debug, Args)]
 #[group(id = "filter", multiple = true, conflicts_with_all = ["group", "kafka"])]
 pub(crate) struct Filter {
@@ -130,7 +131,7 @@ pub(crate) struct Filter {
     /// Only records with this text in their key, value or headers, in any letter case.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub(crate) contains: Option<String>,
-    /// Only records with this key: text, or hex: and its bytes.
+    /// Only records with this key, given as text or as hex: followed by its bytes.
     #[arg(long = "with-key", value_name = "KEY", allow_hyphen_values = true)]
     pub(crate) with_key: Option<thalweg_notation::Key>,
 }

@@ -8,10 +8,10 @@ use crate::arguments::Output;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A letter waits until it is sent back or discarded. That progress is kept as the
-offsets of the group GROUP.dead-letters in the dead-letter topic.")]
+A dead letter is pending until you redrive or discard it. This progress is
+stored as the offsets of the group GROUP.dead-letters in the dead-letter topic.")]
 pub(crate) enum Dlq {
-    /// List the waiting letters: each record, where it is, and why it was given up.
+    /// List the pending dead letters, with each record's position and the reason it failed.
     #[command(after_help = "Example:
   thalweg dlq list workers")]
     List {
@@ -20,15 +20,16 @@ pub(crate) enum Dlq {
         #[command(flatten)]
         output: Output,
     },
-    /// Print the records of the waiting letters, as `consume --output json` does.
+    /// Print the records of the pending dead letters, as `consume --output json` does.
     ///
-    /// What a schema makes of a key or a value is added as `decoded_key` or `decoded_value`.
+    /// A key or value that has a schema is also shown decoded, as `decoded_key` or `decoded_value`.
     #[command(after_help = "Example:
   thalweg dlq show workers --count 1")]
     Show(Letters),
-    /// Write the records of the waiting letters to their partitions again.
+    /// Write the records of the pending dead letters to their original partitions again.
     Redrive(Redrive),
-    /// Pass over the waiting letters. They stay in their topic until its retention ends.
+    /// Skip the pending dead letters. They stay in the dead-letter topic until retention deletes
+    /// them.
     #[command(after_help = "Example:
   thalweg dlq discard workers")]
     Discard(Letters),
@@ -39,7 +40,7 @@ pub(crate) struct Letters {
     /// The share group.
     #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) group: String,
-    /// Only the first so many letters.
+    /// Maximum number of dead letters, starting with the first.
     #[arg(long, short, value_name = "LETTERS")]
     pub(crate) count: Option<u64>,
 }
@@ -50,21 +51,22 @@ pub(crate) struct Letters {
   thalweg dlq redrive workers --to jobs-retry
 
 Records and progress are written in one transaction, so the command can be
-interrupted and run again. Every reader of the topic gets the copies, behind
-the newer records of their keys.")]
+interrupted and run again. Every consumer of the topic receives the copies,
+after any newer records with the same key.")]
 pub(crate) struct Redrive {
     #[command(flatten)]
     pub(crate) letters: Letters,
     /// Write to this topic instead, partitioned by key.
     #[arg(long, value_name = "TOPIC")]
     pub(crate) to: Option<TopicName>,
-    /// Write the copies in the letters without comparing them with the records, which may be deleted.
+    /// Write the copies that the dead letters contain without comparing them with the original
+    /// records, which may have been deleted.
     #[arg(long)]
     pub(crate) trust_copies: bool,
-    /// Discard letters whose record is not found in a topic of the group, instead of stopping.
+    /// Discard dead letters whose record is not found in a topic of the group, instead of stopping.
     #[arg(long)]
     pub(crate) skip_missing: bool,
-    /// Only say how many records would be written, and which groups would get them.
+    /// Only show how many records would be written, and which groups would get them.
     #[arg(long)]
     pub(crate) dry_run: bool,
 }

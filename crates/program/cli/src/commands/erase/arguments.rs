@@ -10,15 +10,15 @@ use crate::arguments::values::Span;
   thalweg erase
   thalweg erase --accept-data-loss
 
-First delete what must go, by a tombstone, `topic delete-records` or `topic
-delete`. This command then erases all deleted topics, compacts the compacted
-ones, gives up all older backups, and waits until the values are gone from the
+First delete the data with a tombstone, `topic delete-records` or `topic
+delete`. This command then erases all deleted topics, compacts every compacted
+topic, deletes all older backups, and waits until the values are gone from the
 brokers' files and from the bucket. It names each place where they remain.
 
 Exit code: 0 if nothing remains, 1 if something does, and 2 if it needs
 --accept-data-loss.")]
 pub(crate) struct Erase {
-    /// Give up the deleted topics and the backups that it lists.
+    /// Permanently lose the deleted topics and the backups that the command lists.
     #[arg(long)]
     pub(crate) accept_data_loss: bool,
     /// How long to wait. Units: ms, s, m, h, d.

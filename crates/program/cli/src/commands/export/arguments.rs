@@ -8,7 +8,7 @@ use crate::commands::apply::arguments::Sections;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   thalweg export > cluster.toml
-  thalweg export --only rules,quotas --kafka kafka:9092 > rights.toml
+  thalweg export --only rules,quotas --kafka kafka:9092 > access.toml
 
 The file holds no users, passwords, schemas, records or offsets.")]
 pub(crate) struct Export {

@@ -42,10 +42,11 @@ pub(crate) enum Group {
 
 BEHIND is the age of the first unread record. A dash means that the value is
 unknown or that no offset was committed. LAG leaves out the records behind an
-open transaction; a note on standard error names that transaction.
-For a share group, COMMITTED is the oldest unfinished record and LAG counts the
-unfinished ones. Of these, HELD are with workers, DELAYED wait for their time,
-BLOCKED for their key, and DYING for their dead letter.")]
+open transaction; a note on standard error names that transaction. For a share
+group, COMMITTED is the oldest record that is not yet acknowledged or archived,
+and LAG counts all such records. Of these, HELD are acquired by members,
+DELAYED wait for a delay to end, BLOCKED wait for an earlier record with the
+same key, and DYING wait for their dead letter to be written.")]
     Lag {
         /// Groups to show [default: all].
         #[arg(value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]

@@ -20,7 +20,8 @@ pub(crate) struct Health {
     /// Check liveness instead of readiness.
     #[arg(long)]
     pub(crate) live: bool,
-    /// Once the process has been ready, ignore what other nodes can cause, such as a lost quorum.
+    /// Once the process has been ready, ignore problems that other nodes can cause, such as a lost
+    /// quorum.
     #[arg(long, conflicts_with = "live")]
     pub(crate) local: bool,
     /// Seconds to wait for the response.

@@ -39,19 +39,19 @@ pub(crate) struct Produce {
     /// Key of every record.
     #[arg(long, short = 'k', value_name = "TEXT", conflicts_with = "key_separator")]
     pub(crate) record_key: Option<String>,
-    /// Write null values, which delete their keys from a compacted topic: one for --record-key,
-    /// without reading any input, or else one for each line, which is its key.
+    /// Write tombstones (null values), which delete their keys from a compacted topic. With
+    /// --record-key, write one tombstone and read no input. Otherwise, each input line is a key.
     #[arg(long, conflicts_with = "key_separator")]
     pub(crate) tombstone: bool,
     /// Encode each value, which is JSON, with a schema of this subject [default: TOPIC-value].
     #[arg(long, value_name = "SUBJECT[:VERSION]", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "", conflicts_with = "kafka")]
     pub(crate) encode: Option<Versioned>,
-    /// The same for each key [default: TOPIC-key].
+    /// Encode each key, which is JSON, with a schema of this subject [default: TOPIC-key].
     #[arg(long, value_name = "SUBJECT[:VERSION]", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "", conflicts_with = "kafka")]
     pub(crate) encode_key: Option<Versioned>,
-    /// The Protobuf message of the values [default: the file's first].
+    /// Protobuf message type of the values [default: the first in the schema].
     #[arg(long, value_name = "NAME", requires = "encode")]
     pub(crate) message: Option<String>,
     /// Partition for all records.

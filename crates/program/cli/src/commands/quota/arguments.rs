@@ -38,7 +38,7 @@ controller_mutation_rate.")]
     Delete {
         #[command(flatten)]
         entity: Entity,
-        /// Which ones [default: all].
+        /// Quotas to delete [default: all].
         #[arg(value_name = "QUOTA")]
         kinds: Vec<QuotaKind>,
         #[command(flatten)]

@@ -35,7 +35,7 @@ pub(crate) struct Members {
     pub(crate) output: Output,
 }
 
-/// A bare name is a user's. A misspelt type is refused, because its rules would match nobody.
+/// A bare name is a user's. A misspelt type is refused, because its ACLs would match nobody.
 pub(crate) fn role_name(text: &str) -> Result<String, &'static str> {
     match text.strip_prefix("Role:").unwrap_or(text) {
         name if name.is_empty() || name.contains(':') => {

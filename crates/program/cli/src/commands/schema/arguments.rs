@@ -21,7 +21,7 @@ pub(crate) enum Schema {
     List {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         subject: Option<String>,
-        /// Include what is soft-deleted.
+        /// Include soft-deleted subjects and versions.
         #[arg(long)]
         deleted: bool,
         #[command(flatten)]
@@ -46,22 +46,24 @@ pub(crate) enum Schema {
         #[command(flatten)]
         output: Output,
     },
-    /// Register a schema as the next version of a subject, unless the subject has it.
+    /// Register a schema as the next version of a subject, unless the subject already has it.
     #[command(after_help = "Examples:
   thalweg schema add orders-value order.avsc
   thalweg schema add orders-value order.proto --reference money.proto=money")]
     Add {
         #[command(flatten)]
         candidate: Candidate,
-        /// An order without meaning, such as that of Protobuf's fields, makes no new version.
+        /// Normalize the schema, so that an insignificant change of order, such as of Protobuf
+        /// fields, makes no new version.
         #[arg(long)]
         normalize: bool,
     },
-    /// Say whether a subject would accept a schema; exit with 1 if not.
+    /// Check whether a schema is compatible with a subject; exit with 1 if not.
     #[command(after_help = "Example:
   thalweg schema check orders-value order.avsc")]
     Check(Candidate),
-    /// Delete a subject or one version. Records can still be decoded until that is permanent.
+    /// Delete a subject or one version. Records can still be decoded until the deletion is
+    /// permanent.
     #[command(
         disable_version_flag = true,
         after_help = "Examples:
@@ -73,27 +75,28 @@ pub(crate) enum Schema {
         /// Only this version [default: all].
         #[arg(id = "number", long = "version", value_name = "NUMBER", value_parser = value_parser!(i32).range(1..))]
         version: Option<i32>,
-        /// Remove what is soft-deleted for good.
+        /// Permanently delete what is already soft-deleted.
         #[arg(long)]
         permanent: bool,
         #[command(flatten)]
         output: Output,
     },
-    /// Show or set the compatibility level of a subject, or of all.
+    /// Show or set the compatibility level of a subject, or the global one.
     #[command(after_help = "Examples:
   thalweg schema level
   thalweg schema level orders-value --set full-transitive
 
-The levels are none, backward, forward and full. The last three compare with the
-latest version, and with -transitive behind them with every version.")]
+The compatibility levels are none, backward, forward and full. The last three
+compare a schema with the latest version. With the suffix -transitive, they
+compare it with every version.")]
     Level(Setting<Level>),
-    /// Show or set whether a subject, or all, can change.
+    /// Show or set the mode of a subject, or the global mode.
     #[command(after_help = "Example:
   thalweg schema mode --set readonly
 
 The modes are readwrite, readonly and import.")]
     Mode(Setting<Mode>),
-    /// Show or set whether a subject, or all, ignore an order without meaning.
+    /// Show or set whether schemas are normalized, for a subject or globally.
     #[command(after_help = "Example:
   thalweg schema normalize orders-value --set true")]
     Normalize(Setting<bool>),
@@ -102,14 +105,14 @@ The modes are readwrite, readonly and import.")]
   thalweg schema skip-ids
   thalweg schema skip-ids --to 5000
 
-Run it after the registry has gone back in time unnoticed, as when old copies of
-all disks are put back. It cannot be undone.")]
+Run this if the registry was rolled back without noticing it, for example after
+all disks were restored from old copies. It cannot be undone.")]
     SkipIds {
         /// The last id to skip [default: one far beyond all that may have been lost].
         #[arg(long, value_name = "ID", value_parser = value_parser!(i32).range(1..))]
         to: Option<i32>,
     },
-    /// Copy another registry, with its ids.
+    /// Copy another schema registry, and keep its schema ids.
     Import(Import),
 }
 
@@ -118,10 +121,10 @@ pub(crate) struct Candidate {
     pub(crate) subject: String,
     /// The schema, or - for standard input.
     pub(crate) file: PathBuf,
-    /// avro, protobuf or json [default: by the ending .avsc, .proto or .json].
+    /// avro, protobuf or json [default: from the file extension .avsc, .proto or .json].
     #[arg(id = "type", long = "type", value_name = "TYPE", value_parser = format)]
     pub(crate) format: Option<Format>,
-    /// A schema that this one calls NAME; may be repeated.
+    /// A schema that this schema refers to as NAME; may be repeated.
     #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
     pub(crate) references: Vec<(String, Versioned)>,
     #[command(flatten)]
@@ -130,7 +133,7 @@ pub(crate) struct Candidate {
 
 #[derive(Debug, Args)]
 pub(crate) struct Setting<T: FromStr<Err: Error + Send + Sync> + Clone + Send + Sync + 'static> {
-    /// Without one, it is what holds for subjects that have none of their own.
+    /// Subject [default: the global setting, which applies to subjects without their own].
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) subject: Option<String>,
     /// The new value.
@@ -148,30 +151,33 @@ pub(crate) struct Setting<T: FromStr<Err: Error + Send + Sync> + Clone + Send + 
   thalweg schema import --from http://old-registry:8081
   thalweg schema import --from http://old-registry:8081 --finish
 
-It copies every version, soft-deleted ones too, with the configs and modes. Then
-it asks both registries the same questions, and lists what differs.
-Run it as often as you like. Until --finish, this registry takes no new schema,
-so that no id gets two meanings.")]
+The command copies every version, including soft-deleted ones, with the configs
+and modes. It then sends the same queries to both registries and lists the
+differences. You can run it repeatedly. Until you run it with --finish, this
+registry accepts no new schemas, so that no id is used for two schemas.")]
 pub(crate) struct Import {
     /// Address of the other registry.
     #[arg(long, value_name = "URL")]
     pub(crate) from: String,
-    /// Log in there as this user.
+    /// Authenticate to the other registry as this user.
     #[arg(long, value_name = "NAME", requires = "from_password_file")]
     pub(crate) from_user: Option<String>,
     /// File with the password of --from-user.
     #[arg(long, value_name = "FILE", requires = "from_user")]
     pub(crate) from_password_file: Option<PathBuf>,
-    /// PEM file with the roots to trust there [default: the system's].
+    /// CA bundle (PEM) to trust for the other registry [default: the system's].
     #[arg(long, value_name = "FILE")]
     pub(crate) from_ca: Option<PathBuf>,
-    /// Afterwards, let this registry take new schemas. The other one must take none any more.
+    /// After the import, let this registry accept new schemas. The other registry must no longer
+    /// accept any.
     #[arg(long)]
     pub(crate) finish: bool,
-    /// Import although this registry has schemas of its own. An id that is taken is refused.
+    /// Import even if this registry has schemas of its own. An id that is already in use is
+    /// refused.
     #[arg(long)]
     pub(crate) force: bool,
-    /// Copy schemas that have metadata without it, so that their records can be read.
+    /// Drop the metadata of schemas that have any and copy them anyway, so that their records can
+    /// be read.
     #[arg(long)]
     pub(crate) drop_metadata: bool,
 }

@@ -32,7 +32,7 @@ pub(crate) struct Init {
     /// Also make a client certificate with this name; may be repeated.
     #[arg(long = "client", value_name = "NAME", value_parser = client)]
     pub(crate) clients: Vec<String>,
-    /// Also make a password for a first user with this name, and require clients to log in.
+    /// Also make a password for a first user with this name, and require clients to authenticate.
     #[arg(long, value_name = "NAME", value_parser = client)]
     pub(crate) first_user: Option<String>,
 }
@@ -54,18 +54,18 @@ pub(crate) struct Renew {
     /// Also make or replace the client certificate with this name; may be repeated.
     #[arg(long = "client", value_name = "NAME", value_parser = client)]
     pub(crate) clients: Vec<String>,
-    /// Instead, take one step of replacing the roots of the nodes.
+    /// Instead, run one step of rotating the CAs of the nodes.
     #[arg(long, value_name = "STEP", conflicts_with_all = ["hosts", "clients"])]
     pub(crate) roots: Option<RootsStep>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum RootsStep {
-    /// Make new roots, and trust them beside the old ones.
+    /// Make new CAs, and trust them as well as the old ones.
     Add,
-    /// Sign with the new roots.
+    /// Sign with the new CAs.
     Switch,
-    /// Stop trusting the old roots.
+    /// Stop trusting the old CAs.
     Drop,
 }
 

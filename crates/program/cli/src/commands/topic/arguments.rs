@@ -12,9 +12,9 @@ use crate::arguments::values::{Config, Span};
   thalweg topic compact prices --partition 3 --no-wait
   thalweg topic compact __consumer_offsets --status
 
-Compacts every replica, including its active segment and whatever its dirty
-ratio. min.compaction.lag.ms still applies. The brokers continue if the command
-is interrupted.
+The command compacts every replica, including its active segment, regardless of
+its dirty ratio. min.compaction.lag.ms still applies. The brokers continue if
+the command is interrupted.
 
 Exit code: 0 if every replica was compacted, 1 if not, 2 for a usage error or a
 topic without cleanup.policy=compact.")]
@@ -36,10 +36,10 @@ pub(crate) struct Compact {
   thalweg topic scrub orders
   thalweg topic scrub orders --partition 3 --accept-data-loss
 
-Reads every replica from disk and waits for the repairs. Records that no
-replica can supply are reported as lost. Consumers, followers and compaction
-stop at them until they are dropped. The brokers continue if the command is
-interrupted.
+The command reads every replica from disk and waits for the repairs. Records
+that no replica can supply are reported as lost. Consumers, followers and
+compaction stop at them until they are dropped. The brokers continue if the
+command is interrupted.
 
 Exit code: 0 if every replica was read and no damage remains, 1 if not, 2 for a
 usage error.")]
@@ -94,10 +94,11 @@ pub(crate) enum Topic {
     Delete {
         #[arg(required_unless_present = "id")]
         names: Vec<TopicName>,
-        /// Erase the topics, so that they cannot be restored; also topics that are deleted already.
+        /// Erase the topics, so that they cannot be restored. This also works on topics that are
+        /// already deleted.
         #[arg(long)]
         now: bool,
-        /// Erase the topic with this id, where several have or had one name.
+        /// Erase the topic with this id. Use it if several topics have or had the same name.
         #[arg(long, requires = "now", conflicts_with = "names", allow_hyphen_values = true)]
         id: Option<thalweg_types::TopicId>,
         /// Also delete internal topics, and permanently lose the offsets or transactions in them.
@@ -106,17 +107,18 @@ pub(crate) enum Topic {
         #[command(flatten)]
         output: Output,
     },
-    /// Bring a deleted topic back, with its records, its configs and its groups' offsets.
+    /// Restore a deleted topic, with its records, its configs and its groups' offsets.
     #[command(after_help = "Examples:
   thalweg topic restore orders
   thalweg topic restore orders --as old-orders")]
     Restore {
-        /// The name that the topic had.
+        /// Name of the deleted topic.
         name: TopicName,
-        /// The name that it gets [default: the one that it had].
+        /// Name of the restored topic [default: its old name].
         #[arg(long = "as", value_name = "NEW")]
         new_name: Option<TopicName>,
-        /// Which of the deleted topics of that name [default: the one that was deleted last].
+        /// Id of the topic, if several deleted topics have that name [default: the one deleted
+        /// last].
         #[arg(long, allow_hyphen_values = true)]
         id: Option<thalweg_types::TopicId>,
         #[command(flatten)]
@@ -161,7 +163,7 @@ pub(crate) enum Topic {
     Describe {
         #[arg(required = true)]
         names: Vec<TopicName>,
-        /// Show the columns of offsets and sizes also in a pipe or a file.
+        /// Show the offset and size columns even if the output goes to a pipe or a file.
         #[arg(long)]
         wide: bool,
         #[command(flatten)]

@@ -14,20 +14,20 @@ pub(crate) enum User {
   thalweg user add alice
   thalweg user add alice --new-password-file alice.password
 
-The password works with SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and gRPC. A new user
-has no rights; see thalweg acl allow.")]
+The password works with SCRAM-SHA-256, SCRAM-SHA-512, PLAIN and gRPC. A new
+user has no permissions; see `thalweg acl allow`.")]
     Add(Password),
-    /// Change a user's password. Its open connections lose their rights.
+    /// Change a user's password. The user's open connections lose their permissions.
     #[command(after_help = "Example:
   thalweg user passwd alice")]
     Passwd(Password),
-    /// Delete a user, with its rules and role memberships.
+    /// Delete a user, with its ACLs and role memberships.
     #[command(after_help = "Example:
   thalweg user delete alice")]
     Delete {
         #[arg(value_parser = user_name)]
         name: String,
-        /// Delete only the password, such as for a user who logs in with tokens from now on.
+        /// Delete only the password, for example if the user now authenticates with tokens.
         #[arg(long)]
         keep_rights: bool,
         #[command(flatten)]
@@ -46,7 +46,7 @@ pub(crate) struct Password {
     /// File with the new password [default: ask for it, or read standard input].
     #[arg(long, value_name = "FILE", allow_hyphen_values = true)]
     pub(crate) new_password_file: Option<PathBuf>,
-    /// Rounds of hashing. More make guessing slower, and logins too.
+    /// SCRAM iterations. A higher number slows down both password guessing and authentication.
     #[arg(long, value_name = "COUNT", default_value_t = 4096)]
     #[arg(value_parser = clap::value_parser!(u32).range(4096..=16_384))]
     pub(crate) iterations: u32,
