@@ -100,7 +100,7 @@ impl Meters {
             ));
         }
         registry.register(|registry| {
-            let help = "Uses that took or kept a client above its quota";
+            let help = "Times that a client went or stayed above its quota";
             registry.register("quota_exceeded", help, self.0.exceeded.clone());
             let help = "Waiting time that clients have incurred above their quotas";
             registry.register("quota_owed_seconds", help, self.0.owed_seconds.clone());

@@ -103,9 +103,9 @@ impl thalweg_access::Observer for Recorder {
         };
         let detail = match decision.verdict {
             Verdict::Admin => format!("role {ADMIN_ROLE}"),
-            Verdict::Allowed(rule) | Verdict::Denied(rule) => format!("rule: {rule}"),
-            Verdict::Open => "no rule names it".to_owned(),
-            Verdict::NoRule => "no rule allows it".to_owned(),
+            Verdict::Allowed(rule) | Verdict::Denied(rule) => format!("ACL: {rule}"),
+            Verdict::Open => "no ACL names it".to_owned(),
+            Verdict::NoRule => "no ACL allows it".to_owned(),
         };
         self.record(Event::by(kind, decision.caller).needing(decision.right).with_detail(&detail));
     }
@@ -131,7 +131,7 @@ impl thalweg_login::Observer for Recorder {
 impl Collector for Recorder {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let lost = ConstCounter::new(self.0.backlog.lock().lost_count());
-        let help = "Audit events that were dropped, because too many came or waited";
+        let help = "Audit events that were dropped, because too many arrived or were waiting";
         lost.encode(encoder.encode_descriptor(
             "audit_events_lost",
             help,

@@ -6,13 +6,13 @@ use crate::token::TokenError;
 /// No variant reveals whether a user exists, or repeats what the client sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    #[error("this listener requires a login: send a user name and password, or a token")]
+    #[error("this listener requires authentication: send a user name and password, or a token")]
     Missing,
     #[error("the mechanism is not enabled; see the server's sasl.mechanisms and sasl.token.keys")]
     Disabled,
     #[error("{0} is refused without TLS, unless the server sets sasl.allow_cleartext")]
     Cleartext(Mechanism),
-    #[error("malformed login: {0}")]
+    #[error("malformed authentication message: {0}")]
     Malformed(&'static str),
     #[error("wrong user name or password")]
     Credentials,
@@ -25,10 +25,10 @@ pub enum Failure {
     Token(#[from] TokenError),
     #[error("no rule of tls.principal_mapping_rules gives the client certificate a name")]
     Subject,
-    #[error("a connection cannot change its user or mechanism when it logs in again")]
+    #[error("a connection cannot change its user or mechanism when it re-authenticates")]
     Changed,
     /// The credentials could not be checked. The same attempt may succeed later.
-    #[error("cannot check the login now: {0}")]
+    #[error("cannot check the credentials now: {0}")]
     Unavailable(&'static str),
 }
 

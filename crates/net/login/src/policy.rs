@@ -35,7 +35,7 @@ pub struct Stranger {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("too many connections have not logged in yet")]
+#[error("too many connections have not authenticated yet")]
 pub struct TooManyStrangers;
 
 impl Policy {

@@ -153,7 +153,7 @@ fn reason(error: &io::Error) -> Option<String> {
         }
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => "the client's certificate is not signed by a trusted root",
+        ) => "the client's certificate is not signed by a trusted CA",
         Error::AlertReceived(AlertDescription::UnknownCA) => {
             "the client does not trust this server's certificate"
         }

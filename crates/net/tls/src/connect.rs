@@ -53,7 +53,7 @@ pub enum ConnectError {
     Closed,
     #[error("the server does not speak gRPC on this port")]
     OtherApplication,
-    #[error("the server's certificate is not signed by a trusted root")]
+    #[error("the server's certificate is not signed by a trusted CA")]
     Untrusted,
     #[error("the server's certificate is for another host: {0}")]
     OtherHost(String),

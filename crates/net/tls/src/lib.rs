@@ -103,8 +103,8 @@ fn unverifiable(error: &rustls::CertificateError) -> Option<String> {
             format!("is X.509 version 1, and version 3 is needed; {MAKE_VERSION_3}")
         }
         () if name.contains("CaUsedAsEndEntity") => {
-            "is marked as a root; make it with `openssl req \
-             -x509 -addext basicConstraints=CA:FALSE`"
+            "is marked as a CA; make it with `openssl req -x509 -addext \
+             basicConstraints=CA:FALSE`"
                 .to_owned()
         }
         () if name.contains("UnsupportedSignatureAlgorithm") => "has a signature that cannot be \

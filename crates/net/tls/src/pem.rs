@@ -89,11 +89,11 @@ pub enum FileProblem {
          `role: coordinator` or `role: gateway`"
     )]
     RootWithoutRole(usize),
-    #[error("the certificate is not a root, so it cannot sign others")]
+    #[error("the certificate is not a CA certificate, so it cannot sign others")]
     NotARoot,
     #[error("the certificate is for a {found}, but this node is a {wanted}")]
     OtherRole { wanted: Role, found: Role },
-    #[error("the roots in {} do not accept this certificate: {reason}", roots.display())]
+    #[error("the CAs in {} do not accept this certificate: {reason}", roots.display())]
     NotAccepted { roots: PathBuf, reason: String },
     #[error("the certificate has other names than the one in use, so it would be another node")]
     OtherNode,

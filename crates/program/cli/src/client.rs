@@ -144,7 +144,7 @@ impl Server {
             Failure::Refused { what, mut error }
                 if self.is_anonymous && error.code == ErrorCode::SaslAuthenticationFailed =>
             {
-                error.message.push_str("; log in with --user, --token-file or --profile");
+                error.message.push_str("; authenticate with --user, --token-file or --profile");
                 Failure::Refused { what, error }
             }
             failure => failure,

@@ -22,7 +22,9 @@ pub(crate) fn needs_identity(
     let is_near_host = host_address(headers).is_some_and(is_near);
     match (options.has_tls, client.is_encrypted) {
         (true, true) => Ok(options.needs_identity || !is_near_peer || !is_near_host),
-        (true, false) => Err(forbidden("this address uses TLS", "Open it with https:// in front.")),
+        (true, false) => {
+            Err(forbidden("this address uses TLS", "Put https:// in front of the address."))
+        }
         (false, _) if is_near_peer && is_near_host => Ok(options.needs_identity),
         (false, _) => Err(forbidden(
             "the console serves other machines and host names only with TLS and users",

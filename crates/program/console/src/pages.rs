@@ -49,7 +49,9 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Config => configs::form(visit, None).await,
         Route::Records => records::list::show(visit).await,
         Route::Record => records::single::show(visit).await,
-        Route::Download | Route::Bytes => Err(Problem::not_found("this is a file, and no page")),
+        Route::Download | Route::Bytes => {
+            Err(Problem::not_found("this address is a file, not a page"))
+        }
         Route::Tail => records::tail::show(visit).await,
         Route::Write => records::write::show(visit).await,
         Route::Groups => groups::show(visit).await,

@@ -86,7 +86,8 @@ impl From<Error> for Problem {
             | Code::ClusterAuthorizationFailed
             | Code::TransactionalIdAuthorizationFailed
             | Code::SaslAuthenticationFailed => {
-                let advice = "Log in as a user who has this right, or ask an administrator for it.";
+                let advice =
+                    "Log in as a user who has this permission, or ask an administrator for it.";
                 Self::new(StatusCode::FORBIDDEN, message, advice)
             }
             Code::UnknownTopicOrPartition | Code::GroupIdNotFound | Code::ResourceNotFound => {
@@ -97,7 +98,7 @@ impl From<Error> for Problem {
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, message, advice)
             }
             Code::UnknownServerError => {
-                let advice = "The log of this gateway has the cause.";
+                let advice = "The log of this gateway shows the cause.";
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, message, advice)
             }
             _ => Self::input(message),

@@ -37,9 +37,9 @@ pub fn lost_offsets(loss: &Loss) -> String {
 }
 
 /// For records that the bucket has lost, and that no replica has supplied.
-pub const FOR_LOSSES: &str = "consumers stop at these records. Get the objects back from the \
-    bucket's versions or a copy, and run `thalweg backup verify`. To drop the records for good \
-    instead, add --accept-data-loss";
+pub const FOR_LOSSES: &str = "consumers stop at these records. Get the objects back from the bucket's versions or a copy, \
+                              and run `thalweg backup verify`. To drop the records permanently instead, add \
+                              --accept-data-loss";
 
 /// The next step for a replica with a range in this state.
 pub fn for_damage(state: DamageState, replica: &ReplicaStatus) -> String {

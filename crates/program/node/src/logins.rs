@@ -94,7 +94,7 @@ fn tokens(
 impl Collector for LoginMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (figures, counter) = (self.0.figures(), MetricType::Counter);
-        let help = "Logins, by method and result";
+        let help = "Authentications, by method and result";
         let mut attempts = encoder.encode_descriptor("login_attempts", help, None, counter)?;
         for ((method, result), count) in figures.attempts {
             let labels = [("method", method), ("result", result)];
@@ -103,7 +103,7 @@ impl Collector for LoginMetrics {
         for (name, help, count) in [
             (
                 "login_strangers_refused",
-                "Connections closed because too many had not logged in",
+                "Connections closed because too many had not authenticated",
                 figures.strangers_refused,
             ),
             (

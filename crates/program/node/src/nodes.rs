@@ -69,6 +69,7 @@ pub(super) fn report_open_listeners(settings: &Settings, service: Service, regis
         tracing::warn!("{listener}; {}, or set security.open to accept", listener.remedy);
     }
     let count = i64::try_from(open.len()).unwrap_or(i64::MAX);
-    let help = "Listeners beyond loopback that strangers can use, unless security.open is accept";
+    let help = "Listeners beyond loopback that unauthenticated clients can use, unless security.open is \
+                accept";
     registry.register_asked(move || [("open_listeners", help, count)]);
 }

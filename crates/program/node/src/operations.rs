@@ -98,7 +98,7 @@ fn security(settings: &Settings, machine: &Machine) -> Option<Security> {
     let has_right = move |caller: &Caller| {
         // An empty image has no ACLs, and so would allow everything.
         let known = watchers.get().filter(|(feed, _)| *feed.changed().borrow() > LogIndex::ZERO);
-        let (_, authorizer) = known.ok_or("this process does not know the rules yet")?;
+        let (_, authorizer) = known.ok_or("this process has not received the ACLs yet")?;
         authorizer
             .check(caller, Operation::Describe.on_cluster())
             .map_err(|refusal| refusal.message)

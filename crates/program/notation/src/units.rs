@@ -33,7 +33,7 @@ pub fn without_unit(name: &str, value: &str) -> Result<String, String> {
     match (scaled(value, units), respelled(value, units)) {
         (Some(scaled), _) => Ok(scaled.to_string()),
         (None, Some(meant)) if meant.ends_with('m') && value.ends_with('M') => Err(format!(
-            "invalid value {value:?} for config {name}; M is no unit: write minutes with m, and months as days, such as 30d"
+            "invalid value {value:?} for config {name}; M is not a unit: write minutes with m, and months as days, such as 30d"
         )),
         (None, Some(meant)) => {
             Err(format!("invalid value {value:?} for config {name}; did you mean {meant}?"))

@@ -26,21 +26,21 @@ impl Refusal {
     pub fn of(identity: &Identity, right: Right<'_>, verdict: &Verdict) -> Self {
         let (reason, advice) = match verdict.rule() {
             Some(deny) => (
-                format!("refused by the rule: {deny}"),
-                remove_command(deny).map(|command| format!("; to remove the rule: {command}")),
+                format!("refused by the ACL: {deny}"),
+                remove_command(deny).map(|command| format!("; to remove the ACL: {command}")),
             ),
             // A producer meets Describe first, when it looks for its coordinator. Write includes that.
             None if right.resource == ResourceType::TransactionalId
                 && matches!(right.operation, Operation::Describe | Operation::Write) =>
             {
                 (
-                    "no rule allows it".to_owned(),
+                    "no ACL allows it".to_owned(),
                     transact_command(&identity.principal, right.name)
                         .map(|command| format!("; to allow its transactions: {command}")),
                 )
             }
             None => (
-                "no rule allows it".to_owned(),
+                "no ACL allows it".to_owned(),
                 allow_command(&identity.principal, right)
                     .map(|command| format!("; to allow it: {command}")),
             ),
@@ -62,7 +62,7 @@ impl Refusal {
 
     pub(super) fn not_admin(identity: &Identity, action: &str) -> Self {
         let principal = identity.principal.escape_debug();
-        let message = format!("only an admin may {action}, and {principal} is none");
+        let message = format!("only an admin may {action}, and {principal} is not an admin");
         Self { code: ErrorCode::ClusterAuthorizationFailed, message }
     }
 
@@ -80,12 +80,13 @@ impl Refusal {
 
     pub(super) fn cut_off() -> Self {
         let message = "this node has lost contact with the controllers and cannot check users or \
-                       rights; try another node";
+                       permissions; try another node";
         Self { code: ErrorCode::BrokerNotAvailable, message: message.to_owned() }
     }
 
     fn log_in_again(identity: &Identity, reason: &str) -> Self {
-        let message = format!("{} must log in again: {reason}", identity.principal.escape_debug());
+        let message =
+            format!("{} must authenticate again: {reason}", identity.principal.escape_debug());
         Self { code: ErrorCode::SaslAuthenticationFailed, message }
     }
 }

@@ -76,11 +76,11 @@ impl Report {
 
     pub(super) fn register(&self, registry: &Registry) {
         let counters = [
-            ("refused", "Operations refused for lack of a right", &self.refused),
-            ("rehearsed", "Operations allowed only because of the rehearsal", &self.rehearsed),
+            ("refused", "Operations refused for lack of a permission", &self.refused),
+            ("rehearsed", "Operations allowed only because of dry-run mode", &self.rehearsed),
             (
                 "turned_away",
-                "Requests refused because a login has ended or no controller is in reach",
+                "Requests refused because a session has ended or no controller is reachable",
                 &self.turned_away,
             ),
         ];

@@ -95,7 +95,7 @@ fn a_refusal_names_the_rule_and_the_command_that_changes_it() {
     assert_eq!(refusal.code, ErrorCode::TopicAuthorizationFailed);
     assert_eq!(
         refusal.message,
-        "User:alice lacks Write on topic \"orders\": no rule allows it; to allow it: \
+        "User:alice lacks Write on topic \"orders\": no ACL allows it; to allow it: \
          thalweg acl allow User:alice Write --topic orders"
     );
 

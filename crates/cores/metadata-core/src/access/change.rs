@@ -77,7 +77,7 @@ pub struct FirstUser {
 /// Why a [`SecurityChange`] was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityRefusal {
-    #[error("invalid rule: {0}")]
+    #[error("invalid ACL: {0}")]
     InvalidRule(String),
     #[error("invalid role membership: {0}")]
     InvalidMembership(String),
@@ -98,15 +98,16 @@ pub enum SecurityRefusal {
     UnprotectedNetwork,
     #[error(
         "only an authenticated member of the role admin may turn authorization on, and {0} is \
-         not one: add a user to the role with `thalweg role add admin User:NAME` and log in as \
-         that user"
+         not one: add a user to the role with `thalweg role add admin User:NAME` and \
+         authenticate as that user"
     )]
     NoAuthenticatedAdmin(String),
     #[error("only a member of the role admin may {action}, and {principal} is not one")]
     NotAdmin { principal: String, action: &'static str },
     #[error(
-        "this would leave no admin who is known to be able to log in: first add a user with a \
-         password to the role admin, or ask as an admin with a certificate or token"
+        "this would leave no admin who is known to be able to authenticate: first add a user \
+         with a password to the role admin, or make the change as an admin with a certificate or \
+         token"
     )]
     LastAdmin,
 }

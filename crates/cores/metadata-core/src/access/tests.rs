@@ -252,12 +252,12 @@ fn a_verdict_names_the_deciding_rule_or_the_missing_one() {
     let explain = |right| access.decide(&alice, None, right).explain(&alice, right);
     assert_eq!(
         explain(Operation::Read.on_topic("payments")),
-        "User:alice may not Read on topic \"payments\", by the rule: deny User:* All on every \
+        "User:alice may not Read on topic \"payments\", by the ACL: deny User:* All on every \
          topic starting with \"pay\" from 10.0.0.0/8"
     );
     assert_eq!(
         explain(Operation::Alter.on_cluster()),
-        "User:alice may not Alter on the cluster: no rule allows it, such as: allow User:alice \
+        "User:alice may not Alter on the cluster: no ACL allows it, such as: allow User:alice \
          Alter on the cluster"
     );
 }

@@ -37,14 +37,14 @@ impl Verdict {
         let principal = &identity.principal;
         match self {
             Self::Admin => format!("{principal} may {right}: it has the role {ADMIN_ROLE}"),
-            Self::Allowed(rule) => format!("{principal} may {right}, by the rule: {rule}"),
+            Self::Allowed(rule) => format!("{principal} may {right}, by the ACL: {rule}"),
             Self::Open => {
-                format!("{principal} may {right}: no rule names it, and {ALLOW_EVERYONE} is true")
+                format!("{principal} may {right}: no ACL names it, and {ALLOW_EVERYONE} is true")
             }
-            Self::Denied(rule) => format!("{principal} may not {right}, by the rule: {rule}"),
+            Self::Denied(rule) => format!("{principal} may not {right}, by the ACL: {rule}"),
             Self::NoRule => {
                 let missing = Rule::allowing(principal, right);
-                format!("{principal} may not {right}: no rule allows it, such as: {missing}")
+                format!("{principal} may not {right}: no ACL allows it, such as: {missing}")
             }
         }
     }

@@ -195,7 +195,7 @@ impl Image {
     fn reserved_action(&self, fact: &SecurityFact) -> Option<&'static str> {
         match fact {
             SecurityFact::ModeSet(_) => Some("change the authorization mode"),
-            SecurityFact::UnnamedOpenSet(_) => Some("open or close resources that no rule names"),
+            SecurityFact::UnnamedOpenSet(_) => Some("open or close resources that no ACL names"),
             SecurityFact::MemberAdded(it) | SecurityFact::MemberRemoved(it) => {
                 (it.role == ADMIN_ROLE).then_some("change the members of that role")
             }

@@ -129,7 +129,7 @@ async fn a_wrong_server_is_no_reason_to_dial_plain_and_the_error_says_why() {
     let (ours, theirs) = (Roots::new(), Roots::new());
     let dialer = Dialer::new(Some(NodeTls::migrating(ours.node(Role::Broker))));
     for (server, reason) in [
-        (theirs.node(Role::Controller), "not signed by a trusted root"),
+        (theirs.node(Role::Controller), "not signed by a trusted CA"),
         (ours.node(Role::Gateway), "is a gateway, not a controller"),
     ] {
         let (_server, address) = serve(Some(NodeTls::migrating(server)));

@@ -114,7 +114,7 @@ pub(super) fn reason(error: &Error) -> String {
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => "none of them has signed it".to_owned(),
         Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure) => {
-            "roots of several roles have signed it".to_owned()
+            "the CAs of several roles have signed it".to_owned()
         }
         other => other.to_string(),
     }

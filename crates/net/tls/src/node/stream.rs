@@ -43,7 +43,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> NodeStream<IO> {
             Some(_) => Ok(Pin::new(&mut *self.stream)),
             None => Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                "the other node's certificate has expired, or its root was removed",
+                "the other node's certificate has expired, or its CA was removed",
             )),
         }
     }

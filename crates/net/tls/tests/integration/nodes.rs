@@ -245,7 +245,7 @@ fn files_that_other_nodes_would_refuse_stop_the_start_with_their_cause() {
 
     let broker = &cluster.root(Role::Broker).root().certificate;
     cluster.folder.write("nodes.pem", cluster.roots_text() + &labelled_root(Role::Gateway, broker));
-    assert!(load("broker").ends_with("roots of several roles have signed it"));
+    assert!(load("broker").ends_with("the CAs of several roles have signed it"));
     cluster.folder.write("nodes.pem", cluster.roots_text() + broker);
     assert!(load("broker").contains("certificate 5 has no line before it that names its role"));
 }

@@ -42,7 +42,7 @@ impl Channel {
             Some(Login::Token(token)) => format!("Bearer {}", token.expose()),
         };
         let mut value = HeaderValue::try_from(text)
-            .map_err(|_| Failure::Usage("the token has characters that no token has".to_owned()))?;
+            .map_err(|_| Failure::Usage("the token contains invalid characters".to_owned()))?;
         // Keeps it out of `Debug` texts and of HTTP/2's table of headers.
         value.set_sensitive(true);
         Ok(Self { connection, authorization: Some(value) })

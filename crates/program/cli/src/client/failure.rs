@@ -115,11 +115,12 @@ fn advice(error: &ConnectError) -> Option<&'static str> {
         ConnectError::Closed | ConnectError::OtherApplication => {
             "check that --bootstrap names the gRPC port, 50051 by default, and that it uses TLS"
         }
-        ConnectError::Untrusted => "name the file of the server's root with --ca",
+        ConnectError::Untrusted => "give the server's CA certificate with --ca",
         ConnectError::OtherHost(_) => "use one of the certificate's names in --bootstrap",
         ConnectError::CertificateRequired => "name one with --cert and --key",
         ConnectError::CertificateRejected(_) => {
-            "it must come from a root in tls.client_ca_file, and the server's log names the cause"
+            "it must be signed by a CA in tls.client_ca_file, and the server's log names the \
+             cause"
         }
         ConnectError::OtherRole { .. } | ConnectError::Other(_) => return None,
     })

@@ -152,7 +152,7 @@ async fn explain(server: &Server, arguments: &Explain) -> Result<(), Failure> {
     warn_unless_enforced(mode);
     match refused {
         0 => Ok(()),
-        _ => Err(Failure::Found(format!("the rules refuse {refused} of {}", facts.len()))),
+        _ => Err(Failure::Found(format!("the ACLs refuse {refused} of {}", facts.len()))),
     }
 }
 
@@ -162,16 +162,16 @@ async fn suggest(server: &Server, arguments: Suggest) -> Result<(), Failure> {
     let request = proto::SuggestRulesRequest { principal: principal.clone(), since_ms };
     let answer = server.answer(server.security().suggest_rules(request).await)?;
     if answer.incomplete {
-        eprintln!("thalweg: rules may be missing, because not every event could be used");
+        eprintln!("thalweg: ACLs may be missing, because not every event could be used");
     }
     if answer.suggestions.is_empty() {
-        eprintln!("thalweg: no rehearsal has recorded anything that {principal} may not do");
+        eprintln!("thalweg: dry-run mode has recorded nothing that {principal} may not do");
     }
     let mut open = Vec::new();
     for proto::Suggestion { rule, count, denied_by } in answer.suggestions {
         match denied_by {
             Some(deny) => eprintln!(
-                "thalweg: left out, as a rule denies it: {}",
+                "thalweg: left out, because an ACL denies it: {}",
                 rule_row(&deny).join(" ").escape_debug()
             ),
             None => open.push((rule.unwrap_or_default(), count)),
@@ -230,7 +230,7 @@ async fn warn_if_cluster_is_open(server: &Server) -> Result<(), Failure> {
     let request = proto::ListRulesRequest { resource_type, ..Default::default() };
     if server.answer(server.security().list_rules(request).await)?.rules.is_empty() {
         eprintln!(
-            "thalweg: no rule names the cluster, so every client may change rules and users; to \
+            "thalweg: no ACL names the cluster, so every client may change ACLs and users; to \
              close it: thalweg acl allow Role:admin all --cluster"
         );
     }
@@ -240,7 +240,7 @@ async fn warn_if_cluster_is_open(server: &Server) -> Result<(), Failure> {
 fn warn_unless_enforced(mode: proto::Mode) {
     if mode != proto::Mode::On {
         let mode = mode_name(mode);
-        eprintln!("thalweg: rules are not enforced in the mode {mode}; see thalweg acl mode");
+        eprintln!("thalweg: ACLs are not enforced in the mode {mode}; see thalweg acl mode");
     }
 }
 

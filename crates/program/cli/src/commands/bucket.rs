@@ -34,7 +34,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Bucket) -> Result<(), Fa
             server.answer(server.admin().adopt_source(request).await)?;
             let text = format!(
                 "Adopted cluster {source}. Nothing is deleted: `thalweg bucket remove {source}` \
-                 lists what deleting its folder would cost, and asks."
+                 lists what would be lost by deleting its folder."
             );
             write(output.format, &json!({ "adopted": source.to_string() }), &text)
         }

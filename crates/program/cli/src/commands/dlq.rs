@@ -149,6 +149,6 @@ fn json_of(part: Option<&Decoded>) -> Option<&RawValue> {
 async fn discard(mut waiting: Waiting<'_>) -> Result<(), Failure> {
     let count = waiting.pass_over().await?;
     waiting.commit().await?;
-    writeln!(Stdout, "discarded {}", output::counted(count, "letter"))?;
+    writeln!(Stdout, "discarded {}", output::counted(count, "dead letter"))?;
     Ok(())
 }

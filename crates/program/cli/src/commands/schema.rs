@@ -268,7 +268,7 @@ fn read(Candidate { file, format, references, .. }: &Candidate) -> Result<proto:
         (None, "json") => Format::Json,
         _ => {
             return Err(in_file(
-                "its name does not tell its type; add --type avro, protobuf or json",
+                "the file name does not show the schema type; add --type avro, protobuf or json",
             ));
         }
     };

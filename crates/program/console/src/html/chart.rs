@@ -40,10 +40,8 @@ pub(crate) fn chart(series: &Series, points: &[Point]) -> Markup {
         }
         is_drawing = value.is_some();
     }
-    let peak = peak.map_or_else(
-        || "no figure yet".to_owned(),
-        |peak| format!("peak {}", (series.format)(peak)),
-    );
+    let peak = peak
+        .map_or_else(|| "no data yet".to_owned(), |peak| format!("peak {}", (series.format)(peak)));
     let since = format!("{} min ago", span_ms / 60_000);
     html! {
         figure.chart {
@@ -78,6 +76,6 @@ mod tests {
         let markup = chart(&series, &points).0;
         assert!(markup.contains(r#"d="M360 100h0L480 0M720 75h0""#), "{markup}");
         assert!(markup.contains("Lag since 1 min ago: peak 8"), "{markup}");
-        assert!(chart(&series, &[]).0.contains("no figure yet"));
+        assert!(chart(&series, &[]).0.contains("no data yet"));
     }
 }

@@ -114,8 +114,8 @@ fn form(action: Action) -> (&'static str, &'static [Field]) {
         Action::DeleteUser => ("Delete a user", rights::USER),
         Action::AddMember => ("Add a member to a role", rights::MEMBER),
         Action::RemoveMember => ("Remove a member from a role", rights::MEMBER),
-        Action::AddRule => ("Add a rule", rights::NEW_RULE),
-        Action::RemoveRule => ("Remove a rule", rights::RULE),
+        Action::AddRule => ("Add an ACL", rights::NEW_RULE),
+        Action::RemoveRule => ("Remove an ACL", rights::RULE),
         Action::SetQuota => ("Set a quota", rights::NEW_QUOTA),
         Action::DeleteQuota => ("Delete a quota", rights::QUOTA),
     }

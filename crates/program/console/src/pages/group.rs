@@ -33,7 +33,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         div #group data-live {
             (widgets::figures(figures))
             @if !lag.dead_letter_topic.is_empty() {
-                p { "Records that the group gives up go to " a href=(Route::Records.of_topic(&lag.dead_letter_topic)) { "its dead letters" } "." }
+                p { "Records that are rejected or run out of delivery attempts go to " a href=(Route::Records.of_topic(&lag.dead_letter_topic)) { "its dead letters" } "." }
             }
             section { h2 { "Members" } (members(visit, &lag.members)?) }
             section { h2 { "Partitions" } (partitions(visit, &lag)?) }
@@ -156,7 +156,7 @@ fn window(window: Option<&proto::QueueWindow>) -> Markup {
         (window.dying_records, "dying"),
     ];
     html! {
-        (text::number(window.held_records)) " held"
+        (text::number(window.held_records)) " acquired"
         @for (count, state) in waiting { @if count > 0 { ", " (text::number(count)) " " (state) } }
         @if window.is_full { " " (badge(Tone::Warning, "Full")) }
     }

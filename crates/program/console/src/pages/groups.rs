@@ -36,7 +36,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                 (Command::new("consume").operand("orders").option("--group", "my-group"))
             },
         ),
-        (true, false) => widgets::empty("No group has that in its name.", html! {}),
+        (true, false) => widgets::empty("No group name contains that text.", html! {}),
         (false, _) => table(visit, &listing, &listed.groups).await,
     };
     let content = html! {

@@ -22,7 +22,7 @@ pub(super) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
                 @if visit.takes_tokens() { label { "Or an OAuth token" input type="password" name="bearer" autocomplete="off"; } }
                 button { "Log in" }
             }
-            p.quiet { "The console acts as this user, with the rights that the cluster gives it." }
+            p.quiet { "The console acts as this user, with this user's permissions." }
         }
     };
     Page::new("Log in", content).failed(problem)

@@ -78,7 +78,7 @@ async fn preview(visit: &Visit) -> Result<Markup, Problem> {
     if partitions.is_empty() {
         return Ok(widgets::empty(
             "The group has no committed offsets.",
-            html! { p { "Name a topic to set some." } },
+            html! { p { "Enter a topic to set offsets for it." } },
         ));
     }
     Ok(html! {

@@ -41,7 +41,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         h1 { "Schemas" }
         @if is_empty {
             (widgets::empty("There are no schemas yet.", html! {
-                p { "Give your serializers this address with " code { "/registry" } " behind it, or add one:" }
+                p { "Give your serializers this address with " code { "/registry" } " appended, or add a schema:" }
                 (Command::new("schema add").operand("orders-value").operand("order.avsc"))
             }))
         } @else {

@@ -20,8 +20,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let me = visit.gateway.security().who_am_i(proto::WhoAmIRequest {}).await?.into_inner();
     let mode = match me.mode() {
         Mode::On => badge(Tone::Good, "on"),
-        Mode::Rehearse => badge(Tone::Warning, "rehearsal: all is allowed"),
-        Mode::Off | Mode::Unspecified => badge(Tone::Neutral, "off: all is allowed"),
+        Mode::Rehearse => badge(Tone::Warning, "dry-run mode: everything is allowed"),
+        Mode::Off | Mode::Unspecified => badge(Tone::Neutral, "off: everything is allowed"),
     };
     let figures = [
         ("Authorisation", mode),
@@ -35,7 +35,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         (widgets::figures(figures))
         (section("Users", users, Action::AddUser, "Add a user"))
         (section("Roles", roles, Action::AddMember, "Add a member"))
-        (section("Rules", rules, Action::AddRule, "Add a rule"))
+        (section("ACLs", rules, Action::AddRule, "Add an ACL"))
         (section("Quotas", quotas, Action::SetQuota, "Set a quota"))
     };
     Ok(Page::new("Security", content))
@@ -109,9 +109,9 @@ async fn rules(visit: &Visit) -> Result<Markup, Problem> {
     Ok(html! {
         @if !principal.is_empty() { p { "Of " (text::name(principal)) ". " a href=(Route::Security.path()) { "Show all" } } }
         @if rules.is_empty() {
-            (first_step("There are no rules.", example))
+            (first_step("There are no ACLs.", example))
         } @else {
-            (widgets::table("Rules", columns, slice.items.iter().map(row))) (slice.links)
+            (widgets::table("ACLs", columns, slice.items.iter().map(row))) (slice.links)
         }
     })
 }

@@ -60,7 +60,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             ("Version", cell(shown.version)),
             ("Id", cell(shown.id)),
             ("Type", cell(&schema.format)),
-            ("Level", cell(&settings.level)),
+            ("Compatibility level", cell(&settings.level)),
             ("Mode", cell(&settings.mode)),
         ]))
         @if let Some(other) = &other {

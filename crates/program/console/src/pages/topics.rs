@@ -63,7 +63,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let content = html! {
         h1 { "Topics" }
         p { (change::link(&Action::CreateTopic.address(), "Create a topic")) }
-        (listing.form("_ first, for internal topics"))
+        (listing.form("start with _ for internal topics"))
         div #topics data-live {
             @if !topics.is_empty() {
                 (widgets::table_with_headings("Topics", COLUMNS, rows, heading))
@@ -76,7 +76,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                     (Command::new("topic create").operand("orders").option("--partitions", 3))
                 }))
             } @else {
-                (widgets::empty("No topic has that in its name.", html! {}))
+                (widgets::empty("No topic name contains that text.", html! {}))
             }
             (links)
         }

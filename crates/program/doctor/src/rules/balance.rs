@@ -22,7 +22,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             "leaders",
             format!("{elsewhere} of {total} partitions are not led by their preferred leader"),
             "run `thalweg cluster elect`; with controller.balance.leaders, which is on in a new \
-             cluster, they return by themselves once all replicas are in sync",
+             cluster, leadership returns automatically once all replicas are in sync",
         ));
     }
     let brokers = facts.cluster.nodes.iter();

@@ -39,7 +39,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         found.push(Finding::ok("bucket", what));
     }
     if !described.brokers[0].url.contains("://") || described.brokers[0].url.starts_with("file:") {
-        let what = "the bucket is a directory, so backups are as safe as its disk";
+        let what = "the bucket is a directory, so backups are only as safe as its disk";
         let advice = "keep it on another disk than the logs, or set bucket.url to an object store";
         found.push(Finding::note("bucket", what, advice));
     }
@@ -59,7 +59,8 @@ fn unarchived(topics: &[TopicDescription]) -> Option<Finding> {
         !it.internal && it.partitions.iter().any(|it| it.archive.is_none())
     };
     let names: Vec<_> = topics.iter().filter(lacks).map(|topic| topic.name.clone()).collect();
-    let what = format!("a restore brings topics without an archive back empty: {}", named(&names));
+    let what =
+        format!("topics without tiered storage would be empty after a restore: {}", named(&names));
     let advice = "run `thalweg config set topic NAME remote.storage.enable=true`";
     (!names.is_empty()).then(|| Finding::note("backups", what, advice))
 }
@@ -86,32 +87,34 @@ fn recovery_point(status: &BackupStatus) -> Finding {
 fn mended(brokers: &[BrokerBucket]) -> Option<Finding> {
     let paths: Vec<_> = brokers.iter().flat_map(|broker| broker.mended.clone()).collect();
     let what = format!(
-        "within a day, a check missed these objects or found them damaged, and they were written \
-         again: {}",
+        "within the last day, a check found these objects missing or damaged, and they were \
+         written again: {}",
         named(&paths)
     );
-    let advice = "find out what changes the bucket, such as a rule that expires objects";
+    let advice = "find out what changes the bucket, such as a lifecycle rule that expires objects";
     (!paths.is_empty()).then(|| Finding::warning("objects", what, advice))
 }
 
 fn objects(status: &BackupStatus) -> impl Iterator<Item = Finding> {
     let missing = status.missing.first().map(|path| {
         let count = amounts::counted(status.missing_count, "object");
-        let what = format!("a check missed or found damaged {count}, such as {path}");
+        let what = format!("a check found {count} missing or damaged, such as {path}");
         match Vec::from_iter(status.losses.iter().map(lost_offsets)).as_slice() {
             [] => Finding::error("objects", what, "`thalweg backup verify` rebuilds what was lost"),
-            lost => {
-                Finding::error("objects", format!("{what}. Lost are {}", named(lost)), FOR_LOSSES)
-            }
+            lost => Finding::error(
+                "objects",
+                format!("{what}. These records are lost: {}", named(lost)),
+                FOR_LOSSES,
+            ),
         }
     });
     let older = (status.older_broken_count > 0).then(|| {
         let count = amounts::counted(status.older_broken_count, "broken object");
-        let what = format!("some older backups lead to {count}; the topics do not");
+        let what = format!("some older backups refer to {count}; the topics do not");
         Finding::note("objects", what, "`thalweg backup list` shows them until they expire")
     });
     let failed = status.sweep_problems.first().map(|problem| {
-        let what = format!("the last sweep or check left something out: {problem}");
+        let what = format!("the last garbage collection or check was incomplete: {problem}");
         Finding::warning("objects", what, "remove the cause, then run `thalweg backup verify`")
     });
     missing.into_iter().chain(older).chain(failed)
@@ -121,12 +124,12 @@ fn source(status: &BackupStatus) -> Option<Finding> {
     let source = Some(&status.source_cluster_id).filter(|id| !id.is_empty())?;
     let need = if status.holds_source { "still needs it" } else { "no longer needs it" };
     let what = format!(
-        "the folder of the source, cluster {source}, still holds its backups and records, also \
-         those that are erased here. This cluster {need}"
+        "the folder of the source, cluster {source}, still holds its backups and records, \
+         including those that were erased here. This cluster {need}"
     );
     let advice = format!(
-        "if the source is gone for good, `thalweg bucket remove {source}` lists what deleting the \
-         folder would cost, and asks"
+        "if the source is permanently gone, `thalweg bucket remove {source}` lists what would be \
+         lost, and deletes the folder only with --accept-data-loss"
     );
     Some(Finding::note("source", what, advice))
 }
@@ -136,19 +139,21 @@ fn hold(holder: &str, own: &str) -> Finding {
         let what = "another copy of this cluster has written backups, so nothing is deleted from \
                     the bucket. Either a clone of its disks runs elsewhere, or it runs on older disks";
         let advice = format!(
-            "on older disks, the newest records are in those backups: restore them into a new \
-             cluster. Stop a clone; `thalweg bucket release {holder}` then lists the backups that \
-             it would delete, and asks"
+            "if this cluster runs on older disks, the newest records are in those backups: \
+             restore them into a new cluster. If there is a clone, stop it; `thalweg bucket \
+             release {holder}` then lists the backups that it would delete with \
+             --accept-data-loss"
         );
         return Finding::error("holds", what, advice);
     }
     let what = format!(
-        "cluster {holder} was restored from this one's records, and has not given up its hold, so \
-         no backup or garbage is deleted from the bucket"
+        "cluster {holder} was restored from this cluster's records, and has not released its \
+         deletion hold, so no backup or garbage is deleted from the bucket"
     );
     let advice = format!(
-        "it does so by itself, a day after it has copied them at the latest. If it is gone for \
-         good, `thalweg bucket remove {holder}` lists what deleting its folder would cost, and asks"
+        "that cluster releases the hold automatically, at most a day after it has copied the \
+         records. If it is permanently gone, `thalweg bucket remove {holder}` lists what would \
+         be lost, and deletes its folder only with --accept-data-loss"
     );
     Finding::warning("holds", what, advice)
 }

@@ -75,9 +75,9 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
                 ids("broker", &missed),
                 agreeing(&missed, "is offline and has", "are offline and have")
             ),
-            "restart them, or scale back up if they were removed too early; if a disk is lost, run \
-             `thalweg cluster replace-broker ID`; to do without one, run `thalweg cluster \
-             decommission ID --wait`",
+            "restart them, or scale back up if they were removed too early; if a disk is lost, \
+             run `thalweg cluster replace-broker ID`; to remove a broker permanently, run \
+             `thalweg cluster decommission ID --wait`",
         ));
     }
     let empty = brokers(&|node| node.fenced && node.replica_count == 0);
@@ -139,7 +139,9 @@ fn degraded(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::error(
             "brokers",
             format!("broker {} is degraded: {}", node.node_id, node.degraded),
-            format!("{remedy}; healthy replicas serve meanwhile, and it returns by itself"),
+            format!(
+                "{remedy}; healthy replicas serve meanwhile, and the broker returns automatically"
+            ),
         ));
     }
 }
@@ -171,8 +173,8 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
                 named(&broker.halted)
             ),
             format!(
-                "the leader's disk went back in time: stop that broker, restart broker {id}, then \
-                 run `thalweg cluster elect --unclean --all`"
+                "the leader's disk was rolled back to an older state: stop that broker, restart \
+                 broker {id}, then run `thalweg cluster elect --unclean --all`"
             ),
         ));
     }
@@ -241,7 +243,7 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
         _ => Finding::warning(
             "versions",
             format!("nodes run different versions: {}", named(&all)),
-            "finish the upgrade before raising feature levels",
+            "finish the upgrade before raising feature versions",
         ),
     });
 }
@@ -253,7 +255,7 @@ fn features(facts: &Facts, findings: &mut Vec<Finding>) {
             findings.push(Finding::error(
                 "features",
                 format!(
-                    "feature {name} is at level {level}, but the gateway supports at most \
+                    "feature {name} is at version {level}, but the gateway supports at most \
                      {level_max}"
                 ),
                 format!(
@@ -264,9 +266,9 @@ fn features(facts: &Facts, findings: &mut Vec<Finding>) {
         } else if level < level_max {
             findings.push(Finding::note(
                 "features",
-                format!("feature {name} is at level {level} of {level_max}"),
+                format!("feature {name} is at version {level} of {level_max}"),
                 format!(
-                    "once every node is on this version, run `thalweg cluster features \
+                    "once every node is on this release, run `thalweg cluster features \
                      {name}={level_max}`"
                 ),
             ));

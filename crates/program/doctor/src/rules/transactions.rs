@@ -36,7 +36,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     found.extend(overdue.values().filter_map(|parts| late(parts)));
     found.extend(blocking::gaps(listed).map(|gaps| unchecked(&gaps)));
     if found.is_empty() {
-        found.push(Finding::ok(CHECK, "none holds back readers beyond its timeout"));
+        found.push(Finding::ok(CHECK, "no transaction holds back readers beyond its timeout"));
     }
     findings.extend(found);
 }
@@ -78,8 +78,8 @@ fn late(parts: &[&BlockingTransaction]) -> Option<Finding> {
              partitions of __transaction_state"
         }
         _ => {
-            "it is decided, but its markers are not committed: restore the leaders and in-sync \
-             replicas of these partitions"
+            "it is decided, but its transaction markers are not committed: restore the leaders \
+             and in-sync replicas of these partitions"
         }
     };
     Some(Finding::error(CHECK, what, advice))

@@ -28,7 +28,7 @@ impl Encoding {
         let (key, value) = (given("encode_key")?, given("encode")?);
         let message = query.text("message")?;
         if message.is_some() && value.is_none() {
-            return Err(Problem::input("message goes with encode"));
+            return Err(Problem::input("the parameter message needs the parameter encode"));
         }
         Ok(Self([
             key.map(|given| request(given, "key", String::new())),

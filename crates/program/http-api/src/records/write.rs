@@ -158,8 +158,8 @@ fn numbering(heed: &Heed<'_>) -> Result<(Bytes, u64), Problem> {
     // The sender would wrongly believe that a retry is safe.
     if heed.header(IDEMPOTENCY_HEADER).is_some() && token.is_none() {
         return Err(Problem::input(
-            "Idempotency-Key is not supported; to make a repetition safe, send \
-             Thalweg-Producer-Token and Thalweg-Request-Number, or set expected_offset",
+            "Idempotency-Key is not supported; to make a retry safe, send Thalweg-Producer-Token \
+             and Thalweg-Request-Number, or set expected_offset",
         ));
     }
     let token = BASE64_STANDARD.decode(token.unwrap_or_default());

@@ -206,7 +206,7 @@ fn check_level(registry: &Arc<Registry>, what: &str) -> Result<(), Refusal> {
     match registry.shared.feed.with_image(|image| image.feature_level(REGISTRY_VERSION)) {
         2.. => Ok(()),
         _ => Err(Refusal::NotPermitted(format!(
-            "{what} needs a higher feature level: run `thalweg cluster features {REGISTRY_VERSION}=2`"
+            "{what} needs a higher feature version: run `thalweg cluster features {REGISTRY_VERSION}=2`"
         ))),
     }
 }

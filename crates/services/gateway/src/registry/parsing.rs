@@ -243,7 +243,7 @@ impl Registry {
             message: format!("against version {version}: {text}"),
         };
         if is_late {
-            let text = "there are too many versions to compare; delete old ones, or use a level that is not transitive";
+            let text = "there are too many versions to compare; delete old ones, or use a compatibility level that is not transitive";
             return vec![fault(String::new(), "TOO_COMPLEX", text.to_owned())];
         }
         let stored = self.feed.copy().state.schema(id).cloned().unwrap_or_default();

@@ -128,7 +128,7 @@ def a_long_search_goes_on_by_itself(person: Visitor) -> None:
     endless = "/topic/records?topic=slow&where=value.all(a, value.all(b, value.all(c, value.all(d, a == d))))"
     person.open(endless)
     person.page.get_by_role("button", name="Stop").press("Enter")
-    expect(person.page.get_by_role("link", name="Go on searching")).to_be_visible()
+    expect(person.page.get_by_role("link", name="Continue searching")).to_be_visible()
     person.open(endless)
     assert person.listed() == ["[3]", "[2]"]
     person.sees("Searched 162 of 162 offsets", "no result for 160 records")

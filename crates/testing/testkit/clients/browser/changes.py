@@ -100,7 +100,7 @@ def a_group_loses_its_offsets(person: Visitor) -> None:
     group, offsets = "it's <b>Billing", '''thalweg group offsets "it's <b>Billing"'''
     person.follow(group)
     preview(person, "Delete offsets", {"Topic": "us.orders", "Partition": "0"})
-    person.sees("loses its place in 1 partition")
+    person.sees("loses its committed offsets in 1 partition")
     command = confirm(person, group)
     person.run(command.replace("--partition 0", "--partition 1"))
     assert person.run(offsets) == "eu.Orders,0,0\neu.Orders,1,0\n"
@@ -118,8 +118,8 @@ def rights_are_given_and_taken(person: Visitor) -> None:
     preview(person, "Add a member", {"Role": "staff", "Member": "bob"})
     giving = [confirm(person)]
     rule = {"Principal": "Role:staff", "Name": "eu.", "From": "127.0.0.0/8"}
-    preview(person, "Add a rule", rule, {"Operation": "Write", "Resource": "group", "Match": "prefix"})
-    person.sees("the rule would do nothing")
+    preview(person, "Add an ACL", rule, {"Operation": "Write", "Resource": "group", "Match": "prefix"})
+    person.sees("the ACL would do nothing")
     person.page.get_by_label("Resource", exact=True).select_option("topic")
     person.submit("Preview", {})
     giving.append(confirm(person))
@@ -129,7 +129,7 @@ def rights_are_given_and_taken(person: Visitor) -> None:
     assert all(line in given for line in ('members = ["User:bob"]', 'topic = "eu."\nprefix = true', "= 5000000")), given
     follow_in_row(person, "Quotas", "each user", "Lift")
     taking = [confirm(person)]
-    follow_in_row(person, "Rules", "Role:staff", "Remove")
+    follow_in_row(person, "ACLs", "Role:staff", "Remove")
     taking.append(confirm(person))
     follow_in_row(person, "Roles", "staff", "Remove a member")
     person.submit("Preview", {"Member": "bobb"})
@@ -178,7 +178,7 @@ def few_rights_allow_few_changes(person: Visitor) -> None:
     for path in ("/security/add-member?role=admin&member=bob&preview=yes", f"/security/delete-user?name={person.arguments.admin}"):
         person.open(path)
         person.submit("Confirm", {"To confirm": person.arguments.admin} if "delete" in path else {})
-        person.sees("Log in as a user who has this right")
+        person.sees("Log in as a user who has this permission")
     assert person.run("thalweg export") == before
     person.submit("Log out", {})
 

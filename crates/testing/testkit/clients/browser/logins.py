@@ -80,7 +80,7 @@ def an_administrator_sees_all(person: Visitor) -> None:
     person.follow("Clients")
     expect(person.row("Clients", "thalweg-consume").first).to_contain_text(person.arguments.admin)
     person.follow("Security")
-    expect(person.row("Rules", "salaries")).to_contain_text("deny")
+    expect(person.row("ACLs", "salaries")).to_contain_text("deny")
     expect(person.row("Quotas", "alice")).to_contain_text("write 10.00 MB/s")
     for width in (NARROW, WIDE):
         person.resize(width)

@@ -161,7 +161,7 @@ def look_around(person: Visitor) -> None:
     expect(person.row("Open transactions", "checkout-1")).to_contain_text("payments / 0")
     person.check()
     person.follow("Security")
-    person.sees("off: all is allowed", "There are no users.")
+    person.sees("off: everything is allowed", "There are no users.")
     person.check()
     person.follow("Topics")
     reader = person.start("bash", "-c", "while thalweg consume orders; do sleep 1; done")

@@ -133,7 +133,7 @@ impl Reader {
     async fn rules(&mut self) -> Result<(), Failure> {
         let acls = match self.admin.describe_acls(&AclFilter::default()).await {
             Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => {
-                self.left_out.add("rules: the cluster enforces none, and lists none".to_owned());
+                self.left_out.add("ACLs: the cluster does not enforce or list any".to_owned());
                 Vec::new()
             }
             listed => listed?,

@@ -98,7 +98,7 @@ fn parse(
             .map(|it| it.read(|name| check_subject(name).map(|()| name.to_owned())));
         let level = fields.require("level")?.read(str::parse::<Level>)?.to_string();
         if manifest.levels.insert(subject.transpose()?.unwrap_or_default(), level).is_some() {
-            return Err(fields.mistake("this level is also given further up"));
+            return Err(fields.mistake("this compatibility level is also given further up"));
         }
     }
     Ok((manifest, starts))

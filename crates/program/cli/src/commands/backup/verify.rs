@@ -59,7 +59,7 @@ fn text(all: &proto::VerifyBackupsResponse) -> String {
     let backups = output::counted(all.backup_count, "backup");
     let mut lines = vec![format!("Verified the topics and {backups}: {}.", progress(all))];
     if all.mended_count > 0 {
-        lines.push(format!("Mended {}.", output::counted(all.mended_count, "broken object")));
+        lines.push(format!("Repaired {}.", output::counted(all.mended_count, "broken object")));
     }
     lines.extend(loss_lines("Dropped, so that the next backup is complete again:", &all.dropped));
     lines.extend(loss_lines("Lost, and on no replica that could be asked:", &all.losses));

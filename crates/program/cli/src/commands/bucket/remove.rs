@@ -33,7 +33,7 @@ pub(super) async fn run(
     }
     if folder.own_backup_count > 0 {
         let own = output::counted(folder.own_backup_count, "older backup");
-        lines.push(format!("  {own} of this cluster, whose records lie in that folder"));
+        lines.push(format!("  {own} of this cluster, whose records are in that folder"));
     }
     lines.extend(folder.warnings.iter().filter(|_| !folder.removed).cloned());
     let all = json!({

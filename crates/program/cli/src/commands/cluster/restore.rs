@@ -34,7 +34,7 @@ fn text(plan: &proto::RestoreClusterResponse) -> String {
         format!("groups:  {}", plan.group_count),
         format!("schemas: {}", plan.schema_count),
         format!("users:   {}", plan.user_count),
-        format!("rules:   {}", plan.rule_count),
+        format!("ACLs:    {}", plan.rule_count),
         String::new(),
     ];
     if !plan.topics.is_empty() {
@@ -53,7 +53,7 @@ fn text(plan: &proto::RestoreClusterResponse) -> String {
     }
     if plan.rules_unenforced {
         lines.push(
-            "The source enforced its rules, and this cluster does not: every client may do \
+            "The source enforced its ACLs, and this cluster does not: every client may do \
              everything until you run `thalweg acl mode on`."
                 .to_owned(),
         );
@@ -73,7 +73,7 @@ fn text(plan: &proto::RestoreClusterResponse) -> String {
 }
 
 fn row(topic: &proto::RestoredTopic) -> Vec<String> {
-    let how = if topic.archived { "with its archive" } else { "empty: it has no archive" };
+    let how = if topic.archived { "with its remote log" } else { "empty: it is not tiered" };
     vec![
         topic.name.clone(),
         topic.partition_count.to_string(),

@@ -233,7 +233,7 @@ impl Letter {
     }
 
     pub(super) fn missing(&self) -> String {
-        format!("the letter for {} has no copy, and that record has been deleted", self.origin)
+        format!("the dead letter for {} has no copy, and that record has been deleted", self.origin)
     }
 }
 

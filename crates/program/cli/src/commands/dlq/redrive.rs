@@ -93,7 +93,7 @@ async fn copies(
             }),
             Err(why) if arguments.skip_missing => eprintln!("thalweg: {why}"),
             Err(why) => {
-                let advice = "pass over such letters with --skip-missing";
+                let advice = "skip such dead letters with --skip-missing";
                 return Err(Failure::Incomplete(format!("{why}; {advice}")));
             }
         }
@@ -112,16 +112,20 @@ async fn checked(
     let is_read = waiting.reads_origin_of(letter);
     Ok(match copy {
         Some(copy) if arguments.trust_copies && (is_read || arguments.to.is_some()) => Ok(copy),
-        _ if !is_read => Err(format!("a letter names {origin}, which the group does not read")),
+        _ if !is_read => {
+            Err(format!("a dead letter names {origin}, which the group does not read"))
+        }
         None => letter.original(server).await?.ok_or_else(|| letter.missing()),
         Some(copy) => {
             let original = letter.original(server).await?;
-            original.filter(|it| (&it.key, &it.value) == (&copy.key, &copy.value)).ok_or_else(|| {
-                format!(
-                    "the copy in the letter for {origin} is not in that topic; if all writers of the \
-                     dead-letter topic may write there, add --trust-copies"
-                )
-            })
+            original.filter(|it| (&it.key, &it.value) == (&copy.key, &copy.value)).ok_or_else(
+                || {
+                    format!(
+                        "the copy in the dead letter for {origin} is not in that topic; if all \
+                         writers of the dead-letter topic may write there, add --trust-copies"
+                    )
+                },
+            )
         }
     })
 }

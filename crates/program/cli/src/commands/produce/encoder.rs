@@ -88,7 +88,7 @@ impl Encoder {
             .filter_map(|(part, _)| parts[*part as usize])
             .any(|it| str::from_utf8(it).is_err())
         {
-            return Err(Stopped::BadLine("not UTF-8, so it is no JSON".to_owned()));
+            return Err(Stopped::BadLine("not UTF-8, so it is not JSON".to_owned()));
         }
         let headers =
             headers.iter().map(|it| (it.name.to_vec(), it.value.map(<[u8]>::to_vec))).collect();

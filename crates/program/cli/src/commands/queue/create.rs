@@ -45,7 +45,7 @@ pub(super) async fn run(server: &Server, arguments: &Create) -> Result<(), Failu
     let letters =
         letters.filter(|letters| !arguments.topics.contains(letters)).ok_or_else(|| {
             Failure::Usage(format!(
-                "{what} needs another topic for its letters: set --dead-letters"
+                "{what} needs another topic for its dead letters: set --dead-letters"
             ))
         })?;
     let changes = || configs.iter().map(|(name, value)| (*name, value.as_str()));

@@ -88,8 +88,11 @@ async fn copy(server: &Server, found: &Version, drops_metadata: bool) -> Result<
     let left_out =
         Vec::from_iter(found.unsupported().filter(|name| !drops_metadata || *name != "metadata"));
     if !left_out.is_empty() {
-        let cure =
-            if left_out == ["metadata"] { "; --drop-metadata copies it without" } else { "" };
+        let cure = if left_out == ["metadata"] {
+            "; --drop-metadata copies the schema without its metadata"
+        } else {
+            ""
+        };
         let names = left_out.join(" and ");
         return Err(Failure::Found(format!(
             "it has {names}, which this registry does not support{cure}"

@@ -34,10 +34,10 @@ pub(super) fn take(step: RootsStep, directory: &Path) -> Result<(), Failure> {
     let refuse = |reason: &str| Err(Failure::Usage(reason.to_owned()));
     let then = match (step, successors.is_empty()) {
         (RootsStep::Add | RootsStep::Drop, false) if successors == Role::ALL => {
-            return refuse("new roots are waiting; the next step is `--roots switch`");
+            return refuse("new CAs are waiting; the next step is `--roots switch`");
         }
         (RootsStep::Drop, false) => return refuse("an earlier step was interrupted; repeat it"),
-        (RootsStep::Switch, true) => return refuse("there are no new roots; run `--roots add`"),
+        (RootsStep::Switch, true) => return refuse("there are no new CAs; run `--roots add`"),
         (RootsStep::Add, _) => {
             add(directory)?;
             "give nodes.pem to every node, then run `--roots switch`"
@@ -48,7 +48,7 @@ pub(super) fn take(step: RootsStep, directory: &Path) -> Result<(), Failure> {
         }
         (RootsStep::Drop, true) => {
             drop_others(directory)?;
-            "give nodes.pem to every node; that ends the connections made under the old roots"
+            "give nodes.pem to every node; that ends the connections that rely on the old CAs"
         }
     };
     eprintln!("{then}");
@@ -60,8 +60,8 @@ fn add(directory: &Path) -> Result<(), Failure> {
     let known = roles_in(&path).map_err(incomplete)?;
     if let Some(role) = Role::ALL.into_iter().find(|role| !known.contains(role)) {
         return Err(Failure::Usage(format!(
-            "{ALL} has no root for the role {role}, so the new file would cut those nodes off; copy \
-             it from a running node"
+            "{ALL} has no CA for the role {role}, so the new file would cut those nodes off; \
+             copy it from a running node"
         )));
     }
     let mut listed = fs::read(&path).map_err(at(&path))?;

@@ -73,7 +73,7 @@ async fn committed(visit: &Visit, id: &str) -> Result<Vec<proto::PartitionLag>, 
 
 fn loss(group: &str, partition_count: usize) -> Markup {
     html! { p {
-        "The group " strong { (text::name(group)) } " loses its place in " (text::counted(partition_count, "partition"))
-        ". Its consumers then begin where " code { "auto.offset.reset" } " says, and so skip records or read them again."
+        "The group " strong { (text::name(group)) } " loses its committed offsets in " (text::counted(partition_count, "partition"))
+        ". Its consumers then start where " code { "auto.offset.reset" } " says, and so skip records or read them again."
     } }
 }

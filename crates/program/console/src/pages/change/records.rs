@@ -37,7 +37,8 @@ pub(super) async fn send_again(visit: &Visit) -> Result<Plan<'_>, Problem> {
                 "The key, value and headers of offset " (old.offset) " in partition " (found.partition) " are written to "
                 strong { (text::name(to)) } @if partition.is_some() { ", into the same partition" } "."
             }
-            p { "The copy gets the present time. The command keeps the old one." }
+            p { "The copy gets the current time as its timestamp. The equivalent command keeps \
+                 the original timestamp." }
         },
         confirmation: Confirmation::Button,
         command: writing.option("--input", "json").after(reading),

@@ -61,7 +61,7 @@ pub(super) const NEW_QUOTA: &[Field] = &[
     Typed("client_id", "Client id", "with or without a user"),
     Typed("ip", "Or an IP address", "10.0.0.7, or * for each"),
     Chosen("quota", "Quota", QUOTAS),
-    Typed("rate", "Rate a second, on each node", "10MB"),
+    Typed("rate", "Rate per second, on each node", "10MB"),
 ];
 pub(super) const QUOTA: &[Field] =
     &[Given("user"), Given("client_id"), Given("ip"), Given("quota")];
@@ -73,12 +73,12 @@ pub(super) fn password(visit: &Visit, is_new: bool) -> Result<Plan<'_>, Problem>
         true => (
             "user add",
             proto::Expect::New,
-            " can log in, with the rights of the rules and roles that name it.",
+            " can authenticate, and has the permissions of the ACLs and roles that name it.",
         ),
         false => (
             "user passwd",
             proto::Expect::Existing,
-            " must log in again: its open connections lose their rights.",
+            " must authenticate again: its open connections lose their permissions.",
         ),
     };
     let effect = html! { p { strong { (text::name(name)) } (effect) } };
@@ -93,7 +93,7 @@ pub(super) fn password(visit: &Visit, is_new: bool) -> Result<Plan<'_>, Problem>
 
 pub(super) fn delete_user(visit: &Visit) -> Result<Plan<'_>, Problem> {
     let name = visit.required("name")?;
-    let effect = html! { p { strong { (text::name(name)) } " loses its password, its roles and the rules that name it." } };
+    let effect = html! { p { strong { (text::name(name)) } " loses its password, its roles and the ACLs that name it." } };
     let plan = of_security(effect, Command::new("user delete").operand(name), async move {
         let request = proto::DeleteUserRequest { name: name.to_owned(), remove_rights: true };
         visit.gateway.security().delete_user(request).await.map(drop).map_err(Problem::of_change)
@@ -121,7 +121,7 @@ pub(super) fn rule(visit: &Visit, is_added: bool) -> Result<Plan<'_>, Problem> {
     let resource = chosen(visit, "resource", ResourceType::ALL)?;
     if is_added && !rights::is_used(operation, resource) {
         return Err(Problem::input(format!(
-            "no call needs {operation} on a {resource}, so the rule would do nothing"
+            "no call needs {operation} on a {resource}, so the ACL would do nothing"
         )));
     }
     let is_cluster = resource == ResourceType::Cluster;
@@ -136,7 +136,7 @@ pub(super) fn rule(visit: &Visit, is_added: bool) -> Result<Plan<'_>, Problem> {
     };
     let [principal, effect, shown_operation, shown_resource, host] = security::rule_cells(&rule);
     let effect = html! { p {
-        @if is_added { "The new rule: " } @else { "This rule goes: " }
+        @if is_added { "The new ACL: " } @else { "This ACL is removed: " }
         (effect) " " strong { (principal) } " " (shown_operation) " on " (shown_resource) ", from " (host) "."
     } };
     Ok(of_security(effect, rule_command(&rule, operation, resource, is_added), async move {
@@ -207,7 +207,7 @@ pub(super) async fn quota(visit: &Visit, is_set: bool) -> Result<Plan<'_>, Probl
         request.remove.push(kind.to_owned());
         (
             Command::new("quota delete").operand(kind),
-            html! { p { strong { (text::name(kind)) } " is lifted for" } (whose) },
+            html! { p { strong { (text::name(kind)) } " is removed for" } (whose) },
         )
     };
     let check = proto::AlterQuotasRequest { validate_only: true, ..request.clone() };

@@ -100,7 +100,7 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
 pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {
     let name = visit.required("topic")?;
     Ok(Plan {
-        effect: html! { (loss(visit).await?) p { "This cannot be undone. The topic keeps its configs, and its offsets count on." } },
+        effect: html! { (loss(visit).await?) p { "This cannot be undone. The topic keeps its configs, and new records continue from its current offsets." } },
         confirmation: Confirmation::Name(name.to_owned()),
         command: Command::new("topic delete-records").operand(name).flag("--all"),
         next: Route::Topic.of_topic(name),
@@ -119,8 +119,8 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
     Ok(Plan {
         effect: html! {
             (loss(visit).await?)
-            p { "The topic's configs and the offsets of its groups go too." }
-            p { "Until the brokers erase it, " code { "thalweg topic restore" } " brings all of it back." }
+            p { "The topic's configs and the offsets of its groups are deleted too." }
+            p { "Until the brokers erase it, " code { "thalweg topic restore" } " restores all of it." }
         },
         confirmation: Confirmation::Name(name.to_owned()),
         command: Command::new("topic delete").operand(name),
@@ -141,7 +141,7 @@ async fn loss(visit: &Visit) -> Result<Markup, Problem> {
     visit.check(Operation::Delete.on_topic(&topic.name))?;
     if topic.internal {
         return Err(Problem::input(
-            "the cluster keeps its own state in this topic, so the console leaves it alone",
+            "the cluster keeps its own state in this topic, so the console does not change it",
         ));
     }
     let indexes = topic.partitions.iter().map(|partition| partition.partition);

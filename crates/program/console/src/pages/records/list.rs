@@ -152,7 +152,7 @@ fn onwards(visit: &Visit, topic: &TopicDescription, step: &Step, first: Address)
                 }
                 None => span.quiet { "There are more, in too many partitions for one list. Choose a partition or a shorter range." },
                 Some(rest) if step.room == 0 => a href=(rest) { (label) },
-                Some(rest) => a href=(rest) data-follow=(rest.clone().with("room", step.room)) { "Go on searching →" },
+                Some(rest) => a href=(rest) data-follow=(rest.clone().with("room", step.room)) { "Continue searching →" },
             }
         }
         @if let Some(likely) = query::likely_partitions(visit, topic) {

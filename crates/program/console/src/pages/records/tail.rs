@@ -47,7 +47,7 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
             button { "Follow" }
             button #pause .plain type="button" aria-pressed="false" { "Pause" }
         }
-        noscript { p.problem { "The tail needs JavaScript. The tab Records works without it." } }
+        noscript { p.problem { "The live tail needs JavaScript. The Records tab works without it." } }
         @match &problem {
             Some(problem) => (widgets::problem(problem)),
             None => {

@@ -91,7 +91,7 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
                 "Write a null value, which deletes the key from a compacted topic"
             }
             label {
-                "Headers, one name=value in each line"
+                "Headers, one name=value per line"
                 textarea name="headers" rows="2" spellcheck="false" { "\n" (visit.text("headers")) }
             }
             @if !visit.text("unlisted").is_empty() {

@@ -305,7 +305,7 @@ fn a_dead_letter_waits_for_its_topic_and_is_sent_back() {
     wait_until("the letter is written", || server.json("dlq list jobs").len() == 1);
     assert_eq!(
         (server.ok("dlq discard jobs"), server.json("dlq list jobs").len()),
-        ("discarded 1 letter\n".into(), 0)
+        ("discarded 1 dead letter\n".into(), 0)
     );
 }
 

@@ -5,7 +5,7 @@ use thalweg_testkit::skip;
 use super::*;
 
 const VERSION_1: &str = "is X.509 version 1";
-const ROOT: &str = "is marked as a root";
+const ROOT: &str = "is marked as a CA";
 const SIGNATURE: &str = "has a signature that cannot be verified";
 
 /// Makes `NAME.pem`, each with its key. `$1` and `$2` are the cures for version 1 and for a root.

@@ -151,7 +151,7 @@ fn refusals_name_the_command_that_helps(terminal: &Terminal) {
     terminal.refused(ADMIN, "acl deny ann all --topic * --prefix", "a prefix is no pattern");
     terminal.refused("ann", "audit list", "lacks Read on topic \"__audit\"");
 
-    terminal.follow_advice(&terminal.refused("ann", "doctor", "no rule allows it"));
+    terminal.follow_advice(&terminal.refused("ann", "doctor", "no ACL allows it"));
     assert!(terminal.run("ann", "user list").expect_success().contains("ann"));
     let doctor = terminal.run("ann", "doctor");
     assert!(doctor.stdout.starts_with(b"SEVERITY"), "{}", doctor.stderr);
@@ -249,7 +249,7 @@ fn an_admin_opens_what_no_rule_names_and_any_rule_closes_it() {
     ] {
         terminal.run(ADMIN, line).expect_success();
     }
-    terminal.refused("ann", "produce free", "no rule allows it");
+    terminal.refused("ann", "produce free", "no ACL allows it");
     terminal.refused(ADMIN, "config set cluster allow.everyone.if.no.acl.found=true", "acl mode");
 
     let warning = terminal.run(ADMIN, &allow_everyone(true)).stderr;
@@ -263,9 +263,9 @@ fn an_admin_opens_what_no_rule_names_and_any_rule_closes_it() {
     assert_eq!(terminal.run(ADMIN, "acl mode").stderr, "");
 
     terminal.run("ann", "produce free").expect_success();
-    terminal.refused("ann", "produce pay.cards", "no rule allows it");
+    terminal.refused("ann", "produce pay.cards", "no ACL allows it");
     let explained = terminal.run("ann", "acl explain ann read --topic free").expect_success();
-    assert!(explained.contains("no rule names it"), "{explained}");
+    assert!(explained.contains("no ACL names it"), "{explained}");
     let SecureServer { server, files } = &terminal.0;
     let kcat = || files.kcat(server.kafka(), test, "ann", PASSWORD);
     if let Some((mut list, mut produce)) = kcat().zip(kcat()) {
@@ -277,12 +277,12 @@ fn an_admin_opens_what_no_rule_names_and_any_rule_closes_it() {
     }
 
     terminal.json("acl allow bob read --topic *");
-    terminal.refused("ann", "produce free", "no rule allows it");
+    terminal.refused("ann", "produce free", "no ACL allows it");
     terminal.json("acl remove bob read --topic *");
     terminal.run("ann", "produce free").expect_success();
     terminal.json(&allow_everyone(false));
     assert_eq!(terminal.run(ADMIN, "acl mode").expect_success(), "MODE\non\n");
-    terminal.refused("ann", "produce free", "no rule allows it");
+    terminal.refused("ann", "produce free", "no ACL allows it");
     wait_until("the refusal and both changes are in the audit log", || {
         let events = terminal.run(ADMIN, "audit list").expect_success();
         events.matches("set-allow-everyone").count() == 3

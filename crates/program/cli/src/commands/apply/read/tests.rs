@@ -126,7 +126,7 @@ fn a_mistake_is_told_with_its_line_and_cause() {
         (
             "\"3600000\"",
             "\"6M\"",
-            "line 8: retention.ms: invalid value \"6M\" for config retention.ms; M is no unit",
+            "line 8: retention.ms: invalid value \"6M\" for config retention.ms; M is not a unit",
         ),
         ("\"3600000\"", "{}", "line 8: retention.ms: expected one text or number"),
         ("[[roles]]", "[[topics]]\nname = \"a.b\"\n[[roles]]", "line 10: topic a.b is also listed"),

@@ -79,7 +79,7 @@ impl Contents {
         let (mut contents, mut bytes) = (Self::default(), 0);
         let subjects =
             pages::<String>(foreign, "/subjects?deleted=true").await?.ok_or_else(|| {
-                Failure::Usage("--from has no /subjects, so it is no schema registry".to_owned())
+                Failure::Usage("--from has no /subjects, so it is not a schema registry".to_owned())
             })?;
         contents.read_settings(foreign, "").await?;
         for subject in subjects {

@@ -55,7 +55,7 @@ impl Foreign {
         let found = uri.and_then(|uri| {
             Some((uri.authority().filter(|it| !it.as_str().contains('@'))?.clone(), uri))
         });
-        let usage = "--from must be http://HOST:PORT or https://HOST:PORT; a login goes in --from-user and --from-password-file";
+        let usage = "--from must be http://HOST:PORT or https://HOST:PORT; credentials go in --from-user and --from-password-file";
         let (authority, uri) = found.ok_or_else(|| Failure::Usage(usage.to_owned()))?;
         let files = ClientFiles { roots: arguments.from_ca.clone(), certificate_and_key: None };
         let tls = (uri.scheme_str() == Some("https"))

@@ -53,14 +53,14 @@ fn stuck_letters(watched: &Watched) -> Option<proto::Diagnosis> {
         place(row),
         window.dead_letter_failure
     );
-    let advice = "Mend that, and the letters are written. Until then each of these records takes one of the partition's locks.";
+    let advice = "Fix that cause, and the dead letters will be written. Until then, each of these records takes one of the partition's acquisition locks.";
     Some(about(row, told(Kind::StuckDeadLetters, finding, advice)))
 }
 
 fn full_window(watched: &Watched) -> Option<proto::Diagnosis> {
     let (row, window) = windows(watched).find(|(_, it)| it.is_full)?;
     let finding = format!(
-        "{} has the most unfinished records that a window can have ({} delayed, {} behind their key), so no newer record goes out.",
+        "{} has the most unfinished records that a share-partition can have ({} delayed, {} behind their key), so no newer record is delivered.",
         place(row),
         window.delayed_records,
         window.blocked_records,
