@@ -103,9 +103,9 @@ impl thalweg_access::Observer for Recorder {
         };
         let detail = match decision.verdict {
             Verdict::Admin => format!("role {ADMIN_ROLE}"),
-            Verdict::Allowed(rule) | Verdict::Denied(rule) => format!("ACL: {rule}"),
-            Verdict::Open => "no ACL names it".to_owned(),
-            Verdict::NoRule => "no ACL allows it".to_owned(),
+            Verdict::Allowed(rule) | Verdict::Denied(rule) => format!("rule: {rule}"),
+            Verdict::Open => "no rule names it".to_owned(),
+            Verdict::NoRule => "no rule allows it".to_owned(),
         };
         self.record(Event::by(kind, decision.caller).needing(decision.right).with_detail(&detail));
     }

@@ -151,8 +151,8 @@ impl fmt::Display for SecurityFact {
             Self::ModeSet(mode) => format!("authorization set to {mode}"),
             Self::UnnamedOpenSet(is_open) => format!("{ALLOW_EVERYONE} set to {is_open}"),
             Self::SaltSecretSet(_) => "salt secret created".to_owned(),
-            Self::RuleAdded(rule) => format!("ACL added: {rule}"),
-            Self::RuleRemoved(rule) => format!("ACL removed: {rule}"),
+            Self::RuleAdded(rule) => format!("rule added: {rule}"),
+            Self::RuleRemoved(rule) => format!("rule removed: {rule}"),
             Self::MemberAdded(it) => format!("{} added to role {}", it.member, it.role),
             Self::MemberRemoved(it) => format!("{} removed from role {}", it.member, it.role),
             Self::CredentialSet { user, mechanism, .. } => {

@@ -140,7 +140,7 @@ impl Inbox {
             None => self.is_closed = true,
             Some(Some(Message::Settle(mut settle))) => {
                 convert::at_most(
-                    "the number of acknowledgements",
+                    "the number of settlements",
                     settle.settlements.len(),
                     RECORDS_MAX as usize,
                 )?;

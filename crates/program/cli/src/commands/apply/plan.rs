@@ -232,8 +232,8 @@ impl fmt::Display for Step {
                 write!(out, "change all subjects, level {}", it.arrow())
             }
             Self::AlterLevel(it) => write!(out, "change subject {}, level {}", it.key, it.arrow()),
-            Self::AddRule(rule) => write!(out, "add ACL: {rule}"),
-            Self::RemoveRule(rule) => write!(out, "remove ACL: {rule}"),
+            Self::AddRule(rule) => write!(out, "add rule: {rule}"),
+            Self::RemoveRule(rule) => write!(out, "remove rule: {rule}"),
             Self::AddMember(it) => write!(out, "add {} to role {}", it.member, it.role),
             Self::RemoveMember(it) => write!(out, "remove {} from role {}", it.member, it.role),
             Self::DeleteTopic(name) => write!(out, "delete topic {name} and its records"),
