@@ -1,4 +1,4 @@
-//! Share groups. Thalweg's own windows and sessions run on each node, over the logs and the coordinator of the state.
+//! Share groups. Thalweg's own share-partitions and sessions run on each node, over the logs and the coordinator of the state.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use bytes::BytesMut;
 use thalweg_kafka::{Request, Response};
 use thalweg_kafka_coordination::answer_group_call;
-use thalweg_share::{Host, Sessions, View, Windows};
-use thalweg_share_core::{Hidden, Read, Refusal, ShareConfig};
+use thalweg_share::{Host, Sessions, SharePartitionManager, View};
+use thalweg_share_core::{Hidden, Read, ShareConfig, ShareError};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     ErrorCode, GroupId, IsolationLevel, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp,
@@ -24,7 +24,7 @@ struct Leader {
 }
 
 pub(crate) fn sessions(shared: &Arc<Shared>, id: NodeId) -> Sessions {
-    Sessions::new(Arc::new(Windows::new(Leader { shared: Arc::clone(shared), id })))
+    Sessions::new(Arc::new(SharePartitionManager::new(Leader { shared: Arc::clone(shared), id })))
 }
 
 impl Leader {
@@ -33,7 +33,7 @@ impl Leader {
         &self,
         at: TopicIdPartition,
         look: impl FnOnce(&Log, TopicName) -> T,
-    ) -> Result<T, Refusal> {
+    ) -> Result<T, ShareError> {
         let (mut state, key) = (self.shared.state(), TopicKey::Id(at.topic_id));
         let is_running = !state.nodes[&self.id].is_stopped;
         let name = state.topics.get(key)?.name.clone();
@@ -55,7 +55,7 @@ impl Host for Leader {
         ShareConfig::of(|name| Some(state.group_configs.get(group)?.get(name)?.as_str()))
     }
 
-    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, Refusal> {
+    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, ShareError> {
         self.led(at, |log, topic| View {
             topic,
             epoch: log.rules().leader_epoch(),
@@ -68,7 +68,7 @@ impl Host for Leader {
         &self,
         at: TopicIdPartition,
         epoch: LeaderEpoch,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ShareError> {
         self.led(at, |log, _| log.rules().end_offset_for_epoch(epoch).map(|end| end.end_offset))
     }
 
@@ -76,7 +76,7 @@ impl Host for Leader {
         &self,
         at: TopicIdPartition,
         time: Timestamp,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ShareError> {
         let records = self.led(at, |log, _| log.records(0, IsolationLevel::ReadUncommitted))?;
         Ok(records.iter().find(|record| record.timestamp >= time).map(|record| record.offset))
     }
@@ -87,7 +87,7 @@ impl Host for Leader {
         from: Offset,
         bytes_max: usize,
         isolation: IsolationLevel,
-    ) -> Result<Read, Refusal> {
+    ) -> Result<Read, ShareError> {
         self.led(at, |log, _| {
             let mut bytes = 0;
             let batches = log.batches(from, isolation).map_while(|(_, batch)| {
@@ -107,26 +107,27 @@ impl Host for Leader {
         while is_quiet() && changes.changed().await.is_ok() {}
     }
 
-    async fn ask(&self, _: &GroupId, request: Request) -> Result<Response, Refusal> {
+    async fn ask(&self, _: &GroupId, request: Request) -> Result<Response, ShareError> {
         let cores = Coordinator { shared: &self.shared, client: own_client(), admission: Ok(()) };
         let response = Box::pin(answer_group_call(&cores, 0, request)).await;
-        Ok(response.expect("windows make only calls about groups"))
+        Ok(response.expect("share-partitions make only calls about groups"))
     }
 
-    async fn append_letter(
+    async fn append_dead_letter(
         &self,
         topic: &TopicName,
         origin: PartitionIndex,
         batch: BytesMut,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ShareError> {
         self.shared.change(|state| {
             let now = state.clock.wall();
-            let missing =
-                |code| Refusal::new(code, format!("the dead-letter topic {topic} does not exist"));
+            let missing = |code| {
+                ShareError::new(code, format!("the dead-letter topic {topic} does not exist"))
+            };
             let logs = &mut state.topics.get(TopicKey::Name(topic.as_str())).map_err(missing)?.logs;
             let index = origin.0 as usize % logs.len();
             let appended = logs[index].append_own(&batch, now);
-            appended.map(drop).map_err(|error| Refusal::new(error.code(), error.to_string()))
+            appended.map(drop).map_err(|error| ShareError::new(error.code(), error.to_string()))
         })
     }
 }

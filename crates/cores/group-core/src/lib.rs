@@ -7,7 +7,7 @@
 //!   Groups ─── handle*: decides and applies              replay: applies
 //!     ├─ classic    groups whose clients compute the assignment (JoinGroup, SyncGroup, ...)
 //!     ├─ consumer   groups that get their assignment in heartbeat answers (KIP-848)
-//!     ├─ share      groups whose members share every partition, and their stored windows (KIP-932)
+//!     ├─ share      groups whose members share every partition, and their stored state (KIP-932)
 //!     └─ offsets    what groups have committed, and what transactions are about to commit
 //!                   │
 //!                   ▼
@@ -29,7 +29,7 @@
 //! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
 //! | how does the consumer protocol assign partitions? | `consumer.rs` has the map of the rules |
-//! | what is stored of a share group, and who may change it? | `share.rs`, `share/windows.rs` |
+//! | what is stored of a share group, and who may change it? | `share.rs`, `share/share_partitions.rs` |
 //! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |
 //! | how does a request reach its group, and what if there is none? | `groups/calls.rs` |
 //! | what is refused for its size? | `config.rs` |

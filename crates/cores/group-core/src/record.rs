@@ -19,8 +19,8 @@
 //!    16    group, regular expression    0                0         0          the topics that it matched
 //!    29793 producer                     0                0         0          ours: who sends its markers (`record/transaction.rs`)
 //!    29808 producer, group, topic, ...  0                0         0          ours: an offset of a transaction that has not ended
-//!    30562 group, partition, index      0                0         0          ours: a block of a window (`record/share.rs`)
-//!    30568 group, partition             0                0         0          ours: the head of a window
+//!    30562 group, partition, index      0                0         0          ours: a block of a share-partition (`record/share.rs`)
+//!    30568 group, partition             0                0         0          ours: the head of a share-partition
 //! ```
 //!
 //! Other kinds are skipped: the assignments of Kafka's share groups, streams groups, and later versions. Unknown tagged fields are skipped too. Unknown
@@ -185,7 +185,10 @@ pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, Deco
             PendingKey::decode(&mut reader)?,
             read(value, PendingOffset::decode)?,
         ),
-        Kind::ShareMember | Kind::ShareGroup | Kind::WindowBlock | Kind::WindowHead => {
+        Kind::ShareMember
+        | Kind::ShareGroup
+        | Kind::SharePartitionBlock
+        | Kind::SharePartitionHead => {
             Record::Share(reader.id()?, ShareRecord::decode(kind, &mut reader, value)?)
         }
         Kind::MarkerAuthor => {

@@ -1,12 +1,12 @@
 //! Share groups (KIP-932). Every member is assigned every partition of its topics, so only the members and the group's epoch are stored.
 //!
-//! The leaders of those partitions hand out the records, and store their windows here: see `share/windows.rs`.
+//! The leaders of those partitions hand out the records, and store their share-partitions here: see `share/share_partitions.rs`.
 
 mod calls;
 mod members;
+mod share_partitions;
 #[cfg(test)]
 mod tests;
-mod windows;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::record::{Head, Record, ShareRecord};
 use crate::response::{ConsumerHeartbeatAnswer, ListedGroup};
 use crate::step::Step;
 use members::Member;
-use windows::StoredWindow;
+use share_partitions::StoredSharePartition;
 
 /// The group type and the protocol type that ListGroups shows.
 const GROUP_TYPE: &str = "share";
@@ -31,7 +31,7 @@ const GROUP_TYPE: &str = "share";
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
     Heartbeat(Heartbeat),
-    /// A leader takes over a window. Unless that must exist, it is created if it is missing, and so is the group.
+    /// A leader takes over a share-partition. Unless the call requires it to exist, a missing share-partition or group is created.
     Load {
         at: TopicIdPartition,
         leader_epoch: LeaderEpoch,
@@ -39,7 +39,8 @@ pub enum Request {
     },
     Store(Vec<Store>),
     DescribeOffsets,
-    /// Sets new frontiers, below which everything but the dying records is finished. Creates the group if it is missing.
+    /// Sets new frontiers. All records below them are finished, except those that are waiting for their dead letter. Creates the group if
+    /// it is missing.
     AlterOffsets(Vec<(TopicIdPartition, Offset)>),
     DeleteOffsets(Vec<TopicId>),
 }
@@ -54,7 +55,7 @@ pub struct Heartbeat {
     pub subscribed_names: Option<Vec<TopicName>>,
 }
 
-/// What a leader has changed in one window.
+/// What a leader has changed in one share-partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Store {
     pub at: TopicIdPartition,
@@ -67,7 +68,7 @@ pub struct Store {
 pub enum Response {
     Heartbeat(ConsumerHeartbeatAnswer),
     Loaded(Head, Vec<(i64, Block)>),
-    /// Of the windows that have a position, and whose topic exists.
+    /// The positions of the share-partitions that have one, and whose topic exists.
     Offsets(Vec<Position>),
     /// For a change: one code for each of its items, in order.
     Codes(Vec<ErrorCode>),
@@ -82,7 +83,7 @@ pub struct Position {
     /// The oldest unfinished offset, or else the frontier.
     pub start: Offset,
     pub frontier: Offset,
-    /// Below the frontier.
+    /// The number of unfinished records below the frontier.
     pub unfinished: i64,
 }
 
@@ -91,7 +92,7 @@ pub(crate) struct Group {
     id: GroupId,
     epoch: GroupEpoch,
     members: BTreeMap<MemberId, Member>,
-    windows: BTreeMap<TopicIdPartition, StoredWindow>,
+    share_partitions: BTreeMap<TopicIdPartition, StoredSharePartition>,
     alarm: Alarm,
 }
 
@@ -101,7 +102,7 @@ impl Group {
             id,
             epoch: GroupEpoch(0),
             members: BTreeMap::new(),
-            windows: BTreeMap::new(),
+            share_partitions: BTreeMap::new(),
             alarm: Alarm::default(),
         }
     }
@@ -115,10 +116,13 @@ impl Group {
         }
     }
 
-    /// For a group without members. Its own record goes last.
+    /// The tombstones that delete a group without members. The group's own record goes last.
     pub(crate) fn tombstones(&self) -> Vec<Record> {
-        let windows = self.windows.iter().flat_map(|(at, window)| window.tombstones(*at));
-        windows
+        let share_partitions = self
+            .share_partitions
+            .iter()
+            .flat_map(|(at, share_partition)| share_partition.tombstones(*at));
+        share_partitions
             .chain([ShareRecord::Group(None)])
             .map(|record| Record::Share(self.id.clone(), record))
             .collect()
@@ -141,10 +145,13 @@ impl Group {
                 self.members.entry(id).or_default().stored = stored
             }
             ShareRecord::Member(id, None) => drop(self.members.remove(&id)),
-            ShareRecord::Head(at, head) => self.change_window(at, |window| window.head = head),
-            ShareRecord::Block(at, index, block) => {
-                self.change_window(at, |window| window.set_block(index, block))
+            ShareRecord::Head(at, head) => {
+                self.change_share_partition(at, |share_partition| share_partition.head = head)
             }
+            ShareRecord::Block(at, index, block) => self
+                .change_share_partition(at, |share_partition| {
+                    share_partition.set_block(index, block)
+                }),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The two calls by which leaders keep the windows of share groups at the groups' coordinator. No client can make them.
+//! The two calls by which leaders load and store share-partitions (*windows* on the wire) at a group's coordinator. No client can make them.
 
 use thalweg_group_core::share::{Request, Response, Store};
 use thalweg_kafka_codec::messages::load_window::LoadedBlock;

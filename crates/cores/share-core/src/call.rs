@@ -1,94 +1,103 @@
-//! What a worker's node asks of the leaders, and what they answer.
+//! The calls that a member's node makes to the partition leaders, and their answers.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use thalweg_types::{ErrorCode, GroupId, Offset, TopicIdPartition};
 
-use crate::{Ack, Figures, Grant, Holder, Parting, Room};
+use crate::{Ack, Acquisition, FetchBudget, RecordCounts, SessionEnd, ShareMemberId};
 
-/// The leaders of some partitions. Waiting and granting are two calls, so that a cancelled wait never loses a grant.
+/// The leaders of a group's partitions, whether local or remote. Waiting and acquiring are separate calls, so that cancelling a wait never
+/// loses acquired records.
 #[async_trait]
 pub trait Leaders: Send + Sync {
-    /// Settles, then grants. It waits for the coordinator, but not for records.
+    /// Applies the acknowledgements, then acquires records. It waits for the coordinator, but not for records to arrive.
     async fn share(&self, call: ShareCall) -> ShareAnswer;
 
-    /// Returns when [`Self::share`] may have something to say about one of the partitions, or after `wait`.
+    /// Returns when [`Self::share`] may find records or an error in one of the partitions, or after `wait`.
     async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration);
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareCall {
     pub group: GroupId,
-    pub settlements: Vec<Settlement>,
-    pub take: Option<Take>,
+    pub acknowledgements: Vec<Acknowledgements>,
+    pub acquire: Option<AcquireRequest>,
 }
 
-/// Acknowledgements that are applied together or not at all. A call may have several for one partition.
+/// One member's acknowledgements in one partition, which are applied together or not at all. A call may have several of these for one
+/// partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Settlement {
+pub struct Acknowledgements {
     pub at: TopicIdPartition,
-    pub holder: Holder,
+    pub member_id: ShareMemberId,
     pub acks: Vec<Ack>,
-    /// Ends the holder's other deliveries afterwards.
-    pub parting: Option<Parting>,
+    /// If this is set, the member's session has ended. Its remaining records are released after `acks` is applied.
+    pub session_end: Option<SessionEnd>,
 }
 
-/// Asks for records of these partitions, in this order, until the room is full.
+/// Asks for records of these partitions, in this order, until the budget is used up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Take {
-    pub holder: Holder,
-    pub partitions: Vec<Wanted>,
-    pub room: Room,
+pub struct AcquireRequest {
+    pub member_id: ShareMemberId,
+    pub partitions: Vec<RequestedPartition>,
+    pub budget: FetchBudget,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RequestedPartition {
     pub at: TopicIdPartition,
-    /// The worker has not asked for it before. The group may have been reset since the window's last store.
+    /// Whether the member asks for this partition for the first time. The group may have been reset before the member joined, so the leader
+    /// must check its state with the coordinator before it answers.
     pub is_new: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareAnswer {
-    /// One for each settlement, in order.
-    pub settled: Vec<Result<(), Refusal>>,
-    /// The partitions that have records or an error, and the new ones that were looked at.
-    pub granted: Vec<Granted>,
-    /// With what was granted.
-    pub room: Room,
+    /// One result for each entry of [`ShareCall::acknowledgements`], in the same order.
+    pub ack_results: Vec<Result<(), ShareError>>,
+    /// The partitions that have records or an error. A new partition that the leader has looked at is listed even without records.
+    pub acquisitions: Vec<AcquireResult>,
+    /// The budget of the request, with the acquired records counted in.
+    pub budget: FetchBudget,
     pub lock_ms: u64,
-    /// How much of the locks' time had passed when the leader answered.
+    /// How much of `lock_ms` had already passed when the leader answered.
     pub used_ms: u64,
 }
 
-pub type Granted = (TopicIdPartition, Result<Grant, Refusal>);
+pub type AcquireResult = (TopicIdPartition, Result<Acquisition, ShareError>);
 
-/// A live window, for operators.
+/// The state of a loaded share-partition, as it is shown to operators.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Described {
-    pub figures: Figures,
-    /// The record that most others wait for, and how many do.
-    pub longest_lane: Option<(Offset, usize)>,
-    /// Since the window was loaded.
+pub struct SharePartitionStatus {
+    pub counts: RecordCounts,
+    /// The offset of the record that blocks the most records with its key, and how many it blocks.
+    pub longest_key_queue: Option<(Offset, usize)>,
+    /// The number of acquisition locks that have expired since the share-partition was loaded.
     pub expired_locks: u64,
-    /// Why its dead letters cannot be written. Empty if they can.
-    pub letter_failure: String,
+    /// The reason why dead letters cannot be written, or empty if they can.
+    pub dead_letter_failure: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ShareError {
     pub code: ErrorCode,
     pub message: String,
 }
 
-impl Refusal {
+impl ShareAnswer {
+    pub fn has_records(&self) -> bool {
+        self.acquisitions.iter().any(|(_, result)| result.as_ref().is_ok_and(|it| !it.is_empty()))
+    }
+}
+
+impl ShareError {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
 
-    /// Whether it ends by itself, and a worker can do nothing but ask again.
-    pub fn is_passing(&self) -> bool {
+    /// Whether the error goes away by itself, so that the member only has to try again.
+    pub fn is_transient(&self) -> bool {
         use ErrorCode as Code;
         matches!(
             self.code,
@@ -105,14 +114,8 @@ impl Refusal {
     }
 }
 
-impl From<ErrorCode> for Refusal {
+impl From<ErrorCode> for ShareError {
     fn from(code: ErrorCode) -> Self {
         Self::new(code, code.to_string())
-    }
-}
-
-impl ShareAnswer {
-    pub fn has_records(&self) -> bool {
-        self.granted.iter().any(|(_, result)| result.as_ref().is_ok_and(|grant| !grant.is_empty()))
     }
 }

@@ -5,7 +5,7 @@ use thalweg_types::{IsolationLevel, ShareStart, TopicName};
 /// The header with a record's earliest time of delivery: milliseconds since 1970, as decimal text.
 pub const DELIVER_AT_HEADER: &str = "thalweg.deliver.at";
 
-/// The longest wait before another delivery.
+/// The longest delay before a redelivery.
 pub const DELAY_MS_MAX: u64 = 24 * 3_600_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,23 +14,23 @@ pub struct ShareConfig {
     pub isolation: IsolationLevel,
     pub lock_ms: u64,
     pub deliveries_max: u8,
-    /// Held and dying records of one window.
+    /// The most records of one share-partition that can be acquired or waiting for their dead letter.
     pub locks_max: usize,
     pub may_renew: bool,
-    /// A record goes out only when all earlier ones with its key are finished (Q3).
+    /// Whether a record is delivered only after all earlier records with its key are finished (Q3).
     pub is_ordered: bool,
-    /// Whether [`DELIVER_AT_HEADER`] counts.
+    /// Whether records wait for the time in their [`DELIVER_AT_HEADER`].
     pub is_scheduled: bool,
-    /// The waits before the second and later deliveries. The last one repeats.
+    /// The delays before the second and later deliveries. The last delay repeats.
     pub backoff_ms: Vec<u64>,
     pub dead_letters: Option<DeadLetters>,
 }
 
-/// Where the records go that a group gives up (KIP-1191).
+/// The destination of the records that a group gives up (KIP-1191).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadLetters {
     pub topic: TopicName,
-    /// Whether a letter carries the record, or only says where it is.
+    /// Whether a dead letter contains a copy of the record. Otherwise it only says where the record is.
     pub has_copies: bool,
 }
 
@@ -47,9 +47,10 @@ impl ShareConfig {
         let has_copies = is("errors.deadletterqueue.copy.record.enable", "true");
         Self {
             start: set("share.auto.offset.reset").and_then(ShareStart::parse).unwrap_or_default(),
-            isolation: match is("share.isolation.level", "read_committed") {
-                true => IsolationLevel::ReadCommitted,
-                false => IsolationLevel::ReadUncommitted,
+            isolation: if is("share.isolation.level", "read_committed") {
+                IsolationLevel::ReadCommitted
+            } else {
+                IsolationLevel::ReadUncommitted
             },
             lock_ms: number("share.record.lock.duration.ms", 30_000),
             deliveries_max: number("share.delivery.count.limit", 5).clamp(1, 100) as u8,
@@ -62,13 +63,13 @@ impl ShareConfig {
         }
     }
 
-    /// The wait after this many deliveries.
+    /// The delay before the next delivery of a record that has been delivered this many times.
     pub(crate) fn backoff_after(&self, deliveries: u8) -> u64 {
         let listed = self.backoff_ms.get(usize::from(deliveries.saturating_sub(1)));
         listed.or_else(|| self.backoff_ms.last()).copied().unwrap_or(0)
     }
 
-    /// Whether the window must look into the records.
+    /// Whether batches must be decoded, because the keys or headers of their records matter.
     pub(crate) fn needs_records(&self) -> bool {
         self.is_ordered || self.is_scheduled
     }

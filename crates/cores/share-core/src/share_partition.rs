@@ -1,8 +1,8 @@
-//! The unfinished records of a window, and which of them may go out.
+//! Tracks the unfinished records of a share-partition, and which of them are ready for delivery.
 
-mod grant;
+mod acknowledge;
+mod acquire;
 mod keys;
-mod settle;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -15,100 +15,103 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::coordination::Now;
 use thalweg_types::{Moment, Offset, Timestamp};
 
-use crate::block::{BLOCK_OFFSETS, Holder};
+use crate::block::{BLOCK_OFFSETS, ShareMemberId};
 use crate::config::ShareConfig;
 
-pub use grant::{Acquired, Grant, Read, Room, Taking};
-pub use settle::{Ack, AckKind, CAUSE_BYTES_MAX, Parting, Unacknowledged};
+pub use acknowledge::{Ack, AckError, AckType, CAUSE_BYTES_MAX, SessionEnd};
+pub use acquire::{AcquiredRange, Acquisition, FetchBudget, PendingAcquisition, Read};
 pub use store::Changes;
 
 /// The frontier stops at this many unfinished records (Q7).
 pub const UNFINISHED_MAX: usize = 100_000;
 
-/// Each unfinished record is in one of `held`, `waiting` and `dying`, by its offset.
+/// One share group's progress in one partition. Each unfinished record is in exactly one of `acquired`, `available` and `dead_lettering`,
+/// under its offset. The sets below them are indexes.
 #[derive(Debug, Default)]
-pub struct Window {
+pub struct SharePartition {
     /// The first offset that has not been looked at.
     frontier: i64,
-    held: BTreeMap<i64, Held>,
-    waiting: BTreeMap<i64, Waiting>,
-    dying: BTreeMap<i64, (Progress, Arc<str>)>,
-    /// The waiting records that are due, and first in their lane.
+    acquired: BTreeMap<i64, AcquiredRecord>,
+    available: BTreeMap<i64, AvailableRecord>,
+    /// The records that were given up and are waiting for their dead letter, each with its cause.
+    dead_lettering: BTreeMap<i64, (Progress, Arc<str>)>,
+    /// The available records that can be delivered now: they are due, and no record with the same key blocks them.
     ready: BTreeSet<i64>,
-    /// The waiting records that are not due.
+    /// The available records that are not due yet, by due time.
     delayed: BTreeSet<(Timestamp, i64)>,
-    /// Key and offset of every unfinished record that keeps an order.
-    lanes: BTreeSet<(u64, i64)>,
-    /// Records that are held although they are not first in their lane, because they went out before the order was switched on.
-    overtakers: BTreeSet<(u64, i64)>,
-    /// Unfinished records from here on may have a key that the window has not looked at.
+    /// The key hash and offset of every unfinished record that is ordered by key. The entries with one key form that key's queue.
+    key_queues: BTreeSet<(u64, i64)>,
+    /// Records that are acquired although they are not first in their key's queue, because they were delivered before order by key was
+    /// switched on.
+    acquired_out_of_order: BTreeSet<(u64, i64)>,
+    /// Unfinished records at or after this offset may have a key that has not been read yet. See `keys.rs`.
     unkeyed_from: Option<i64>,
-    /// At or before the end of the first lock.
-    lock_alarm: Option<Moment>,
+    /// No acquisition lock expires before this moment. It can be too early, because an acknowledgement does not update it.
+    next_lock_expiry: Option<Moment>,
     changed_blocks: BTreeSet<i64>,
     stored_frontier: i64,
-    /// Of the last batch, to guess how much a grant has to read.
+    /// The average over the last batch that was read. It is used to estimate the size of the next read.
     bytes_per_offset: usize,
-    tally: Tally,
+    outcomes: Outcomes,
 }
 
-/// What a record keeps through all states.
+/// The data that a record keeps in every state.
 #[derive(Debug, Clone, Copy)]
 struct Progress {
     key: Option<u64>,
-    /// With the one under way.
+    /// The delivery count, including a delivery that is in flight.
     deliveries: u8,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Held {
+struct AcquiredRecord {
     progress: Progress,
-    holder: Holder,
+    member_id: ShareMemberId,
     until: Moment,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
+struct AvailableRecord {
     progress: Progress,
     due: Option<Timestamp>,
 }
 
 /// A record that waits for its dead letter.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Dying {
+pub struct PendingDeadLetter {
     pub offset: Offset,
     pub deliveries: u8,
     pub cause: Arc<str>,
 }
 
-/// What has happened to records.
+/// Counts how deliveries and records have ended, for metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct Outcomes {
     pub accepted: u64,
     pub released: u64,
     pub rejected: u64,
     pub expired: u64,
-    /// Finished without an acceptance or a letter.
+    /// Records that were given up without a dead letter.
     pub given_up: u64,
     pub dead_letters: u64,
-    /// Removed from the log while they were unfinished, or before the frontier reached them.
+    /// Records that were removed from the log while they were unfinished, or before the frontier reached them.
     pub deleted: u64,
 }
 
-/// A window as an operator sees it.
+/// The number of unfinished records in each state, as shown to operators.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Figures {
-    pub held: usize,
+pub struct RecordCounts {
+    pub acquired: usize,
     pub delayed: usize,
-    pub dying: usize,
-    /// Due, but behind another record with their key.
+    pub dead_lettering: usize,
+    /// Records that are due, but wait for another record with their key.
     pub blocked: usize,
     /// The frontier has stopped at [`UNFINISHED_MAX`].
     pub is_full: bool,
 }
 
-impl Window {
-    /// Ends the locks and the delays that are over. Call it before anything else.
+impl SharePartition {
+    /// Expires locks and ends delays up to `now`. Call it before any other method, because they assume that this has been done.
     pub fn advance(&mut self, config: &ShareConfig, now: Now) {
         self.expire_locks(config, now);
         if config.is_ordered {
@@ -118,8 +121,8 @@ impl Window {
             && due <= now.wall
         {
             self.delayed.pop_first();
-            self.waiting.entry(offset).and_modify(|waiting| waiting.due = None);
-            self.offer(offset);
+            self.available.entry(offset).and_modify(|available| available.due = None);
+            self.mark_ready_if_unblocked(offset);
         }
     }
 
@@ -127,98 +130,110 @@ impl Window {
     pub fn next_deadline_ms(&self, now: Now) -> Option<u64> {
         let delay =
             self.delayed.first().map(|(due, _)| due.ms_since(now.wall).max(0).cast_unsigned());
-        self.lock_alarm.map(|alarm| alarm.ms_since(now.moment)).into_iter().chain(delay).min()
+        self.next_lock_expiry
+            .map(|expiry| expiry.ms_since(now.moment))
+            .into_iter()
+            .chain(delay)
+            .min()
     }
 
-    /// Finishes what is below the log's start. Held records may still be settled, and dying ones still get their letter.
+    /// Finishes the available records that retention has deleted. Acquired records can still be acknowledged, and records that are waiting
+    /// for their dead letter still get it.
     pub fn follow_log_start(&mut self, start: Offset) {
-        self.tally.deleted += (start.0 - self.frontier).max(0).cast_unsigned();
-        self.pass_over(0..start.0);
+        self.outcomes.deleted += (start.0 - self.frontier).max(0).cast_unsigned();
+        self.skip_missing(0..start.0);
         self.unkeyed_from = self.unkeyed_from.map(|from| from.max(start.0));
     }
 
-    /// Some dying records from this offset on.
-    pub fn dying(&self, from: Offset, count_max: usize) -> Vec<Dying> {
-        let dying =
-            self.dying.range(from.0..).take(count_max).map(|(offset, (progress, cause))| Dying {
+    /// Up to `count_max` records that are waiting for their dead letter, starting at offset `from`.
+    pub fn dead_lettering(&self, from: Offset, count_max: usize) -> Vec<PendingDeadLetter> {
+        let dead_lettering = self.dead_lettering.range(from.0..).take(count_max).map(
+            |(offset, (progress, cause))| PendingDeadLetter {
                 offset: Offset(*offset),
                 deliveries: progress.deliveries,
                 cause: Arc::clone(cause),
-            });
-        dying.collect()
+            },
+        );
+        dead_lettering.collect()
     }
 
-    /// Finishes a dying record, because its letter is committed or the group wants none any more.
-    pub fn bury(&mut self, offset: Offset, has_letter: bool) {
-        if let Some((progress, _)) = self.dying.remove(&offset.0) {
-            *if has_letter { &mut self.tally.dead_letters } else { &mut self.tally.given_up } += 1;
+    /// Finishes a record that was waiting for its dead letter, either because the dead letter is committed or because none is needed.
+    pub fn finish_dead_lettering(&mut self, offset: Offset, has_dead_letter: bool) {
+        if let Some((progress, _)) = self.dead_lettering.remove(&offset.0) {
+            *if has_dead_letter {
+                &mut self.outcomes.dead_letters
+            } else {
+                &mut self.outcomes.given_up
+            } += 1;
             self.finish(offset.0, progress);
         }
     }
 
-    /// What has happened since the last call.
-    pub fn take_tally(&mut self) -> Tally {
-        std::mem::take(&mut self.tally)
+    /// Returns the outcomes since the last call, and resets them.
+    pub fn take_outcomes(&mut self) -> Outcomes {
+        std::mem::take(&mut self.outcomes)
     }
 
-    pub fn figures(&self) -> Figures {
-        Figures {
-            held: self.held.len(),
+    pub fn counts(&self) -> RecordCounts {
+        RecordCounts {
+            acquired: self.acquired.len(),
             delayed: self.delayed.len(),
-            dying: self.dying.len(),
-            blocked: self.waiting.len() - self.ready.len() - self.delayed.len(),
+            dead_lettering: self.dead_lettering.len(),
+            blocked: self.available.len() - self.ready.len() - self.delayed.len(),
             is_full: self.is_full(),
         }
     }
 
-    /// The record that most others wait for, and how many do. Visits every record.
-    pub fn longest_lane(&self) -> Option<(Offset, usize)> {
-        let lanes: Vec<_> = self.lanes.iter().collect();
+    /// The offset of the record that blocks the most records with its key, and how many it blocks. This visits every ordered record.
+    pub fn longest_key_queue(&self) -> Option<(Offset, usize)> {
+        let key_queues: Vec<_> = self.key_queues.iter().collect();
         let longest =
-            lanes.chunk_by(|one, other| one.0 == other.0).max_by_key(|lane| lane.len())?;
+            key_queues.chunk_by(|one, other| one.0 == other.0).max_by_key(|queue| queue.len())?;
         let (first, behind) = longest.split_first()?;
         (!behind.is_empty()).then_some((Offset(first.1), behind.len()))
     }
 
     fn is_full(&self) -> bool {
-        self.held.len() + self.waiting.len() + self.dying.len() >= UNFINISHED_MAX
+        self.acquired.len() + self.available.len() + self.dead_lettering.len() >= UNFINISHED_MAX
     }
 
-    fn touch(&mut self, offset: i64) {
+    fn mark_changed(&mut self, offset: i64) {
         self.changed_blocks.insert(offset / BLOCK_OFFSETS);
     }
 
-    fn first_in_lane(&self, key: u64) -> Option<i64> {
-        self.lanes.range((key, 0)..).next().filter(|first| first.0 == key).map(|first| first.1)
+    fn first_with_key(&self, key: u64) -> Option<i64> {
+        self.key_queues.range((key, 0)..).next().filter(|first| first.0 == key).map(|first| first.1)
     }
 
-    /// Lets a waiting record go out, if nothing holds it back.
-    fn offer(&mut self, offset: i64) {
-        if let Some(Waiting { progress, due: None }) = self.waiting.get(&offset)
+    /// Adds an available record to `ready`, unless it is delayed or another record with its key blocks it.
+    fn mark_ready_if_unblocked(&mut self, offset: i64) {
+        if let Some(AvailableRecord { progress, due: None }) = self.available.get(&offset)
             && progress.key.is_none_or(|key| {
-                self.first_in_lane(key).is_none_or(|first| first == offset)
-                    && !self.is_overtaken(key)
+                self.first_with_key(key).is_none_or(|first| first == offset)
+                    && !self.has_acquired_out_of_order(key)
             })
         {
             self.ready.insert(offset);
         }
     }
 
-    fn wait(&mut self, offset: i64, progress: Progress, due: Option<Timestamp>) {
-        self.waiting.insert(offset, Waiting { progress, due });
-        self.touch(offset);
-        if let Some(key) = progress.key.filter(|key| self.overtakers.remove(&(*key, offset))) {
-            self.offer_first(key);
+    fn make_available(&mut self, offset: i64, progress: Progress, due: Option<Timestamp>) {
+        self.available.insert(offset, AvailableRecord { progress, due });
+        self.mark_changed(offset);
+        if let Some(key) =
+            progress.key.filter(|key| self.acquired_out_of_order.remove(&(*key, offset)))
+        {
+            self.unblock_first_with_key(key);
         }
-        let Some(due) = due else { return self.offer(offset) };
+        let Some(due) = due else { return self.mark_ready_if_unblocked(offset) };
         self.delayed.insert((due, offset));
         if mutant!(Mutant::M60) {
-            self.leave_lane(offset, progress);
+            self.leave_key_queue(offset, progress);
         }
     }
 
-    fn stop_waiting(&mut self, offset: i64) -> Option<Progress> {
-        let Waiting { progress, due } = self.waiting.remove(&offset)?;
+    fn remove_available(&mut self, offset: i64) -> Option<Progress> {
+        let AvailableRecord { progress, due } = self.available.remove(&offset)?;
         match due {
             Some(due) => self.delayed.remove(&(due, offset)),
             None => self.ready.remove(&offset),
@@ -226,40 +241,48 @@ impl Window {
         Some(progress)
     }
 
-    fn hold(&mut self, offset: i64, progress: Progress, holder: Holder, until: Moment) {
-        self.held.insert(offset, Held { progress, holder, until });
-        self.lock_alarm = Some(self.lock_alarm.map_or(until, |alarm| alarm.min(until)));
+    fn mark_acquired(
+        &mut self,
+        offset: i64,
+        progress: Progress,
+        member_id: ShareMemberId,
+        until: Moment,
+    ) {
+        self.acquired.insert(offset, AcquiredRecord { progress, member_id, until });
+        self.next_lock_expiry =
+            Some(self.next_lock_expiry.map_or(until, |expiry| expiry.min(until)));
     }
 
-    /// For a record that is in no state any more.
+    /// Finishes a record. The caller has already removed it from the map of its state.
     fn finish(&mut self, offset: i64, progress: Progress) {
-        self.touch(offset);
-        self.leave_lane(offset, progress);
+        self.mark_changed(offset);
+        self.leave_key_queue(offset, progress);
     }
 
-    fn leave_lane(&mut self, offset: i64, progress: Progress) {
+    fn leave_key_queue(&mut self, offset: i64, progress: Progress) {
         let Some(key) = progress.key else { return };
-        self.lanes.remove(&(key, offset));
-        self.overtakers.remove(&(key, offset));
-        self.offer_first(key);
+        self.key_queues.remove(&(key, offset));
+        self.acquired_out_of_order.remove(&(key, offset));
+        self.unblock_first_with_key(key);
     }
 
-    fn offer_first(&mut self, key: u64) {
-        if let Some(first) = self.first_in_lane(key) {
-            self.offer(first);
+    fn unblock_first_with_key(&mut self, key: u64) {
+        if let Some(first) = self.first_with_key(key) {
+            self.mark_ready_if_unblocked(first);
         }
     }
 
-    /// The log has no record to deliver at these offsets.
-    fn pass_over(&mut self, offsets: Range<i64>) {
+    /// Notes that the log has no record to deliver at these offsets. Available records there are finished, and the frontier skips the
+    /// range.
+    fn skip_missing(&mut self, offsets: Range<i64>) {
         if offsets.is_empty() {
             return;
         }
         while let Some(offset) =
-            self.waiting.range(offsets.clone()).next().map(|(offset, _)| *offset)
-            && let Some(progress) = self.stop_waiting(offset)
+            self.available.range(offsets.clone()).next().map(|(offset, _)| *offset)
+            && let Some(progress) = self.remove_available(offset)
         {
-            self.tally.deleted += 1;
+            self.outcomes.deleted += 1;
             self.finish(offset, progress);
         }
         if offsets.contains(&self.frontier) {
@@ -268,7 +291,7 @@ impl Window {
     }
 }
 
-impl std::ops::AddAssign for Tally {
+impl std::ops::AddAssign for Outcomes {
     fn add_assign(&mut self, more: Self) {
         self.accepted += more.accepted;
         self.released += more.released;

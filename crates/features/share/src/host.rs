@@ -1,9 +1,9 @@
-//! What live windows need from the node that leads their partitions.
+//! The services that share-partitions need from the node that leads their partitions.
 
 use async_trait::async_trait;
 use bytes::BytesMut;
 use thalweg_kafka::{Request, Response};
-use thalweg_share_core::{Read, Refusal, ShareConfig};
+use thalweg_share_core::{Read, ShareConfig, ShareError};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicIdPartition,
@@ -17,44 +17,44 @@ pub trait Host: Send + Sync + 'static {
 
     fn config(&self, group: &GroupId) -> ShareConfig;
 
-    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, Refusal>;
+    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, ShareError>;
 
-    /// Where the log ended when that leader epoch did; `None` if the log does not know.
+    /// The end offset of that leader epoch, or `None` if the log does not know the epoch.
     fn epoch_end(
         &self,
         at: TopicIdPartition,
         epoch: LeaderEpoch,
-    ) -> Result<Option<Offset>, Refusal>;
+    ) -> Result<Option<Offset>, ShareError>;
 
     /// The first record at or after this time.
     async fn offset_at(
         &self,
         at: TopicIdPartition,
         time: Timestamp,
-    ) -> Result<Option<Offset>, Refusal>;
+    ) -> Result<Option<Offset>, ShareError>;
 
-    /// At least one batch, if there is any.
+    /// Returns at least one batch if the log has any, even if that batch exceeds `bytes_max`.
     async fn read(
         &self,
         at: TopicIdPartition,
         from: Offset,
         bytes_max: usize,
         isolation: IsolationLevel,
-    ) -> Result<Read, Refusal>;
+    ) -> Result<Read, ShareError>;
 
     /// Returns when the readable end is beyond `end`, or the node no longer leads.
     async fn await_records(&self, at: TopicIdPartition, end: Offset, isolation: IsolationLevel);
 
-    /// A call at the group's coordinator. The outcome of an error is unknown.
-    async fn ask(&self, group: &GroupId, request: Request) -> Result<Response, Refusal>;
+    /// Calls the group's coordinator. After an error, it is unknown whether the call took effect.
+    async fn ask(&self, group: &GroupId, request: Request) -> Result<Response, ShareError>;
 
-    /// Returns when the letter is committed. `origin` is the partition of the record that it is about.
-    async fn append_letter(
+    /// Returns when the dead letter is committed. `origin` is the partition of the original record.
+    async fn append_dead_letter(
         &self,
         topic: &TopicName,
         origin: PartitionIndex,
         batch: BytesMut,
-    ) -> Result<(), Refusal>;
+    ) -> Result<(), ShareError>;
 }
 
 /// A partition as its leader sees it.

@@ -1,20 +1,21 @@
-//! Share groups at work (KIP-932): the live windows of a leader, and the sessions of Kafka's clients.
+//! Runs share groups (KIP-932): the share-partitions that a leader has loaded, and the share sessions of Kafka's clients.
 //!
 //! ```text
-//!   ShareFetch, ShareAcknowledge ─► Sessions ─┐                     ┌─► Windows ─► Host: log, coordinator, dead letters
-//!                                             ├─► Taker ─► Leaders ─┤
-//!   Take, Settle, Receive ─► a gateway ───────┘                     └─► routed to other nodes' Windows
+//!   ShareFetch, ShareAcknowledge ─► Sessions ─┐                            ┌─► SharePartitionManager ─► Host: log, coordinator,
+//!                                             ├─► ShareFetcher ─► Leaders ─┤                                  dead letters
+//!   Take, Settle, Receive ─► a gateway ───────┘                            └─► routed to the managers of other nodes
 //! ```
 //!
-//! A session ends where its client's connection does. A window lives at its partition's leader. The rules of a window are in `share-core`.
-//! This crate decides when they are stored, and so when a worker may be answered. Brokers, gateways and the test broker all run it.
+//! A session lives on the node that its client is connected to, and a share-partition lives on its partition's leader. The rules of a
+//! share-partition are in `share-core`. This crate decides when its state is stored, and therefore when a member may get its answer. Brokers,
+//! gateways and the test broker all run this crate.
 
+mod fetcher;
 mod host;
+mod manager;
 mod sessions;
-mod taker;
-mod windows;
 
+pub use fetcher::ShareFetcher;
 pub use host::{Host, View};
+pub use manager::{SharePartitionManager, Totals};
 pub use sessions::Sessions;
-pub use taker::Taker;
-pub use windows::{Totals, Windows};

@@ -1,19 +1,20 @@
-//! The live windows of one leader.
+//! The share-partitions that one leader has loaded.
 //!
-//! A window is loaded when a worker first asks for it, and dropped when it is idle, fenced or no longer led here. What a worker may rely on
-//! is stored before it is answered: its acknowledgements (Q1), and with order by key its grants (Q3). So a replaced leader needs no lease.
+//! A share-partition is loaded when a member first asks for it. It is unloaded when it is idle or fenced, or when this node stops leading the
+//! partition. Everything that a member may rely on is stored before the member gets its answer: its acknowledgements (Q1) and, with order by
+//! key, its acquisitions (Q3). The coordinator refuses the stores of a replaced leader, so leaders need no lease.
 //!
 //! | question | file |
 //! |---|---|
-//! | when is a call answered? | `windows/serving.rs` |
-//! | who is woken when a record is free? | `windows/waiting.rs` |
-//! | how is a window loaded and stored? | `windows/live.rs`, `windows/keeper.rs` |
-//! | how are dead letters written, also without a worker? | `windows/letters.rs` |
+//! | when is a call answered? | `manager/serving.rs` |
+//! | which fetch is woken when a record becomes available? | `manager/waiting.rs` |
+//! | how is a share-partition loaded and stored? | `manager/loaded.rs`, `manager/store_task.rs` |
+//! | how are dead letters written, even when no member is fetching? | `manager/dead_letters.rs` |
 
-mod keeper;
-mod letters;
-mod live;
+mod dead_letters;
+mod loaded;
 mod serving;
+mod store_task;
 mod waiting;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -23,108 +24,113 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use thalweg_share_core::{Described, Leaders, Refusal, ShareAnswer, ShareCall, ShareConfig, Tally};
+use thalweg_share_core::{
+    Leaders, Outcomes, ShareAnswer, ShareCall, ShareConfig, ShareError, SharePartitionStatus,
+};
 use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OnceCell, Semaphore};
 
 use crate::host::Host;
-use live::Live;
+use loaded::LoadedPartition;
 
-/// Of all groups together.
-const WINDOWS_MAX: usize = 100_000;
+/// The most share-partitions that one node keeps loaded, for all groups together.
+const SHARE_PARTITIONS_MAX: usize = 100_000;
 
-/// Cheap to clone.
+/// Serves the share-partitions that this node leads. Cheap to clone.
 #[derive(Clone)]
-pub struct Windows(Arc<Shared>);
+pub struct SharePartitionManager(Arc<ManagerInner>);
 
-struct Shared {
+struct ManagerInner {
     host: Box<dyn Host>,
-    /// Runs the groups' keepers. A caller's own runtime may end earlier.
+    /// Runs the store tasks of the groups. They cannot run on a caller's runtime, because that may shut down earlier.
     runtime: Handle,
     groups: Mutex<HashMap<GroupId, Group>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     totals: Mutex<Totals>,
 }
 
-/// The windows of one group. Each group has a keeper, which removes it when it has none.
+/// The share-partitions of one group. Each group has a store task, which removes the group when it has no share-partitions left.
 #[derive(Default)]
 struct Group {
     slots: BTreeMap<TopicIdPartition, Slot>,
-    keeper: Arc<Notify>,
+    wake_store_task: Arc<Notify>,
 }
 
-/// Empty while its window is loaded, so that concurrent calls share the load.
-type Slot = Arc<OnceCell<Arc<Live>>>;
+/// A slot is empty while its share-partition is being loaded. Concurrent calls wait for the same load.
+type Slot = Arc<OnceCell<Arc<LoadedPartition>>>;
 
 /// What a load does if the group has no position in the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum IfMissing {
     Create,
-    /// With GROUP_ID_NOT_FOUND.
+    /// The load fails with GROUP_ID_NOT_FOUND.
     Fail,
 }
 
-/// Figures of all windows, for metrics.
+/// Totals over all share-partitions, for metrics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Totals {
-    /// Since the start.
-    pub tally: Tally,
+    /// The outcomes since the node started.
+    pub outcomes: Outcomes,
     pub stores: u64,
     pub store_time: Duration,
-    pub windows: usize,
-    pub held: usize,
+    pub share_partitions: usize,
+    pub acquired: usize,
     pub delayed: usize,
-    pub dying: usize,
-    /// Windows whose dead letters cannot be written.
-    pub stuck_windows: usize,
+    pub dead_lettering: usize,
+    /// The number of share-partitions whose dead letters cannot be written.
+    pub stuck_share_partitions: usize,
 }
 
-impl Windows {
+impl SharePartitionManager {
     /// Must be called within a tokio runtime.
     pub fn new(host: impl Host) -> Self {
-        Self(Arc::new(Shared {
+        Self(Arc::new(ManagerInner {
             host: Box::new(host),
             runtime: Handle::current(),
             groups: Mutex::default(),
-            places: Arc::new(Semaphore::new(WINDOWS_MAX)),
+            permits: Arc::new(Semaphore::new(SHARE_PARTITIONS_MAX)),
             totals: Mutex::default(),
         }))
     }
 
-    /// `None` unless the window is live here.
-    pub fn describe(&self, group: &GroupId, at: TopicIdPartition) -> Option<Described> {
+    /// Returns `None` unless the share-partition is loaded on this node.
+    pub fn describe(&self, group: &GroupId, at: TopicIdPartition) -> Option<SharePartitionStatus> {
         let config = self.0.host.config(group);
-        Some(self.0.live(group, at, &config)?.describe(&self.0, &config))
+        Some(self.0.loaded(group, at, &config)?.describe(&self.0, &config))
     }
 
-    /// Loads the group's unfinished windows among these partitions, so that their dying records get letters although no worker asks.
+    /// Loads those of these share-partitions that have unfinished records, so that pending dead letters are written even if no member
+    /// fetches.
     pub async fn resume(
         &self,
         group: &GroupId,
         partitions: &BTreeSet<TopicIdPartition>,
-    ) -> Result<(), Refusal> {
-        letters::resume(&self.0, group, partitions).await
+    ) -> Result<(), ShareError> {
+        dead_letters::resume(&self.0, group, partitions).await
     }
 
-    /// Visits every window.
+    /// This visits every loaded share-partition.
     pub fn totals(&self) -> Totals {
-        let lives: Vec<_> = self.0.groups.lock().values().flat_map(Group::lives).collect();
-        let mut totals = Totals { windows: lives.len(), ..*self.0.totals.lock() };
-        for live in lives {
-            let state = live.state.lock();
-            let figures = state.window.figures();
-            totals.held += figures.held;
-            totals.delayed += figures.delayed;
-            totals.dying += figures.dying;
-            totals.stuck_windows += usize::from(!state.letter_failure.is_empty());
+        let loaded_partitions: Vec<_> =
+            self.0.groups.lock().values().flat_map(Group::loaded_partitions).collect();
+        let mut totals =
+            Totals { share_partitions: loaded_partitions.len(), ..*self.0.totals.lock() };
+        for loaded in loaded_partitions {
+            let state = loaded.state.lock();
+            let counts = state.share_partition.counts();
+            totals.acquired += counts.acquired;
+            totals.delayed += counts.delayed;
+            totals.dead_lettering += counts.dead_lettering;
+            totals.stuck_share_partitions += usize::from(!state.dead_letter_failure.is_empty());
         }
         totals
     }
 }
 
 #[async_trait]
-impl Leaders for Windows {
+impl Leaders for SharePartitionManager {
     async fn share(&self, call: ShareCall) -> ShareAnswer {
         serving::share(&self.0, call).await
     }
@@ -134,16 +140,16 @@ impl Leaders for Windows {
     }
 }
 
-impl Shared {
-    /// The window, if it is loaded and still the right one.
-    fn live(
+impl ManagerInner {
+    /// Returns the share-partition if it is loaded, and this node still leads in the epoch in which it was loaded.
+    fn loaded(
         &self,
         group: &GroupId,
         at: TopicIdPartition,
         config: &ShareConfig,
-    ) -> Option<Arc<Live>> {
-        let live = Arc::clone(self.groups.lock().get(group)?.slots.get(&at)?.get()?);
-        live.view(self, config).is_ok().then_some(live)
+    ) -> Option<Arc<LoadedPartition>> {
+        let loaded = Arc::clone(self.groups.lock().get(group)?.slots.get(&at)?.get()?);
+        loaded.view(self, config).is_ok().then_some(loaded)
     }
 
     async fn open(
@@ -152,18 +158,20 @@ impl Shared {
         at: TopicIdPartition,
         config: &ShareConfig,
         if_missing: IfMissing,
-    ) -> Result<Arc<Live>, Refusal> {
+    ) -> Result<Arc<LoadedPartition>, ShareError> {
         self.host.view(at, config.isolation)?;
-        let (slot, keeper) = self.slot(group, at);
+        let (slot, wake_store_task) = self.slot(group, at);
         let loading = || async {
             let full = |_| {
-                Refusal::new(
+                ShareError::new(
                     ErrorCode::BrokerNotAvailable,
-                    format!("this broker serves {WINDOWS_MAX} windows already"),
+                    format!("this broker serves {SHARE_PARTITIONS_MAX} share-partitions already"),
                 )
             };
-            let place = Arc::clone(&self.places).try_acquire_owned().map_err(full)?;
-            Live::load(self, (group, at), config, if_missing, keeper, place).await.map(Arc::new)
+            let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(full)?;
+            LoadedPartition::load(self, (group, at), config, if_missing, wake_store_task, permit)
+                .await
+                .map(Arc::new)
         };
         slot.get_or_try_init(loading).await.cloned()
     }
@@ -172,29 +180,29 @@ impl Shared {
         let mut groups = self.groups.lock();
         let group = groups.entry(id.clone()).or_insert_with(|| {
             let group = Group::default();
-            self.runtime.spawn(keeper::keep(
+            self.runtime.spawn(store_task::run(
                 Arc::clone(self),
                 id.clone(),
-                Arc::clone(&group.keeper),
+                Arc::clone(&group.wake_store_task),
             ));
             group
         });
         let slot = group.slots.entry(at).or_default();
-        if slot.get().is_some_and(|live| live.is_lost()) {
+        if slot.get().is_some_and(|loaded| loaded.is_unloaded()) {
             *slot = Slot::default();
         }
-        (Arc::clone(slot), Arc::clone(&group.keeper))
+        (Arc::clone(slot), Arc::clone(&group.wake_store_task))
     }
 }
 
 impl Group {
-    fn lives(&self) -> impl Iterator<Item = Arc<Live>> {
+    fn loaded_partitions(&self) -> impl Iterator<Item = Arc<LoadedPartition>> {
         self.slots.values().filter_map(|slot| slot.get().cloned())
     }
 }
 
-impl fmt::Debug for Windows {
+impl fmt::Debug for SharePartitionManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Windows").finish_non_exhaustive()
+        f.debug_struct("SharePartitionManager").finish_non_exhaustive()
     }
 }

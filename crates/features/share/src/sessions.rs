@@ -1,4 +1,5 @@
-//! Share sessions: which partitions a Kafka client reads at this node, and what becomes of its records when it goes.
+//! Share sessions. A session remembers which partitions a Kafka client reads through this node, and releases the client's records when it
+//! leaves.
 
 mod messages;
 
@@ -15,32 +16,33 @@ use thalweg_kafka::messages::{
 };
 use thalweg_kafka::{KafkaString, RequestContext};
 use thalweg_share_core::{
-    Holder, Leaders, Parting, Refusal, Room, Settlement, ShareAnswer, ShareCall,
+    Acknowledgements, FetchBudget, Leaders, SessionEnd, ShareAnswer, ShareCall, ShareError,
+    ShareMemberId,
 };
 use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
 use tokio::sync::{self, oneshot};
 use tokio::time::Instant;
 
-use crate::taker::Taker;
-use messages::{Acknowledged, Asked};
+use crate::fetcher::ShareFetcher;
+use messages::{AckResults, SessionRequest};
 
-/// Kafka's default.
+/// The most share sessions on one node. This is Kafka's default.
 const SESSIONS_MAX: usize = 2_000;
 
-/// Of all sessions together.
+/// The most partitions in all sessions of one node together.
 const PARTITIONS_MAX: usize = 1_000_000;
 
-/// Of one response, unless its first batch is larger.
+/// The size limit of one response. Only its first batch may exceed it.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
-/// Before a refusal that the client would answer with the same request at once.
-const REFUSAL_PAUSE: Duration = Duration::from_millis(500);
+/// The delay before answering that the node has too many sessions. Without it, the client would repeat its request in a tight loop.
+const SESSION_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 
-/// Session epochs that stand for something else.
-const OPENS: i32 = 0;
-const CLOSES: i32 = -1;
+/// The special session epochs with which a client opens and closes its session.
+const INITIAL_EPOCH: i32 = 0;
+const FINAL_EPOCH: i32 = -1;
 
-type Key = (GroupId, Holder);
+type Key = (GroupId, ShareMemberId);
 
 /// The share sessions of one node. Cheap to clone.
 #[derive(Clone)]
@@ -55,14 +57,14 @@ struct Table {
 struct Entry {
     next_epoch: i32,
     session: Arc<sync::Mutex<Session>>,
-    /// Dropping it ends the watch over the connection.
+    /// Dropping this sender stops the task that watches the session's connection.
     _watch: oneshot::Sender<()>,
 }
 
 struct Session {
-    taker: Taker,
-    /// Its part of the table's count.
-    counted: usize,
+    fetcher: ShareFetcher,
+    /// How many partitions this session has added to `partition_count`.
+    counted_partitions: usize,
     partition_count: Arc<AtomicUsize>,
 }
 
@@ -71,7 +73,8 @@ impl Sessions {
         Self(Arc::new(Table { leaders, open: Mutex::default(), partition_count: Arc::default() }))
     }
 
-    /// For metrics, which outlive the node and must not keep its routes open.
+    /// Returns a function that counts the open sessions. It holds only a weak reference, because metrics outlive the node and must not keep
+    /// its connections open.
     pub fn counter(&self) -> impl Fn() -> usize + Send + Sync + use<> {
         let table = Arc::downgrade(&self.0);
         move || table.upgrade().map_or(0, |table| table.open.lock().len())
@@ -84,20 +87,20 @@ impl Sessions {
         request: ShareFetchRequest,
         memory: &FetchMemory,
     ) -> ShareFetchResponse {
-        match self.exchange(context, Asked::of_fetch(request), Some(memory)).await {
+        match self.exchange(context, SessionRequest::of_fetch(request), Some(memory)).await {
             Ok((acknowledged, mut answer)) => {
                 let mut batches: Vec<_> = answer
-                    .granted
+                    .acquisitions
                     .iter_mut()
                     .flat_map(|it| &mut it.1)
-                    .flat_map(|grant| &mut grant.batches)
+                    .flat_map(|acquisition| &mut acquisition.batches)
                     .collect();
                 let mut lease = memory.take(batches.iter().map(|batch| batch.len()).sum()).await;
                 batches.iter_mut().for_each(|batch| **batch = lease.tie(std::mem::take(batch)));
                 batches.pop().into_iter().for_each(|last| lease.tie_rest(last));
                 messages::fetch_response(acknowledged, answer)
             }
-            Err(Refusal { code, message }) => ShareFetchResponse {
+            Err(ShareError { code, message }) => ShareFetchResponse {
                 error_code: code.code(),
                 error_message: Some(message.into()),
                 ..Default::default()
@@ -110,11 +113,11 @@ impl Sessions {
         context: &RequestContext,
         request: ShareAcknowledgeRequest,
     ) -> ShareAcknowledgeResponse {
-        match self.exchange(context, Asked::of_acknowledge(request), None).await {
+        match self.exchange(context, SessionRequest::of_acknowledge(request), None).await {
             Ok((acknowledged, answer)) => {
                 messages::acknowledge_response(acknowledged, answer.lock_ms)
             }
-            Err(Refusal { code, message }) => ShareAcknowledgeResponse {
+            Err(ShareError { code, message }) => ShareAcknowledgeResponse {
                 error_code: code.code(),
                 error_message: Some(message.into()),
                 ..Default::default()
@@ -125,14 +128,15 @@ impl Sessions {
     async fn exchange(
         &self,
         context: &RequestContext,
-        asked: Result<Asked, Refusal>,
+        parsed: Result<SessionRequest, ShareError>,
         memory: Option<&FetchMemory>,
-    ) -> Result<(Acknowledged, ShareAnswer), Refusal> {
-        let Asked { group, member, epoch, added, forgotten, acks, mut room, wait } = asked?;
+    ) -> Result<(AckResults, ShareAnswer), ShareError> {
+        let SessionRequest { group, member, epoch, added, forgotten, acks, mut budget, wait } =
+            parsed?;
         let (key, until) = (key_of(group, member)?, Instant::now() + wait);
         let session = match self.enter(context, &key, epoch) {
             Err(full) if full.code == ErrorCode::ShareSessionLimitReached => {
-                tokio::time::sleep(REFUSAL_PAUSE).await;
+                tokio::time::sleep(SESSION_LIMIT_PAUSE).await;
                 return Err(full);
             }
             entered => entered?,
@@ -142,43 +146,54 @@ impl Sessions {
             self.0.open.lock().remove(&key);
             return Err(full);
         }
-        let (holder, leaders) = (key.1, &*self.0.leaders);
-        let (mut acknowledged, mut settlements) = (Acknowledged::new(), Vec::new());
+        let (member_id, leaders) = (key.1, &*self.0.leaders);
+        let (mut acknowledged, mut acknowledgements) = (AckResults::new(), Vec::new());
         for (at, acks) in acks {
-            let acks = checker(context)(at).and(acks);
+            let acks = read_checker(context)(at).and(acks);
             acknowledged.push((
                 at,
-                acks.map(|acks| settlements.push(Settlement { at, holder, acks, parting: None })),
+                acks.map(|acks| {
+                    acknowledgements.push(Acknowledgements {
+                        at,
+                        member_id,
+                        acks,
+                        session_end: None,
+                    })
+                }),
             ));
         }
-        if epoch == CLOSES {
-            settlements.extend(session.partings(holder, Parting::Closed));
+        if epoch == FINAL_EPOCH {
+            acknowledgements.extend(session.session_ends(member_id, SessionEnd::Closed));
         }
-        if let Some(memory) = memory.filter(|_| !room.is_full()) {
-            // Nothing is granted that would then wait for memory under its lock.
+        if let Some(memory) = memory.filter(|_| !budget.is_full()) {
+            // Wait for memory before acquiring records. Otherwise their locks would run while the response waits for memory.
             drop(memory.take(1).await);
-            room.bytes_max = room.bytes_max.min(memory.allowance()).min(RESPONSE_BYTES_MAX);
+            budget.bytes_max = budget.bytes_max.min(memory.allowance()).min(RESPONSE_BYTES_MAX);
         }
-        let mut answer =
-            session.taker.exchange(leaders, settlements, (holder, room), checker(context)).await;
+        let mut answer = session
+            .fetcher
+            .exchange(leaders, acknowledgements, (member_id, budget), read_checker(context))
+            .await;
         let applied = acknowledged.iter_mut().filter(|(_, result)| result.is_ok());
-        applied.zip(answer.settled.drain(..)).for_each(|((_, result), settled)| *result = settled);
+        applied
+            .zip(answer.ack_results.drain(..))
+            .for_each(|((_, result), outcome)| *result = outcome);
         let answer =
-            session.wait_for_records(context, leaders, (holder, room), until, answer).await;
+            session.wait_for_records(context, leaders, (member_id, budget), until, answer).await;
         Ok((acknowledged, answer))
     }
 
-    /// Finds or opens the session, and counts the request.
+    /// Finds or opens the session, then checks and advances its epoch.
     fn enter(
         &self,
         context: &RequestContext,
         key: &Key,
         epoch: i32,
-    ) -> Result<Arc<sync::Mutex<Session>>, Refusal> {
+    ) -> Result<Arc<sync::Mutex<Session>>, ShareError> {
         let mut open = self.0.open.lock();
-        if epoch == OPENS {
+        if epoch == INITIAL_EPOCH {
             if open.len() >= SESSIONS_MAX && !open.contains_key(key) {
-                return Err(Refusal::new(
+                return Err(ShareError::new(
                     ErrorCode::ShareSessionLimitReached,
                     format!("this node has {SESSIONS_MAX} share sessions"),
                 ));
@@ -188,12 +203,12 @@ impl Sessions {
         let entry = open.get_mut(key).ok_or(ErrorCode::ShareSessionNotFound)?;
         let session = Arc::clone(&entry.session);
         match epoch {
-            CLOSES => drop(open.remove(key)),
+            FINAL_EPOCH => drop(open.remove(key)),
             _ if epoch == entry.next_epoch => entry.next_epoch = epoch.checked_add(1).unwrap_or(1),
             _ => {
                 let message =
                     format!("the session's next epoch is {}, not {epoch}", entry.next_epoch);
-                return Err(Refusal::new(ErrorCode::InvalidShareSessionEpoch, message));
+                return Err(ShareError::new(ErrorCode::InvalidShareSessionEpoch, message));
             }
         }
         Ok(session)
@@ -202,8 +217,8 @@ impl Sessions {
     fn open(&self, context: &RequestContext, key: &Key) -> Entry {
         let partition_count = Arc::clone(&self.0.partition_count);
         let session = Arc::new(sync::Mutex::new(Session {
-            taker: Taker::new(key.0.clone(), key.1.0),
-            counted: 0,
+            fetcher: ShareFetcher::new(key.0.clone(), key.1.0),
+            counted_partitions: 0,
             partition_count,
         }));
         let (watch, ended) = oneshot::channel();
@@ -213,15 +228,15 @@ impl Sessions {
             tokio::select! {
                 biased;
                 _ = ended => {}
-                () = closed.closed() => drop(break_off(&table, key, &watched).await),
+                () = closed.closed() => drop(end_broken_session(&table, key, &watched).await),
             }
         });
-        Entry { next_epoch: OPENS, session, _watch: watch }
+        Entry { next_epoch: INITIAL_EPOCH, session, _watch: watch }
     }
 }
 
-/// Ends a session whose connection has closed, unless another has taken its place.
-async fn break_off(
+/// Ends a session whose connection has closed, unless the member has opened another session in the meantime.
+async fn end_broken_session(
     table: &Weak<Table>,
     key: Key,
     session: &Weak<sync::Mutex<Session>>,
@@ -232,8 +247,8 @@ async fn break_off(
         open.get(&key).filter(|entry| Arc::ptr_eq(&entry.session, &session))?;
         open.remove(&key);
     }
-    let settlements = session.lock().await.partings(key.1, Parting::Broken).collect();
-    table.leaders.share(ShareCall { group: key.0, settlements, take: None }).await;
+    let acknowledgements = session.lock().await.session_ends(key.1, SessionEnd::Broken).collect();
+    table.leaders.share(ShareCall { group: key.0, acknowledgements, acquire: None }).await;
     Some(())
 }
 
@@ -242,47 +257,54 @@ impl Session {
         &mut self,
         added: Vec<TopicIdPartition>,
         forgotten: &HashSet<TopicIdPartition>,
-    ) -> Result<(), Refusal> {
-        self.taker.add(added);
-        self.taker.forget(forgotten);
-        let count = self.taker.partitions().len();
-        let more = count.wrapping_sub(std::mem::replace(&mut self.counted, count));
+    ) -> Result<(), ShareError> {
+        self.fetcher.add(added);
+        self.fetcher.forget(forgotten);
+        let count = self.fetcher.partitions().len();
+        let more = count.wrapping_sub(std::mem::replace(&mut self.counted_partitions, count));
         if self.partition_count.fetch_add(more, Ordering::Relaxed).wrapping_add(more)
             > PARTITIONS_MAX
         {
             let message = format!(
                 "the share sessions of this node would have more than {PARTITIONS_MAX} partitions"
             );
-            return Err(Refusal::new(ErrorCode::ShareSessionLimitReached, message));
+            return Err(ShareError::new(ErrorCode::ShareSessionLimitReached, message));
         }
         Ok(())
     }
 
-    fn partings(&self, holder: Holder, parting: Parting) -> impl Iterator<Item = Settlement> {
-        self.taker.partitions().map(move |at| Settlement {
+    fn session_ends(
+        &self,
+        member_id: ShareMemberId,
+        session_end: SessionEnd,
+    ) -> impl Iterator<Item = Acknowledgements> {
+        self.fetcher.partitions().map(move |at| Acknowledgements {
             at,
-            holder,
+            member_id,
             acks: Vec::new(),
-            parting: Some(parting),
+            session_end: Some(session_end),
         })
     }
 
-    /// Rights are checked again after each wait (S4).
+    /// Fetches again until there are records or the time is up. Permissions are checked again after each wait (S4).
     async fn wait_for_records(
         &mut self,
         context: &RequestContext,
         leaders: &dyn Leaders,
-        (holder, room): (Holder, Room),
+        (member_id, budget): (ShareMemberId, FetchBudget),
         until: Instant,
         mut answer: ShareAnswer,
     ) -> ShareAnswer {
-        while answer.granted.is_empty() && !room.is_full() && Instant::now() < until {
-            let waiting = self.taker.wait(leaders, until.saturating_duration_since(Instant::now()));
+        while answer.acquisitions.is_empty() && !budget.is_full() && Instant::now() < until {
+            let waiting =
+                self.fetcher.wait(leaders, until.saturating_duration_since(Instant::now()));
             if context.hurry.interrupt_share(waiting).await.is_none() {
                 break;
             }
-            answer =
-                self.taker.exchange(leaders, Vec::new(), (holder, room), checker(context)).await;
+            answer = self
+                .fetcher
+                .exchange(leaders, Vec::new(), (member_id, budget), read_checker(context))
+                .await;
         }
         answer
     }
@@ -290,23 +312,25 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.partition_count.fetch_sub(self.counted, Ordering::Relaxed);
+        self.partition_count.fetch_sub(self.counted_partitions, Ordering::Relaxed);
     }
 }
 
-fn key_of(group: Option<KafkaString>, member: Option<KafkaString>) -> Result<Key, Refusal> {
+fn key_of(group: Option<KafkaString>, member: Option<KafkaString>) -> Result<Key, ShareError> {
     match group.zip(member) {
         Some((group, member)) if !group.is_empty() && !member.is_empty() => {
-            Ok((group.as_str().into(), Holder::of_member(&member)))
+            Ok((group.as_str().into(), ShareMemberId::hash_of(&member)))
         }
-        _ => Err(Refusal::new(
+        _ => Err(ShareError::new(
             ErrorCode::InvalidRequest,
             "the group id and the member id must not be empty",
         )),
     }
 }
 
-fn checker(context: &RequestContext) -> impl FnMut(TopicIdPartition) -> Result<(), Refusal> {
+fn read_checker(
+    context: &RequestContext,
+) -> impl FnMut(TopicIdPartition) -> Result<(), ShareError> {
     let mut check = context.permit.read_checker();
     move |at| Ok(check(&Topic::Id(at.topic_id.0))?)
 }

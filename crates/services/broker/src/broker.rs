@@ -17,7 +17,7 @@ use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, CoordinatorPort, Fetched, Verifier};
 use thalweg_rpc::Error;
-use thalweg_share::Windows;
+use thalweg_share::SharePartitionManager;
 use thalweg_storage::{DirFailed, LogDir};
 use thalweg_types::{
     Acks, BrokerEpoch, CoordinatorEpoch, ErrorCode, LogIndex, NodeId, PartitionIndex, ProducerId,
@@ -57,7 +57,7 @@ pub struct Broker {
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) tasks: Tasks,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) windows: Windows,
+    pub(crate) share_partitions: SharePartitionManager,
     pub(crate) backup_task: BackupTask,
     pub(crate) peers: OnceLock<Peers>,
     pub(crate) schemas: Schemas,
@@ -308,7 +308,7 @@ impl Broker {
     }
 }
 
-/// How a broker reaches the other nodes that its windows need.
+/// How a broker reaches the other nodes that its share-partitions need.
 pub(crate) struct Peers {
     pub(crate) coordinators: Arc<dyn CoordinatorPort>,
     pub(crate) brokers: Arc<dyn BrokerPort>,

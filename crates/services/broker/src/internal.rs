@@ -338,7 +338,9 @@ impl proto::broker_server::Broker for InternalCalls {
         request: Request<proto::ShareRequest>,
     ) -> Result<Response<proto::ShareResponse>, Status> {
         let call = wire::share::decode_call(request.into_inner())?;
-        Ok(Response::new(wire::share::encode_answer(self.broker.windows.share(call).await)))
+        Ok(Response::new(wire::share::encode_answer(
+            self.broker.share_partitions.share(call).await,
+        )))
     }
 
     async fn await_share(
@@ -352,7 +354,7 @@ impl proto::broker_server::Broker for InternalCalls {
             .collect::<Result<Vec<_>, _>>()?;
         let (group, mut closing) = (group.as_str().into(), self.closing.clone());
         tokio::select! {
-            () = self.broker.windows.await_share(&group, &partitions, Duration::from_millis(max_wait_ms.into())) => {}
+            () = self.broker.share_partitions.await_share(&group, &partitions, Duration::from_millis(max_wait_ms.into())) => {}
             _ = closing.wait_for(|is_closing| *is_closing) => {}
         }
         Ok(Response::new(proto::AwaitShareResponse {}))
@@ -367,11 +369,11 @@ impl proto::broker_server::Broker for InternalCalls {
         for at in partitions {
             let described = self
                 .broker
-                .windows
+                .share_partitions
                 .describe(&group, wire::share::decode_partition(Some(at.clone()))?);
             windows.extend(described.map(|it| proto::DescribedWindow {
                 at: Some(at),
-                window: Some(wire::share::encode_window(it)),
+                window: Some(wire::share::encode_status(it)),
             }));
         }
         Ok(Response::new(proto::DescribeWindowsResponse { windows }))

@@ -52,7 +52,8 @@ impl KafkaBackend {
             sessions: fetch::new_sessions(options.fetch_sessions_max, random),
             memory: FetchMemory::new(options.fetch_memory_bytes_max),
         };
-        let share_sessions = thalweg_share::Sessions::new(Arc::new(broker.windows.clone()));
+        let share_sessions =
+            thalweg_share::Sessions::new(Arc::new(broker.share_partitions.clone()));
         Self {
             broker,
             apis: ApiTable::of(ApiKey::ALL),

@@ -1,4 +1,4 @@
-//! The broker as the host of share groups' windows: its logs, its way to the coordinators, and its way to dead-letter topics.
+//! The broker as the host of share-partitions. It gives them access to its logs, to the coordinators and to dead-letter topics.
 
 mod takeover;
 
@@ -10,12 +10,12 @@ use thalweg_env::Clock;
 use thalweg_kafka::{Request, Response};
 use thalweg_metadata_core::ConfigResource;
 use thalweg_metadata_feed::Feed;
-use thalweg_routes::wire::share::refusal_of;
+use thalweg_routes::wire::share::share_error_of;
 use thalweg_routes::{
     Bounds, BrokerPort, ClientRef, CoordinatorPort, OffsetQuery, ProduceCall, Wanted,
 };
 use thalweg_share::{Host, View};
-use thalweg_share_core::{Hidden, Read, Refusal, ShareConfig};
+use thalweg_share_core::{Hidden, Read, ShareConfig, ShareError};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     Acks, CoordinatorKey, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Moment, Offset,
@@ -28,14 +28,14 @@ use crate::fetch::{FetchCall, FetchPartition, Replicas, await_records, list_offs
 use crate::partition::Partition;
 
 /// The topic config without which no group may write its dead letters there.
-const TAKES_LETTERS: &str = "errors.deadletterqueue.group.enable";
-/// Long, because a letter that has timed out may still be committed, and its next try is then a second copy.
-const LETTER_TIME_MAX: Duration = Duration::from_secs(300);
-/// Each waits for `remote.fetch.max.wait.ms`.
+const DEAD_LETTERS_ENABLED: &str = "errors.deadletterqueue.group.enable";
+/// The timeout is long because a dead letter that has timed out may still be committed, and the retry is then a duplicate.
+const DEAD_LETTER_TIME_MAX: Duration = Duration::from_secs(300);
+/// The most attempts at one remote read. Each attempt waits for `remote.fetch.max.wait.ms`.
 const REMOTE_READS_MAX: usize = 10;
 
 pub(crate) struct BrokerHost {
-    /// Weak, because the broker owns its windows.
+    /// Weak, because the broker owns its share-partitions.
     pub(crate) broker: Weak<Broker>,
     pub(crate) feed: Feed,
     pub(crate) clock: Arc<dyn Clock>,
@@ -48,24 +48,25 @@ impl Broker {
         brokers: Arc<dyn BrokerPort>,
     ) {
         self.peers.get_or_init(|| {
-            let resuming = takeover::resume(self.node_id, self.feed.clone(), self.windows.clone());
+            let resuming =
+                takeover::resume(self.node_id, self.feed.clone(), self.share_partitions.clone());
             Peers { coordinators, brokers, resuming: tokio::spawn(resuming) }
         });
     }
 
-    fn peers(&self) -> Result<&Peers, Refusal> {
+    fn peers(&self) -> Result<&Peers, ShareError> {
         self.peers.get().ok_or_else(|| {
-            Refusal::new(ErrorCode::CoordinatorNotAvailable, "this broker is still starting")
+            ShareError::new(ErrorCode::CoordinatorNotAvailable, "this broker is still starting")
         })
     }
 }
 
 impl BrokerHost {
-    fn broker(&self) -> Result<Arc<Broker>, Refusal> {
+    fn broker(&self) -> Result<Arc<Broker>, ShareError> {
         self.broker.upgrade().ok_or_else(|| refused(NotLeading::ShuttingDown))
     }
 
-    fn partition(&self, at: TopicIdPartition) -> Result<Arc<Partition>, Refusal> {
+    fn partition(&self, at: TopicIdPartition) -> Result<Arc<Partition>, ShareError> {
         self.broker()?.partition(&TopicRef::Id(at.topic_id), at.partition).map_err(refused)
     }
 }
@@ -81,12 +82,12 @@ impl Host for BrokerHost {
         self.feed.with_image(|image| ShareConfig::of(|name| image.config(&resource, name)))
     }
 
-    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, Refusal> {
+    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, ShareError> {
         let partition = self.partition(at)?;
         let view = partition.view(LeaderEpoch::NONE).map_err(refused)?;
-        // Its "latest" could lie before records that were committed before the group began.
+        // A leader that has not caught up could resolve "latest" to an offset before records that were committed before the group started.
         if !view.is_current {
-            return Err(Refusal::new(ErrorCode::LeaderNotAvailable, NotCurrent.to_string()));
+            return Err(ShareError::new(ErrorCode::LeaderNotAvailable, NotCurrent.to_string()));
         }
         let topic = partition.name().topic;
         Ok(View {
@@ -101,7 +102,7 @@ impl Host for BrokerHost {
         &self,
         at: TopicIdPartition,
         epoch: LeaderEpoch,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ShareError> {
         let end = self.partition(at)?.epoch_end(epoch, LeaderEpoch::NONE).map_err(refused)?;
         Ok(end.map(|end| end.end_offset))
     }
@@ -110,7 +111,7 @@ impl Host for BrokerHost {
         &self,
         at: TopicIdPartition,
         time: Timestamp,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ShareError> {
         let (partition, query) = (self.partition(at)?, OffsetQuery::Timestamp(time));
         let found =
             list_offset(&partition, query, IsolationLevel::ReadUncommitted, LeaderEpoch::NONE)
@@ -124,7 +125,7 @@ impl Host for BrokerHost {
         from: Offset,
         bytes_max: usize,
         isolation: IsolationLevel,
-    ) -> Result<Read, Refusal> {
+    ) -> Result<Read, ShareError> {
         let wanted = Wanted { offset: from, max_bytes: bytes_max, reader_epoch: LeaderEpoch::NONE };
         let call = FetchCall {
             partitions: vec![FetchPartition { target: Ok(self.partition(at)?), wanted }],
@@ -137,7 +138,7 @@ impl Host for BrokerHost {
             },
             replicas: Replicas::default(),
         };
-        // Nothing from a remote log means "not yet". A dead letter would take it for a record that is gone.
+        // An empty remote read only means that the bucket has not answered yet. Retry, or a dead letter would treat the record as deleted.
         for _ in 0..REMOTE_READS_MAX {
             let fetched = self.broker()?.fetch(&call).await.swap_remove(0).map_err(refused)?;
             if !fetched.batches.is_empty()
@@ -159,29 +160,32 @@ impl Host for BrokerHost {
         }
     }
 
-    async fn ask(&self, group: &GroupId, request: Request) -> Result<Response, Refusal> {
+    async fn ask(&self, group: &GroupId, request: Request) -> Result<Response, ShareError> {
         let coordinators = Arc::clone(&self.broker()?.peers()?.coordinators);
         let key = CoordinatorKey::Group(group.as_str());
-        coordinators.call(key, ClientRef::of_node("broker"), request, 0).await.map_err(refusal_of)
+        coordinators
+            .call(key, ClientRef::of_node("broker"), request, 0)
+            .await
+            .map_err(share_error_of)
     }
 
-    async fn append_letter(
+    async fn append_dead_letter(
         &self,
         topic: &TopicName,
         origin: PartitionIndex,
         batch: BytesMut,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ShareError> {
         let (brokers, image) = (Arc::clone(&self.broker()?.peers()?.brokers), self.feed.image());
         let Some(found) = image.topic(topic.as_str()) else {
             let message = format!(
-                "the dead-letter topic {topic} does not exist: create it with {TAKES_LETTERS}=true"
+                "the dead-letter topic {topic} does not exist: create it with {DEAD_LETTERS_ENABLED}=true"
             );
-            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+            return Err(ShareError::new(ErrorCode::UnknownTopicOrPartition, message));
         };
-        if image.config(&ConfigResource::Topic(found.id), TAKES_LETTERS) != Some("true") {
-            return Err(Refusal::new(
+        if image.config(&ConfigResource::Topic(found.id), DEAD_LETTERS_ENABLED) != Some("true") {
+            return Err(ShareError::new(
                 ErrorCode::InvalidConfig,
-                format!("the dead-letter topic {topic} needs {TAKES_LETTERS}=true"),
+                format!("the dead-letter topic {topic} needs {DEAD_LETTERS_ENABLED}=true"),
             ));
         }
         let call = ProduceCall {
@@ -189,18 +193,18 @@ impl Host for BrokerHost {
             partition: PartitionIndex(origin.0 % found.partition_count().max(1)),
             batch,
             acks: Acks::All,
-            timeout: LETTER_TIME_MAX,
+            timeout: DEAD_LETTER_TIME_MAX,
             expected_offset: None,
             transaction: None,
         };
         let produced = brokers.produce(call).await;
         produced.map(drop).map_err(|error| {
-            Refusal::new(error.code, format!("cannot write to {topic}: {}", error.message))
+            ShareError::new(error.code, format!("cannot write to {topic}: {}", error.message))
         })
     }
 }
 
-fn refused(error: impl Into<FetchError>) -> Refusal {
+fn refused(error: impl Into<FetchError>) -> ShareError {
     let error = error.into();
-    Refusal::new(error.code(), error.to_string())
+    ShareError::new(error.code(), error.to_string())
 }

@@ -19,7 +19,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_replication_core::{Identity, Timing};
 use thalweg_routes::{BrokerPort, CoordinatorPort, Verifier};
 use thalweg_rpc::Error;
-use thalweg_share::Windows;
+use thalweg_share::SharePartitionManager;
 use thalweg_storage::{LogDir, StorageError, StorageMeta};
 use thalweg_types::{BrokerEpoch, ClusterId, LogIndex, NodeId};
 
@@ -163,7 +163,7 @@ impl Broker {
         unfence(&session, &tasks).await?;
 
         let broker = Arc::new_cyclic(|broker| Self {
-            windows: Windows::new(BrokerHost {
+            share_partitions: SharePartitionManager::new(BrokerHost {
                 broker: broker.clone(),
                 feed: feed.clone(),
                 clock: Arc::clone(&clock),
@@ -189,7 +189,7 @@ impl Broker {
             clock,
         });
         let observed = Arc::downgrade(&broker);
-        broker.metrics.share.observe(move || Some(observed.upgrade()?.windows.totals()));
+        broker.metrics.share.observe(move || Some(observed.upgrade()?.share_partitions.totals()));
         Ok(broker)
     }
 }

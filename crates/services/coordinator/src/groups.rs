@@ -31,7 +31,7 @@ pub(crate) struct GroupTenant {
 #[derive(Debug)]
 pub(crate) struct Ask {
     pub(crate) client: ClientRef,
-    /// Randomness for the id of a window, or of a member that may come without one.
+    /// Randomness for the load id of a share-partition, or the id of a member that may come without one.
     pub(crate) fresh: Uuid,
     pub(crate) request: core::Request,
 }

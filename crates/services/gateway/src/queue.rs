@@ -1,9 +1,9 @@
 //! The Queue service: share groups for workers that speak gRPC.
 
-mod holds;
+mod in_flight;
 mod member;
+mod pending_acks;
 mod receive;
-mod settling;
 mod token;
 mod worker;
 
@@ -14,7 +14,7 @@ use futures_util::stream::BoxStream;
 use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error, context_of};
-use thalweg_share_core::{Leaders as _, Refusal, ShareCall};
+use thalweg_share_core::{Leaders as _, ShareCall, ShareError};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, GroupId};
 use tokio::time::Instant;
@@ -23,15 +23,15 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::convert;
 use crate::groups::group_id;
 use crate::shared::Shared;
-use settling::Settling;
+use pending_acks::PendingAcks;
 use worker::Worker;
 
-/// Of one call or message, to take or to settle.
+/// The most records that one call or message may take or acknowledge.
 const RECORDS_MAX: u32 = 10_000;
 const BYTES_DEFAULT: usize = 1 << 20;
 const BYTES_MAX: u32 = 32 << 20;
 const WAIT_MS_MAX: u32 = 60_000;
-/// A Take ends this long before its deadline: records that are granted too late use up a delivery.
+/// A Take ends this long before its deadline, because records that are acquired too late to reach the worker use up a delivery.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(250);
 
 /// Implements `thalweg.queue.v1.Queue`.
@@ -83,12 +83,12 @@ async fn take(
         Instant::now() + wait.min(context.deadline.remaining().saturating_sub(DEADLINE_MARGIN));
     let mut worker = Worker::new(shared, context, &request.group_id, &request.topics)?;
     loop {
-        let taken = worker.exchange(Settling::default(), records_max, bytes_max).await?;
+        let taken = worker.exchange(PendingAcks::default(), records_max, bytes_max).await?;
         let left = until.saturating_duration_since(Instant::now());
         if !taken.deliveries.is_empty() || left.is_zero() {
-            return match worker.trouble() {
-                Some(trouble) if taken.deliveries.is_empty() => {
-                    Err(error_of(trouble.clone()).not_applied())
+            return match worker.transient_error() {
+                Some(transient_error) if taken.deliveries.is_empty() => {
+                    Err(error_of(transient_error.clone()).not_applied())
                 }
                 _ => {
                     Ok(proto::TakeResponse { deliveries: taken.deliveries, lock_ms: taken.lock_ms })
@@ -109,10 +109,10 @@ async fn settle(
 ) -> Result<proto::SettleResponse, Error> {
     convert::some_but_at_most("settlements", request.settlements.len(), RECORDS_MAX as usize)?;
     let group = allowed_group(shared, context, &request.group_id)?;
-    let mut settling = Settling::new(shared, shared.rights(context)?, request.settlements);
-    let call = ShareCall { group, settlements: settling.take_valid(), take: None };
+    let mut pending_acks = PendingAcks::new(shared, shared.rights(context)?, request.settlements);
+    let call = ShareCall { group, acknowledgements: pending_acks.take_valid(), acquire: None };
     Ok(proto::SettleResponse {
-        results: settling.results(shared.broker.routed().share(call).await.settled),
+        results: pending_acks.results(shared.broker.routed().share(call).await.ack_results),
     })
 }
 
@@ -124,8 +124,8 @@ fn allowed_group(shared: &Shared, context: &CallContext, id: &str) -> Result<Gro
     Ok(id.into())
 }
 
-fn error_of(refusal: Refusal) -> Error {
-    let is_passing = refusal.is_passing();
-    let error = Error::new(refusal.code, refusal.message);
-    Error { retriable: is_passing || error.retriable, ..error }
+fn error_of(error: ShareError) -> Error {
+    let is_transient = error.is_transient();
+    let error = Error::new(error.code, error.message);
+    Error { retriable: is_transient || error.retriable, ..error }
 }

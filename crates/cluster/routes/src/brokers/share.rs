@@ -1,7 +1,7 @@
-//! The leaders of a share group's partitions, as one.
+//! Routes the calls of a share group to the leaders of its partitions, and merges their answers.
 //!
-//! Settlements go to their leaders side by side. Records are asked of one leader after the other, until one has some: a grant never waits
-//! for another leader, because its locks are running.
+//! Acknowledgements go to their leaders concurrently. Records are requested from one leader after another, until one has some. Acquired
+//! records never wait for another leader, because their locks are already running.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -14,7 +14,9 @@ use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1::QueueWindow;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share_core::{Leaders, Refusal, Settlement, ShareAnswer, ShareCall, Take};
+use thalweg_share_core::{
+    Acknowledgements, AcquireRequest, Leaders, ShareAnswer, ShareCall, ShareError,
+};
 use thalweg_types::{ErrorCode, GroupId, NodeId, TopicIdPartition, TopicPartition};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,14 +27,14 @@ use crate::wire::share as wire;
 
 /// A leader answers within 15 s, also when its coordinator does not.
 const SHARE_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long settlements look for a new leader. With order by key, it knows their holds.
+/// How long acknowledgements wait for a new leader. With order by key, the new leader knows the acquired records and can apply them.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// A leader, and one of the partitions that it leads.
 type Route = (NodeId, TopicPartition);
 
-/// What one leader is asked.
+/// The items of a call that go to one leader.
 struct Part<T> {
     route: Route,
     items: Vec<T>,
@@ -40,59 +42,74 @@ struct Part<T> {
 
 #[async_trait]
 impl Leaders for RoutedBrokers {
-    async fn share(&self, ShareCall { group, settlements, take }: ShareCall) -> ShareAnswer {
-        let mut answer =
-            ShareAnswer { settled: vec![Ok(()); settlements.len()], ..ShareAnswer::default() };
-        let wanted =
-            take.iter().flat_map(|take| take.partitions.iter().map(|wanted| (wanted.at, *wanted)));
-        let takes = split(&self.feed.image(), wanted, |wanted, refusal| {
-            answer.granted.push((wanted.at, Err(refusal)))
+    async fn share(
+        &self,
+        ShareCall { group, acknowledgements, acquire }: ShareCall,
+    ) -> ShareAnswer {
+        let mut answer = ShareAnswer {
+            ack_results: vec![Ok(()); acknowledgements.len()],
+            ..ShareAnswer::default()
+        };
+        let requested = acquire.iter().flat_map(|acquire| {
+            acquire.partitions.iter().map(|requested| (requested.at, *requested))
         });
-        let mut takes: Vec<_> = takes
+        let acquires = split(&self.feed.image(), requested, |requested, error| {
+            answer.acquisitions.push((requested.at, Err(error)))
+        });
+        let mut acquires: Vec<_> = acquires
             .into_iter()
             .rev()
             .filter_map(|part| {
-                take.as_ref().map(|take| {
+                acquire.as_ref().map(|acquire| {
                     (
                         part.route,
-                        Take { holder: take.holder, partitions: part.items, room: take.room },
+                        AcquireRequest {
+                            member_id: acquire.member_id,
+                            partitions: part.items,
+                            budget: acquire.budget,
+                        },
                     )
                 })
             })
             .collect();
-        answer.room = take.map(|take| take.room).unwrap_or_default();
+        answer.budget = acquire.map(|acquire| acquire.budget).unwrap_or_default();
 
-        // Settlements for one leader alone go with the call that takes records there, and so share its store.
+        // If all acknowledgements go to one leader, they travel in the call that acquires records there, so that both share one store.
         let (mut pending, until) =
-            ((0..settlements.len()).collect::<Vec<_>>(), Instant::now() + LEADER_WAIT_MAX);
+            ((0..acknowledgements.len()).collect::<Vec<_>>(), Instant::now() + LEADER_WAIT_MAX);
         while !pending.is_empty() {
-            self.settle(&group, &settlements, &pending, &mut takes, &mut answer).await;
-            pending.retain(|place| {
-                answer.settled[*place]
+            self.acknowledge(&group, &acknowledgements, &pending, &mut acquires, &mut answer).await;
+            pending.retain(|index| {
+                answer.ack_results[*index]
                     .as_ref()
                     .is_err_and(|it| it.code == ErrorCode::LeaderNotAvailable)
             });
-            pending.retain(|place| !settlements[*place].acks.is_empty() && Instant::now() < until);
+            pending.retain(|index| {
+                !acknowledgements[*index].acks.is_empty() && Instant::now() < until
+            });
             if !pending.is_empty() {
                 sleep(RETRY_PAUSE).await;
             }
         }
-        while let Some((route, take)) = takes.pop().filter(|_| !answer.has_records()) {
-            let call =
-                ShareCall { group: group.clone(), settlements: Vec::new(), take: Some(take) };
-            add_grants(&mut answer, self.share_at(&route, call).await);
+        while let Some((route, acquire)) = acquires.pop().filter(|_| !answer.has_records()) {
+            let call = ShareCall {
+                group: group.clone(),
+                acknowledgements: Vec::new(),
+                acquire: Some(acquire),
+            };
+            add_acquisitions(&mut answer, self.share_at(&route, call).await);
         }
         answer
     }
 
     async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration) {
-        let (image, mut is_any_unled) = (self.feed.image(), false);
+        let (image, mut is_any_leaderless) = (self.feed.image(), false);
         let parts = split(
             &image,
             partitions.iter().map(|at| (*at, wire::encode_partition(*at))),
-            |_, _| is_any_unled = true,
+            |_, _| is_any_leaderless = true,
         );
-        let wait = if is_any_unled { wait.min(RETRY_PAUSE) } else { wait };
+        let wait = if is_any_leaderless { wait.min(RETRY_PAUSE) } else { wait };
         let max_wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let waits = parts.into_iter().map(|Part { route: (node, at), items }| {
             let client = self.reads.nodes.reads(&image, node);
@@ -118,7 +135,7 @@ impl Leaders for RoutedBrokers {
 }
 
 impl RoutedBrokers {
-    /// The live windows among these partitions. A leader that does not answer has none.
+    /// Describes those of these share-partitions that are loaded. The partitions of a leader that does not answer are left out.
     pub async fn describe_windows(
         &self,
         group: &GroupId,
@@ -144,55 +161,60 @@ impl RoutedBrokers {
         windows.filter_map(|it| Some((wire::decode_partition(it.at).ok()?, it.window?))).collect()
     }
 
-    /// One attempt for the `pending` settlements. `takes` are in reverse order.
-    async fn settle(
+    /// Sends the `pending` acknowledgements once. `acquires` is in reverse order, so its last entry is the next one to send.
+    async fn acknowledge(
         &self,
         group: &GroupId,
-        settlements: &[Settlement],
+        acknowledgements: &[Acknowledgements],
         pending: &[usize],
-        takes: &mut Vec<(Route, Take)>,
+        acquires: &mut Vec<(Route, AcquireRequest)>,
         answer: &mut ShareAnswer,
     ) {
-        let places = pending.iter().map(|place| (settlements[*place].at, *place));
-        let parts = split(&self.feed.image(), places, |place, refusal| {
-            answer.settled[place] = Err(refusal)
+        let indexes = pending.iter().map(|index| (acknowledgements[*index].at, *index));
+        let parts = split(&self.feed.image(), indexes, |index, error| {
+            answer.ack_results[index] = Err(error)
         });
         let is_alone =
             parts.len() == 1 && pending.len() == parts[0].items.len() && !answer.has_records();
-        let mut take = takes
+        let mut acquire = acquires
             .pop_if(|(route, _)| is_alone && route.0 == parts[0].route.0)
-            .map(|(_, take)| take);
+            .map(|(_, acquire)| acquire);
         let calls = parts.iter().map(|part| {
-            let settlements = part.items.iter().map(|place| settlements[*place].clone()).collect();
+            let acknowledgements =
+                part.items.iter().map(|index| acknowledgements[*index].clone()).collect();
             self.share_at(
                 &part.route,
-                ShareCall { group: group.clone(), settlements, take: take.take() },
+                ShareCall { group: group.clone(), acknowledgements, acquire: acquire.take() },
             )
         });
         for (part, mut answered) in parts.iter().zip(join_all(calls).await) {
-            for (place, settled) in part.items.iter().zip(answered.settled.drain(..)) {
-                answer.settled[*place] = settled;
+            for (index, result) in part.items.iter().zip(answered.ack_results.drain(..)) {
+                answer.ack_results[*index] = result;
             }
-            add_grants(answer, answered);
+            add_acquisitions(answer, answered);
         }
     }
 
-    /// A failure of the call is told for each of its items.
+    /// Calls one leader. If the call fails, each of its items gets the error.
     async fn share_at(&self, (node, at): &Route, call: ShareCall) -> ShareAnswer {
-        let settlements = call.settlements.len();
-        let wanted: Vec<_> =
-            call.take.iter().flat_map(|take| &take.partitions).map(|wanted| wanted.at).collect();
+        let ack_count = call.acknowledgements.len();
+        let requested: Vec<_> = call
+            .acquire
+            .iter()
+            .flat_map(|acquire| &acquire.partitions)
+            .map(|requested| requested.at)
+            .collect();
         let asking = async {
             let mut client = self.reads.nodes.reads(&self.feed.image(), *node)?;
             let response = timeout(SHARE_TIME_MAX, client.share(wire::encode_call(call))).await;
             wire::decode_answer(
                 response.map_err(|_| Error::timed_out(SHARE_TIME_MAX))??.into_inner(),
-                settlements,
+                ack_count,
             )
         };
         let answered = tokio::select! {
             answered = asking => answered,
-            // The former leader may have applied the settlements, so they are not sent again.
+            // The former leader may have applied the acknowledgements, so they are not sent again.
             () = self.reads.moved(at, *node) => Err(Error::new(ErrorCode::NetworkException, format!("{at} got a new leader")).outcome_unknown()),
         };
         let mut answer = answered.unwrap_or_else(|error| {
@@ -201,39 +223,39 @@ impl RoutedBrokers {
             } else {
                 error.code
             };
-            let refusal = Refusal::new(code, error.message);
-            let granted = wanted.into_iter().map(|at| (at, Err(refusal.clone()))).collect();
+            let error = ShareError::new(code, error.message);
+            let acquisitions = requested.into_iter().map(|at| (at, Err(error.clone()))).collect();
             ShareAnswer {
-                settled: vec![Err(refusal); settlements],
-                granted,
+                ack_results: vec![Err(error); ack_count],
+                acquisitions,
                 ..ShareAnswer::default()
             }
         });
-        let refusals = answer.settled.iter_mut().filter_map(|it| it.as_mut().err());
-        refusals
-            .chain(answer.granted.iter_mut().filter_map(|it| it.1.as_mut().err()))
+        let errors = answer.ack_results.iter_mut().filter_map(|it| it.as_mut().err());
+        errors
+            .chain(answer.acquisitions.iter_mut().filter_map(|it| it.1.as_mut().err()))
             .for_each(hide_leader_change);
         answer
     }
 }
 
-/// By leader, in the order in which the leaders first appear.
+/// Groups the items by leader, in the order in which the leaders first appear.
 fn split<T>(
     image: &Image,
     items: impl Iterator<Item = (TopicIdPartition, T)>,
-    mut unled: impl FnMut(T, Refusal),
+    mut on_leaderless: impl FnMut(T, ShareError),
 ) -> Vec<Part<T>> {
-    let (mut parts, mut places) = (Vec::new(), BTreeMap::new());
+    let (mut parts, mut indexes) = (Vec::new(), BTreeMap::new());
     for (at, item) in items {
         match route(image, at) {
             Ok(route) => {
-                let place = *places.entry(route.0).or_insert_with(|| {
+                let index = *indexes.entry(route.0).or_insert_with(|| {
                     parts.push(Part { route, items: Vec::new() });
                     parts.len() - 1
                 });
-                parts[place].items.push(item);
+                parts[index].items.push(item);
             }
-            Err(error) => unled(item, wire::refusal_of(error)),
+            Err(error) => on_leaderless(item, wire::share_error_of(error)),
         }
     }
     parts
@@ -246,19 +268,20 @@ fn route(image: &Image, at: TopicIdPartition) -> Result<Route, Error> {
     Ok((leader(image, &at)?, at))
 }
 
-fn add_grants(all: &mut ShareAnswer, mut part: ShareAnswer) {
+fn add_acquisitions(all: &mut ShareAnswer, mut part: ShareAnswer) {
     if part.has_records() {
-        (all.room, all.used_ms) = (part.room, part.used_ms);
+        (all.budget, all.used_ms) = (part.budget, part.used_ms);
     }
     all.lock_ms = all.lock_ms.max(part.lock_ms);
-    all.granted.append(&mut part.granted);
+    all.acquisitions.append(&mut part.acquisitions);
 }
 
-/// This node's metadata has the partition and names that leader, so one of the two is behind, or the leader is about to be replaced. That passes.
-fn hide_leader_change(refusal: &mut Refusal) {
+/// Turns an error about leadership into a transient one. This node's metadata has the partition and names that leader, so either one of the
+/// two nodes is behind, or the leader is about to be replaced.
+fn hide_leader_change(error: &mut ShareError) {
     use ErrorCode as Code;
     if matches!(
-        refusal.code,
+        error.code,
         Code::NotLeaderOrFollower
             | Code::FencedLeaderEpoch
             | Code::UnknownLeaderEpoch
@@ -266,6 +289,6 @@ fn hide_leader_change(refusal: &mut Refusal) {
             | Code::UnknownTopicId
             | Code::UnknownTopicOrPartition
     ) {
-        refusal.code = Code::LeaderNotAvailable;
+        error.code = Code::LeaderNotAvailable;
     }
 }

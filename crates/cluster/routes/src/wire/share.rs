@@ -1,12 +1,14 @@
-//! The calls of share groups between a gateway and a leader.
+//! Encodes the calls of share groups between a gateway and a leader. The protobuf messages have other names than the types of `share-core`:
+//! a `Settlement` is [`Acknowledgements`], a `Grant` is an [`Acquisition`], and a holder is a member id.
 
 use thalweg_metadata_feed::codec::uuid_from_proto;
 use thalweg_proto::admin::v1::QueueWindow;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_share_core::{
-    Ack, AckKind, Acquired, Described, Grant, Granted, Holder, Parting, Refusal, Room, Settlement,
-    ShareAnswer, ShareCall, Take, Wanted,
+    Ack, AckType, Acknowledgements, AcquireRequest, AcquireResult, AcquiredRange, Acquisition,
+    FetchBudget, RequestedPartition, SessionEnd, ShareAnswer, ShareCall, ShareError, ShareMemberId,
+    SharePartitionStatus,
 };
 use thalweg_types::{Offset, PartitionIndex, TopicId, TopicIdPartition};
 
@@ -27,75 +29,78 @@ pub fn decode_partition(at: Option<proto::SharePartition>) -> Result<TopicIdPart
 }
 
 pub(crate) fn encode_call(call: ShareCall) -> proto::ShareRequest {
-    let settlements =
-        call.settlements.into_iter().map(|Settlement { at, holder, acks, parting }| {
-            proto::Settlement {
-                at: Some(encode_partition(at)),
-                holder: holder.0,
-                acknowledgements: acks.into_iter().map(encode_ack).collect(),
-                parting: match parting {
-                    None => proto::Parting::Unspecified,
-                    Some(Parting::Closed) => proto::Parting::Closed,
-                    Some(Parting::Broken) => proto::Parting::Broken,
-                }
-                .into(),
+    let acknowledgements = call.acknowledgements.into_iter().map(
+        |Acknowledgements { at, member_id, acks, session_end }| proto::Settlement {
+            at: Some(encode_partition(at)),
+            holder: member_id.0,
+            acknowledgements: acks.into_iter().map(encode_ack).collect(),
+            parting: match session_end {
+                None => proto::Parting::Unspecified,
+                Some(SessionEnd::Closed) => proto::Parting::Closed,
+                Some(SessionEnd::Broken) => proto::Parting::Broken,
             }
-        });
-    let take = call.take.map(|Take { holder, partitions, room }| {
-        let wanted = |Wanted { at, is_new }| proto::WantedPartition {
+            .into(),
+        },
+    );
+    let acquire = call.acquire.map(|AcquireRequest { member_id, partitions, budget }| {
+        let requested = |RequestedPartition { at, is_new }| proto::WantedPartition {
             at: Some(encode_partition(at)),
             is_new,
         };
         proto::Take {
-            holder: holder.0,
-            partitions: partitions.into_iter().map(wanted).collect(),
-            room: Some(encode_room(room)),
+            holder: member_id.0,
+            partitions: partitions.into_iter().map(requested).collect(),
+            room: Some(encode_budget(budget)),
         }
     });
-    proto::ShareRequest { group: call.group.to_string(), settlements: settlements.collect(), take }
+    proto::ShareRequest {
+        group: call.group.to_string(),
+        settlements: acknowledgements.collect(),
+        take: acquire,
+    }
 }
 
 pub fn decode_call(request: proto::ShareRequest) -> Result<ShareCall, Error> {
-    let settlements = request.settlements.into_iter().map(|settlement| {
-        Ok(Settlement {
-            parting: match settlement.parting() {
+    let acknowledgements = request.settlements.into_iter().map(|acknowledgement| {
+        Ok(Acknowledgements {
+            session_end: match acknowledgement.parting() {
                 proto::Parting::Unspecified => None,
-                proto::Parting::Closed => Some(Parting::Closed),
-                proto::Parting::Broken => Some(Parting::Broken),
+                proto::Parting::Closed => Some(SessionEnd::Closed),
+                proto::Parting::Broken => Some(SessionEnd::Broken),
             },
-            at: decode_partition(settlement.at)?,
-            holder: Holder(settlement.holder),
-            acks: settlement
+            at: decode_partition(acknowledgement.at)?,
+            member_id: ShareMemberId(acknowledgement.holder),
+            acks: acknowledgement
                 .acknowledgements
                 .into_iter()
                 .map(decode_ack)
                 .collect::<Result<_, _>>()?,
         })
     });
-    let take = request.take.map(|take| {
-        let partitions = take
+    let acquire = request.take.map(|acquire| {
+        let partitions = acquire
             .partitions
             .into_iter()
-            .map(|it| Ok(Wanted { at: decode_partition(it.at)?, is_new: it.is_new }));
+            .map(|it| Ok(RequestedPartition { at: decode_partition(it.at)?, is_new: it.is_new }));
         let partitions = partitions.collect::<Result<_, Error>>();
-        partitions.map(|partitions| Take {
-            holder: Holder(take.holder),
+        partitions.map(|partitions| AcquireRequest {
+            member_id: ShareMemberId(acquire.holder),
             partitions,
-            room: decode_room(take.room),
+            budget: decode_budget(acquire.room),
         })
     });
     Ok(ShareCall {
         group: request.group.as_str().into(),
-        settlements: settlements.collect::<Result<_, Error>>()?,
-        take: take.transpose()?,
+        acknowledgements: acknowledgements.collect::<Result<_, Error>>()?,
+        acquire: acquire.transpose()?,
     })
 }
 
 pub fn encode_answer(answer: ShareAnswer) -> proto::ShareResponse {
-    let grants = answer.granted.into_iter().map(|(at, result)| {
+    let acquisitions = answer.acquisitions.into_iter().map(|(at, result)| {
         let refusal = result.as_ref().err().map(encode_refusal);
-        let Grant { batches, ranges } = result.unwrap_or_default();
-        let range = |it: Acquired| proto::AcquiredRange {
+        let Acquisition { batches, ranges } = result.unwrap_or_default();
+        let range = |it: AcquiredRange| proto::AcquiredRange {
             first_offset: it.first.0,
             last_offset: it.last.0,
             deliveries: it.deliveries.into(),
@@ -109,70 +114,73 @@ pub fn encode_answer(answer: ShareAnswer) -> proto::ShareResponse {
     });
     proto::ShareResponse {
         settled: answer
-            .settled
+            .ack_results
             .iter()
             .map(|result| result.as_ref().err().map(encode_refusal).unwrap_or_default())
             .collect(),
-        grants: grants.collect(),
-        room: Some(encode_room(answer.room)),
+        grants: acquisitions.collect(),
+        room: Some(encode_budget(answer.budget)),
         lock_ms: answer.lock_ms,
         used_ms: answer.used_ms,
     }
 }
 
-/// The answer to a call with this many settlements.
+/// Decodes the answer to a call that had `ack_count` entries of acknowledgements.
 pub(crate) fn decode_answer(
     response: proto::ShareResponse,
-    settlements: usize,
+    ack_count: usize,
 ) -> Result<ShareAnswer, Error> {
-    if response.settled.len() != settlements {
+    if response.settled.len() != ack_count {
         return Err(wrong_count());
     }
-    let settled = response
-        .settled
-        .into_iter()
-        .map(|it| if it.detail.is_some() { Err(refusal_of(decode_refusal(it))) } else { Ok(()) });
+    let ack_results = response.settled.into_iter().map(|it| {
+        if it.detail.is_some() { Err(share_error_of(decode_refusal(it))) } else { Ok(()) }
+    });
     Ok(ShareAnswer {
-        settled: settled.collect(),
-        granted: response.grants.into_iter().map(decode_grant).collect::<Result<_, _>>()?,
-        room: decode_room(response.room),
+        ack_results: ack_results.collect(),
+        acquisitions: response
+            .grants
+            .into_iter()
+            .map(decode_acquisition)
+            .collect::<Result<_, _>>()?,
+        budget: decode_budget(response.room),
         lock_ms: response.lock_ms,
         used_ms: response.used_ms,
     })
 }
 
-pub fn encode_window(
-    Described { figures, longest_lane, expired_locks, letter_failure }: Described,
+pub fn encode_status(
+    SharePartitionStatus { counts, longest_key_queue, expired_locks, dead_letter_failure }: SharePartitionStatus,
 ) -> QueueWindow {
     QueueWindow {
-        held_records: figures.held as i64,
-        delayed_records: figures.delayed as i64,
-        dying_records: figures.dying as i64,
-        blocked_records: figures.blocked as i64,
-        is_full: figures.is_full,
-        blocking_offset: longest_lane.map(|(offset, _)| offset.0),
-        blocking_records: longest_lane.map_or(0, |(_, count)| count as i64),
+        held_records: counts.acquired as i64,
+        delayed_records: counts.delayed as i64,
+        dying_records: counts.dead_lettering as i64,
+        blocked_records: counts.blocked as i64,
+        is_full: counts.is_full,
+        blocking_offset: longest_key_queue.map(|(offset, _)| offset.0),
+        blocking_records: longest_key_queue.map_or(0, |(_, count)| count as i64),
         expired_locks,
-        dead_letter_failure: letter_failure,
+        dead_letter_failure: dead_letter_failure,
     }
 }
 
-pub fn refusal_of(error: Error) -> Refusal {
-    Refusal::new(error.code, error.message)
+pub fn share_error_of(error: Error) -> ShareError {
+    ShareError::new(error.code, error.message)
 }
 
-fn encode_refusal(refusal: &Refusal) -> proto::Refusal {
+fn encode_refusal(refusal: &ShareError) -> proto::Refusal {
     super::encode_refusal(&Error::new(refusal.code, &refusal.message))
 }
 
 fn encode_ack(Ack { first, last, kind }: Ack) -> proto::Acknowledgement {
     use proto::AcknowledgementKind as Kind;
     let (kind, delay_ms, cause) = match kind {
-        AckKind::Accept => (Kind::Accept, None, None),
-        AckKind::Release { delay_ms } => (Kind::Release, delay_ms, None),
-        AckKind::Reject { cause } => (Kind::Reject, None, cause.map(|cause| cause.to_string())),
-        AckKind::Renew => (Kind::Renew, None, None),
-        AckKind::Withdraw => (Kind::Withdraw, None, None),
+        AckType::Accept => (Kind::Accept, None, None),
+        AckType::Release { delay_ms } => (Kind::Release, delay_ms, None),
+        AckType::Reject { cause } => (Kind::Reject, None, cause.map(|cause| cause.to_string())),
+        AckType::Renew => (Kind::Renew, None, None),
+        AckType::Withdraw => (Kind::Withdraw, None, None),
     };
     proto::Acknowledgement {
         first_offset: first.0,
@@ -186,11 +194,11 @@ fn encode_ack(Ack { first, last, kind }: Ack) -> proto::Acknowledgement {
 fn decode_ack(ack: proto::Acknowledgement) -> Result<Ack, Error> {
     use proto::AcknowledgementKind as Kind;
     let kind = match ack.kind() {
-        Kind::Accept => AckKind::Accept,
-        Kind::Release => AckKind::Release { delay_ms: ack.delay_ms },
-        Kind::Reject => AckKind::Reject { cause: ack.cause.map(Into::into) },
-        Kind::Renew => AckKind::Renew,
-        Kind::Withdraw => AckKind::Withdraw,
+        Kind::Accept => AckType::Accept,
+        Kind::Release => AckType::Release { delay_ms: ack.delay_ms },
+        Kind::Reject => AckType::Reject { cause: ack.cause.map(Into::into) },
+        Kind::Renew => AckType::Renew,
+        Kind::Withdraw => AckType::Withdraw,
         Kind::Unspecified => {
             return Err(Error::invalid_request(format!(
                 "unknown kind of acknowledgement: {}",
@@ -201,25 +209,28 @@ fn decode_ack(ack: proto::Acknowledgement) -> Result<Ack, Error> {
     Ok(Ack { first: Offset(ack.first_offset), last: Offset(ack.last_offset), kind })
 }
 
-fn decode_grant(grant: proto::Grant) -> Result<Granted, Error> {
-    let ranges = grant.ranges.iter().map(|range| Acquired {
+fn decode_acquisition(acquisition: proto::Grant) -> Result<AcquireResult, Error> {
+    let ranges = acquisition.ranges.iter().map(|range| AcquiredRange {
         first: Offset(range.first_offset),
         last: Offset(range.last_offset),
         deliveries: u8::try_from(range.deliveries).unwrap_or(u8::MAX),
     });
-    let result = match grant.refusal {
-        Some(refusal) => Err(refusal_of(decode_refusal(refusal))),
-        None => Ok(Grant { ranges: ranges.collect(), batches: grant.batches }),
+    let result = match acquisition.refusal {
+        Some(refusal) => Err(share_error_of(decode_refusal(refusal))),
+        None => Ok(Acquisition { ranges: ranges.collect(), batches: acquisition.batches }),
     };
-    Ok((decode_partition(grant.at)?, result))
+    Ok((decode_partition(acquisition.at)?, result))
 }
 
-fn encode_room(Room { records_max, bytes_max, is_exact, records, bytes }: Room) -> proto::Room {
+fn encode_budget(
+    FetchBudget { records_max, bytes_max, is_exact, records, bytes }: FetchBudget,
+) -> proto::Room {
     proto::Room { records_max, bytes_max: bytes_max as u64, is_exact, records, bytes: bytes as u64 }
 }
 
-fn decode_room(room: Option<proto::Room>) -> Room {
-    let proto::Room { records_max, bytes_max, is_exact, records, bytes } = room.unwrap_or_default();
+fn decode_budget(budget: Option<proto::Room>) -> FetchBudget {
+    let proto::Room { records_max, bytes_max, is_exact, records, bytes } =
+        budget.unwrap_or_default();
     let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
-    Room { records_max, bytes_max: size(bytes_max), is_exact, records, bytes: size(bytes) }
+    FetchBudget { records_max, bytes_max: size(bytes_max), is_exact, records, bytes: size(bytes) }
 }

@@ -76,7 +76,7 @@ impl Groups {
         expired_max: usize,
     ) -> (usize, usize) {
         if let Some(AnyGroup::Share(group)) = self.groups.get_mut(id) {
-            return (0, group.purge_windows(step));
+            return (0, group.purge_share_partitions(step));
         }
         let group = self.groups.get(id);
         let expiry = group.map_or(Expiry::SinceCommit, AnyGroup::expiry);

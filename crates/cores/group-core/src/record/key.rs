@@ -27,8 +27,8 @@ pub(super) enum Kind {
     RegularExpression = 16,
     MarkerAuthor = i16::from_be_bytes(*b"ta"),
     PendingOffset = i16::from_be_bytes(*b"tp"),
-    WindowBlock = i16::from_be_bytes(*b"wb"),
-    WindowHead = i16::from_be_bytes(*b"wh"),
+    SharePartitionBlock = i16::from_be_bytes(*b"wb"),
+    SharePartitionHead = i16::from_be_bytes(*b"wh"),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,8 +68,8 @@ impl Kind {
         Self::PendingOffset,
         Self::ShareMember,
         Self::ShareGroup,
-        Self::WindowBlock,
-        Self::WindowHead,
+        Self::SharePartitionBlock,
+        Self::SharePartitionHead,
     ];
 
     pub(super) fn from_code(code: i16) -> Option<Self> {

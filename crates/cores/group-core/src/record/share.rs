@@ -1,8 +1,9 @@
-//! Records of share groups. The group and its members are Kafka's kinds. Windows are Thalweg's own, which Kafka's tools skip.
+//! Records of share groups. The group and its members use Kafka's kinds of record. Share-partitions use Thalweg's own kinds, which Kafka's
+//! tools skip.
 //!
 //! ```text
 //! head   key    i16 kind "wh", group, topic id, i32 partition
-//!        value  i16 version 0, window id, i32 leader epoch, i64 sequence, i64 frontier, i32 frontier epoch, tags
+//!        value  i16 version 0, load id, i32 leader epoch, i64 sequence, i64 frontier, i32 frontier epoch, tags
 //! block  key    i16 kind "wb", group, topic id, i32 partition, i64 index
 //!        value  see `block.rs` in `share-core`
 //! ```
@@ -40,18 +41,18 @@ pub struct ShareMember {
     pub subscribed_names: Vec<TopicName>,
 }
 
-/// Who may store a window, and how far it has come.
+/// Says which leader may store a share-partition, and how far the group has come in it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Head {
-    /// New at every load and reset.
+    /// The load id, which changes at every load and reset. A store with another id is refused.
     pub id: Uuid,
-    /// Of the last load.
+    /// The leader epoch of the last load.
     pub leader_epoch: LeaderEpoch,
-    /// Of the last store since then.
+    /// The sequence number of the last store since that load.
     pub sequence: i64,
     /// [`Offset::NONE`] until the group has a position.
     pub frontier: Offset,
-    /// Of the leader that stored the frontier, or that led at a reset. [`LeaderEpoch::NONE`] if that is not known.
+    /// The epoch of the leader that stored the frontier, or that led at a reset. It is [`LeaderEpoch::NONE`] if that is not known.
     pub frontier_epoch: LeaderEpoch,
 }
 
@@ -83,9 +84,11 @@ impl ShareRecord {
                 key.text(id.as_str());
                 (key, member.as_ref().map(ShareMember::encode))
             }
-            Self::Head(at, head) => (key(Kind::WindowHead, Some(at)), head.map(Head::encode)),
+            Self::Head(at, head) => {
+                (key(Kind::SharePartitionHead, Some(at)), head.map(Head::encode))
+            }
             Self::Block(at, index, block) => {
-                let mut key = key(Kind::WindowBlock, Some(at));
+                let mut key = key(Kind::SharePartitionBlock, Some(at));
                 key.i64(*index);
                 (key, block.as_ref().map(Block::encode))
             }
@@ -93,7 +96,7 @@ impl ShareRecord {
         (key.finish(), value)
     }
 
-    /// `key` stands behind the group's id.
+    /// `key` is positioned after the group's id.
     pub(super) fn decode(
         kind: Kind,
         key: &mut Reader,
@@ -107,8 +110,8 @@ impl ShareRecord {
         };
         Ok(match kind {
             Kind::ShareMember => Self::Member(key.id()?, read(value, ShareMember::decode)?),
-            Kind::WindowHead => Self::Head(at(key)?, read(value, Head::decode)?),
-            Kind::WindowBlock => {
+            Kind::SharePartitionHead => Self::Head(at(key)?, read(value, Head::decode)?),
+            Kind::SharePartitionBlock => {
                 Self::Block(at(key)?, key.i64()?, value.map(Block::decode).transpose()?)
             }
             _ => Self::Group(read(value, decode_group)?),
@@ -169,7 +172,7 @@ impl Head {
     }
 
     fn decode(reader: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        begin(reader, Kind::WindowHead, version)?;
+        begin(reader, Kind::SharePartitionHead, version)?;
         let head = Self {
             id: reader.uuid()?,
             leader_epoch: LeaderEpoch(reader.i32()?),

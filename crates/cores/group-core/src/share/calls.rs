@@ -70,7 +70,7 @@ impl Groups {
             }
             Request::DeleteOffsets(topics) => {
                 let deleted = topics.into_iter().map(|topic| {
-                    match group.remove_windows(step, |at, _| at.topic_id == topic) {
+                    match group.remove_share_partitions(step, |at, _| at.topic_id == topic) {
                         0 => ErrorCode::UnknownTopicOrPartition,
                         _ => ErrorCode::None,
                     }

@@ -15,7 +15,7 @@ use crate::response::{
 use crate::step::Step;
 use crate::topics::{TopicFacts, Topics};
 
-/// The most that Kafka can be set to.
+/// The largest group size that Kafka can be configured to allow.
 const MEMBERS_MAX: usize = 1_000;
 
 const JOINS: MemberEpoch = MemberEpoch(0);
@@ -25,7 +25,7 @@ const LEAVES: MemberEpoch = MemberEpoch(-1);
 pub(super) struct Member {
     pub(super) stored: ShareMember,
     session_ends: Moment,
-    /// The assignment in its last answer, if this coordinator gave that.
+    /// The assignment in the member's last response, if this coordinator sent that response.
     told: Option<Vec<TopicFacts>>,
 }
 

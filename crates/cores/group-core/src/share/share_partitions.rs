@@ -1,10 +1,10 @@
-//! The stored windows of a share group.
+//! The stored share-partitions of a share group. Each consists of a head record and its blocks.
 //!
-//! A window has one writer: the leader that loaded it last, and so knows its id. A long append can break off after any record. So each
-//! change writes its records in an order in which every beginning loses nothing.
+//! A share-partition has one writer: the leader that loaded it last, and therefore knows its id. A long append can break off after any
+//! record, so each change writes its records in an order in which every prefix is safe.
 //!
-//! When a group meets a topic, its last partition gets a head. So a partition beyond the last head was added later, and the group reads it
-//! from its first record (KAFKA-20742).
+//! When a group first uses a topic, the topic's last partition gets a head. A partition beyond the last head was therefore added later, and
+//! the group reads it from its first record (KAFKA-20742).
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ const NO_HEAD: Head = Head {
 const ADDED_HEAD: Head = Head { frontier: Offset::ZERO, ..NO_HEAD };
 
 #[derive(Debug, Default)]
-pub(super) struct StoredWindow {
+pub(super) struct StoredSharePartition {
     /// `None` if a deletion broke off.
     pub(super) head: Option<Head>,
     blocks: BTreeMap<i64, Block>,
@@ -39,7 +39,7 @@ pub(super) struct StoredWindow {
     was_missed: bool,
 }
 
-impl StoredWindow {
+impl StoredSharePartition {
     pub(super) fn set_block(&mut self, index: i64, block: Option<Block>) {
         match block {
             Some(block) => self.blocks.insert(index, block),
@@ -55,14 +55,14 @@ impl StoredWindow {
 }
 
 impl Group {
-    /// Removes the windows of deleted topics, and returns the number of tombstones. This node's metadata may be older than a window, so a
-    /// topic must be missing at two cleanups in a row.
-    pub(crate) fn purge_windows(&mut self, step: &mut Step<'_>) -> usize {
+    /// Removes the share-partitions of deleted topics, and returns the number of tombstones. This node's metadata may be older than a
+    /// share-partition, so a topic must be missing at two cleanups in a row.
+    pub(crate) fn purge_share_partitions(&mut self, step: &mut Step<'_>) -> usize {
         let topics = step.topics;
-        self.remove_windows(step, |at, window| {
+        self.remove_share_partitions(step, |at, share_partition| {
             let may_return = topics.renamed().is_some_and(|it| it.contains_key(&at.topic_id));
             let is_missing = topics.name_of(at.topic_id).is_none() && !may_return;
-            std::mem::replace(&mut window.was_missed, is_missing) && is_missing
+            std::mem::replace(&mut share_partition.was_missed, is_missing) && is_missing
         })
     }
 
@@ -73,14 +73,14 @@ impl Group {
         id: Uuid,
         step: &mut Step<'_>,
     ) -> Result<Response, Refusal> {
-        self.meet(at, step);
+        self.note_partitions(at, step);
         let before = self.head(at);
         if leader_epoch < before.leader_epoch && !mutant!(Mutant::M52) {
             let message =
                 format!("the leader of epoch {} has taken over the partition", before.leader_epoch);
             return Err(Refusal::new(ErrorCode::FencedLeaderEpoch, message));
         }
-        // What a store that broke off has left beyond the frontier.
+        // Remove the records that an interrupted store has left beyond the frontier.
         self.truncate(at, before.frontier, step);
         let head = Head { id, leader_epoch, sequence: 0, ..before };
         self.emit(step, ShareRecord::Head(at, Some(head)));
@@ -119,8 +119,8 @@ impl Group {
         ErrorCode::None
     }
 
-    /// The head goes first, because its new id stops the leader's stores. Dying records that are not delivered again keep their right to a
-    /// letter (Q4).
+    /// The head goes first, because its new id stops the leader's stores. Records that are waiting for their dead letter still get it,
+    /// unless the reset makes them deliverable again (Q4).
     pub(super) fn reset(
         &mut self,
         at: TopicIdPartition,
@@ -128,9 +128,9 @@ impl Group {
         id: Uuid,
         step: &mut Step<'_>,
     ) {
-        self.meet(at, step);
+        self.note_partitions(at, step);
         let (before, frontier) = (self.head(at), frontier.max(Offset::NONE));
-        // With it, the next leader notices if an unclean election has put other records below the frontier.
+        // This epoch lets the next leader notice if an unclean leader election has put other records below the frontier.
         let frontier_epoch = step.topics.leader_epoch(at).filter(|_| frontier != Offset::NONE);
         let head = Head {
             id,
@@ -141,8 +141,11 @@ impl Group {
         };
         self.emit(step, ShareRecord::Head(at, Some(head)));
         self.truncate(at, frontier.min(before.frontier), step);
-        let dying: Vec<_> = self.blocks(at).map(|(index, block)| (*index, block.dying())).collect();
-        dying.into_iter().for_each(|(index, block)| self.store_block(at, index, block, step));
+        let dead_lettering: Vec<_> =
+            self.blocks(at).map(|(index, block)| (*index, block.dead_lettering())).collect();
+        dead_lettering
+            .into_iter()
+            .for_each(|(index, block)| self.store_block(at, index, block, step));
     }
 
     pub(super) fn has_position(&self, at: TopicIdPartition) -> bool {
@@ -150,15 +153,15 @@ impl Group {
     }
 
     /// Returns the number of tombstones.
-    pub(super) fn remove_windows(
+    pub(super) fn remove_share_partitions(
         &mut self,
         step: &mut Step<'_>,
-        mut is_gone: impl FnMut(TopicIdPartition, &mut StoredWindow) -> bool,
+        mut is_gone: impl FnMut(TopicIdPartition, &mut StoredSharePartition) -> bool,
     ) -> usize {
         let mut tombstones = Vec::new();
-        for (at, window) in &mut self.windows {
-            if is_gone(*at, window) {
-                tombstones.extend(window.tombstones(*at));
+        for (at, share_partition) in &mut self.share_partitions {
+            if is_gone(*at, share_partition) {
+                tombstones.extend(share_partition.tombstones(*at));
             }
         }
         let count = tombstones.len();
@@ -166,7 +169,7 @@ impl Group {
         count
     }
 
-    /// With the added partitions that no leader has loaded yet.
+    /// The positions include those of added partitions that no leader has loaded yet.
     pub(super) fn positions(&self, topics: &dyn Topics) -> Vec<Position> {
         let position = |at: TopicIdPartition, head: Head| {
             let Head { frontier, leader_epoch, .. } = head;
@@ -183,60 +186,74 @@ impl Group {
             })
         };
         let mut positions = Vec::new();
-        for &at in self.windows.keys() {
+        for &at in self.share_partitions.keys() {
             positions.extend(position(at, self.head(at)));
             if self.last_head(at.topic_id) == Some(at.partition.0) {
                 let added = at.partition.0 + 1..partition_count(topics, at.topic_id);
-                positions.extend(added.filter_map(|it| position(beside(at, it), ADDED_HEAD)));
+                positions.extend(added.filter_map(|it| position(sibling(at, it), ADDED_HEAD)));
             }
         }
         positions
     }
 
-    pub(super) fn change_window(
+    pub(super) fn change_share_partition(
         &mut self,
         at: TopicIdPartition,
-        change: impl FnOnce(&mut StoredWindow),
+        change: impl FnOnce(&mut StoredSharePartition),
     ) {
-        let window = self.windows.entry(at).or_default();
-        change(window);
-        if window.head.is_none() && window.blocks.is_empty() {
-            self.windows.remove(&at);
+        let share_partition = self.share_partitions.entry(at).or_default();
+        change(share_partition);
+        if share_partition.head.is_none() && share_partition.blocks.is_empty() {
+            self.share_partitions.remove(&at);
         }
     }
 
-    /// Notes which partitions the topic has, or which were added up to this one. Heads ascend, so a break leaves the rest beyond the last.
-    fn meet(&mut self, at: TopicIdPartition, step: &mut Step<'_>) {
+    /// On the first use of a topic, marks its last partition. Later, writes heads for the partitions that were added, up to this one. They
+    /// are written in ascending order, so after an interruption the rest are still beyond the last head.
+    fn note_partitions(&mut self, at: TopicIdPartition, step: &mut Step<'_>) {
         let Some(last) = self.last_head(at.topic_id) else {
             let last = partition_count(step.topics, at.topic_id) - 1;
             if last > at.partition.0 {
-                self.emit(step, ShareRecord::Head(beside(at, last), Some(NO_HEAD)));
+                self.emit(step, ShareRecord::Head(sibling(at, last), Some(NO_HEAD)));
             }
             return;
         };
         for index in last + 1..=at.partition.0 {
-            self.emit(step, ShareRecord::Head(beside(at, index), Some(ADDED_HEAD)));
+            self.emit(step, ShareRecord::Head(sibling(at, index), Some(ADDED_HEAD)));
         }
     }
 
     fn last_head(&self, topic_id: TopicId) -> Option<i32> {
         let at = |index| TopicIdPartition { topic_id, partition: PartitionIndex(index) };
-        let mut windows = self.windows.range(at(0)..=at(i32::MAX));
-        windows.rfind(|(_, window)| window.head.is_some()).map(|(at, _)| at.partition.0)
+        let mut share_partitions = self.share_partitions.range(at(0)..=at(i32::MAX));
+        share_partitions
+            .rfind(|(_, share_partition)| share_partition.head.is_some())
+            .map(|(at, _)| at.partition.0)
     }
 
     fn head(&self, at: TopicIdPartition) -> Head {
-        self.windows.get(&at).and_then(|window| window.head).unwrap_or(NO_HEAD)
+        self.share_partitions
+            .get(&at)
+            .and_then(|share_partition| share_partition.head)
+            .unwrap_or(NO_HEAD)
     }
 
     fn blocks(&self, at: TopicIdPartition) -> impl Iterator<Item = (&i64, &Block)> {
-        self.windows.get(&at).into_iter().flat_map(|window| &window.blocks)
+        self.share_partitions
+            .get(&at)
+            .into_iter()
+            .flat_map(|share_partition| &share_partition.blocks)
     }
 
     /// Most blocks are finished before they are ever stored, and those need no tombstone.
     fn store_block(&mut self, at: TopicIdPartition, index: i64, block: Block, step: &mut Step<'_>) {
         let block = Some(block).filter(|block| !block.is_empty());
-        if self.windows.get(&at).and_then(|window| window.blocks.get(&index)) != block.as_ref() {
+        if self
+            .share_partitions
+            .get(&at)
+            .and_then(|share_partition| share_partition.blocks.get(&index))
+            != block.as_ref()
+        {
             self.emit(step, ShareRecord::Block(at, index, block));
         }
     }
@@ -253,7 +270,7 @@ impl Group {
     }
 }
 
-fn beside(at: TopicIdPartition, index: i32) -> TopicIdPartition {
+fn sibling(at: TopicIdPartition, index: i32) -> TopicIdPartition {
     TopicIdPartition { partition: PartitionIndex(index), ..at }
 }
 

@@ -121,7 +121,7 @@ fn progress_never_expires_and_changes_by_hand_only_without_members() {
 }
 
 #[test]
-fn the_windows_of_a_deleted_topic_go() {
+fn the_share_partitions_of_a_deleted_topic_are_removed() {
     let mut world = World::new(&[("t", 1)]);
     world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
     let (key, value) = world.log.last().cloned().unwrap();
@@ -138,7 +138,7 @@ fn the_windows_of_a_deleted_topic_go() {
 }
 
 #[test]
-fn the_windows_of_a_topic_in_the_trash_return_with_it() {
+fn the_share_partitions_of_a_deleted_topic_return_when_it_is_restored() {
     let mut world = World::new(&[("t", 1)]);
     world.share(Request::AlterOffsets(vec![(AT, Offset(7))])).unwrap();
     world.change_topics(|topics| topics.trash("t"));

@@ -1,4 +1,4 @@
-//! The ends of a delivery: an acknowledgement, the end of its lock, and the end of its holder's session.
+//! The three ways in which a delivery ends: the member acknowledges the record, the acquisition lock expires, or the member's session ends.
 
 use std::sync::Arc;
 
@@ -6,25 +6,25 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::coordination::Now;
 use thalweg_types::{ErrorCode, Offset};
 
-use super::{Held, Progress, Window};
-use crate::block::Holder;
+use super::{AcquiredRecord, Progress, SharePartition};
+use crate::block::ShareMemberId;
 use crate::config::{DELAY_MS_MAX, ShareConfig};
 
-/// A longer cause is cut.
+/// A longer cause is truncated to this size.
 pub const CAUSE_BYTES_MAX: usize = 256;
 
-/// What a holder says about the records from `first` to `last`.
+/// A member's acknowledgement of the records from `first` to `last`, inclusive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ack {
     pub first: Offset,
     pub last: Offset,
-    pub kind: AckKind,
+    pub kind: AckType,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AckKind {
+pub enum AckType {
     Accept,
-    /// Without a delay of its own, the group's backoff applies.
+    /// Makes the record available again. If `delay_ms` is `None`, the group's backoff applies.
     Release {
         delay_ms: Option<u64>,
     },
@@ -32,137 +32,149 @@ pub enum AckKind {
         cause: Option<Arc<str>>,
     },
     Renew,
-    /// The records never reached their holder, so this delivery does not count.
+    /// Used only within the server: the records never reached the member, so this delivery does not count.
     Withdraw,
 }
 
-/// How a holder's session has ended.
+/// How a member's session has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Parting {
+pub enum SessionEnd {
     Closed,
-    /// Its connection is gone. It may still be working.
+    /// The connection was lost. The member may still be working on its records.
     Broken,
 }
 
-/// Why acknowledgements are refused. None of them is applied then.
+/// The reason why acknowledgements were refused. In that case none of them is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unacknowledged {
-    Disordered,
-    NotHeld,
-    RenewalsOff,
+pub enum AckError {
+    OutOfOrder,
+    NotAcquired,
+    RenewalDisabled,
 }
 
-impl Unacknowledged {
+impl AckError {
     pub fn code(self) -> ErrorCode {
         match self {
-            Self::Disordered => ErrorCode::InvalidRequest,
-            Self::NotHeld | Self::RenewalsOff => ErrorCode::InvalidRecordState,
+            Self::OutOfOrder => ErrorCode::InvalidRequest,
+            Self::NotAcquired | Self::RenewalDisabled => ErrorCode::InvalidRecordState,
         }
     }
 
     pub fn message(self) -> &'static str {
         match self {
-            Self::Disordered => {
+            Self::OutOfOrder => {
                 "acknowledged offsets must ascend, and must not overlap or be negative"
             }
-            Self::NotHeld => {
-                "this worker does not hold the record: it is settled already, its lock has ended, or the partition has a new leader"
+            Self::NotAcquired => {
+                "this member has not acquired the record: it was already acknowledged, its acquisition lock has expired, or the partition has a new leader"
             }
-            Self::RenewalsOff => "the group has share.renew.acknowledge.enable=false",
+            Self::RenewalDisabled => "the group has share.renew.acknowledge.enable=false",
         }
     }
 }
 
-impl Window {
+impl SharePartition {
     /// Applies all of `acks`, or none.
     pub fn acknowledge(
         &mut self,
-        holder: Holder,
+        member_id: ShareMemberId,
         acks: &[Ack],
         config: &ShareConfig,
         now: Now,
-    ) -> Result<(), Unacknowledged> {
-        self.check(holder, acks, config)?;
+    ) -> Result<(), AckError> {
+        self.check_acks(member_id, acks, config)?;
         for Ack { first, last, kind } in acks {
             for offset in first.0..=last.0 {
-                if let Some(held) = self.held.remove(&offset) {
-                    self.settle(offset, held, kind, config, now);
+                if let Some(acquired) = self.acquired.remove(&offset) {
+                    self.apply_ack(offset, acquired, kind, config, now);
                 }
             }
         }
         Ok(())
     }
 
-    /// Frees what the holder has. With order by key, a holder that may still be working keeps it until its lock ends (Q3).
-    pub fn part(&mut self, holder: Holder, parting: Parting, config: &ShareConfig, now: Now) {
-        if parting == Parting::Broken && config.is_ordered && !mutant!(Mutant::M64) {
+    /// Releases the records that the member has acquired. With order by key, a member whose connection broke keeps its records until their
+    /// locks expire, because it may still be working on them (Q3).
+    pub fn end_session(
+        &mut self,
+        member_id: ShareMemberId,
+        session_end: SessionEnd,
+        config: &ShareConfig,
+        now: Now,
+    ) {
+        if session_end == SessionEnd::Broken && config.is_ordered && !mutant!(Mutant::M64) {
             return;
         }
-        let left: Vec<_> = self.held.extract_if(.., |_, held| held.holder == holder).collect();
-        for (offset, mut held) in left {
-            held.progress.deliveries -= u8::from(mutant!(Mutant::M59));
-            self.tally.released += 1;
-            self.retry(offset, held.progress, None, "its worker left", config, now);
+        let released: Vec<_> =
+            self.acquired.extract_if(.., |_, acquired| acquired.member_id == member_id).collect();
+        for (offset, mut acquired) in released {
+            acquired.progress.deliveries -= u8::from(mutant!(Mutant::M59));
+            self.outcomes.released += 1;
+            self.retry(offset, acquired.progress, None, "its worker left", config, now);
         }
     }
 
     pub(super) fn expire_locks(&mut self, config: &ShareConfig, now: Now) {
-        if self.lock_alarm.is_none_or(|alarm| alarm > now.moment) {
+        if self.next_lock_expiry.is_none_or(|expiry| expiry > now.moment) {
             return;
         }
-        let is_over = |_: &i64, held: &mut Held| held.until <= now.moment || mutant!(Mutant::M57);
-        let over: Vec<_> = self.held.extract_if(.., is_over).collect();
-        self.lock_alarm = self.held.values().map(|held| held.until).min();
-        for (offset, held) in over {
-            self.tally.expired += 1;
-            self.retry(offset, held.progress, None, "its lock ended", config, now);
+        let is_expired = |_: &i64, acquired: &mut AcquiredRecord| {
+            acquired.until <= now.moment || mutant!(Mutant::M57)
+        };
+        let expired: Vec<_> = self.acquired.extract_if(.., is_expired).collect();
+        self.next_lock_expiry = self.acquired.values().map(|acquired| acquired.until).min();
+        for (offset, acquired) in expired {
+            self.outcomes.expired += 1;
+            self.retry(offset, acquired.progress, None, "its lock ended", config, now);
         }
     }
 
-    fn check(
+    fn check_acks(
         &self,
-        holder: Holder,
+        member_id: ShareMemberId,
         acks: &[Ack],
         config: &ShareConfig,
-    ) -> Result<(), Unacknowledged> {
-        let is_ordered = acks.iter().all(|ack| Offset::ZERO <= ack.first && ack.first <= ack.last)
-            && acks.is_sorted_by(|one, next| one.last < next.first);
-        if !is_ordered {
-            return Err(Unacknowledged::Disordered);
+    ) -> Result<(), AckError> {
+        let is_ascending =
+            acks.iter().all(|ack| Offset::ZERO <= ack.first && ack.first <= ack.last)
+                && acks.is_sorted_by(|one, next| one.last < next.first);
+        if !is_ascending {
+            return Err(AckError::OutOfOrder);
         }
         for Ack { first, last, kind } in acks {
-            let held = self.held.range(first.0..=last.0);
-            let own =
-                held.filter(|(_, held)| held.holder == holder || mutant!(Mutant::M58)).count();
-            if own as i64 - 1 != last.0 - first.0 {
-                return Err(Unacknowledged::NotHeld);
+            let acquired = self.acquired.range(first.0..=last.0);
+            let own_count = acquired
+                .filter(|(_, acquired)| acquired.member_id == member_id || mutant!(Mutant::M58))
+                .count();
+            if own_count as i64 - 1 != last.0 - first.0 {
+                return Err(AckError::NotAcquired);
             }
-            if *kind == AckKind::Renew && !config.may_renew {
-                return Err(Unacknowledged::RenewalsOff);
+            if *kind == AckType::Renew && !config.may_renew {
+                return Err(AckError::RenewalDisabled);
             }
         }
         Ok(())
     }
 
-    fn settle(
+    fn apply_ack(
         &mut self,
         offset: i64,
-        Held { progress, holder, .. }: Held,
-        kind: &AckKind,
+        AcquiredRecord { progress, member_id, .. }: AcquiredRecord,
+        kind: &AckType,
         config: &ShareConfig,
         now: Now,
     ) {
         match kind {
-            AckKind::Accept => {
-                self.tally.accepted += 1;
+            AckType::Accept => {
+                self.outcomes.accepted += 1;
                 self.finish(offset, progress);
             }
-            AckKind::Release { delay_ms } => {
-                self.tally.released += 1;
+            AckType::Release { delay_ms } => {
+                self.outcomes.released += 1;
                 self.retry(offset, progress, *delay_ms, "it was released", config, now);
             }
-            AckKind::Reject { cause } => {
-                self.tally.rejected += 1;
+            AckType::Reject { cause } => {
+                self.outcomes.rejected += 1;
                 self.give_up(
                     offset,
                     progress,
@@ -170,11 +182,14 @@ impl Window {
                     config,
                 );
             }
-            AckKind::Renew => {
-                self.hold(offset, progress, holder, now.moment.saturating_add_ms(config.lock_ms))
-            }
-            AckKind::Withdraw => {
-                self.wait(
+            AckType::Renew => self.mark_acquired(
+                offset,
+                progress,
+                member_id,
+                now.moment.saturating_add_ms(config.lock_ms),
+            ),
+            AckType::Withdraw => {
+                self.make_available(
                     offset,
                     Progress { deliveries: progress.deliveries.saturating_sub(1), ..progress },
                     None,
@@ -188,7 +203,7 @@ impl Window {
         offset: i64,
         progress: Progress,
         delay_ms: Option<u64>,
-        end: &str,
+        how_it_ended: &str,
         config: &ShareConfig,
         now: Now,
     ) {
@@ -196,14 +211,14 @@ impl Window {
             return self.give_up(
                 offset,
                 progress,
-                &format!("the delivery limit was reached, and {end}"),
+                &format!("the delivery limit was reached, and {how_it_ended}"),
                 config,
             );
         }
         let delay_ms =
             delay_ms.unwrap_or_else(|| config.backoff_after(progress.deliveries)).min(DELAY_MS_MAX);
         let due = (delay_ms > 0).then(|| now.wall.saturating_add_ms(delay_ms.cast_signed()));
-        self.wait(offset, progress, due);
+        self.make_available(offset, progress, due);
     }
 
     pub(super) fn give_up(
@@ -214,11 +229,11 @@ impl Window {
         config: &ShareConfig,
     ) {
         if config.dead_letters.is_none() {
-            self.tally.given_up += 1;
+            self.outcomes.given_up += 1;
             return self.finish(offset, progress);
         }
         let cause = &cause[..cause.floor_char_boundary(CAUSE_BYTES_MAX)];
-        self.dying.insert(offset, (progress, cause.into()));
-        self.touch(offset);
+        self.dead_lettering.insert(offset, (progress, cause.into()));
+        self.mark_changed(offset);
     }
 }

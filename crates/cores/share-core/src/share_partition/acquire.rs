@@ -1,7 +1,13 @@
-//! A grant: the records that one fetch gets of one partition.
+//! Decides which records of one partition a fetch acquires.
 //!
-//! The host asks the window where to read, reads there and shows it the batches, until the window asks for no more. Records that come
-//! again go first. The frontier moves only over records that go out, or that have to wait.
+//! This crate does no I/O, so the host drives a loop:
+//!
+//! 1. [`SharePartition::next_read`] says where to read the log, or that the acquisition is complete.
+//! 2. The host reads there.
+//! 3. [`SharePartition::acquire`] goes through those batches, and locks records for the member.
+//!
+//! Records are considered in the order of their offsets, so redeliveries come before new records. The frontier moves past a new record
+//! only when the record is acquired, or when it has to wait for its key or its delivery time.
 
 use bytes::Bytes;
 use thalweg_client_core::Hidden;
@@ -10,56 +16,58 @@ use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record,
 use thalweg_types::coordination::Now;
 use thalweg_types::{Offset, Timestamp};
 
-use super::{Progress, Window};
-use crate::block::{Holder, hash};
+use super::{Progress, SharePartition};
+use crate::block::{ShareMemberId, hash};
 use crate::config::{DELIVER_AT_HEADER, ShareConfig};
 
 const READ_BYTES_MIN: usize = 32 << 10;
 const READ_BYTES_MAX: usize = 4 << 20;
 
-/// A smaller batch goes out as it is stored, however little of it is granted.
+/// A batch below this size is not worth rebuilding. It is sent as it is stored, however few of its records are acquired.
 const FILTERED_BYTES_MIN: usize = 2 << 10;
 
-/// How much one fetch may get, of all its partitions together, and how much it has.
+/// How much one fetch may acquire from all its partitions together, and how much it has acquired so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Room {
+pub struct FetchBudget {
     pub records_max: u32,
-    /// The first batch may exceed it.
+    /// The first batch of a fetch may exceed this limit.
     pub bytes_max: usize,
-    /// Otherwise a batch that is begun is granted to its end (KIP-1206).
+    /// Whether `records_max` is strict. If it is not, the fetch acquires the rest of a batch that it has started (KIP-1206).
     pub is_exact: bool,
     pub records: u32,
     pub bytes: usize,
 }
 
-/// Records that are delivered for the same time.
+/// Consecutive acquired records with the same delivery count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Acquired {
+pub struct AcquiredRange {
     pub first: Offset,
     pub last: Offset,
     pub deliveries: u8,
 }
 
+/// The records that one fetch has acquired from one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Grant {
-    /// They may hold other records too.
+pub struct Acquisition {
+    /// The batches can also contain records that were not acquired.
     pub batches: Vec<Bytes>,
-    /// Ascending. Each offset has a record.
-    pub ranges: Vec<Acquired>,
+    /// The acquired offsets, in ascending order. Every offset in a range has a record.
+    pub ranges: Vec<AcquiredRange>,
 }
 
-/// A grant in the making.
+/// An acquisition that is being put together, possibly over several reads of the log.
 #[derive(Debug)]
-pub struct Taking {
-    pub holder: Holder,
-    pub room: Room,
-    pub grant: Grant,
-    /// Everything before it has been looked at.
-    next: i64,
-    is_over: bool,
+pub struct PendingAcquisition {
+    pub member_id: ShareMemberId,
+    pub budget: FetchBudget,
+    pub acquisition: Acquisition,
+    /// This acquisition has already considered all offsets below this one.
+    scanned_to: i64,
+    /// Set when a limit is reached, or when a read brings no progress.
+    is_complete: bool,
 }
 
-/// Batches of the log. Offsets from `from` on that they leave out have no record.
+/// The result of reading the log at `from`. If the batches skip a later offset, the log has no record there.
 #[derive(Debug, Clone)]
 pub struct Read {
     pub from: Offset,
@@ -67,21 +75,22 @@ pub struct Read {
     pub hidden: Hidden,
 }
 
-/// A grant within one batch.
-struct Picking<'a> {
-    taking: &'a mut Taking,
+/// The state of an acquisition while it goes through the records of one batch.
+struct BatchScan<'a> {
+    pending: &'a mut PendingAcquisition,
     config: &'a ShareConfig,
     now: Now,
-    picked: Vec<Offset>,
+    /// The offsets that were acquired from this batch.
+    acquired: Vec<Offset>,
 }
 
-impl Room {
+impl FetchBudget {
     pub fn is_full(&self) -> bool {
         self.records >= self.records_max || self.bytes >= self.bytes_max
     }
 }
 
-impl Grant {
+impl Acquisition {
     pub fn is_empty(&self) -> bool {
         self.ranges.is_empty()
     }
@@ -91,165 +100,177 @@ impl Grant {
             Some(range) if (range.last.0 + 1, range.deliveries) == (offset.0, deliveries) => {
                 range.last = offset
             }
-            _ => self.ranges.push(Acquired { first: offset, last: offset, deliveries }),
+            _ => self.ranges.push(AcquiredRange { first: offset, last: offset, deliveries }),
         }
     }
 }
 
-impl Taking {
-    pub fn new(holder: Holder, room: Room) -> Self {
-        Self { holder, room, grant: Grant::default(), next: 0, is_over: false }
+impl PendingAcquisition {
+    pub fn new(member_id: ShareMemberId, budget: FetchBudget) -> Self {
+        let acquisition = Acquisition::default();
+        Self { member_id, budget, acquisition, scanned_to: 0, is_complete: false }
     }
 
-    /// Whether it has seen any batch.
+    /// Whether the acquisition has looked at any batch yet.
     pub fn has_advanced(&self) -> bool {
-        self.next > 0
+        self.scanned_to > 0
+    }
+
+    fn wants_more(&self) -> bool {
+        !self.is_complete && !self.budget.is_full()
     }
 }
 
-impl Window {
-    /// Whether a grant could find something in a log that is readable up to `end`.
+impl SharePartition {
+    /// Whether a fetch could make progress in a log that is readable up to `end`.
     pub fn has_work(&self, end: Offset, config: &ShareConfig) -> bool {
         self.next_offset(0, end, config).is_some()
     }
 
-    /// Where the grant has to read next, and about how many bytes.
+    /// The offset at which the host should read next, and roughly how many bytes. `None` means that the acquisition is complete.
     pub fn next_read(
         &self,
-        taking: &Taking,
+        pending: &PendingAcquisition,
         end: Offset,
         config: &ShareConfig,
     ) -> Option<(Offset, usize)> {
-        let Taking { room, next, is_over, .. } = taking;
-        let from = self.next_offset(*next, end, config).filter(|_| !is_over && !room.is_full())?;
-        if self.next_unkeyed(config).is_some() {
-            return Some((Offset(from), READ_BYTES_MAX));
+        if !pending.wants_more() {
+            return None;
         }
-        let count = ((room.records_max - room.records) as usize).min(config.locks_max);
-        Some((
-            Offset(from),
-            count.saturating_mul(self.bytes_per_offset).clamp(READ_BYTES_MIN, READ_BYTES_MAX),
-        ))
+        let from = Offset(self.next_offset(pending.scanned_to, end, config)?);
+        if self.next_unkeyed(config).is_some() {
+            return Some((from, READ_BYTES_MAX));
+        }
+        let records_left = (pending.budget.records_max - pending.budget.records) as usize;
+        let bytes = records_left.min(config.locks_max).saturating_mul(self.bytes_per_offset);
+        Some((from, bytes.clamp(READ_BYTES_MIN, READ_BYTES_MAX)))
     }
 
-    /// Adds to the grant what `read` has for it. Also after an error, `taking` has all that its holder holds.
-    pub fn grant(
+    /// Acquires records from `read` and adds them to `pending`.
+    ///
+    /// Even after an error, `pending` lists every record that was locked, so the caller can still send or withdraw those records.
+    pub fn acquire(
         &mut self,
         read: &Read,
-        taking: &mut Taking,
+        pending: &mut PendingAcquisition,
         config: &ShareConfig,
         now: Now,
     ) -> Result<(), BatchError> {
+        // With order by key, nothing is acquired until the keys of all unfinished records are known. See `keys.rs`.
         if self.next_unkeyed(config).is_some() {
-            taking.is_over |= !self.learn_keys(read)?;
+            let has_progressed = self.learn_keys(read)?;
+            pending.is_complete |= !has_progressed;
             return Ok(());
         }
         let mut next = read.from.0;
         for slice in &read.batches {
             for batch in Batches::new(slice) {
                 let (header, batch) = batch?;
+                // The read can start in the middle of a batch.
                 let (first, end) = (header.base_offset.0.max(next), header.next_offset().0);
                 if first >= end {
                     continue;
                 }
-                if taking.is_over || taking.room.is_full() {
+                if !pending.wants_more() {
                     return Ok(());
                 }
-                self.pass_over(next..first);
-                (next, taking.next) = (end, end);
+                self.skip_missing(next..first);
+                (next, pending.scanned_to) = (end, end);
                 let is_hidden = if mutant!(Mutant::M68) {
                     header.attributes.is_control()
                 } else {
                     read.hidden.covers(&header)
                 };
                 if is_hidden || header.is_empty() {
-                    self.pass_over(first..end);
+                    self.skip_missing(first..end);
                 } else if self.next_offset(first, Offset(end), config).is_some() {
-                    let mut picking = Picking { taking, config, now, picked: Vec::new() };
-                    self.grant_batch(&header, slice.slice_ref(batch), first, &mut picking)?;
+                    let mut scan = BatchScan { pending, config, now, acquired: Vec::new() };
+                    self.acquire_from_batch(&header, slice.slice_ref(batch), first, &mut scan)?;
                 }
             }
         }
-        taking.is_over |= next == read.from.0;
+        // If this read had nothing new, repeating it would not help.
+        pending.is_complete |= next == read.from.0;
         Ok(())
     }
 
     fn has_free_lock(&self, config: &ShareConfig) -> bool {
-        self.held.len() + self.dying.len() < config.locks_max
+        self.acquired.len() + self.dead_lettering.len() < config.locks_max
     }
 
+    /// The next offset below `end` that is worth reading. A record whose key is still unknown comes first. Otherwise it is the first ready
+    /// record at or after `from`, or else the frontier.
     fn next_offset(&self, from: i64, end: Offset, config: &ShareConfig) -> Option<i64> {
         if let Some(unkeyed) = self.next_unkeyed(config) {
             return (unkeyed < end.0).then_some(unkeyed);
         }
-        let new = || (self.frontier >= from && !self.is_full()).then_some(self.frontier);
-        self.ready
-            .range(from..)
-            .next()
-            .copied()
-            .or_else(new)
-            .filter(|offset| *offset < end.0 && self.has_free_lock(config))
+        let first_ready = self.ready.range(from..).next().copied();
+        let first_new = || (self.frontier >= from && !self.is_full()).then_some(self.frontier);
+        let offset = first_ready.or_else(first_new)?;
+        (offset < end.0 && self.has_free_lock(config)).then_some(offset)
     }
 
-    fn grant_batch(
+    /// Tries to acquire each record of the batch from offset `first` on. If any is acquired, the batch joins the acquisition.
+    fn acquire_from_batch(
         &mut self,
         header: &BatchHeader,
         batch: Bytes,
         first: i64,
-        picking: &mut Picking<'_>,
+        scan: &mut BatchScan<'_>,
     ) -> Result<(), BatchError> {
-        let (end, offsets) =
-            (header.next_offset().0, header.last_offset_delta.cast_unsigned() as usize + 1);
-        let room = picking.taking.room;
-        if room.records > 0 && room.bytes + batch.len() > room.bytes_max {
-            picking.taking.is_over = true;
+        let budget = scan.pending.budget;
+        if budget.records > 0 && budget.bytes + batch.len() > budget.bytes_max {
+            scan.pending.is_complete = true;
             return Ok(());
         }
-        self.bytes_per_offset = batch.len() / offsets;
-        let open = || records(&batch, &DecompressLimits::default());
-        let has_gaps = header.record_count as usize != offsets;
-        let decoded = (has_gaps || picking.config.needs_records()).then(open).transpose()?;
-        match &decoded {
-            None => (first..end).for_each(|offset| self.pick(offset, None, picking)),
-            Some(decoded) => {
-                let mut next = first;
-                for record in decoded
-                    .iter()
-                    .collect::<Result<Vec<_>, _>>()?
-                    .iter()
-                    .filter(|it| it.offset.0 >= first)
-                {
-                    self.pass_over(next..record.offset.0);
-                    self.pick(record.offset.0, Some(record), picking);
-                    next = record.offset.0 + 1;
-                }
-                self.pass_over(next..end);
+        let end = header.next_offset().0;
+        let offset_count = header.last_offset_delta.cast_unsigned() as usize + 1;
+        self.bytes_per_offset = batch.len() / offset_count;
+
+        // Decoding is costly, so it is done only to find the gaps that compaction has left, or to read keys and headers.
+        let decode = || records(&batch, &DecompressLimits::default());
+        let has_gaps = header.record_count as usize != offset_count;
+        let decoded = if has_gaps || scan.config.needs_records() { Some(decode()?) } else { None };
+        if let Some(decoded) = &decoded {
+            let all = decoded.iter().collect::<Result<Vec<_>, _>>()?;
+            let mut next = first;
+            for record in all.iter().filter(|record| record.offset.0 >= first) {
+                self.skip_missing(next..record.offset.0);
+                self.try_acquire(record.offset.0, Some(record), scan);
+                next = record.offset.0 + 1;
             }
+            self.skip_missing(next..end);
+        } else {
+            (first..end).for_each(|offset| self.try_acquire(offset, None, scan));
         }
-        let Picking { taking, picked, .. } = picking;
-        if !picked.is_empty() {
-            let is_wasteful = picked.len() * 2 <= header.record_count as usize
-                && batch.len() >= FILTERED_BYTES_MIN;
-            let filtered =
-                is_wasteful.then(|| decoded.map_or_else(open, Ok)?.filtered(picked, None));
-            let sent = filtered.and_then(Result::ok).map_or_else(|| batch.clone(), Bytes::from);
-            taking.room.bytes += sent.len();
-            taking.grant.batches.push(sent);
+        if scan.acquired.is_empty() {
+            return Ok(());
         }
+
+        // If at most half of a large batch was acquired, send a copy with only those records. If copying fails, send the whole batch.
+        let is_wasteful = scan.acquired.len() * 2 <= header.record_count as usize
+            && batch.len() >= FILTERED_BYTES_MIN;
+        let filtered =
+            is_wasteful.then(|| decoded.map_or_else(decode, Ok)?.filtered(&scan.acquired, None));
+        let sent = filtered.and_then(Result::ok).map_or_else(|| batch.clone(), Bytes::from);
+        scan.pending.budget.bytes += sent.len();
+        scan.pending.acquisition.batches.push(sent);
         Ok(())
     }
 
-    fn pick(&mut self, offset: i64, record: Option<&Record<'_>>, picking: &mut Picking<'_>) {
-        if picking.taking.is_over {
+    /// Locks the record for the member if it may be delivered now and fits into the fetch. `record` is `None` if its batch is not decoded.
+    fn try_acquire(&mut self, offset: i64, record: Option<&Record<'_>>, scan: &mut BatchScan<'_>) {
+        if scan.pending.is_complete {
             return;
         }
-        let config = picking.config;
-        let progress = if offset == self.frontier && !self.is_full() {
-            self.admit(offset, record, picking)
+        let config = scan.config;
+        let is_new = offset == self.frontier && !self.is_full();
+        let progress = if is_new {
+            self.admit_new(offset, record, scan)
         } else if self.ready.contains(&offset)
-            && self.has_room(self.waiting[&offset].progress.deliveries, picking)
+            && self.fit_or_complete(self.available[&offset].progress.deliveries, scan)
         {
-            self.stop_waiting(offset)
+            self.remove_available(offset)
         } else {
             None
         };
@@ -258,30 +279,27 @@ impl Window {
             return self.give_up(offset, progress, "the delivery limit was lowered", config);
         }
         progress.deliveries += 1;
-        self.hold(
-            offset,
-            progress,
-            picking.taking.holder,
-            picking.now.moment.saturating_add_ms(config.lock_ms),
-        );
-        self.touch(offset);
-        picking.picked.push(Offset(offset));
-        picking.taking.room.records += 1;
-        picking.taking.grant.add(Offset(offset), progress.deliveries);
+        let lock_end = scan.now.moment.saturating_add_ms(config.lock_ms);
+        self.mark_acquired(offset, progress, scan.pending.member_id, lock_end);
+        self.mark_changed(offset);
+        scan.acquired.push(Offset(offset));
+        scan.pending.budget.records += 1;
+        scan.pending.acquisition.add(Offset(offset), progress.deliveries);
     }
 
-    /// Moves the frontier over a record, if the grant has room. Returns it unless it has to wait.
-    fn admit(
+    /// Moves the frontier past a new record, if the fetch has room for one. Returns the record's progress if it can be delivered now. A
+    /// record that has to wait for its key or its delivery time is kept in `available` instead.
+    fn admit_new(
         &mut self,
         offset: i64,
         record: Option<&Record<'_>>,
-        picking: &mut Picking<'_>,
+        scan: &mut BatchScan<'_>,
     ) -> Option<Progress> {
-        if !self.has_room(0, picking) {
+        if !self.fit_or_complete(0, scan) {
             return None;
         }
         self.frontier += 1;
-        let (config, now) = (picking.config, picking.now);
+        let (config, now) = (scan.config, scan.now);
         if !config.is_ordered {
             self.note_unkeyed(offset);
         }
@@ -290,39 +308,44 @@ impl Window {
             .filter(|_| config.is_scheduled)
             .and_then(deliver_at)
             .filter(|due| *due > now.wall);
-        let is_blocked = key.is_some_and(|key| self.first_in_lane(key).is_some());
+        let is_blocked = key.is_some_and(|key| self.first_with_key(key).is_some());
         let progress = Progress { key, deliveries: 0 };
-        self.lanes.extend(key.map(|key| (key, offset)));
+        self.key_queues.extend(key.map(|key| (key, offset)));
         if is_blocked || due.is_some() {
-            self.wait(offset, progress, due);
+            self.make_available(offset, progress, due);
             return None;
         }
         Some(progress)
     }
 
-    /// Ends the grant if it cannot take a record that has had this many deliveries.
-    fn has_room(&self, deliveries: u8, picking: &mut Picking<'_>) -> bool {
-        let (config, room) = (picking.config, &mut picking.taking.room);
-        let company = company_max(deliveries, config.deliveries_max);
-        let is_exact = room.is_exact || config.is_ordered || company.is_some();
-        let records_max = room.records_max.min(company.unwrap_or(u32::MAX));
-        let has_room = self.has_free_lock(config) && (room.records < records_max || !is_exact);
-        if has_room {
-            (room.records_max, room.is_exact) = (records_max, is_exact);
+    /// Returns whether a record with this delivery count fits into the fetch.
+    ///
+    /// If it fits, any lower limit that the record brings with it applies to the rest of the fetch. If not, the acquisition is complete.
+    fn fit_or_complete(&self, deliveries: u8, scan: &mut BatchScan<'_>) -> bool {
+        let (config, budget) = (scan.config, &mut scan.pending.budget);
+        let retry_limit = retry_records_max(deliveries, config.deliveries_max);
+        let is_exact = budget.is_exact || config.is_ordered || retry_limit.is_some();
+        let records_max = budget.records_max.min(retry_limit.unwrap_or(u32::MAX));
+        let fits = self.has_free_lock(config) && (budget.records < records_max || !is_exact);
+        if fits {
+            (budget.records_max, budget.is_exact) = (records_max, is_exact);
         }
-        picking.taking.is_over = !has_room;
-        has_room
+        scan.pending.is_complete = !fits;
+        fits
     }
 }
 
-/// From half the limit on, a record goes out in ever smaller grants, and at last alone. One that kills its workers then spares its neighbours.
-fn company_max(deliveries: u8, deliveries_max: u8) -> Option<u32> {
+/// The most records that a fetch may have if it includes a record with this delivery count. `None` means no extra limit.
+///
+/// After half of its allowed deliveries, a record is sent in smaller and smaller fetches (..., 64, 8), and finally alone. A record that
+/// crashes its workers then does not use up the deliveries of the records around it.
+fn retry_records_max(deliveries: u8, deliveries_max: u8) -> Option<u32> {
     let later_deliveries = deliveries_max.saturating_sub(deliveries).saturating_sub(1);
     (deliveries_max > 2 && deliveries >= deliveries_max.div_ceil(2))
         .then(|| 8_u32.saturating_pow(later_deliveries.into()))
 }
 
-/// The last header of that name counts. A record whose header is no number is due at once.
+/// The time in the record's last [`DELIVER_AT_HEADER`]. If that header is not a number, the record is due at once.
 fn deliver_at(record: &Record<'_>) -> Option<Timestamp> {
     let header = record
         .headers

@@ -1,4 +1,4 @@
-//! Single rules and limits. The simulator of queues, in `sim`, runs them all together under faults.
+//! Tests of single rules and limits. The simulation in the tests of `share` runs them all together under faults.
 
 use bytes::Bytes;
 use thalweg_record::{BatchBuilder, Batches, DecompressLimits, RecordHeader, records, stamp};
@@ -7,11 +7,11 @@ use thalweg_types::{CompressionType, LeaderEpoch};
 use super::*;
 use crate::{DELIVER_AT_HEADER, Hidden};
 
-const ANN: Holder = Holder(1);
-const BOB: Holder = Holder(2);
+const ANN: ShareMemberId = ShareMemberId(1);
+const BOB: ShareMemberId = ShareMemberId(2);
 
 struct Rig {
-    window: Window,
+    share_partition: SharePartition,
     config: ShareConfig,
     log: Vec<Bytes>,
     end: i64,
@@ -22,7 +22,7 @@ impl Rig {
     fn new(configs: &[(&str, &'static str)]) -> Self {
         let config = ShareConfig::of(|name| configs.iter().find(|it| it.0 == name).map(|it| it.1));
         let now = Now { moment: Moment(0), wall: Timestamp(0) };
-        Self { window: Window::default(), config, log: Vec::new(), end: 0, now }
+        Self { share_partition: SharePartition::default(), config, log: Vec::new(), end: 0, now }
     }
 
     /// One batch, with a record for each character of `keys`.
@@ -41,38 +41,45 @@ impl Rig {
         self.log.push(batch.freeze());
     }
 
-    fn take_into(&mut self, holder: Holder, room: Room) -> Grant {
-        let mut taking = Taking::new(holder, room);
-        self.window.advance(&self.config, self.now);
-        while let Some((from, _)) = self.window.next_read(&taking, Offset(self.end), &self.config) {
+    fn acquire_within(&mut self, member_id: ShareMemberId, budget: FetchBudget) -> Acquisition {
+        let mut pending = PendingAcquisition::new(member_id, budget);
+        self.share_partition.advance(&self.config, self.now);
+        while let Some((from, _)) =
+            self.share_partition.next_read(&pending, Offset(self.end), &self.config)
+        {
             let read = Read { from, batches: self.log.clone(), hidden: Hidden::default() };
-            self.window.grant(&read, &mut taking, &self.config, self.now).unwrap();
+            self.share_partition.acquire(&read, &mut pending, &self.config, self.now).unwrap();
         }
-        taking.grant
+        pending.acquisition
     }
 
-    fn take(&mut self, holder: Holder, records_max: u32) -> Vec<i64> {
-        let grant = self.take_into(
-            holder,
-            Room { records_max, bytes_max: usize::MAX, is_exact: true, ..Room::default() },
+    fn acquire(&mut self, member_id: ShareMemberId, records_max: u32) -> Vec<i64> {
+        let acquisition = self.acquire_within(
+            member_id,
+            FetchBudget {
+                records_max,
+                bytes_max: usize::MAX,
+                is_exact: true,
+                ..FetchBudget::default()
+            },
         );
-        grant.ranges.iter().flat_map(|range| range.first.0..=range.last.0).collect()
+        acquisition.ranges.iter().flat_map(|range| range.first.0..=range.last.0).collect()
     }
 
-    fn settle(
+    fn acknowledge(
         &mut self,
-        holder: Holder,
+        member_id: ShareMemberId,
         ranges: &[(i64, i64)],
-        kind: &AckKind,
-    ) -> Result<(), Unacknowledged> {
+        kind: &AckType,
+    ) -> Result<(), AckError> {
         let ack = |&(first, last): &(i64, i64)| Ack {
             first: Offset(first),
             last: Offset(last),
             kind: kind.clone(),
         };
-        self.window.advance(&self.config, self.now);
-        self.window.acknowledge(
-            holder,
+        self.share_partition.advance(&self.config, self.now);
+        self.share_partition.acknowledge(
+            member_id,
             &ranges.iter().map(ack).collect::<Vec<_>>(),
             &self.config,
             self.now,
@@ -91,54 +98,61 @@ impl Rig {
 fn wrong_acknowledgements_change_nothing() {
     let mut rig = Rig::new(&[]);
     rig.append("abcd", None);
-    assert_eq!((rig.take(ANN, 2), rig.take(BOB, 2)), (vec![0, 1], vec![2, 3]));
+    assert_eq!((rig.acquire(ANN, 2), rig.acquire(BOB, 2)), (vec![0, 1], vec![2, 3]));
     for (ranges, why) in [
-        (&[(0, 2)][..], Unacknowledged::NotHeld),
-        (&[(0, 0), (1, i64::MAX)], Unacknowledged::NotHeld),
-        (&[(0, 1), (1, 1)], Unacknowledged::Disordered),
-        (&[(1, 0)], Unacknowledged::Disordered),
-        (&[(i64::MIN, 0)], Unacknowledged::Disordered),
+        (&[(0, 2)][..], AckError::NotAcquired),
+        (&[(0, 0), (1, i64::MAX)], AckError::NotAcquired),
+        (&[(0, 1), (1, 1)], AckError::OutOfOrder),
+        (&[(1, 0)], AckError::OutOfOrder),
+        (&[(i64::MIN, 0)], AckError::OutOfOrder),
     ] {
-        assert_eq!(rig.settle(ANN, ranges, &AckKind::Accept), Err(why), "{ranges:?}");
+        assert_eq!(rig.acknowledge(ANN, ranges, &AckType::Accept), Err(why), "{ranges:?}");
     }
-    assert_eq!(rig.settle(ANN, &[(0, 1)], &AckKind::Accept), Ok(()));
-    assert_eq!(rig.settle(ANN, &[(0, 1)], &AckKind::Accept), Err(Unacknowledged::NotHeld));
+    assert_eq!(rig.acknowledge(ANN, &[(0, 1)], &AckType::Accept), Ok(()));
+    assert_eq!(rig.acknowledge(ANN, &[(0, 1)], &AckType::Accept), Err(AckError::NotAcquired));
     rig.pass(30_000);
-    assert_eq!(rig.settle(BOB, &[(2, 3)], &AckKind::Accept), Err(Unacknowledged::NotHeld));
-    assert_eq!(rig.window.take_tally(), Tally { accepted: 2, expired: 2, ..Tally::default() });
+    assert_eq!(rig.acknowledge(BOB, &[(2, 3)], &AckType::Accept), Err(AckError::NotAcquired));
+    assert_eq!(
+        rig.share_partition.take_outcomes(),
+        Outcomes { accepted: 2, expired: 2, ..Outcomes::default() }
+    );
 }
 
 #[test]
-fn a_record_that_kills_every_worker_dies_alone() {
+fn a_record_that_crashes_every_worker_is_dead_lettered_alone() {
     let mut rig = Rig::new(&[("errors.deadletterqueue.topic.name", "dlq.g")]);
     rig.append(&"k".repeat(100), None);
-    while let taken @ [_, ..] = &rig.take(ANN, 500)[..] {
+    while let taken @ [_, ..] = &rig.acquire(ANN, 500)[..] {
         if taken.contains(&50) {
-            rig.window.part(ANN, Parting::Broken, &rig.config, rig.now);
+            rig.share_partition.end_session(ANN, SessionEnd::Broken, &rig.config, rig.now);
         } else {
-            rig.settle(
+            rig.acknowledge(
                 ANN,
                 &taken.iter().map(|it| (*it, *it)).collect::<Vec<_>>(),
-                &AckKind::Accept,
+                &AckType::Accept,
             )
             .unwrap();
         }
     }
-    let dying: Vec<_> =
-        rig.window.dying(Offset::ZERO, 10).iter().map(|it| (it.offset.0, it.deliveries)).collect();
-    assert_eq!((dying, rig.window.take_tally().accepted), (vec![(50, 5)], 99));
+    let dead_lettering: Vec<_> = rig
+        .share_partition
+        .dead_lettering(Offset::ZERO, 10)
+        .iter()
+        .map(|it| (it.offset.0, it.deliveries))
+        .collect();
+    assert_eq!((dead_lettering, rig.share_partition.take_outcomes().accepted), (vec![(50, 5)], 99));
 }
 
 #[test]
 fn a_stuck_record_does_not_stop_its_partition() {
     let mut rig = Rig::new(&[("share.partition.max.record.locks", "100")]);
     rig.append(&"k".repeat(1_000), None);
-    assert_eq!(rig.take(ANN, 1), [0]);
+    assert_eq!(rig.acquire(ANN, 1), [0]);
     for first in (1..900).step_by(99) {
-        assert_eq!(rig.take(BOB, 500).len(), 99);
-        rig.settle(BOB, &[(first, first + 98)], &AckKind::Accept).unwrap();
+        assert_eq!(rig.acquire(BOB, 500).len(), 99);
+        rig.acknowledge(BOB, &[(first, first + 98)], &AckType::Accept).unwrap();
     }
-    let blocks = rig.window.take_changes(&rig.config).blocks;
+    let blocks = rig.share_partition.take_changes(&rig.config).blocks;
     assert_eq!(blocks.iter().map(|(_, block)| block.record_count()).sum::<i64>(), 1);
 }
 
@@ -147,40 +161,40 @@ fn a_retry_holds_up_its_key_and_no_other() {
     let mut rig =
         Rig::new(&[("thalweg.share.order", "key"), ("thalweg.share.retry.backoff.ms", "100,1000")]);
     rig.append("abab", None);
-    assert_eq!(rig.take(ANN, 10), [0, 1]);
-    rig.settle(ANN, &[(1, 1)], &AckKind::Accept).unwrap();
+    assert_eq!(rig.acquire(ANN, 10), [0, 1]);
+    rig.acknowledge(ANN, &[(1, 1)], &AckType::Accept).unwrap();
     for (delay_ms, meanwhile) in [(100, vec![3]), (1_000, vec![]), (1_000, vec![])] {
-        rig.settle(ANN, &[(0, 0)], &AckKind::Release { delay_ms: None }).unwrap();
+        rig.acknowledge(ANN, &[(0, 0)], &AckType::Release { delay_ms: None }).unwrap();
         rig.pass(delay_ms - 1);
-        assert_eq!(rig.take(BOB, 10), meanwhile);
+        assert_eq!(rig.acquire(BOB, 10), meanwhile);
         rig.pass(1);
-        assert_eq!(rig.take(ANN, 10), [0]);
+        assert_eq!(rig.acquire(ANN, 10), [0]);
     }
-    assert_eq!(rig.window.longest_lane(), Some((Offset(0), 1)));
-    rig.settle(ANN, &[(0, 0)], &AckKind::Reject { cause: None }).unwrap();
-    assert_eq!(rig.take(ANN, 10), [2]);
+    assert_eq!(rig.share_partition.longest_key_queue(), Some((Offset(0), 1)));
+    rig.acknowledge(ANN, &[(0, 0)], &AckType::Reject { cause: None }).unwrap();
+    assert_eq!(rig.acquire(ANN, 10), [2]);
 }
 
 #[test]
-fn a_hot_key_or_many_delays_fill_the_window_and_no_more() {
+fn a_hot_key_or_many_delays_fill_the_share_partition_and_no_more() {
     for (config, deliver_at, first) in [
         (("thalweg.share.order", "key"), None, 1),
         (("thalweg.share.schedule", "true"), Some("5000"), 0),
     ] {
         let mut rig = Rig::new(&[config]);
         (0..101).for_each(|_| rig.append(&"k".repeat(1_000), deliver_at));
-        assert_eq!(rig.take(ANN, 10).len(), first);
+        assert_eq!(rig.acquire(ANN, 10).len(), first);
         assert_eq!(
-            (rig.window.frontier(), rig.window.figures().is_full),
+            (rig.share_partition.frontier(), rig.share_partition.counts().is_full),
             (Offset(UNFINISHED_MAX as i64), true)
         );
-        assert!(!rig.window.has_work(Offset(rig.end), &rig.config));
+        assert!(!rig.share_partition.has_work(Offset(rig.end), &rig.config));
 
-        rig.window.follow_log_start(Offset(100_500));
-        assert_eq!(rig.window.take_tally().deleted, 100_500 - first as u64);
-        rig.settle(ANN, &[(0, 0)][..first], &AckKind::Accept).unwrap();
+        rig.share_partition.follow_log_start(Offset(100_500));
+        assert_eq!(rig.share_partition.take_outcomes().deleted, 100_500 - first as u64);
+        rig.acknowledge(ANN, &[(0, 0)][..first], &AckType::Accept).unwrap();
         rig.pass(5_000);
-        assert_eq!(rig.take(BOB, 1), [100_500]);
+        assert_eq!(rig.acquire(BOB, 1), [100_500]);
     }
 }
 
@@ -188,51 +202,60 @@ fn a_hot_key_or_many_delays_fill_the_window_and_no_more() {
 fn a_batch_goes_whole_or_filtered_and_the_first_may_exceed_the_bytes() {
     let mut rig = Rig::new(&[]);
     (0..3).for_each(|_| rig.append(&"k".repeat(200), None));
-    let whole = rig.take_into(ANN, Room { records_max: 1, bytes_max: 1, ..Room::default() });
-    assert_eq!((whole.ranges[0].last, &whole.batches[..]), (Offset(199), &rig.log[..1]));
-    let part = rig.take_into(
+    let whole = rig.acquire_within(
         ANN,
-        Room { records_max: 3, bytes_max: 1 << 20, is_exact: true, ..Room::default() },
+        FetchBudget { records_max: 1, bytes_max: 1, ..FetchBudget::default() },
     );
-    let (header, _) = Batches::new(&part.batches[0]).next().unwrap().unwrap();
-    assert_eq!((header.record_count, part.ranges[0].first), (3, Offset(200)));
+    assert_eq!((whole.ranges[0].last, &whole.batches[..]), (Offset(199), &rig.log[..1]));
+    let filtered = rig.acquire_within(
+        ANN,
+        FetchBudget {
+            records_max: 3,
+            bytes_max: 1 << 20,
+            is_exact: true,
+            ..FetchBudget::default()
+        },
+    );
+    let (header, _) = Batches::new(&filtered.batches[0]).next().unwrap().unwrap();
+    assert_eq!((header.record_count, filtered.ranges[0].first), (3, Offset(200)));
 }
 
 #[test]
 fn what_compaction_has_removed_finishes_by_itself() {
     let mut rig = Rig::new(&[]);
     (0..3).for_each(|_| rig.append("abc", None));
-    assert_eq!(rig.take(ANN, 2), [0, 1]);
-    rig.window.part(ANN, Parting::Closed, &rig.config, rig.now);
+    assert_eq!(rig.acquire(ANN, 2), [0, 1]);
+    rig.share_partition.end_session(ANN, SessionEnd::Closed, &rig.config, rig.now);
     let kept = records(&rig.log[0], &DecompressLimits::default())
         .unwrap()
         .filtered(&[Offset(1)], None)
         .unwrap();
     rig.log.splice(..2, [kept.freeze()]);
-    assert_eq!(rig.take(ANN, 10), [1, 6, 7, 8]);
-    assert_eq!(rig.window.take_tally().deleted, 1);
+    assert_eq!(rig.acquire(ANN, 10), [1, 6, 7, 8]);
+    assert_eq!(rig.share_partition.take_outcomes().deleted, 1);
 }
 
 #[test]
-fn order_that_is_switched_on_later_holds_for_the_records_that_are_under_way() {
+fn order_that_is_switched_on_later_holds_for_the_records_in_flight() {
     for is_reloaded in [false, true] {
         let mut rig = Rig::new(&[]);
         rig.append("aabb", None);
         rig.append("ab", None);
-        assert_eq!(rig.take(ANN, 4), [0, 1, 2, 3]);
-        rig.settle(ANN, &[(0, 0), (2, 3)], &AckKind::Release { delay_ms: None }).unwrap();
+        assert_eq!(rig.acquire(ANN, 4), [0, 1, 2, 3]);
+        rig.acknowledge(ANN, &[(0, 0), (2, 3)], &AckType::Release { delay_ms: None }).unwrap();
         rig.config.is_ordered = true;
-        assert_eq!(rig.take(BOB, 10), [2], "the second record of `a` is still held");
+        assert_eq!(rig.acquire(BOB, 10), [2], "the second record of `a` is still acquired");
         if is_reloaded {
-            let Changes { frontier, blocks } = rig.window.take_changes(&rig.config);
-            rig.window = Window::load(frontier, blocks, None, &rig.config, rig.now);
-            assert_eq!(rig.take(BOB, 10), [0; 0]);
+            let Changes { frontier, blocks } = rig.share_partition.take_changes(&rig.config);
+            rig.share_partition =
+                SharePartition::load(frontier, blocks, None, &rig.config, rig.now);
+            assert_eq!(rig.acquire(BOB, 10), [0; 0]);
         }
-        rig.settle(ANN, &[(1, 1)], &AckKind::Release { delay_ms: None }).unwrap();
-        assert_eq!(rig.take(BOB, 10), [0]);
+        rig.acknowledge(ANN, &[(1, 1)], &AckType::Release { delay_ms: None }).unwrap();
+        assert_eq!(rig.acquire(BOB, 10), [0]);
         for (done, next) in [([0, 2], [1, 3]), ([1, 3], [4, 5])] {
-            rig.settle(BOB, &done.map(|it| (it, it)), &AckKind::Accept).unwrap();
-            assert_eq!(rig.take(BOB, 10), next);
+            rig.acknowledge(BOB, &done.map(|it| (it, it)), &AckType::Accept).unwrap();
+            assert_eq!(rig.acquire(BOB, 10), next);
         }
     }
 }

@@ -1,7 +1,8 @@
-//! Dead letters (KIP-1191). A record is stored as dying, then its letter is committed, and only then is it finished (Q4).
+//! Writes dead letters (KIP-1191). A record is first stored as waiting for its dead letter, then the dead letter is committed, and only
+//! then is the record finished (Q4).
 //!
-//! A letter that cannot be written is tried again for ever, and its record holds one of the window's locks meanwhile. A new leader goes on
-//! with the dying records, so a letter can appear twice.
+//! A dead letter that cannot be written is retried for ever, and its record counts against the lock limit in the meantime. A new leader
+//! resumes the pending dead letters, so a dead letter can appear twice.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -15,42 +16,45 @@ use thalweg_kafka::Response;
 use thalweg_kafka::messages::DescribeShareGroupOffsetsRequest;
 use thalweg_kafka::messages::describe_share_group_offsets::AskedGroup;
 use thalweg_record::{BatchBuilder, BatchError, Batches, DecompressLimits, RecordHeader, records};
-use thalweg_share_core::{DeadLetters, Dying, Refusal, ShareConfig};
+use thalweg_share_core::{DeadLetters, PendingDeadLetter, ShareConfig, ShareError};
 use thalweg_types::{
     CompressionType, ErrorCode, GroupId, Offset, PartitionIndex, Timestamp, TopicId,
     TopicIdPartition,
 };
 use tokio::time::{sleep, timeout};
 
-use super::live::{Live, check};
-use super::{IfMissing, Shared};
+use super::loaded::{LoadedPartition, check};
+use super::{IfMissing, ManagerInner};
 
-/// Each is a batch of its own, so that one which is too large holds up no other.
-const LETTERS_IN_FLIGHT_MAX: usize = 32;
+/// Each dead letter is written as a batch of its own, so that one that is too large does not hold up the others.
+const DEAD_LETTERS_IN_FLIGHT_MAX: usize = 32;
 
-/// After this time, operators are told that letters are waiting for their topic's leader.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// If a write takes longer than this, operators see it as a failure, although the write goes on.
+const SLOW_WRITE_TIME: Duration = Duration::from_secs(10);
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 
 pub(super) async fn resume(
-    shared: &Arc<Shared>,
+    manager: &Arc<ManagerInner>,
     group: &GroupId,
     partitions: &BTreeSet<TopicIdPartition>,
-) -> Result<(), Refusal> {
+) -> Result<(), ShareError> {
     let groups = vec![AskedGroup { group_id: group.shared().into(), topics: None }];
-    let answer = shared.host.ask(group, DescribeShareGroupOffsetsRequest { groups }.into()).await?;
+    let answer =
+        manager.host.ask(group, DescribeShareGroupOffsetsRequest { groups }.into()).await?;
     let Response::DescribeShareGroupOffsets(answer) = answer else {
         return Err(ErrorCode::UnknownServerError.into());
     };
     answer.groups.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref()))?;
-    let (config, mut result) = (&shared.host.config(group), Ok(()));
+    let (config, mut result) = (&manager.host.config(group), Ok(()));
     for topic in answer.groups.iter().flat_map(|group| &group.topics) {
         for position in &topic.partitions {
             let partition = PartitionIndex(position.partition_index);
             let at = TopicIdPartition { topic_id: TopicId(topic.topic_id), partition };
             if partitions.contains(&at) {
-                result = result.and(match shared.host.view(at, config.isolation) {
-                    Ok(view) if position.start_offset < view.end.0 => load(shared, group, at).await,
+                result = result.and(match manager.host.view(at, config.isolation) {
+                    Ok(view) if position.start_offset < view.end.0 => {
+                        load(manager, group, at).await
+                    }
                     other => other.map(drop),
                 });
             }
@@ -59,141 +63,163 @@ pub(super) async fn resume(
     result
 }
 
-/// Loads the successor of a fenced window that had dying records. If a reset has fenced it, they are still there.
-pub(super) fn outlast_reset(shared: &Arc<Shared>, group: &GroupId, lost: &Live) {
-    if lost.state.lock().window.figures().dying > 0 {
-        let (shared, group, at) = (Arc::clone(shared), group.clone(), lost.at);
+/// Reloads a fenced share-partition that had pending dead letters. If a reset of the group fenced it, those dead letters must still be
+/// written.
+pub(super) fn reload_after_reset(
+    manager: &Arc<ManagerInner>,
+    group: &GroupId,
+    fenced: &LoadedPartition,
+) {
+    if fenced.state.lock().share_partition.counts().dead_lettering > 0 {
+        let (manager, group, at) = (Arc::clone(manager), group.clone(), fenced.at);
         tokio::spawn(async move {
-            while load(&shared, &group, at).await.is_err_and(|it| it.is_passing()) {
+            while load(&manager, &group, at).await.is_err_and(|it| it.is_transient()) {
                 sleep(RELOAD_PAUSE).await;
             }
         });
     }
 }
 
-/// The window's keeper then begins its letters.
-async fn load(shared: &Arc<Shared>, group: &GroupId, at: TopicIdPartition) -> Result<(), Refusal> {
-    let config = shared.host.config(group);
-    match Box::pin(shared.open(group, at, &config, IfMissing::Fail)).await {
+/// Loads the share-partition if it exists. The group's store task then starts writing its dead letters.
+async fn load(
+    manager: &Arc<ManagerInner>,
+    group: &GroupId,
+    at: TopicIdPartition,
+) -> Result<(), ShareError> {
+    let config = manager.host.config(group);
+    match Box::pin(manager.open(group, at, &config, IfMissing::Fail)).await {
         Err(missing) if missing.code == ErrorCode::GroupIdNotFound => Ok(()),
         opened => opened.map(drop),
     }
 }
 
-/// Starts a round, unless one is under way or no record is dying.
-pub(super) fn begin(shared: &Arc<Shared>, group: &GroupId, live: &Arc<Live>) {
-    let mut state = live.state.lock();
-    if state.window.figures().dying == 0 || std::mem::replace(&mut state.is_writing_letters, true) {
+/// Starts a task that writes the pending dead letters, unless one is already running or nothing is pending.
+pub(super) fn begin(manager: &Arc<ManagerInner>, group: &GroupId, loaded: &Arc<LoadedPartition>) {
+    let mut state = loaded.state.lock();
+    if state.share_partition.counts().dead_lettering == 0
+        || std::mem::replace(&mut state.is_writing_dead_letters, true)
+    {
         return;
     }
-    let (shared, group, live) = (Arc::clone(shared), group.clone(), Arc::clone(live));
+    let (manager, group, loaded) = (Arc::clone(manager), group.clone(), Arc::clone(loaded));
     tokio::spawn(async move {
-        let failure = round(&shared, &group, &live)
+        let failure = write_all(&manager, &group, &loaded)
             .await
             .err()
-            .map(|refusal| refusal.message)
+            .map(|error| error.message)
             .unwrap_or_default();
-        let mut state = live.state.lock();
-        if !failure.is_empty() && state.letter_failure.is_empty() && !live.is_lost() {
+        let mut state = loaded.state.lock();
+        if !failure.is_empty() && state.dead_letter_failure.is_empty() && !loaded.is_unloaded() {
             tracing::warn!(%group, error = failure, "cannot write a dead letter; its record waits");
         }
-        (state.is_writing_letters, state.letter_failure) = (false, failure);
+        (state.is_writing_dead_letters, state.dead_letter_failure) = (false, failure);
     });
 }
 
-/// Tries every dying record once. Returns the last failure.
-async fn round(shared: &Shared, group: &GroupId, live: &Live) -> Result<(), Refusal> {
+/// Tries once to write each pending dead letter. Returns the last failure.
+async fn write_all(
+    manager: &ManagerInner,
+    group: &GroupId,
+    loaded: &LoadedPartition,
+) -> Result<(), ShareError> {
     let (mut from, mut result) = (Offset::ZERO, Ok(()));
     loop {
-        let config = &shared.host.config(group);
-        let dying = live.state.lock().window.dying(from, LETTERS_IN_FLIGHT_MAX);
-        let Some(last) = dying.last() else { return result };
+        let config = &manager.host.config(group);
+        let records =
+            loaded.state.lock().share_partition.dead_lettering(from, DEAD_LETTERS_IN_FLIGHT_MAX);
+        let Some(last) = records.last() else { return result };
         from = Offset(last.offset.0 + 1);
-        // No later leader may grant a record that has a letter.
-        live.stored(live.store()).await?;
-        let sends = dying.iter().map(|dying| async move {
-            let Some(letters) = &config.dead_letters else { return Ok(false) };
-            send(shared, (group, live), dying, letters, config).await
+        // Store the state first, so that no later leader can deliver a record that already has a dead letter.
+        loaded.stored(loaded.store()).await?;
+        let sends = records.iter().map(|record| async move {
+            let Some(dead_letters) = &config.dead_letters else { return Ok(false) };
+            send(manager, (group, loaded), record, dead_letters, config).await
         });
         let mut sends = pin!(join_all(sends));
-        let sent = match timeout(PATIENCE, &mut sends).await {
+        let sent = match timeout(SLOW_WRITE_TIME, &mut sends).await {
             Ok(sent) => sent,
-            // Another try would put a second copy behind the first.
+            // Keep waiting instead of retrying, because a retry would queue a second copy behind the first.
             Err(_) => {
-                live.state.lock().letter_failure = "their topic's leader does not answer".into();
+                loaded.state.lock().dead_letter_failure =
+                    "the dead-letter topic's leader does not answer".into();
                 sends.await
             }
         };
         let mut is_any_sent = false;
-        for (dying, sent) in dying.iter().zip(sent) {
-            match sent.or_else(|refusal| if mutant!(Mutant::M66) { Ok(true) } else { Err(refusal) })
-            {
-                Ok(has_letter) => {
-                    live.with(shared, config, |state, _| {
-                        state.window.bury(dying.offset, has_letter)
+        for (record, sent) in records.iter().zip(sent) {
+            match sent.or_else(|error| if mutant!(Mutant::M66) { Ok(true) } else { Err(error) }) {
+                Ok(has_dead_letter) => {
+                    loaded.with(manager, config, |state, _| {
+                        state.share_partition.finish_dead_lettering(record.offset, has_dead_letter)
                     });
                     is_any_sent = true;
                 }
-                Err(refusal) => result = Err(refusal),
+                Err(error) => result = Err(error),
             }
         }
         if is_any_sent {
-            live.store();
-        } else if result.as_ref().is_err_and(|refusal| !is_about_one(refusal)) {
+            loaded.store();
+        } else if result.as_ref().is_err_and(|error| !is_specific_to_record(error)) {
             return result;
         }
     }
 }
 
-/// Returns whether the record has got a letter. One from the dead-letter topic gets none, or its letters would never end.
+/// Returns whether a dead letter was written. A record of the dead-letter topic itself gets none, because that could loop for ever.
 async fn send(
-    shared: &Shared,
-    (group, live): (&GroupId, &Live),
-    dying: &Dying,
-    letters: &DeadLetters,
+    manager: &ManagerInner,
+    (group, loaded): (&GroupId, &LoadedPartition),
+    record: &PendingDeadLetter,
+    dead_letters: &DeadLetters,
     config: &ShareConfig,
-) -> Result<bool, Refusal> {
-    let view = live.view(shared, config)?;
-    if view.topic == letters.topic {
+) -> Result<bool, ShareError> {
+    let view = loaded.view(manager, config)?;
+    if view.topic == dead_letters.topic {
         return Ok(false);
     }
     let append = async |original: Vec<Bytes>, cause: String| {
         let origin = [
             ("__dlq.errors.topic", view.topic.to_string()),
-            ("__dlq.errors.partition", live.at.partition.to_string()),
-            ("__dlq.errors.offset", dying.offset.to_string()),
+            ("__dlq.errors.partition", loaded.at.partition.to_string()),
+            ("__dlq.errors.offset", record.offset.to_string()),
             ("__dlq.errors.group", group.to_string()),
-            ("__dlq.errors.delivery.count", dying.deliveries.to_string()),
+            ("__dlq.errors.delivery.count", record.deliveries.to_string()),
             ("__dlq.errors.message", cause),
         ];
         let origin = origin.each_ref().map(|(name, value)| RecordHeader {
             key: name.as_bytes(),
             value: Some(value.as_bytes()),
         });
-        let batch = letter(&original, dying.offset, &origin, shared.host.now().wall);
+        let batch = dead_letter(&original, record.offset, &origin, manager.host.now().wall);
         let batch = batch.map_err(|error| {
-            Refusal::new(
+            ShareError::new(
                 error.code(),
-                format!("cannot copy the record at offset {}: {error}", dying.offset),
+                format!("cannot copy the record at offset {}: {error}", record.offset),
             )
         })?;
-        shared.host.append_letter(&letters.topic, live.at.partition, batch).await.map(|()| true)
+        manager
+            .host
+            .append_dead_letter(&dead_letters.topic, loaded.at.partition, batch)
+            .await
+            .map(|()| true)
     };
-    if !letters.has_copies || dying.offset < view.start {
-        return append(Vec::new(), dying.cause.to_string()).await;
+    if !dead_letters.has_copies || record.offset < view.start {
+        return append(Vec::new(), record.cause.to_string()).await;
     }
-    let original = shared.host.read(live.at, dying.offset, 1, Default::default()).await?.batches;
-    match append(original, dying.cause.to_string()).await {
-        // The letter still leads to the record.
-        Err(refusal) if refusal.code == ErrorCode::MessageTooLarge => {
-            append(Vec::new(), format!("{}; the record is too large to copy", dying.cause)).await
+    let original =
+        manager.host.read(loaded.at, record.offset, 1, Default::default()).await?.batches;
+    match append(original, record.cause.to_string()).await {
+        // Without the copy, the headers still say where the record is.
+        Err(error) if error.code == ErrorCode::MessageTooLarge => {
+            append(Vec::new(), format!("{}; the record is too large to copy", record.cause)).await
         }
         sent => sent,
     }
 }
 
-/// With a copy of the record at `offset`, if `original` has it. It is compressed like the record, so that it fits where that did.
-fn letter(
+/// Builds a dead letter, with a copy of the record at `offset` if `original` contains it. The batch is compressed like the original, so
+/// that it fits under the same size limit.
+fn dead_letter(
     original: &[Bytes],
     offset: Offset,
     origin: &[RecordHeader<'_>],
@@ -210,15 +236,15 @@ fn letter(
         .filter(|own| origin.iter().all(|it| it.key != own.key));
     let headers: Vec<_> = own.chain(origin.iter().copied()).collect();
     let (key, value) = record.as_ref().map_or((None, None), |record| (record.key, record.value));
-    let mut letter = BatchBuilder::new(compression.unwrap_or(CompressionType::None));
-    letter.push(now, key, value, &headers)?;
-    letter.finish()
+    let mut dead_letter = BatchBuilder::new(compression.unwrap_or(CompressionType::None));
+    dead_letter.push(now, key, value, &headers)?;
+    dead_letter.finish()
 }
 
-/// Whether other letters may fare better.
-fn is_about_one(refusal: &Refusal) -> bool {
+/// Whether the error concerns only one record, so that other dead letters may still succeed.
+fn is_specific_to_record(error: &ShareError) -> bool {
     matches!(
-        refusal.code,
+        error.code,
         ErrorCode::MessageTooLarge | ErrorCode::InvalidRecord | ErrorCode::CorruptMessage
     )
 }

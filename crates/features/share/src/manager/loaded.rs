@@ -1,4 +1,4 @@
-//! One window in memory: its load, and the way from a change to its commit.
+//! One share-partition in a leader's memory: how it is loaded, and how callers wait until their changes are committed.
 
 use std::sync::Arc;
 
@@ -7,63 +7,65 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_kafka::Response;
 use thalweg_kafka::messages::store_windows::{ChangedBlock, ChangedWindow};
 use thalweg_kafka::messages::{LoadWindowRequest, StoreWindowsRequest};
-use thalweg_share_core::{Block, Described, Refusal, ShareConfig, Tally, Window};
+use thalweg_share_core::{
+    Block, Outcomes, ShareConfig, ShareError, SharePartition, SharePartitionStatus,
+};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     ErrorCode, GroupId, LeaderEpoch, Moment, Offset, ShareStart, TopicIdPartition, Uuid,
 };
 use tokio::sync::{self, Notify, OwnedSemaphorePermit};
 
-use super::{IfMissing, Shared};
+use super::{IfMissing, ManagerInner};
 use crate::host::View;
 
-pub(super) struct Live {
+pub(super) struct LoadedPartition {
     pub(super) at: TopicIdPartition,
     id: Uuid,
     epoch: LeaderEpoch,
     pub(super) state: Mutex<State>,
-    /// The last ticket whose changes are committed; `None` once the window is lost.
+    /// The last ticket whose changes are committed, or `None` once the share-partition is unloaded.
     stored: Mutex<Option<Ticket>>,
     /// Wakes the calls that wait for `stored`. A `watch` would wake them in a random order, and no simulation could be repeated.
     store_ended: Notify,
-    keeper: Arc<Notify>,
+    wake_store_task: Arc<Notify>,
     /// Wakes the first waiting fetch.
     pub(super) changed: Notify,
-    /// One grant at a time, or two would read the same records.
-    pub(super) granting: sync::Mutex<()>,
-    /// The waiting fetches, in order of arrival.
-    pub(super) line: sync::Mutex<()>,
-    _place: OwnedSemaphorePermit,
+    /// Allows one acquisition at a time, because two would read the same records.
+    pub(super) acquiring: sync::Mutex<()>,
+    /// The queue of waiting fetches. The mutex is fair, so they get it in order of arrival.
+    pub(super) waiting_fetches: sync::Mutex<()>,
+    _permit: OwnedSemaphorePermit,
 }
 
-/// Stands for all changes up to the moment when it was drawn.
+/// A request for a store. It covers all changes that were made before the ticket was issued.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(u64);
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) window: Window,
-    drawn: Ticket,
-    sent: Ticket,
+    pub(super) share_partition: SharePartition,
+    last_requested: Ticket,
+    last_sent: Ticket,
     sequence: i64,
     pub(super) used_at: Moment,
-    /// A fetch was woken and has until then to come for the records.
-    pub(super) promised_until: Moment,
-    pub(super) is_writing_letters: bool,
-    pub(super) letter_failure: String,
+    /// A fetch was woken, and no other fetch is woken before this moment.
+    pub(super) reserved_until: Moment,
+    pub(super) is_writing_dead_letters: bool,
+    pub(super) dead_letter_failure: String,
     expired_locks: u64,
 }
 
-impl Live {
+impl LoadedPartition {
     pub(super) async fn load(
-        shared: &Shared,
+        manager: &ManagerInner,
         (group, at): (&GroupId, TopicIdPartition),
         config: &ShareConfig,
         if_missing: IfMissing,
-        keeper: Arc<Notify>,
-        place: OwnedSemaphorePermit,
-    ) -> Result<Self, Refusal> {
-        let host = &shared.host;
+        wake_store_task: Arc<Notify>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Self, ShareError> {
+        let host = &manager.host;
         let view = host.view(at, config.isolation)?;
         let request = LoadWindowRequest {
             group_id: group.shared().into(),
@@ -72,26 +74,26 @@ impl Live {
             leader_epoch: view.epoch.0,
             must_exist: if_missing == IfMissing::Fail,
         };
-        let Response::LoadWindow(loaded) = host.ask(group, request.into()).await? else {
+        let Response::LoadWindow(response) = host.ask(group, request.into()).await? else {
             return Err(ErrorCode::UnknownServerError.into());
         };
-        check(loaded.error_code, loaded.error_message.as_deref())?;
-        let blocks = loaded
+        check(response.error_code, response.error_message.as_deref())?;
+        let blocks = response
             .blocks
             .iter()
             .map(|block| Block::decode(&block.runs).map(|runs| (block.index, runs)));
         let blocks = blocks.collect::<Result<_, _>>();
         let blocks = blocks
-            .map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))?;
-        let (mut frontier, mut sequence) = (Offset(loaded.frontier), 0);
+            .map_err(|error| ShareError::new(ErrorCode::UnknownServerError, error.to_string()))?;
+        let (mut frontier, mut sequence) = (Offset(response.frontier), 0);
         if frontier == Offset::NONE {
-            frontier = first_position(shared, at, &view, config).await?;
-            // Or the next leader would skip to a later "latest".
+            frontier = first_position(manager, at, &view, config).await?;
+            // Store the start position at once. Otherwise the next leader would resolve "latest" to a later offset, and skip records.
             if !mutant!(Mutant::M55) {
                 sequence = 1;
-                let windows = vec![changed_window(at, loaded.window_id, sequence, frontier)];
+                let windows = vec![store_entry(at, response.window_id, sequence, frontier)];
                 let codes = store(
-                    shared,
+                    manager,
                     group,
                     StoreWindowsRequest { group_id: group.shared().into(), windows },
                 )
@@ -99,95 +101,106 @@ impl Live {
                 check(codes[0], None)?;
             }
         }
-        let log_end = match LeaderEpoch(loaded.frontier_epoch) {
+        let log_end = match LeaderEpoch(response.frontier_epoch) {
             LeaderEpoch::NONE => None,
             epoch => host.epoch_end(at, epoch)?,
         };
         let now = host.now();
-        let window = Window::load(frontier, blocks, log_end, config, now);
+        let share_partition = SharePartition::load(frontier, blocks, log_end, config, now);
         Ok(Self {
             at,
-            id: loaded.window_id,
+            id: response.window_id,
             epoch: view.epoch,
-            state: Mutex::new(State { window, sequence, used_at: now.moment, ..State::default() }),
+            state: Mutex::new(State {
+                share_partition,
+                sequence,
+                used_at: now.moment,
+                ..State::default()
+            }),
             stored: Mutex::new(Some(Ticket::default())),
             store_ended: Notify::new(),
-            keeper,
+            wake_store_task,
             changed: Notify::new(),
-            granting: sync::Mutex::new(()),
-            line: sync::Mutex::new(()),
-            _place: place,
+            acquiring: sync::Mutex::new(()),
+            waiting_fetches: sync::Mutex::new(()),
+            _permit: permit,
         })
     }
 
-    /// Fails for good once this node has stopped leading in the window's epoch.
-    pub(super) fn view(&self, shared: &Shared, config: &ShareConfig) -> Result<View, Refusal> {
-        match shared.host.view(self.at, config.isolation) {
-            Ok(view) if view.epoch == self.epoch && !self.is_lost() => Ok(view),
+    /// The leader's view of the partition. If this node no longer leads in the epoch of the load, the share-partition is unloaded, and this
+    /// call fails from then on.
+    pub(super) fn view(
+        &self,
+        manager: &ManagerInner,
+        config: &ShareConfig,
+    ) -> Result<View, ShareError> {
+        match manager.host.view(self.at, config.isolation) {
+            Ok(view) if view.epoch == self.epoch && !self.is_unloaded() => Ok(view),
             other => {
-                self.lose();
-                Err(other.err().unwrap_or_else(lost))
+                self.unload();
+                Err(other.err().unwrap_or_else(unloaded_error))
             }
         }
     }
 
-    /// Every use of the window goes through here, so that it is never behind the clock.
+    /// Runs `work` on the state, after expiring locks and delays up to the present. Every change goes through here, so that none is based
+    /// on an outdated state.
     pub(super) fn with<T>(
         &self,
-        shared: &Shared,
+        manager: &ManagerInner,
         config: &ShareConfig,
         work: impl FnOnce(&mut State, Now) -> T,
     ) -> T {
         let mut state = self.state.lock();
-        let now = shared.host.now();
-        state.window.advance(config, now);
+        let now = manager.host.now();
+        state.share_partition.advance(config, now);
         let result = work(&mut state, now);
-        let tally = state.window.take_tally();
-        state.expired_locks += tally.expired;
+        let outcomes = state.share_partition.take_outcomes();
+        state.expired_locks += outcomes.expired;
         drop(state);
-        if tally != Tally::default() {
-            shared.totals.lock().tally += tally;
+        if outcomes != Outcomes::default() {
+            manager.totals.lock().outcomes += outcomes;
             self.changed.notify_waiters();
         }
         result
     }
 
-    /// Has the keeper store all changes so far. Without any, the store only proves that the window is still the group's.
+    /// Asks the store task to store all changes so far. If there are none, the store only confirms that this leader has not been fenced.
     pub(super) fn store(&self) -> Ticket {
         let mut state = self.state.lock();
-        state.drawn.0 += 1;
-        self.keeper.notify_one();
-        state.drawn
+        state.last_requested.0 += 1;
+        self.wake_store_task.notify_one();
+        state.last_requested
     }
 
-    pub(super) async fn stored(&self, ticket: Ticket) -> Result<(), Refusal> {
+    pub(super) async fn stored(&self, ticket: Ticket) -> Result<(), ShareError> {
         loop {
             let ended = self.store_ended.notified();
-            if self.stored.lock().ok_or_else(lost)? >= ticket {
+            if self.stored.lock().ok_or_else(unloaded_error)? >= ticket {
                 return Ok(());
             }
             ended.await;
         }
     }
 
-    /// What the keeper has to send, if anybody waits for a store.
+    /// Returns what the store task has to send, or `None` if no store was requested.
     pub(super) fn begin_store(&self, config: &ShareConfig) -> Option<(Ticket, ChangedWindow)> {
         let mut state = self.state.lock();
-        if state.sent == state.drawn || self.is_lost() {
+        if state.last_sent == state.last_requested || self.is_unloaded() {
             return None;
         }
-        state.sent = state.drawn;
-        state.sequence += i64::from(state.window.has_changes());
-        let changes = state.window.take_changes(config);
+        state.last_sent = state.last_requested;
+        state.sequence += i64::from(state.share_partition.has_changes());
+        let changes = state.share_partition.take_changes(config);
         let blocks = changes
             .blocks
             .iter()
             .map(|(index, block)| ChangedBlock { index: *index, runs: block.encode() });
         Some((
-            state.sent,
+            state.last_sent,
             ChangedWindow {
                 blocks: blocks.collect(),
-                ..changed_window(self.at, self.id, state.sequence, changes.frontier)
+                ..store_entry(self.at, self.id, state.sequence, changes.frontier)
             },
         ))
     }
@@ -197,34 +210,38 @@ impl Live {
         self.store_ended.notify_waiters();
     }
 
-    pub(super) fn lose(&self) {
+    pub(super) fn unload(&self) {
         *self.stored.lock() = None;
         self.store_ended.notify_waiters();
         self.changed.notify_waiters();
     }
 
-    pub(super) fn is_lost(&self) -> bool {
+    pub(super) fn is_unloaded(&self) -> bool {
         self.stored.lock().is_none()
     }
 
-    pub(super) fn describe(&self, shared: &Shared, config: &ShareConfig) -> Described {
-        self.with(shared, config, |state, _| Described {
-            figures: state.window.figures(),
-            longest_lane: state.window.longest_lane(),
+    pub(super) fn describe(
+        &self,
+        manager: &ManagerInner,
+        config: &ShareConfig,
+    ) -> SharePartitionStatus {
+        self.with(manager, config, |state, _| SharePartitionStatus {
+            counts: state.share_partition.counts(),
+            longest_key_queue: state.share_partition.longest_key_queue(),
             expired_locks: state.expired_locks,
-            letter_failure: state.letter_failure.clone(),
+            dead_letter_failure: state.dead_letter_failure.clone(),
         })
     }
 }
 
-/// One attempt. Returns a code for each window.
+/// Sends one store, without retries. Returns an error code for each share-partition.
 pub(super) async fn store(
-    shared: &Shared,
+    manager: &ManagerInner,
     group: &GroupId,
     request: StoreWindowsRequest,
-) -> Result<Vec<i16>, Refusal> {
+) -> Result<Vec<i16>, ShareError> {
     let count = request.windows.len();
-    match shared.host.ask(group, request.into()).await? {
+    match manager.host.ask(group, request.into()).await? {
         Response::StoreWindows(response) if response.window_codes.len() == count => {
             Ok(response.window_codes)
         }
@@ -235,18 +252,18 @@ pub(super) async fn store(
 }
 
 async fn first_position(
-    shared: &Shared,
+    manager: &ManagerInner,
     at: TopicIdPartition,
     view: &View,
     config: &ShareConfig,
-) -> Result<Offset, Refusal> {
+) -> Result<Offset, ShareError> {
     Ok(match config.start {
         ShareStart::Earliest => view.start,
         ShareStart::Latest => view.end,
         ShareStart::Ago(ms) => {
             let time =
-                shared.host.now().wall.saturating_add_ms(-i64::try_from(ms).unwrap_or(i64::MAX));
-            shared
+                manager.host.now().wall.saturating_add_ms(-i64::try_from(ms).unwrap_or(i64::MAX));
+            manager
                 .host
                 .offset_at(at, time.max(Default::default()))
                 .await?
@@ -255,7 +272,7 @@ async fn first_position(
     })
 }
 
-fn changed_window(
+fn store_entry(
     at: TopicIdPartition,
     window_id: Uuid,
     sequence: i64,
@@ -271,16 +288,16 @@ fn changed_window(
     }
 }
 
-pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), Refusal> {
+pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), ShareError> {
     match (ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError), message) {
         (ErrorCode::None, _) => Ok(()),
-        (code, Some(message)) => Err(Refusal::new(code, message)),
+        (code, Some(message)) => Err(ShareError::new(code, message)),
         (code, None) => Err(code.into()),
     }
 }
 
-fn lost() -> Refusal {
-    Refusal::new(
+fn unloaded_error() -> ShareError {
+    ShareError::new(
         ErrorCode::FencedStateEpoch,
         "the partition has a new leader, or the group was reset",
     )

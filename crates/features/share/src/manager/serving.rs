@@ -1,4 +1,5 @@
-//! One call at a leader: settle, grant, and answer when what the worker relies on is committed.
+//! Serves one call at a leader. It applies the acknowledgements, acquires records, and answers once everything that the member will rely on
+//! is committed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,214 +8,232 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_share_core::{
-    Ack, AckKind, Acquired, Grant, Refusal, Settlement, ShareAnswer, ShareCall, ShareConfig, Take,
-    Taking, Unacknowledged,
+    Ack, AckError, AckType, Acknowledgements, AcquireRequest, AcquiredRange, Acquisition,
+    PendingAcquisition, ShareAnswer, ShareCall, ShareConfig, ShareError,
 };
 use thalweg_types::{ErrorCode, GroupId, Moment, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 
-use super::live::{Live, Ticket};
-use super::{IfMissing, Shared};
+use super::loaded::{LoadedPartition, Ticket};
+use super::{IfMissing, ManagerInner};
 
-/// For loads and stores together. Half of a Kafka client's request timeout, so that it still gets the answer.
+/// How long one call waits for its loads and stores in total. This is half of a Kafka client's request timeout, so that the client still
+/// gets the answer.
 const COORDINATOR_WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// Reads for one grant. A window that has more to look through goes on at the next call.
+/// The most reads of the log for one acquisition. If there is more to look through, the next call continues.
 const READS_MAX: usize = 32;
 
-type Lives = BTreeMap<TopicIdPartition, Result<Arc<Live>, Refusal>>;
+type LoadedPartitions = BTreeMap<TopicIdPartition, Result<Arc<LoadedPartition>, ShareError>>;
 
 struct Call<'a> {
-    shared: &'a Arc<Shared>,
+    manager: &'a Arc<ManagerInner>,
     config: &'a ShareConfig,
     until: Instant,
 }
 
-/// A grant that has not left yet. If it never does, it is withdrawn, and so uses up no delivery.
-struct Unsent<'a> {
+/// An acquisition that has not been sent to the member yet. If it is dropped unsent, its records are withdrawn, so the delivery does not
+/// count.
+struct UnsentAcquisition<'a> {
     call: &'a Call<'a>,
-    live: &'a Live,
-    taking: Taking,
-    /// Must be committed first.
+    loaded: &'a LoadedPartition,
+    pending: PendingAcquisition,
+    /// The store that must be committed before the acquisition may be sent.
     ticket: Option<Ticket>,
 }
 
 pub(super) async fn share(
-    shared: &Arc<Shared>,
-    ShareCall { group, settlements, take }: ShareCall,
+    manager: &Arc<ManagerInner>,
+    ShareCall { group, acknowledgements, acquire }: ShareCall,
 ) -> ShareAnswer {
-    let config = &shared.host.config(&group);
-    let call = Call { shared, config, until: Instant::now() + COORDINATOR_WAIT_MAX };
-    // Only with order by key does a window that is not live have holds.
-    let acknowledged = settlements.iter().filter(|it| config.is_ordered && !it.acks.is_empty());
+    let config = &manager.host.config(&group);
+    let call = Call { manager, config, until: Instant::now() + COORDINATOR_WAIT_MAX };
+    // Acquisitions are stored only with order by key. Without it, loading a share-partition for an acknowledgement would be pointless.
+    let acknowledged =
+        acknowledgements.iter().filter(|it| config.is_ordered && !it.acks.is_empty());
     let acknowledged = acknowledged.map(|it| (it.at, IfMissing::Fail));
-    let wanted = take.iter().flat_map(|take| &take.partitions).map(|it| (it.at, IfMissing::Create));
-    let mut lives = call.open(&group, acknowledged.chain(wanted).collect()).await;
-    for Settlement { at, .. } in &settlements {
-        if !lives.contains_key(at)
-            && let Some(live) = shared.live(&group, *at, config)
+    let requested =
+        acquire.iter().flat_map(|acquire| &acquire.partitions).map(|it| (it.at, IfMissing::Create));
+    let mut loaded_partitions = call.open(&group, acknowledged.chain(requested).collect()).await;
+    for Acknowledgements { at, .. } in &acknowledgements {
+        if !loaded_partitions.contains_key(at)
+            && let Some(loaded) = manager.loaded(&group, *at, config)
         {
-            lives.insert(*at, Ok(live));
+            loaded_partitions.insert(*at, Ok(loaded));
         }
     }
-    let settling: Vec<_> =
-        settlements.iter().map(|settlement| call.settle(&lives, settlement)).collect();
+    let pending_acks: Vec<_> = acknowledgements
+        .iter()
+        .map(|acknowledgement| call.acknowledge(&loaded_partitions, acknowledgement))
+        .collect();
     let mut answer = ShareAnswer { lock_ms: config.lock_ms, ..ShareAnswer::default() };
     let locks_begin = Instant::now();
-    let granting = match &take {
-        Some(take) => call.take(&lives, take, &mut answer).await,
+    let unsent_acquisitions = match &acquire {
+        Some(acquire) => call.acquire_all(&loaded_partitions, acquire, &mut answer).await,
         None => Vec::new(),
     };
-    for settling in settling {
-        answer.settled.push(match settling {
-            Ok(Some((live, ticket))) if !mutant!(Mutant::M50) => call.stored(live, ticket).await,
+    for pending in pending_acks {
+        answer.ack_results.push(match pending {
+            Ok(Some((loaded, ticket))) if !mutant!(Mutant::M50) => {
+                call.stored(loaded, ticket).await
+            }
             other => other.map(drop),
         });
     }
-    let mut proofs = Vec::new();
-    for Unsent { live, ticket, .. } in &granting {
-        proofs.push(match ticket {
-            Some(ticket) => call.stored(live, *ticket).await,
-            None => live.view(shared, config).map(drop),
+    let mut confirmations = Vec::new();
+    for UnsentAcquisition { loaded, ticket, .. } in &unsent_acquisitions {
+        confirmations.push(match ticket {
+            Some(ticket) => call.stored(loaded, *ticket).await,
+            None => loaded.view(manager, config).map(drop),
         });
     }
     answer.used_ms = u64::try_from(locks_begin.elapsed().as_millis()).unwrap_or(u64::MAX);
     let is_in_time = answer.used_ms < config.lock_ms;
-    let grants = granting.into_iter().zip(proofs).map(|(mut unsent, proof)| {
-        // After a slow store, another worker may have the records already.
-        let proof = proof.and_then(|()| if is_in_time { Ok(()) } else { Err(too_slow()) });
-        (unsent.live.at, proof.map(|()| std::mem::take(&mut unsent.taking.grant)))
-    });
-    answer.granted.extend(grants);
+    let acquisitions =
+        unsent_acquisitions.into_iter().zip(confirmations).map(|(mut unsent, confirmation)| {
+            // After a slow store the locks may have expired, and another member may already have the records.
+            let confirmation =
+                confirmation.and_then(|()| if is_in_time { Ok(()) } else { Err(too_slow()) });
+            (
+                unsent.loaded.at,
+                confirmation.map(|()| std::mem::take(&mut unsent.pending.acquisition)),
+            )
+        });
+    answer.acquisitions.extend(acquisitions);
     answer
 }
 
 impl Call<'_> {
-    /// Loads the missing windows side by side.
+    /// Returns the share-partitions, and concurrently loads those that are not loaded yet.
     async fn open(
         &self,
         group: &GroupId,
         mut partitions: BTreeMap<TopicIdPartition, IfMissing>,
-    ) -> Lives {
-        let mut lives = Lives::new();
+    ) -> LoadedPartitions {
+        let mut loaded_partitions = LoadedPartitions::new();
         partitions.retain(|at, _| {
-            self.shared
-                .live(group, *at, self.config)
-                .map(|live| lives.insert(*at, Ok(live)))
+            self.manager
+                .loaded(group, *at, self.config)
+                .map(|loaded| loaded_partitions.insert(*at, Ok(loaded)))
                 .is_none()
         });
         let loads = partitions.into_iter().map(|(at, if_missing)| async move {
-            let opening = Box::pin(self.shared.open(group, at, self.config, if_missing));
+            let opening = Box::pin(self.manager.open(group, at, self.config, if_missing));
             let opened = match timeout_at(self.until, opening).await {
                 Ok(Err(missing))
                     if missing.code == ErrorCode::GroupIdNotFound
                         && if_missing == IfMissing::Fail =>
                 {
-                    Err(refusal(Unacknowledged::NotHeld))
+                    Err(share_error(AckError::NotAcquired))
                 }
                 opened => opened.unwrap_or_else(|_| Err(too_slow())),
             };
             (at, opened)
         });
-        lives.extend(join_all(loads).await);
-        lives
+        loaded_partitions.extend(join_all(loads).await);
+        loaded_partitions
     }
 
-    /// Returns what to wait for, if anything.
-    fn settle<'l>(
+    /// Applies one entry of acknowledgements. Returns the store to wait for, if one is needed.
+    fn acknowledge<'l>(
         &self,
-        lives: &'l Lives,
-        settlement: &Settlement,
-    ) -> Result<Option<(&'l Live, Ticket)>, Refusal> {
-        let Settlement { at, holder, acks, parting } = settlement;
-        let Some(live) = lives.get(at) else {
+        loaded_partitions: &'l LoadedPartitions,
+        acknowledgement: &Acknowledgements,
+    ) -> Result<Option<(&'l LoadedPartition, Ticket)>, ShareError> {
+        let Acknowledgements { at, member_id, acks, session_end } = acknowledgement;
+        let Some(loaded) = loaded_partitions.get(at) else {
             if acks.is_empty() {
                 return Ok(None);
             }
-            self.shared.host.view(*at, self.config.isolation)?;
-            return Err(refusal(Unacknowledged::NotHeld));
+            self.manager.host.view(*at, self.config.isolation)?;
+            return Err(share_error(AckError::NotAcquired));
         };
-        let live = live.as_ref().map_err(Refusal::clone)?;
-        let result = live.with(self.shared, self.config, |state, now| {
+        let loaded = loaded.as_ref().map_err(ShareError::clone)?;
+        let result = loaded.with(self.manager, self.config, |state, now| {
             state.used_at = now.moment;
-            let result = state.window.acknowledge(*holder, acks, self.config, now);
-            parting
-                .iter()
-                .for_each(|parting| state.window.part(*holder, *parting, self.config, now));
+            let result = state.share_partition.acknowledge(*member_id, acks, self.config, now);
+            session_end.iter().for_each(|session_end| {
+                state.share_partition.end_session(*member_id, *session_end, self.config, now)
+            });
             result
         });
-        live.changed.notify_waiters();
-        result.map_err(refusal)?;
-        // Holds are stored only with order by key.
-        let only_renews = parting.is_none() && acks.iter().all(|ack| ack.kind == AckKind::Renew);
+        loaded.changed.notify_waiters();
+        result.map_err(share_error)?;
+        // Acquisitions are stored only with order by key, so only then does a renewal need a store.
+        let only_renews =
+            session_end.is_none() && acks.iter().all(|ack| ack.kind == AckType::Renew);
         let is_unstored = only_renews && (!self.config.is_ordered || mutant!(Mutant::M63));
-        Ok((!is_unstored).then(|| (&**live, live.store())))
+        Ok((!is_unstored).then(|| (&**loaded, loaded.store())))
     }
 
-    async fn take<'l>(
+    async fn acquire_all<'l>(
         &'l self,
-        lives: &'l Lives,
-        take: &Take,
+        loaded_partitions: &'l LoadedPartitions,
+        acquire: &AcquireRequest,
         answer: &mut ShareAnswer,
-    ) -> Vec<Unsent<'l>> {
-        let mut granting = Vec::new();
-        answer.room = take.room;
-        for wanted in &take.partitions {
-            let live = match &lives[&wanted.at] {
-                Ok(_) if answer.room.is_full() => continue,
-                Ok(live) => live,
-                Err(refusal) => {
-                    answer.granted.push((wanted.at, Err(refusal.clone())));
+    ) -> Vec<UnsentAcquisition<'l>> {
+        let mut unsent_acquisitions = Vec::new();
+        answer.budget = acquire.budget;
+        for requested in &acquire.partitions {
+            let loaded = match &loaded_partitions[&requested.at] {
+                Ok(_) if answer.budget.is_full() => continue,
+                Ok(loaded) => loaded,
+                Err(error) => {
+                    answer.acquisitions.push((requested.at, Err(error.clone())));
                     continue;
                 }
             };
-            let mut unsent = Unsent {
+            let mut unsent = UnsentAcquisition {
                 call: self,
-                live,
-                taking: Taking::new(take.holder, answer.room),
+                loaded,
+                pending: PendingAcquisition::new(acquire.member_id, answer.budget),
                 ticket: None,
             };
-            let result = self.grant(live, &mut unsent.taking).await;
-            let has_records = !unsent.taking.grant.is_empty();
-            answer.room = unsent.taking.room;
+            let result = self.acquire(loaded, &mut unsent.pending).await;
+            let has_records = !unsent.pending.acquisition.is_empty();
+            answer.budget = unsent.pending.budget;
             match result {
-                Err(refusal) if !has_records => answer.granted.push((wanted.at, Err(refusal))),
-                _ if has_records || wanted.is_new => {
-                    let needs_store = wanted.is_new && !mutant!(Mutant::M56)
+                Err(error) if !has_records => answer.acquisitions.push((requested.at, Err(error))),
+                _ if has_records || requested.is_new => {
+                    let needs_store = requested.is_new && !mutant!(Mutant::M56)
                         || has_records && self.config.is_ordered && !mutant!(Mutant::M61);
-                    unsent.ticket = needs_store.then(|| live.store());
-                    granting.push(unsent);
+                    unsent.ticket = needs_store.then(|| loaded.store());
+                    unsent_acquisitions.push(unsent);
                 }
                 _ => {}
             }
         }
-        granting
+        unsent_acquisitions
     }
 
-    async fn grant(&self, live: &Live, taking: &mut Taking) -> Result<(), Refusal> {
-        let Self { shared, config, .. } = *self;
-        let _turn = live.granting.lock().await;
+    async fn acquire(
+        &self,
+        loaded: &LoadedPartition,
+        pending: &mut PendingAcquisition,
+    ) -> Result<(), ShareError> {
+        let Self { manager, config, .. } = *self;
+        let _turn = loaded.acquiring.lock().await;
         for _ in 0..READS_MAX {
-            let view = live.view(shared, config)?;
-            let next = live.with(shared, config, |state, now| {
+            let view = loaded.view(manager, config)?;
+            let next = loaded.with(manager, config, |state, now| {
                 state.used_at = now.moment;
-                state.window.follow_log_start(view.start);
-                state.window.next_read(taking, view.end, config)
+                state.share_partition.follow_log_start(view.start);
+                state.share_partition.next_read(pending, view.end, config)
             });
             let Some((from, bytes)) = next else { break };
-            let read = shared.host.read(live.at, from, bytes, config.isolation).await?;
-            // The log may be another by now, if this node has followed in between.
-            live.view(shared, config)?;
-            let granted = live.with(shared, config, |state, now| {
-                let granted = state.window.grant(&read, taking, config, now);
-                if taking.has_advanced() {
-                    state.promised_until = Moment::default();
+            let read = manager.host.read(loaded.at, from, bytes, config.isolation).await?;
+            // Check the leadership again. If this node was a follower during the read, the log may have changed.
+            loaded.view(manager, config)?;
+            let result = loaded.with(manager, config, |state, now| {
+                let result = state.share_partition.acquire(&read, pending, config, now);
+                if pending.has_advanced() {
+                    state.reserved_until = Moment::default();
                 }
-                granted
+                result
             });
-            live.changed.notify_waiters();
-            granted.map_err(|error| {
-                Refusal::new(
+            loaded.changed.notify_waiters();
+            result.map_err(|error| {
+                ShareError::new(
                     error.code(),
                     format!("cannot decode the batch at offset {from}: {error}"),
                 )
@@ -223,30 +242,30 @@ impl Call<'_> {
         Ok(())
     }
 
-    async fn stored(&self, live: &Live, ticket: Ticket) -> Result<(), Refusal> {
-        timeout_at(self.until, live.stored(ticket)).await.unwrap_or_else(|_| Err(too_slow()))
+    async fn stored(&self, loaded: &LoadedPartition, ticket: Ticket) -> Result<(), ShareError> {
+        timeout_at(self.until, loaded.stored(ticket)).await.unwrap_or_else(|_| Err(too_slow()))
     }
 }
 
-impl Drop for Unsent<'_> {
+impl Drop for UnsentAcquisition<'_> {
     fn drop(&mut self) {
-        let Call { shared, config, .. } = *self.call;
-        let Grant { ranges, .. } = &self.taking.grant;
-        for &Acquired { first, last, .. } in ranges {
-            let withdrawal = [Ack { first, last, kind: AckKind::Withdraw }];
-            // Refused only if the lock has ended meanwhile.
-            let _ = self.live.with(shared, config, |state, now| {
-                state.window.acknowledge(self.taking.holder, &withdrawal, config, now)
+        let Call { manager, config, .. } = *self.call;
+        let Acquisition { ranges, .. } = &self.pending.acquisition;
+        for &AcquiredRange { first, last, .. } in ranges {
+            let withdrawal = [Ack { first, last, kind: AckType::Withdraw }];
+            // This fails only if the lock has expired in the meantime, and then there is nothing to withdraw.
+            let _ = self.loaded.with(manager, config, |state, now| {
+                state.share_partition.acknowledge(self.pending.member_id, &withdrawal, config, now)
             });
-            self.live.changed.notify_waiters();
+            self.loaded.changed.notify_waiters();
         }
     }
 }
 
-fn refusal(refused: Unacknowledged) -> Refusal {
-    Refusal::new(refused.code(), refused.message())
+fn share_error(error: AckError) -> ShareError {
+    ShareError::new(error.code(), error.message())
 }
 
-fn too_slow() -> Refusal {
-    Refusal::new(ErrorCode::RequestTimedOut, "the group's coordinator has not answered in time")
+fn too_slow() -> ShareError {
+    ShareError::new(ErrorCode::RequestTimedOut, "the group's coordinator has not answered in time")
 }

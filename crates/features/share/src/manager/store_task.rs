@@ -1,6 +1,8 @@
-//! The task of one group at one leader: it stores the group's windows, and looks after those that nobody calls.
+//! The background task of one group on one leader. It stores the group's share-partitions at the coordinator, and maintains those that no
+//! member is using.
 //!
-//! It has one store under way. Changes that come meanwhile share the next one, whatever their partition.
+//! Only one store is in flight at a time. All changes that happen in the meantime go into the next store, whichever partition they belong
+//! to.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,112 +13,123 @@ use thalweg_types::GroupId;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::live::{self, Live};
-use super::{Group, Shared, letters};
+use super::loaded::{self, LoadedPartition};
+use super::{Group, ManagerInner, dead_letters};
 
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const IDLE_MS_MAX: u64 = 300_000;
 
-/// A store takes no further window beyond this size.
+/// Once a store has reached this size, the remaining share-partitions wait for the next one.
 const STORE_BYTES_MAX: usize = 4 << 20;
 
-pub(super) async fn keep(shared: Arc<Shared>, group: GroupId, wanted: Arc<Notify>) {
-    let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
+pub(super) async fn run(manager: Arc<ManagerInner>, group: GroupId, wake: Arc<Notify>) {
+    let mut maintain_at = Instant::now() + MAINTENANCE_INTERVAL;
     loop {
-        let config = shared.host.config(&group);
-        let lives: Vec<_> =
-            shared.groups.lock().get(&group).into_iter().flat_map(Group::lives).collect();
-        if Instant::now() >= sweep_at {
-            sweep_at = Instant::now() + SWEEP_INTERVAL;
-            lives.iter().for_each(|live| sweep(&shared, &group, live, &config));
-            if !remove_lost(&shared, &group) {
+        let config = manager.host.config(&group);
+        let loaded_partitions: Vec<_> = manager
+            .groups
+            .lock()
+            .get(&group)
+            .into_iter()
+            .flat_map(Group::loaded_partitions)
+            .collect();
+        if Instant::now() >= maintain_at {
+            maintain_at = Instant::now() + MAINTENANCE_INTERVAL;
+            loaded_partitions.iter().for_each(|loaded| maintain(&manager, &group, loaded, &config));
+            if !remove_unloaded(&manager, &group) {
                 return;
             }
         }
-        if !store(&shared, &group, lives, &config).await {
-            let _ = timeout_at(sweep_at, wanted.notified()).await;
+        if !store(&manager, &group, loaded_partitions, &config).await {
+            let _ = timeout_at(maintain_at, wake.notified()).await;
         }
     }
 }
 
-/// Stores what time and retention have changed, and drops an idle window.
-fn sweep(shared: &Arc<Shared>, group: &GroupId, live: &Arc<Live>, config: &ShareConfig) {
-    let Ok(view) = live.view(shared, config) else { return };
-    let (has_changes, is_idle) = live.with(shared, config, |state, now| {
-        state.window.follow_log_start(view.start);
-        let figures = state.window.figures();
+/// Stores the changes caused by expired locks and by retention, unloads the share-partition if it is idle, and retries its dead letters.
+fn maintain(
+    manager: &Arc<ManagerInner>,
+    group: &GroupId,
+    loaded: &Arc<LoadedPartition>,
+    config: &ShareConfig,
+) {
+    let Ok(view) = loaded.view(manager, config) else { return };
+    let (has_changes, is_idle) = loaded.with(manager, config, |state, now| {
+        state.share_partition.follow_log_start(view.start);
+        let counts = state.share_partition.counts();
         (
-            state.window.has_changes(),
-            figures.held + figures.dying == 0 && now.moment.ms_since(state.used_at) > IDLE_MS_MAX,
+            state.share_partition.has_changes(),
+            counts.acquired + counts.dead_lettering == 0
+                && now.moment.ms_since(state.used_at) > IDLE_MS_MAX,
         )
     });
     if has_changes {
-        live.store();
+        loaded.store();
     } else if is_idle {
-        live.lose();
+        loaded.unload();
     }
-    letters::begin(shared, group, live);
+    dead_letters::begin(manager, group, loaded);
 }
 
-/// Returns whether the group has windows left. If not, it is gone, and the next call starts another keeper.
-fn remove_lost(shared: &Shared, id: &GroupId) -> bool {
-    let mut groups = shared.groups.lock();
+/// Returns whether the group has share-partitions left. If it has none, the group is removed, and the next call starts a new store task.
+fn remove_unloaded(manager: &ManagerInner, id: &GroupId) -> bool {
+    let mut groups = manager.groups.lock();
     let Some(group) = groups.get_mut(id) else { return false };
     group.slots.retain(|_, slot| {
-        Arc::strong_count(slot) > 1 || slot.get().is_some_and(|live| !live.is_lost())
+        Arc::strong_count(slot) > 1 || slot.get().is_some_and(|loaded| !loaded.is_unloaded())
     });
     !group.slots.is_empty() || groups.remove(id).is_none()
 }
 
 /// Returns whether there was anything to store.
 async fn store(
-    shared: &Arc<Shared>,
+    manager: &Arc<ManagerInner>,
     group: &GroupId,
-    lives: Vec<Arc<Live>>,
+    loaded_partitions: Vec<Arc<LoadedPartition>>,
     config: &ShareConfig,
 ) -> bool {
     let mut request = StoreWindowsRequest { group_id: group.shared().into(), windows: Vec::new() };
     let (mut waiting, mut bytes) = (Vec::new(), 0);
-    for live in lives {
+    for loaded in loaded_partitions {
         if bytes < STORE_BYTES_MAX
-            && let Some((ticket, window)) = live.begin_store(config)
+            && let Some((ticket, entry)) = loaded.begin_store(config)
         {
-            bytes += window.blocks.iter().map(|block| block.runs.len()).sum::<usize>();
-            request.windows.push(window);
-            waiting.push((live, ticket));
+            bytes += entry.blocks.iter().map(|block| block.runs.len()).sum::<usize>();
+            request.windows.push(entry);
+            waiting.push((loaded, ticket));
         }
     }
     if waiting.is_empty() {
         return false;
     }
     let began = Instant::now();
-    // The same request again: its sequence numbers make a repetition harmless.
+    // Retry with the same request. Its sequence numbers make a duplicate harmless.
     let codes = loop {
-        match live::store(shared, group, request.clone()).await {
+        match loaded::store(manager, group, request.clone()).await {
             Ok(codes) => break codes,
-            Err(refusal) => {
-                tracing::debug!(%group, error = refusal.message, "cannot store a share group's windows; retrying")
+            Err(error) => {
+                tracing::debug!(%group, error = error.message, "cannot store a share group's state; retrying")
             }
         }
-        if waiting.iter().all(|(live, _)| live.view(shared, config).is_err()) {
+        if waiting.iter().all(|(loaded, _)| loaded.view(manager, config).is_err()) {
             return true;
         }
         sleep(RETRY_PAUSE).await;
     };
-    for ((live, ticket), code) in waiting.into_iter().zip(codes) {
+    for ((loaded, ticket), code) in waiting.into_iter().zip(codes) {
         if code != 0 {
-            live.lose();
-            letters::outlast_reset(shared, group, &live);
+            loaded.unload();
+            dead_letters::reload_after_reset(manager, group, &loaded);
             continue;
         }
-        live.end_store(ticket);
-        // After a failure, the next sweep tries again.
-        if live.state.lock().letter_failure.is_empty() {
-            letters::begin(shared, group, &live);
+        loaded.end_store(ticket);
+        // If writing dead letters has failed, leave the retry to the next maintenance.
+        if loaded.state.lock().dead_letter_failure.is_empty() {
+            dead_letters::begin(manager, group, &loaded);
         }
     }
-    let mut totals = shared.totals.lock();
+    let mut totals = manager.totals.lock();
     totals.stores += 1;
     totals.store_time += began.elapsed();
     true

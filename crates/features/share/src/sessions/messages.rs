@@ -1,4 +1,4 @@
-//! ShareFetch and ShareAcknowledge: their requests as one, and their responses.
+//! Converts ShareFetch and ShareAcknowledge requests to one common form, and builds their responses.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -8,33 +8,33 @@ use thalweg_kafka::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
     share_acknowledge, share_fetch,
 };
-use thalweg_share_core::{Ack, AckKind, Refusal, Room, ShareAnswer};
+use thalweg_share_core::{Ack, AckType, FetchBudget, ShareAnswer, ShareError};
 use thalweg_types::{ErrorCode, Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
 
-use super::{CLOSES, OPENS};
+use super::{FINAL_EPOCH, INITIAL_EPOCH};
 
 /// The acquire mode in which `max_records` is strict (KIP-1206).
 const RECORD_LIMIT: i8 = 1;
 
 /// The result for each partition that came with acknowledgements.
-pub(super) type Acknowledged = Vec<(TopicIdPartition, Result<(), Refusal>)>;
+pub(super) type AckResults = Vec<(TopicIdPartition, Result<(), ShareError>)>;
 
 #[derive(Default)]
-pub(super) struct Asked {
+pub(super) struct SessionRequest {
     pub(super) group: Option<KafkaString>,
     pub(super) member: Option<KafkaString>,
     pub(super) epoch: i32,
     pub(super) added: Vec<TopicIdPartition>,
     pub(super) forgotten: HashSet<TopicIdPartition>,
-    pub(super) acks: Vec<(TopicIdPartition, Result<Vec<Ack>, Refusal>)>,
-    /// Full from the start, if the request wants no records.
-    pub(super) room: Room,
+    pub(super) acks: Vec<(TopicIdPartition, Result<Vec<Ack>, ShareError>)>,
+    /// If the request wants no records, this budget is full from the start.
+    pub(super) budget: FetchBudget,
     pub(super) wait: Duration,
 }
 
-impl Asked {
-    pub(super) fn of_fetch(request: ShareFetchRequest) -> Result<Self, Refusal> {
-        let mut asked = Self {
+impl SessionRequest {
+    pub(super) fn of_fetch(request: ShareFetchRequest) -> Result<Self, ShareError> {
+        let mut parsed = Self {
             group: request.group_id,
             member: request.member_id,
             epoch: request.share_session_epoch,
@@ -42,42 +42,44 @@ impl Asked {
         };
         for topic in &request.topics {
             for partition in &topic.partitions {
-                let at = place(topic.topic_id, partition.partition_index);
+                let at = partition_of(topic.topic_id, partition.partition_index);
                 let batches = partition
                     .acknowledgement_batches
                     .iter()
                     .map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
-                asked.added.push(at);
-                asked
+                parsed.added.push(at);
+                parsed
                     .acks
                     .extend((batches.len() > 0).then(|| (at, acks(batches, request.is_renew_ack))));
             }
         }
-        if asked.epoch == OPENS && !asked.acks.is_empty() {
+        if parsed.epoch == INITIAL_EPOCH && !parsed.acks.is_empty() {
             return Err(invalid("the request that opens a session cannot acknowledge"));
         }
         let forgotten = request.forgotten_topics_data.iter();
-        asked.forgotten = forgotten
-            .flat_map(|topic| topic.partitions.iter().map(|index| place(topic.topic_id, *index)))
+        parsed.forgotten = forgotten
+            .flat_map(|topic| {
+                topic.partitions.iter().map(|index| partition_of(topic.topic_id, *index))
+            })
             .collect();
-        if asked.epoch != CLOSES && !request.is_renew_ack {
+        if parsed.epoch != FINAL_EPOCH && !request.is_renew_ack {
             let size = |wire: i32| wire.max(0).cast_unsigned();
             let (records_max, bytes_max) =
                 (size(request.max_records), size(request.max_bytes) as usize);
-            asked.room = Room {
+            parsed.budget = FetchBudget {
                 records_max,
                 bytes_max,
                 is_exact: request.share_acquire_mode == RECORD_LIMIT,
-                ..Room::default()
+                ..FetchBudget::default()
             };
-            asked.wait = Duration::from_millis(size(request.max_wait_ms).into());
+            parsed.wait = Duration::from_millis(size(request.max_wait_ms).into());
         }
-        Ok(asked)
+        Ok(parsed)
     }
 
-    pub(super) fn of_acknowledge(request: ShareAcknowledgeRequest) -> Result<Self, Refusal> {
-        if request.share_session_epoch == OPENS {
-            return Err(Refusal::new(
+    pub(super) fn of_acknowledge(request: ShareAcknowledgeRequest) -> Result<Self, ShareError> {
+        if request.share_session_epoch == INITIAL_EPOCH {
+            return Err(ShareError::new(
                 ErrorCode::InvalidShareSessionEpoch,
                 "only ShareFetch opens a session",
             ));
@@ -91,7 +93,7 @@ impl Asked {
                 .acknowledgement_batches
                 .iter()
                 .map(|it| (it.first_offset, it.last_offset, &it.acknowledge_types[..]));
-            (place(topic_id, partition.partition_index), acks(batches, request.is_renew_ack))
+            (partition_of(topic_id, partition.partition_index), acks(batches, request.is_renew_ack))
         });
         Ok(Self {
             acks: acks.collect(),
@@ -106,7 +108,7 @@ impl Asked {
 fn acks<'a>(
     batches: impl Iterator<Item = (i64, i64, &'a [i8])>,
     may_renew: bool,
-) -> Result<Vec<Ack>, Refusal> {
+) -> Result<Vec<Ack>, ShareError> {
     let mut acks: Vec<Ack> = Vec::new();
     for (first, last, types) in batches {
         let is_for_each = last.checked_sub(first) == Some(types.len() as i64 - 1);
@@ -117,11 +119,12 @@ fn acks<'a>(
         }
         for (index, code) in (0..).zip(types) {
             let kind = match code {
-                // A grant has no gaps, so a gap is a record that the client could not find. Kafka finishes those.
-                0 | 1 => AckKind::Accept,
-                2 => AckKind::Release { delay_ms: None },
-                3 => AckKind::Reject { cause: None },
-                4 if may_renew => AckKind::Renew,
+                // Type 0 reports a gap. Acquired ranges have no gaps here, so it means a record that the client could not find. Kafka
+                // finishes such records, and so do we.
+                0 | 1 => AckType::Accept,
+                2 => AckType::Release { delay_ms: None },
+                3 => AckType::Reject { cause: None },
+                4 if may_renew => AckType::Renew,
                 _ => {
                     return Err(invalid(
                         "unknown type of acknowledgement, or a renewal without is_renew_ack",
@@ -139,10 +142,7 @@ fn acks<'a>(
     Ok(acks)
 }
 
-pub(super) fn fetch_response(
-    acknowledged: Acknowledged,
-    answer: ShareAnswer,
-) -> ShareFetchResponse {
+pub(super) fn fetch_response(acknowledged: AckResults, answer: ShareAnswer) -> ShareFetchResponse {
     let mut partitions = BTreeMap::new();
     let blank = |at: TopicIdPartition| share_fetch::PartitionData {
         partition_index: at.partition.0,
@@ -151,20 +151,20 @@ pub(super) fn fetch_response(
     };
     for (at, result) in acknowledged {
         let data = partitions.entry(at).or_insert_with(|| blank(at));
-        (data.acknowledge_error_code, data.acknowledge_error_message) = told(result);
+        (data.acknowledge_error_code, data.acknowledge_error_message) = ack_error_fields(result);
     }
-    for (at, result) in answer.granted {
+    for (at, result) in answer.acquisitions {
         let data = partitions.entry(at).or_insert_with(|| blank(at));
         match result {
-            Ok(grant) => {
-                let ranges = grant.ranges.iter().map(|range| share_fetch::AcquiredRecords {
+            Ok(acquisition) => {
+                let ranges = acquisition.ranges.iter().map(|range| share_fetch::AcquiredRecords {
                     first_offset: range.first.0,
                     last_offset: range.last.0,
                     delivery_count: range.deliveries.into(),
                 });
-                (data.acquired_records, data.records) = (ranges.collect(), grant.batches);
+                (data.acquired_records, data.records) = (ranges.collect(), acquisition.batches);
             }
-            Err(Refusal { code, message }) => {
+            Err(ShareError { code, message }) => {
                 (data.error_code, data.error_message) =
                     (fetch_code(code).code(), Some(message.into()))
             }
@@ -180,11 +180,11 @@ pub(super) fn fetch_response(
 }
 
 pub(super) fn acknowledge_response(
-    acknowledged: Acknowledged,
+    acknowledged: AckResults,
     lock_ms: u64,
 ) -> ShareAcknowledgeResponse {
     let partitions = acknowledged.into_iter().map(|(at, result)| {
-        let (error_code, error_message) = told(result);
+        let (error_code, error_message) = ack_error_fields(result);
         let current_leader =
             share_acknowledge::LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
         (
@@ -217,18 +217,19 @@ fn by_topic<P, T>(
     topics.into_iter().map(|(id, partitions)| topic(id.0, partitions)).collect()
 }
 
-/// To a client, a window that was lost or not stored in time is a leader that has changed: the records may come again.
-fn told(result: Result<(), Refusal>) -> (i16, Option<KafkaString>) {
+/// A transient error, such as an unloaded share-partition or a slow store, is reported as a change of leader. That tells the client that
+/// the records may be delivered again.
+fn ack_error_fields(result: Result<(), ShareError>) -> (i16, Option<KafkaString>) {
     match result {
         Ok(()) => (0, None),
-        Err(refusal) if refusal.is_passing() => {
-            (ErrorCode::NotLeaderOrFollower.code(), Some(refusal.message.into()))
+        Err(error) if error.is_transient() => {
+            (ErrorCode::NotLeaderOrFollower.code(), Some(error.message.into()))
         }
-        Err(refusal) => (refusal.code.code(), Some(refusal.message.into())),
+        Err(error) => (error.code.code(), Some(error.message.into())),
     }
 }
 
-/// Java's consumer fails for good on a code that it does not expect here.
+/// Maps an error to a code that is allowed in a ShareFetch response. Java's consumer fails permanently on a code that it does not expect.
 fn fetch_code(code: ErrorCode) -> ErrorCode {
     use ErrorCode as Code;
     match code {
@@ -245,10 +246,10 @@ fn fetch_code(code: ErrorCode) -> ErrorCode {
     }
 }
 
-fn place(topic_id: Uuid, index: i32) -> TopicIdPartition {
+fn partition_of(topic_id: Uuid, index: i32) -> TopicIdPartition {
     TopicIdPartition { topic_id: TopicId(topic_id), partition: PartitionIndex(index) }
 }
 
-fn invalid(message: &str) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
+fn invalid(message: &str) -> ShareError {
+    ShareError::new(ErrorCode::InvalidRequest, message)
 }

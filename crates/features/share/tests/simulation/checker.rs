@@ -1,46 +1,48 @@
-//! Judges a run by what workers say and hear, by the dead letters, and by the coordinator's committed records. It never looks into a window.
+//! Judges a run by the workers' requests and answers, by the dead letters, and by the coordinator's committed records. It never looks into
+//! a share-partition.
 //!
-//! A worker cannot know when within its call a thing happened. So each rule counts on the end of the call that is kinder to the leader.
+//! A worker cannot know at which moment of its call something happened. Each rule therefore assumes the start or the end of the call,
+//! whichever favours the leader.
 
 mod deliveries;
 mod storage;
 
 use std::collections::BTreeMap;
 
-use thalweg_share_core::{Holder, ShareConfig};
+use thalweg_share_core::{ShareConfig, ShareMemberId};
 use thalweg_types::{IsolationLevel, ShareStart, Uuid};
 
 use crate::log::{Log, Written};
-use storage::StoredWindow;
+use storage::StoredSharePartition;
 
-/// A later load or reset has a higher one.
+/// Identifies one load or reset of a share-partition. A later one has a higher id.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct WindowId(u128);
+pub(crate) struct LoadId(u128);
 
 /// One call of a worker.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Call {
-    pub(crate) holder: Holder,
+    pub(crate) member_id: ShareMemberId,
     pub(crate) began: i64,
     pub(crate) ended: i64,
 }
 
 pub(crate) struct Checker {
-    /// The first one.
+    /// The first violation that was found.
     pub(crate) violation: Option<String>,
     config: ShareConfig,
     partitions: Vec<Partition>,
     /// The id of the last reset that was asked for.
-    next_reset: Option<WindowId>,
+    next_reset: Option<LoadId>,
 }
 
 /// What is known since the last reset.
 struct Partition {
-    reset: WindowId,
+    reset: LoadId,
     owed: Owed,
     /// By the record's id.
     histories: BTreeMap<usize, History>,
-    stored: StoredWindow,
+    stored: StoredSharePartition,
 }
 
 /// The records that the group must get.
@@ -54,41 +56,41 @@ enum Owed {
 
 #[derive(Debug, Default)]
 struct History {
-    holds: Vec<Hold>,
-    /// The delivery count of each window's last grant.
-    grants: BTreeMap<WindowId, u8>,
-    /// The highest that a worker or the store has seen.
+    locks: Vec<Lock>,
+    /// The delivery count of the last acquisition under each load.
+    acquisitions: BTreeMap<LoadId, u8>,
+    /// The highest delivery count that a worker or the store has seen.
     deliveries: u8,
-    /// Sent, and not clearly refused.
+    /// The acceptances that were sent and not clearly refused.
     acceptances: u32,
     rejections: u32,
-    /// The acceptance was answered by this window or an earlier one.
-    accepted_by: Option<WindowId>,
+    /// The acceptance was answered under this load or an earlier one.
+    accepted_by: Option<LoadId>,
     releases: Vec<Release>,
-    has_letter: bool,
+    has_dead_letter: bool,
 }
 
-/// A worker may rely on it until then.
+/// An acquisition lock, which a worker may rely on until the time `until`.
 #[derive(Debug, Clone, Copy)]
-struct Hold {
-    holder: Holder,
-    window: WindowId,
+struct Lock {
+    member_id: ShareMemberId,
+    load_id: LoadId,
     deliveries: u8,
     since: i64,
     until: i64,
-    /// Its holder has begun to end it.
+    /// The member has started to acknowledge the record or to end its session.
     is_given_back: bool,
 }
 
-/// An answered release. It binds its window and all later ones.
+/// A release that was answered. It binds its own load and all later ones.
 #[derive(Debug, Clone, Copy)]
 struct Release {
-    window: WindowId,
+    load_id: LoadId,
     deliveries: u8,
     due: i64,
 }
 
-impl WindowId {
+impl LoadId {
     pub(crate) fn of(id: Uuid) -> Self {
         Self(u128::from_be_bytes(*id.as_bytes()))
     }
@@ -100,7 +102,7 @@ impl Owed {
     }
 }
 
-impl Hold {
+impl Lock {
     fn lasts(&self, now: i64) -> bool {
         !self.is_given_back && now < self.until
     }
@@ -109,10 +111,10 @@ impl Hold {
 impl Checker {
     pub(crate) fn new(config: ShareConfig, partitions: usize) -> Self {
         let partition = |_| Partition {
-            reset: WindowId::default(),
+            reset: LoadId::default(),
             owed: Owed::at_first(&config),
             histories: BTreeMap::new(),
-            stored: StoredWindow::default(),
+            stored: StoredSharePartition::default(),
         };
         let partitions = (0..partitions).map(partition).collect();
         Self { violation: None, config, partitions, next_reset: None }
@@ -122,8 +124,8 @@ impl Checker {
         self.violation.get_or_insert(what);
     }
 
-    pub(crate) fn letter(&mut self, record: &Written) {
-        self.history(record).has_letter = true;
+    pub(crate) fn dead_letter(&mut self, record: &Written) {
+        self.history(record).has_dead_letter = true;
     }
 
     fn history(&mut self, record: &Written) -> &mut History {
@@ -147,7 +149,8 @@ impl Checker {
         };
         record.offset >= log.start
             && !self.is_hidden(record)
-            && (is_after_position || self.known(record).is_some_and(|it| !it.grants.is_empty()))
+            && (is_after_position
+                || self.known(record).is_some_and(|it| !it.acquisitions.is_empty()))
     }
 
     /// Whether nothing has happened that could have finished the record.
@@ -156,7 +159,7 @@ impl Checker {
             let is_given_up =
                 history.rejections > 0 || history.deliveries >= self.config.deliveries_max;
             history.acceptances > 0
-                || is_given_up && (history.has_letter || self.config.dead_letters.is_none())
+                || is_given_up && (history.has_dead_letter || self.config.dead_letters.is_none())
         };
         !self.known(record).is_some_and(may_be_finished) && self.is_owed(record, log)
     }

@@ -15,7 +15,7 @@ use thalweg_types::{
     TransactionalId, Uuid,
 };
 
-use crate::checker::WindowId;
+use crate::checker::LoadId;
 use crate::world::{Sim, TOPIC, TOPIC_ID, World, pause, topic};
 
 pub(crate) struct Coordinator {
@@ -69,10 +69,10 @@ impl World {
         let now = self.now();
         let Coordinator { core, topics, log, calls, .. } = &mut self.coordinator;
         *calls += 1;
-        // Ids that ascend tell the checker which of two windows is the later one.
+        // Ids that ascend tell the checker which of two loads is the later one.
         let fresh = Uuid::from_bytes(u128::from(*calls).to_be_bytes());
         if matches!(request, Request::Share(_, share::Request::AlterOffsets(_))) {
-            self.checker.expect_reset(WindowId::of(fresh));
+            self.checker.expect_reset(LoadId::of(fresh));
         }
         let client = Client { id: "node".into(), host: "simulation".into(), claim: None };
         let call = GroupCall { token: Token(*calls), client, fresh, request };

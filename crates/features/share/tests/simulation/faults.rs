@@ -1,4 +1,4 @@
-//! What befalls the cluster. The faults of single calls are in `host.rs`, and those of workers in `worker.rs`.
+//! Faults of the whole cluster. The faults of single calls are in `host.rs`, and those of workers in `worker.rs`.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(crate) async fn afflict(sim: &Arc<Sim>, mut dice: Dice, until_ms: i64) {
             35..47 => elect(sim, &mut dice, true),
             47..60 => sim.with(World::move_coordinator),
             60..66 => sim.with(|world| world.coordinator_away_until = ms + span),
-            66..84 => sim.with(|world| world.letters_fail_until = ms + span),
+            66..84 => sim.with(|world| world.dead_letters_fail_until = ms + span),
             84..93 => sim.with(|world| delete_records(world, &mut dice)),
             _ => reset(sim, &mut dice).await,
         }

@@ -1,4 +1,4 @@
-//! One node as its windows see it, with an unreliable way to the coordinator and to the dead letters.
+//! One node as its share-partitions see it, with unreliable connections to the coordinator and to the dead letters.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,14 +8,14 @@ use bytes::BytesMut;
 use thalweg_kafka::{Request, Response};
 use thalweg_record::{DecompressLimits, records};
 use thalweg_share::{Host, View};
-use thalweg_share_core::{Read, Refusal, ShareConfig};
+use thalweg_share_core::{Read, ShareConfig, ShareError};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
     ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp,
     TopicIdPartition, TopicName,
 };
 
-use crate::checker::WindowId;
+use crate::checker::LoadId;
 use crate::coordinator;
 use crate::log::{Log, Written};
 use crate::world::{Sim, TOPIC, World, index, pause, topic};
@@ -26,12 +26,12 @@ pub(crate) struct NodeHost {
 }
 
 impl NodeHost {
-    fn log<'w>(&self, world: &'w World, at: TopicIdPartition) -> Result<&'w Log, Refusal> {
+    fn log<'w>(&self, world: &'w World, at: TopicIdPartition) -> Result<&'w Log, ShareError> {
         Ok(&world.logs_of(self.node).ok_or(ErrorCode::NotLeaderOrFollower)?[index(at)])
     }
 
     /// The time on the network, or an error after it.
-    async fn travel(&self) -> Result<(), Refusal> {
+    async fn travel(&self) -> Result<(), ShareError> {
         let (ms, is_lost) = self.sim.with(|world| {
             if !world.is_healed && world.ms() < world.coordinator_away_until {
                 return (1_000, true);
@@ -56,15 +56,15 @@ impl NodeHost {
         });
     }
 
-    /// The record that a letter is about, if the letter says so properly.
-    fn subject(&self, world: &World, partition: usize, letter: &[u8]) -> Option<Written> {
-        let decoded = records(letter, &DecompressLimits::default()).ok()?;
-        let letter = decoded.iter().next()?.ok()?;
-        let header = letter.headers.clone().find(|it| it.key == b"__dlq.errors.offset")?;
+    /// The record that a dead letter refers to, if the dead letter is well formed.
+    fn subject(&self, world: &World, partition: usize, dead_letter: &[u8]) -> Option<Written> {
+        let decoded = records(dead_letter, &DecompressLimits::default()).ok()?;
+        let dead_letter = decoded.iter().next()?.ok()?;
+        let header = dead_letter.headers.clone().find(|it| it.key == b"__dlq.errors.offset")?;
         let log = &world.logs_of(self.node).unwrap_or(&world.logs)[partition];
         let record = log.at(std::str::from_utf8(header.value?).ok()?.parse().ok()?)?;
-        let has_copy = world.producer.find(letter.value).is_some_and(|it| it.id == record.id);
-        let is_too_large = letter.headers.clone().any(|it| {
+        let has_copy = world.producer.find(dead_letter.value).is_some_and(|it| it.id == record.id);
+        let is_too_large = dead_letter.headers.clone().any(|it| {
             it.value.is_some_and(|value| value.ends_with(b"the record is too large to copy"))
         });
         let needs_copy = self.sim.config.dead_letters.as_ref()?.has_copies && !is_too_large;
@@ -82,10 +82,10 @@ impl Host for NodeHost {
         self.sim.config.clone()
     }
 
-    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, Refusal> {
+    fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, ShareError> {
         self.sim.with(|world| {
             if world.is_spinning() {
-                world.checker.fail("a window loops without waiting".into());
+                world.checker.fail("a share-partition loops without waiting".into());
                 return Err(ErrorCode::UnknownServerError.into());
             }
             let log = self.log(world, at)?;
@@ -102,7 +102,7 @@ impl Host for NodeHost {
         &self,
         at: TopicIdPartition,
         epoch: LeaderEpoch,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ShareError> {
         self.sim.with(|world| Ok(self.log(world, at)?.epoch_end(epoch).map(Offset)))
     }
 
@@ -110,7 +110,7 @@ impl Host for NodeHost {
         &self,
         at: TopicIdPartition,
         time: Timestamp,
-    ) -> Result<Option<Offset>, Refusal> {
+    ) -> Result<Option<Offset>, ShareError> {
         self.sim.with(|world| {
             let log = self.log(world, at)?;
             let found = log.records.iter().find(|it| it.offset >= log.start && it.time >= time);
@@ -124,14 +124,14 @@ impl Host for NodeHost {
         from: Offset,
         _: usize,
         isolation: IsolationLevel,
-    ) -> Result<Read, Refusal> {
+    ) -> Result<Read, ShareError> {
         if let Some(ms) = self.sim.with(|it| it.dice.percent(20).then(|| it.dice.within(1..100))) {
             pause(ms).await;
         }
         self.sim.with(|world| {
             let reader = (tokio::task::id(), index(at));
             world.readers.retain(|it| it.0 != reader);
-            world.readers.push((reader, world.nodes[self.node].windows[index(at)]));
+            world.readers.push((reader, world.nodes[self.node].load_ids[index(at)]));
             let count_max = world.dice.pick(&[1, 3, 10]);
             let log = self.log(world, at)?;
             if from.0 < log.start {
@@ -152,7 +152,7 @@ impl Host for NodeHost {
         }
     }
 
-    async fn ask(&self, _: &GroupId, request: Request) -> Result<Response, Refusal> {
+    async fn ask(&self, _: &GroupId, request: Request) -> Result<Response, ShareError> {
         let loaded = match &request {
             Request::LoadWindow(load) => Some(load.partition as usize),
             _ => None,
@@ -164,33 +164,33 @@ impl Host for NodeHost {
         if let (Some(partition), Response::LoadWindow(answer)) = (loaded, &response)
             && answer.error_code == 0
         {
-            let window = WindowId::of(answer.window_id);
+            let load_id = LoadId::of(answer.window_id);
             self.sim.with(|world| {
-                world.note("load", format_args!("node {} has {window:?}", self.node));
-                world.nodes[self.node].windows[partition] = window;
+                world.note("load", format_args!("node {} has {load_id:?}", self.node));
+                world.nodes[self.node].load_ids[partition] = load_id;
             });
         }
         Ok(response)
     }
 
-    async fn append_letter(
+    async fn append_dead_letter(
         &self,
         _: &TopicName,
         origin: PartitionIndex,
         batch: BytesMut,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ShareError> {
         let partition = origin.0 as usize;
         let (subject, ms) =
             self.sim.with(|it| (self.subject(it, partition, &batch), it.dice.within(1..300)));
         pause(ms).await;
         self.sim.with(|world| {
-            if !world.is_healed && world.ms() < world.letters_fail_until {
-                world.note("failed letter", format_args!("{subject:?}"));
+            if !world.is_healed && world.ms() < world.dead_letters_fail_until {
+                world.note("failed dead letter", format_args!("{subject:?}"));
                 let codes = [ErrorCode::NotEnoughReplicas, ErrorCode::MessageTooLarge];
                 return Err(world.dice.pick(&codes).into());
             }
             world.note("dead letter", format_args!("{subject:?}"));
-            subject.iter().for_each(|record| world.checker.letter(record));
+            subject.iter().for_each(|record| world.checker.dead_letter(record));
             if world.is_unlucky() { Err(ErrorCode::RequestTimedOut.into()) } else { Ok(()) }
         })
     }

@@ -99,7 +99,7 @@ impl Log {
             let result = dice.pick(&[TransactionResult::Abort, TransactionResult::Commit]);
             self.open = Some((self.end, result));
         } else if self.open.is_none() && dice.percent(12) {
-            // As compaction leaves them. The long ones spread a window over several blocks.
+            // As compaction leaves them. The long ones spread a share-partition over several blocks.
             self.end += dice.pick(&[1, 3, 1_020]);
         }
         let transaction = self.open.filter(|(first, _)| *first == self.end || dice.percent(50));
@@ -107,7 +107,7 @@ impl Log {
         if transaction.is_some() {
             batch = batch.producer(PRODUCER, ProducerEpoch(0), Sequence(0)).transactional();
         }
-        // A large batch is filtered when a grant needs little of it.
+        // A large batch is filtered when a fetch acquires little of it.
         let padding = if dice.percent(10) { 700 } else { 0 };
         for _ in 0..dice.within(1..6) {
             let record = Written {

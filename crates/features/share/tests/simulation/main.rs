@@ -1,14 +1,14 @@
-//! Share groups under faults: the real windows and the real coordinator's core, on a clock that only the simulation moves.
+//! Share groups under faults: the real share-partitions and the real coordinator core, on a clock that only the simulation moves.
 //!
 //! ```text
-//!   worker ─► Taker ─► Link ─► Windows of three nodes ─► NodeHost ─► logs, dead letters, the coordinator
-//!                       │                                                      │               │
-//!                       └──────────────────────► Checker ◄─────────────────────┴───────────────┘
+//!   worker ─► fetcher ─► Link ─► three nodes' managers ─► NodeHost ─► logs, dead letters, the coordinator
+//!                         │                                                     │               │
+//!                         └─────────────────────► Checker ◄─────────────────────┴───────────────┘
 //! ```
 //!
 //! `THALWEG_QUEUE_SEEDS` sets the number of seeds, and `THALWEG_QUEUE_SEED` the first one. `THALWEG_QUEUE_TRACE=1` prints what happens.
 
-#![expect(clippy::print_stdout, reason = "the figures of a run are part of its result")]
+#![expect(clippy::print_stdout, reason = "the numbers of a run are part of its result")]
 
 mod checker;
 mod coordinator;
@@ -29,19 +29,20 @@ use run::run_seed;
 /// `make soak` goes through thousands.
 const SEEDS: u64 = 80;
 
-/// Four times as many as the hardest of them took when this was written. At most `SEEDS`, so that each is clean without the bug.
+/// Four times as many seeds as the hardest planted bug needed when this was written. It is at most `SEEDS`, so each seed is known to pass
+/// without the bug.
 const BUG_SEEDS_MAX: u64 = 60;
 
-/// Each must happen now and then, or clean seeds prove less than they seem to.
+/// Each of these events must happen now and then. Otherwise passing seeds prove less than they seem to.
 const EVENTS: &[&str] = &[
-    "grant",
-    "grant by a replaced leader",
+    "acquisition",
+    "acquisition by a replaced leader",
     "acceptance",
     "renewal",
     "refused acknowledgement",
     "cancelled call",
     "dead letter",
-    "failed letter",
+    "failed dead letter",
     "late call",
     "broken append",
     "reset",

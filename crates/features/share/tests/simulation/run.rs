@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::Hasher as _;
 use std::sync::Arc;
 
-use thalweg_share::Windows;
+use thalweg_share::SharePartitionManager;
 use tokio::task::JoinSet;
 
 use crate::dice::Dice;
@@ -38,7 +38,7 @@ async fn run(seed: u64) -> Report {
     let mut dice = Dice(seed);
     let sim = Arc::new(Sim::new(dice.fork()));
     let host = |node| NodeHost { sim: Arc::clone(&sim), node };
-    let nodes: Vec<_> = (0..NODES).map(host).map(Windows::new).collect();
+    let nodes: Vec<_> = (0..NODES).map(host).map(SharePartitionManager::new).collect();
     let mut tasks = JoinSet::new();
     for _ in 0..dice.within(2..5) {
         tasks.spawn(work(Arc::clone(&sim), nodes.clone(), dice.fork()));

@@ -5,9 +5,9 @@ mod link;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_share::{Taker, Windows};
+use thalweg_share::{ShareFetcher, SharePartitionManager};
 use thalweg_share_core::{
-    Ack, AckKind, Holder, Leaders as _, Parting, Room, Settlement, ShareCall,
+    Ack, AckType, Acknowledgements, FetchBudget, Leaders as _, SessionEnd, ShareCall, ShareMemberId,
 };
 use thalweg_types::{Offset, TopicIdPartition};
 use tokio::time::timeout;
@@ -19,30 +19,31 @@ use link::Link;
 /// A worker from joining the group to leaving it.
 struct Member<'a> {
     sim: &'a Sim,
-    nodes: &'a [Windows],
+    nodes: &'a [SharePartitionManager],
     dice: &'a mut Dice,
-    holder: Holder,
+    member_id: ShareMemberId,
     node: usize,
-    taker: Taker,
+    fetcher: ShareFetcher,
     jobs: Vec<(TopicIdPartition, Offset)>,
 }
 
-pub(crate) async fn work(sim: Arc<Sim>, nodes: Vec<Windows>, mut dice: Dice) {
+pub(crate) async fn work(sim: Arc<Sim>, nodes: Vec<SharePartitionManager>, mut dice: Dice) {
     loop {
         pause(dice.within(0..2_000)).await;
         let _member = sim.membership.read().await;
-        let (holder, node) = (Holder(dice.within(0..u64::MAX)), sim.with(|world| world.leader));
-        let taker = taker(&sim, holder);
+        let (member_id, node) =
+            (ShareMemberId(dice.within(0..u64::MAX)), sim.with(|world| world.leader));
+        let fetcher = fetcher(&sim, member_id);
         let (sim, nodes, dice) = (&*sim, &nodes[..], &mut dice);
-        Member { sim, nodes, dice, holder, node, taker, jobs: Vec::new() }.run().await;
+        Member { sim, nodes, dice, member_id, node, fetcher, jobs: Vec::new() }.run().await;
     }
 }
 
 /// Each connection has a session of its own.
-fn taker(sim: &Sim, holder: Holder) -> Taker {
-    let mut taker = Taker::new(GROUP.into(), holder.0);
-    taker.add((0..sim.partitions).map(place));
-    taker
+fn fetcher(sim: &Sim, member_id: ShareMemberId) -> ShareFetcher {
+    let mut fetcher = ShareFetcher::new(GROUP.into(), member_id.0);
+    fetcher.add((0..sim.partitions).map(place));
+    fetcher
 }
 
 impl<'a> Member<'a> {
@@ -50,23 +51,24 @@ impl<'a> Member<'a> {
         while !self.sim.with(|world| world.is_resetting) && !self.errs(4) {
             self.find_leader();
             if !self.exchange().await {
-                self.part(Parting::Broken).await;
-                self.taker = taker(self.sim, self.holder);
+                self.end_session(SessionEnd::Broken).await;
+                self.fetcher = fetcher(self.sim, self.member_id);
             }
             pause(self.dice.within(1..400)).await;
             if self.jobs.is_empty() {
-                // So long in the end that a fetch which is not woken misses the deadline.
+                // After the faults have ended, the wait is so long that a fetch which is not woken misses the deadline.
                 let seconds = if self.errs(100) { 3 } else { 60 };
-                self.taker.wait(&self.link(), Duration::from_secs(seconds)).await;
+                self.fetcher.wait(&self.link(), Duration::from_secs(seconds)).await;
             } else if self.errs(4) {
                 pause(self.sim.config.lock_ms - 3_000 + self.dice.within(0..8_000)).await;
             } else if self.errs(6) {
                 self.work_long().await;
             }
         }
-        if let Some(parting) = self.dice.pick(&[Some(Parting::Closed), Some(Parting::Broken), None])
+        if let Some(session_end) =
+            self.dice.pick(&[Some(SessionEnd::Closed), Some(SessionEnd::Broken), None])
         {
-            self.part(parting).await;
+            self.end_session(session_end).await;
         }
     }
 
@@ -75,8 +77,8 @@ impl<'a> Member<'a> {
     }
 
     fn link(&self) -> Link<'a> {
-        let Self { sim, nodes, node, holder, .. } = *self;
-        Link { sim, windows: &nodes[node], node, holder }
+        let Self { sim, nodes, node, member_id, .. } = *self;
+        Link { sim, manager: &nodes[node], node, member_id }
     }
 
     /// Its metadata may be old, so it stays with a replaced leader for a while, or even goes back to one.
@@ -90,13 +92,13 @@ impl<'a> Member<'a> {
             .sim
             .with(|it| guess.filter(|node| it.logs_of(*node).is_some()).unwrap_or(it.leader));
         if node != self.node {
-            (self.node, self.taker) = (node, taker(self.sim, self.holder));
+            (self.node, self.fetcher) = (node, fetcher(self.sim, self.member_id));
         }
     }
 
-    /// Settles most of its jobs, and takes new ones. Returns whether the connection has lasted.
+    /// Acknowledges most of its jobs, and takes new ones. Returns whether the connection has lasted.
     async fn exchange(&mut self) -> bool {
-        let mut settlements = Vec::<Settlement>::new();
+        let mut acknowledgements = Vec::<Acknowledgements>::new();
         let is_bundled = self.dice.percent(50);
         self.jobs.sort_unstable();
         self.jobs.dedup();
@@ -108,41 +110,43 @@ impl<'a> Member<'a> {
             if self.errs(4) {
                 self.jobs.push((at, offset));
             }
-            let ack = Ack { first: offset, last: offset, kind: self.verdict() };
-            match settlements.last_mut().filter(|last| is_bundled && last.at == at) {
+            let ack = Ack { first: offset, last: offset, kind: self.ack_type() };
+            match acknowledgements.last_mut().filter(|last| is_bundled && last.at == at) {
                 Some(last) => add(&mut last.acks, ack),
-                None => settlements.push(self.settlement(at, vec![ack], None)),
+                None => acknowledgements.push(self.acknowledgement(at, vec![ack], None)),
             }
         }
-        let room = Room {
+        let budget = FetchBudget {
             records_max: self.dice.pick(&[1, 3, 10]),
             bytes_max: self.dice.pick(&[200, 1 << 20]),
             is_exact: self.dice.percent(50),
-            ..Room::default()
+            ..FetchBudget::default()
         };
         let patience_ms = if self.errs(4) { self.dice.within(0..40) } else { 60_000 };
         let link = self.link();
-        let exchange = self.taker.exchange(&link, settlements, (self.holder, room), |_| Ok(()));
+        let exchange =
+            self.fetcher.exchange(&link, acknowledgements, (self.member_id, budget), |_| Ok(()));
         let Ok(answer) = timeout(Duration::from_millis(patience_ms), exchange).await else {
-            self.sim.with(|world| world.note("cancelled call", format_args!("{:?}", self.holder)));
+            self.sim
+                .with(|world| world.note("cancelled call", format_args!("{:?}", self.member_id)));
             return false;
         };
-        for (at, grant) in answer.granted {
-            for range in grant.iter().flat_map(|grant| &grant.ranges) {
+        for (at, acquisition) in answer.acquisitions {
+            for range in acquisition.iter().flat_map(|acquisition| &acquisition.ranges) {
                 self.jobs.extend((range.first.0..=range.last.0).map(|offset| (at, Offset(offset))));
             }
         }
         true
     }
 
-    fn verdict(&mut self) -> AckKind {
+    fn ack_type(&mut self) -> AckType {
         if !self.errs(35) {
-            return AckKind::Accept;
+            return AckType::Accept;
         }
         match self.dice.within(0..4) {
-            0 => AckKind::Reject { cause: self.dice.percent(50).then(|| "bad job".into()) },
-            1 => AckKind::Release { delay_ms: Some(self.dice.within(0..12_000)) },
-            _ => AckKind::Release { delay_ms: None },
+            0 => AckType::Reject { cause: self.dice.percent(50).then(|| "bad job".into()) },
+            1 => AckType::Release { delay_ms: Some(self.dice.within(0..12_000)) },
+            _ => AckType::Release { delay_ms: None },
         }
     }
 
@@ -151,34 +155,36 @@ impl<'a> Member<'a> {
         for _ in 0..5 {
             pause(self.sim.config.lock_ms / 4).await;
             let renewals = self.jobs.iter().map(|&(at, offset)| {
-                let ack = Ack { first: offset, last: offset, kind: AckKind::Renew };
-                self.settlement(at, vec![ack], None)
+                let ack = Ack { first: offset, last: offset, kind: AckType::Renew };
+                self.acknowledgement(at, vec![ack], None)
             });
-            self.settle(renewals.collect()).await;
+            self.acknowledge(renewals.collect()).await;
         }
     }
 
-    async fn part(&self, parting: Parting) {
-        let partings =
-            self.taker.partitions().map(|at| self.settlement(at, Vec::new(), Some(parting)));
-        self.settle(partings.collect()).await;
+    async fn end_session(&self, session_end: SessionEnd) {
+        let session_ends = self
+            .fetcher
+            .partitions()
+            .map(|at| self.acknowledgement(at, Vec::new(), Some(session_end)));
+        self.acknowledge(session_ends.collect()).await;
     }
 
-    async fn settle(&self, settlements: Vec<Settlement>) {
-        self.link().share(ShareCall { group: GROUP.into(), settlements, take: None }).await;
+    async fn acknowledge(&self, acknowledgements: Vec<Acknowledgements>) {
+        self.link().share(ShareCall { group: GROUP.into(), acknowledgements, acquire: None }).await;
     }
 
-    fn settlement(
+    fn acknowledgement(
         &self,
         at: TopicIdPartition,
         acks: Vec<Ack>,
-        parting: Option<Parting>,
-    ) -> Settlement {
-        Settlement { at, holder: self.holder, acks, parting }
+        session_end: Option<SessionEnd>,
+    ) -> Acknowledgements {
+        Acknowledgements { at, member_id: self.member_id, acks, session_end }
     }
 }
 
-/// Neighbours with the same verdict share a range.
+/// Neighbours with the same acknowledgement type share a range.
 fn add(acks: &mut Vec<Ack>, ack: Ack) {
     match acks.last_mut() {
         Some(last) if last.last.0 + 1 == ack.first.0 && last.kind == ack.kind => {

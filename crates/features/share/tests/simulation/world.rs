@@ -16,7 +16,7 @@ use tokio::sync::{Notify, RwLock};
 use tokio::task;
 use tokio::time::Instant;
 
-use crate::checker::{Checker, WindowId};
+use crate::checker::{Checker, LoadId};
 use crate::coordinator::Coordinator;
 use crate::dice::Dice;
 use crate::log::{Log, Producer};
@@ -47,29 +47,29 @@ pub(crate) struct World {
     pub(crate) nodes: [Node; NODES],
     pub(crate) coordinator: Coordinator,
     pub(crate) checker: Checker,
-    /// The window that last read a partition for a worker's task. An answer does not name its window, but Q1 and Q2 speak of it.
-    pub(crate) readers: Vec<((task::Id, usize), WindowId)>,
+    /// The load under which a worker's task last read a partition. An answer does not name its load, but Q1 and Q2 depend on it.
+    pub(crate) readers: Vec<((task::Id, usize), LoadId)>,
     /// The chance of each fault of a call to the coordinator, in percent.
     pub(crate) unrest: u64,
     pub(crate) coordinator_away_until: i64,
-    pub(crate) letters_fail_until: i64,
+    pub(crate) dead_letters_fail_until: i64,
     pub(crate) is_resetting: bool,
     pub(crate) is_healed: bool,
     pub(crate) events: BTreeMap<&'static str, u64>,
     pub(crate) trace: DefaultHasher,
     is_traced: bool,
-    /// A time, and how often windows have looked at a partition then.
+    /// A time, and how often share-partitions have looked at a partition then.
     looks: (i64, u32),
 }
 
 #[derive(Default)]
 pub(crate) struct Node {
-    /// In which it believes to lead.
+    /// The epoch in which the node believes that it leads.
     pub(crate) epoch: Option<LeaderEpoch>,
     /// Its logs as they were when it was replaced. Without followers, nothing more is committed there.
     pub(crate) stale_logs: Option<Vec<Log>>,
-    /// The last one that it has loaded, by partition.
-    pub(crate) windows: [WindowId; 2],
+    /// The node's last load of each partition.
+    pub(crate) load_ids: [LoadId; 2],
 }
 
 impl Sim {
@@ -91,7 +91,7 @@ impl Sim {
             readers: Vec::new(),
             unrest: dice.pick(&[0, 2, 6]),
             coordinator_away_until: 0,
-            letters_fail_until: 0,
+            dead_letters_fail_until: 0,
             is_resetting: false,
             is_healed: false,
             events: BTreeMap::new(),
@@ -172,7 +172,7 @@ fn config(dice: &mut Dice) -> ShareConfig {
     ShareConfig {
         start: dice.pick(&starts),
         isolation: dice.pick(&[IsolationLevel::ReadCommitted, IsolationLevel::ReadUncommitted]),
-        // Longer than a leader waits for the coordinator, so that a grant is still held when it arrives.
+        // Longer than a leader waits for the coordinator, so that acquired records are still locked when they arrive.
         lock_ms: dice.pick(&[15_100, 20_000]),
         deliveries_max: dice.pick(&[2, 3, 5]),
         // Far below what a user can set, so that a few records reach the bound.

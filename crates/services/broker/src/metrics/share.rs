@@ -1,4 +1,4 @@
-//! Metrics of share groups, read from the broker's windows at each scrape.
+//! Metrics of share groups, read from the broker's share-partitions at each scrape.
 
 use std::fmt;
 use std::sync::Arc;
@@ -31,8 +31,16 @@ impl fmt::Debug for ShareMetrics {
 impl Collector for ShareMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(totals) = self.0.lock().as_ref().and_then(|read| read()) else { return Ok(()) };
-        let Totals { tally, stores, store_time, windows, held, delayed, dying, stuck_windows } =
-            totals;
+        let Totals {
+            outcomes,
+            stores,
+            store_time,
+            share_partitions,
+            acquired,
+            delayed,
+            dead_lettering,
+            stuck_share_partitions,
+        } = totals;
         let mut deliveries = encoder.encode_descriptor(
             "deliveries",
             "Deliveries of share groups that have ended, by result",
@@ -40,10 +48,10 @@ impl Collector for ShareMetrics {
             Counter,
         )?;
         for (result, count) in [
-            ("accepted", tally.accepted),
-            ("released", tally.released),
-            ("rejected", tally.rejected),
-            ("expired", tally.expired),
+            ("accepted", outcomes.accepted),
+            ("released", outcomes.released),
+            ("rejected", outcomes.rejected),
+            ("expired", outcomes.expired),
         ] {
             deliveries
                 .encode_family(&[("result", result)])?
@@ -53,19 +61,19 @@ impl Collector for ShareMetrics {
             (
                 "dead_letters",
                 "Records that were given up and have a dead letter",
-                tally.dead_letters as f64,
+                outcomes.dead_letters as f64,
             ),
             (
                 "given_up_records",
                 "Records that were given up by a group without a dead-letter topic",
-                tally.given_up as f64,
+                outcomes.given_up as f64,
             ),
             (
                 "deleted_records",
                 "Records that were deleted from the log before their share group had finished them",
-                tally.deleted as f64,
+                outcomes.deleted as f64,
             ),
-            ("stores", "Calls that stored windows at a coordinator", stores as f64),
+            ("stores", "Calls that stored share-partitions at a coordinator", stores as f64),
             ("store_seconds", "Time of those calls", store_time.as_secs_f64()),
         ];
         for (name, help, value) in counters {
@@ -74,11 +82,15 @@ impl Collector for ShareMetrics {
                 .encode_counter::<NoLabelSet, _, u64>(&value, None)?;
         }
         let gauges = [
-            ("windows", "Pairs of a share group and a partition that this broker serves", windows),
-            ("held_records", "Records that workers hold", held),
-            ("delayed_records", "Records that wait for their time", delayed),
-            ("dying_records", "Records that wait for their dead letter", dying),
-            ("stuck_windows", "Windows whose dead letters cannot be written", stuck_windows),
+            ("windows", "Share-partitions that this broker has loaded", share_partitions),
+            ("held_records", "Records that members have acquired", acquired),
+            ("delayed_records", "Records that wait for their delivery time", delayed),
+            ("dying_records", "Records that wait for their dead letter", dead_lettering),
+            (
+                "stuck_windows",
+                "Share-partitions whose dead letters cannot be written",
+                stuck_share_partitions,
+            ),
         ];
         for (name, help, value) in gauges {
             encoder.encode_descriptor(name, help, None, Gauge)?.encode_gauge(&(value as i64))?;

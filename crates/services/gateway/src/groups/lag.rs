@@ -119,7 +119,7 @@ pub(crate) async fn lag(
         add_times(shared, &mut rows, &ends).await;
     }
     if queue.is_some() {
-        share::add_windows(shared, group, &unfinished, &mut rows).await;
+        share::add_share_partitions(shared, group, &unfinished, &mut rows).await;
     }
     let dead_letter_topic =
         queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();

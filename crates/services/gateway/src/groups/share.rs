@@ -95,7 +95,7 @@ pub(super) async fn progress(
     Ok(progress)
 }
 
-/// Adds where the group would begin in the partitions of its topics that no worker has asked for yet. At the latest record, nothing waits.
+/// Adds the start offsets of partitions that no member has fetched yet. With `latest` they are left out, because they have no lag.
 pub(super) async fn add_unread(
     shared: &Shared,
     start: ShareStart,
@@ -127,7 +127,7 @@ pub(super) async fn add_unread(
 }
 
 /// Takes the finished records out of the rows' lag, and adds what the leaders know.
-pub(super) async fn add_windows(
+pub(super) async fn add_share_partitions(
     shared: &Shared,
     group: &str,
     unfinished: &BTreeMap<Name, i64>,
@@ -150,7 +150,7 @@ pub(super) async fn add_windows(
     }
 }
 
-/// Sets the positions that the caller may, and tells what became of each partition.
+/// Sets the positions in the topics that the caller may read, and returns a result for each partition.
 pub(super) async fn reset(
     shared: &Shared,
     group: &str,
@@ -188,7 +188,7 @@ pub(super) async fn reset(
     Ok(results)
 }
 
-/// A share group forgets only whole topics.
+/// A share group's offsets can be deleted only for a whole topic.
 pub(crate) async fn delete_offsets(
     shared: &Shared,
     group: &str,

@@ -1,4 +1,5 @@
-//! A stream's place in its share group. It shows the worker to operators, and keeps the group from being reset or deleted under it.
+//! A stream's membership in its share group. It makes the worker visible to operators, and prevents a reset or deletion of the group while
+//! the worker runs.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +14,16 @@ use crate::coordinators::{ANSWER_WAIT_MAX, Call, ask_as, error_of, shown, unexpe
 use crate::shared::Shared;
 
 const VERSION: i16 = 1;
-/// Member epochs that stand for something else.
-const JOINS: i32 = 0;
-const LEAVES: i32 = -1;
+/// The special member epochs with which a member joins and leaves.
+const JOIN_EPOCH: i32 = 0;
+const LEAVE_EPOCH: i32 = -1;
 const LEAVE_WAIT_MAX: Duration = Duration::from_secs(3);
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 pub(super) struct Member<'a> {
     shared: &'a Shared,
     client: ClientRef,
-    /// With the member's present epoch.
+    /// The next heartbeat, which carries the member's current epoch.
     heartbeat: ShareGroupHeartbeatRequest,
     interval: Duration,
 }
@@ -36,8 +37,8 @@ impl<'a> Member<'a> {
             .unwrap_or_default();
         let heartbeat = ShareGroupHeartbeatRequest {
             group_id: worker.group.shared().into(),
-            member_id: format!("grpc-{:016x}", worker.holder.0).into(),
-            member_epoch: JOINS,
+            member_id: format!("grpc-{:016x}", worker.member_id.0).into(),
+            member_epoch: JOIN_EPOCH,
             rack_id: None,
             subscribed_topic_names: Some(worker.topics.iter().map(Into::into).collect()),
         };
@@ -49,7 +50,7 @@ impl<'a> Member<'a> {
         self.beat(ANSWER_WAIT_MAX).await
     }
 
-    /// Returns only if the group will not have the member any more.
+    /// Sends heartbeats. Returns only if the group refuses the member permanently.
     pub(super) async fn stay(&mut self) -> Error {
         loop {
             tokio::time::sleep(self.interval).await;
@@ -60,7 +61,7 @@ impl<'a> Member<'a> {
                         ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch
                     ) =>
                 {
-                    self.heartbeat.member_epoch = JOINS
+                    self.heartbeat.member_epoch = JOIN_EPOCH
                 }
                 Err(error) if !error.retriable => return error,
                 _ => {}
@@ -69,8 +70,8 @@ impl<'a> Member<'a> {
     }
 
     pub(super) async fn leave(mut self) {
-        self.heartbeat.member_epoch = LEAVES;
-        // A member that could not say good-bye is missed when its session ends.
+        self.heartbeat.member_epoch = LEAVE_EPOCH;
+        // If this fails, the coordinator removes the member when its session times out.
         let _ = self.beat(LEAVE_WAIT_MAX).await;
     }
 

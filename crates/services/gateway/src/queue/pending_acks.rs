@@ -1,9 +1,9 @@
-//! A worker's settlements on their way to the leaders. Each has its own result.
+//! Validates a worker's acknowledgements (`Settlement` in the API), and matches the leaders' results to them.
 
 use thalweg_access::Rights;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_share_core::{Ack, AckKind, DELAY_MS_MAX, Refusal, Settlement};
+use thalweg_share_core::{Ack, AckType, Acknowledgements, DELAY_MS_MAX, ShareError};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Read;
 
@@ -13,76 +13,88 @@ use crate::convert;
 use crate::shared::Shared;
 
 #[derive(Default)]
-pub(super) struct Settling {
-    /// The tokens in order, with the reason for each that goes to no leader.
+pub(super) struct PendingAcks {
+    /// The tokens in request order. An invalid acknowledgement has its error here, and is not sent to a leader.
     asked: Vec<(String, Option<Error>)>,
-    valid: Vec<Settlement>,
+    valid: Vec<Acknowledgements>,
 }
 
-impl Settling {
+impl PendingAcks {
     pub(super) fn new(
         shared: &Shared,
         rights: Rights<'_>,
-        settlements: Vec<proto::Settlement>,
+        acknowledgements: Vec<proto::Settlement>,
     ) -> Self {
-        let (image, mut settling) = (shared.feed.image(), Self::default());
-        for settlement in settlements {
-            let checked = settlement.token.parse().and_then(|Token { at, offset, holder }| {
-                let gone = || {
-                    Error::new(
-                        ErrorCode::UnknownTopicId,
-                        "the topic of this delivery does not exist",
-                    )
-                    .not_applied()
-                };
-                rights.check(
-                    Read.on_topic(image.topic_by_id(at.topic_id).ok_or_else(gone)?.name.as_str()),
-                )?;
-                let acks = vec![Ack { first: offset, last: offset, kind: kind_of(&settlement)? }];
-                settling.valid.push(Settlement { at, holder, acks, parting: None });
-                Ok(())
-            });
-            settling.asked.push((settlement.token, checked.err()));
+        let (image, mut pending_acks) = (shared.feed.image(), Self::default());
+        for acknowledgement in acknowledgements {
+            let checked =
+                acknowledgement.token.parse().and_then(|Token { at, offset, member_id }| {
+                    let gone = || {
+                        Error::new(
+                            ErrorCode::UnknownTopicId,
+                            "the topic of this delivery does not exist",
+                        )
+                        .not_applied()
+                    };
+                    rights.check(Read.on_topic(
+                        image.topic_by_id(at.topic_id).ok_or_else(gone)?.name.as_str(),
+                    ))?;
+                    let acks = vec![Ack {
+                        first: offset,
+                        last: offset,
+                        kind: ack_type_of(&acknowledgement)?,
+                    }];
+                    pending_acks.valid.push(Acknowledgements {
+                        at,
+                        member_id,
+                        acks,
+                        session_end: None,
+                    });
+                    Ok(())
+                });
+            pending_acks.asked.push((acknowledgement.token, checked.err()));
         }
-        settling
+        pending_acks
     }
 
-    pub(super) fn take_valid(&mut self) -> Vec<Settlement> {
+    pub(super) fn take_valid(&mut self) -> Vec<Acknowledgements> {
         std::mem::take(&mut self.valid)
     }
 
-    /// `settled` has the leaders' answers to the valid ones.
-    pub(super) fn results(self, settled: Vec<Result<(), Refusal>>) -> Vec<proto::Settled> {
-        let mut settled = settled.into_iter();
+    /// `ack_results` has the leaders' answers to the valid acknowledgements.
+    pub(super) fn results(self, ack_results: Vec<Result<(), ShareError>>) -> Vec<proto::Settled> {
+        let mut ack_results = ack_results.into_iter();
         let result = |(token, refused): (String, Option<Error>)| {
-            let error = refused.or_else(|| settled.next()?.err().map(with_outcome));
+            let error = refused.or_else(|| ack_results.next()?.err().map(with_outcome));
             proto::Settled { token, error: error.map(|error| error.to_detail()) }
         };
         self.asked.into_iter().map(result).collect()
     }
 }
 
-fn kind_of(settlement: &proto::Settlement) -> Result<AckKind, Error> {
-    let (delay_ms, cause) = (settlement.delay_ms.map(u64::from), settlement.cause.as_str());
+fn ack_type_of(acknowledgement: &proto::Settlement) -> Result<AckType, Error> {
+    let (delay_ms, cause) =
+        (acknowledgement.delay_ms.map(u64::from), acknowledgement.cause.as_str());
     convert::at_most("delay_ms", delay_ms.unwrap_or(0), DELAY_MS_MAX)?;
-    match settlement.verdict() {
+    match acknowledgement.verdict() {
         proto::Verdict::Unspecified => Err(Error::invalid_request(
             "verdict must be VERDICT_ACCEPT, VERDICT_RELEASE, VERDICT_REJECT or VERDICT_RENEW",
         )),
-        proto::Verdict::Release => Ok(AckKind::Release { delay_ms }),
+        proto::Verdict::Release => Ok(AckType::Release { delay_ms }),
         _ if delay_ms.is_some() => Err(Error::invalid_request("delay_ms needs VERDICT_RELEASE")),
-        proto::Verdict::Accept => Ok(AckKind::Accept),
+        proto::Verdict::Accept => Ok(AckType::Accept),
         proto::Verdict::Reject => {
-            Ok(AckKind::Reject { cause: (!cause.is_empty()).then(|| cause.into()) })
+            Ok(AckType::Reject { cause: (!cause.is_empty()).then(|| cause.into()) })
         }
-        proto::Verdict::Renew => Ok(AckKind::Renew),
+        proto::Verdict::Renew => Ok(AckType::Renew),
     }
 }
 
-/// A settlement whose store was not answered may have been stored.
-fn with_outcome(refusal: Refusal) -> Error {
-    match refusal.is_passing() {
-        true => error_of(refusal).outcome_unknown(),
-        false => error_of(refusal).not_applied(),
+/// After a transient error the outcome is unknown, because a store that was not answered may still have been committed.
+fn with_outcome(error: ShareError) -> Error {
+    if error.is_transient() {
+        error_of(error).outcome_unknown()
+    } else {
+        error_of(error).not_applied()
     }
 }

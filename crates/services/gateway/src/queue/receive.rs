@@ -1,6 +1,6 @@
 //! One Receive: a member of a share group on behalf of a client.
 //!
-//! All settlements that have arrived go with the next call for records, so that both share one store.
+//! All acknowledgements that have arrived are sent with the next call for records, so that both share one store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_share_core::Parting;
+use thalweg_share_core::SessionEnd;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::holds::{Holds, keep_locks};
+use super::in_flight::{InFlight, renew_locks};
 use super::member::Member;
-use super::settling::Settling;
+use super::pending_acks::PendingAcks;
 use super::worker::Worker;
 use super::{BYTES_DEFAULT, RECORDS_MAX};
 use crate::consumer::{too_late, unreadable};
@@ -32,7 +32,7 @@ type Responses = mpsc::Sender<Result<proto::ReceiveResponse, Status>>;
 /// What the client has sent since the last exchange.
 struct Inbox {
     requests: Streaming<proto::ReceiveRequest>,
-    settlements: Vec<proto::Settlement>,
+    acknowledgements: Vec<proto::Settlement>,
     is_closed: bool,
     is_draining: bool,
 }
@@ -42,7 +42,7 @@ pub(super) fn deliveries(
     requests: Streaming<proto::ReceiveRequest>,
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::ReceiveResponse, Status>> {
-    // Locks run while a response waits here.
+    // The channel is small because acquisition locks keep running while a response waits in it.
     let (responses, stream) = mpsc::channel(1);
     tokio::spawn(async move {
         if let Err(error) = Box::pin(receive(&shared, requests, &context, &responses)).await {
@@ -74,20 +74,21 @@ async fn receive(
     let Some(Message::Start(start)) = first.message else {
         return Err(Error::invalid_request("the first message must be start"));
     };
-    let holds = Mutex::new(Holds::new(&start)?);
+    let in_flight = Mutex::new(InFlight::new(&start)?);
     let mut worker = Worker::new(shared, context, &start.group_id, &start.topics)?;
     let mut member = Member::new(shared, context, &worker);
     member.join().await?;
-    let inbox = Inbox { requests, settlements: Vec::new(), is_closed: false, is_draining: false };
+    let inbox =
+        Inbox { requests, acknowledgements: Vec::new(), is_closed: false, is_draining: false };
     let group = worker.group.clone();
-    let (parting, result) = tokio::select! {
+    let (session_end, result) = tokio::select! {
         biased;
-        result = interrupted() => (Parting::Broken, result),
-        error = member.stay() => (Parting::Broken, Err(error)),
-        () = keep_locks(shared, &group, &holds) => (Parting::Broken, Ok(())),
-        result = work((shared, context), &mut worker, inbox, &holds, responses) => (if result.is_ok() { Parting::Closed } else { Parting::Broken }, result),
+        result = interrupted() => (SessionEnd::Broken, result),
+        error = member.stay() => (SessionEnd::Broken, Err(error)),
+        () = renew_locks(shared, &group, &in_flight) => (SessionEnd::Broken, Ok(())),
+        result = work((shared, context), &mut worker, inbox, &in_flight, responses) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
     };
-    worker.part(holds.into_inner().grants(), parting).await;
+    worker.end_session(in_flight.into_inner().acquisitions(), session_end).await;
     member.leave().await;
     result
 }
@@ -97,38 +98,41 @@ async fn work(
     (shared, context): (&Shared, &CallContext),
     worker: &mut Worker<'_>,
     mut inbox: Inbox,
-    holds: &Mutex<Holds>,
+    in_flight: &Mutex<InFlight>,
     responses: &Responses,
 ) -> Result<(), Error> {
     let mut is_first = true;
     loop {
-        // Before anything is granted, so that a client which does not read is given nothing.
+        // Reserve space for the response first, so that no records are acquired for a client that does not read.
         let place =
             responses.reserve().await.map_err(|_| Error::invalid_request("the client has gone"))?;
-        let settlements = inbox.take_settlements()?;
+        let acknowledgements = inbox.take_acknowledgements()?;
         let lock = Duration::from_millis(config(shared, worker.group.as_str()).lock_ms);
-        holds.lock().settle(&settlements, lock);
+        in_flight.lock().acknowledge(&acknowledgements, lock);
         let is_taking = !inbox.is_closed && !inbox.is_draining;
-        let records_max = holds.lock().room() * u32::from(is_taking);
-        let settling = Settling::new(shared, shared.rights(context)?, settlements);
-        let response = worker.exchange(settling, records_max, BYTES_DEFAULT).await?;
-        holds.lock().add(&response);
+        let records_max = in_flight.lock().credit() * u32::from(is_taking);
+        let pending_acks = PendingAcks::new(shared, shared.rights(context)?, acknowledgements);
+        let response = worker.exchange(pending_acks, records_max, BYTES_DEFAULT).await?;
+        in_flight.lock().add(&response);
         let has_records = !response.deliveries.is_empty();
-        if has_records || !response.results.is_empty() || is_first && worker.trouble().is_none() {
+        if has_records
+            || !response.results.is_empty()
+            || is_first && worker.transient_error().is_none()
+        {
             is_first = false;
             place.send(Ok(response));
         }
-        let has_room = holds.lock().room() > 0 && is_taking;
-        let lock_end = holds.lock().first_lock_end();
+        let has_credit = in_flight.lock().credit() > 0 && is_taking;
+        let lock_end = in_flight.lock().first_lock_end();
         if inbox.is_closed || inbox.is_draining && lock_end.is_none() {
             return Ok(());
         }
-        if !has_records || !has_room {
+        if !has_records || !has_credit {
             tokio::select! {
                 biased;
                 request = inbox.requests.try_next() => inbox.add(request)?,
-                () = worker.wait(Duration::MAX), if has_room => {}
-                () = sleep_until(lock_end.unwrap_or_else(Instant::now)), if !has_room && lock_end.is_some() => {}
+                () = worker.wait(Duration::MAX), if has_credit => {}
+                () = sleep_until(lock_end.unwrap_or_else(Instant::now)), if !has_credit && lock_end.is_some() => {}
             }
         }
     }
@@ -144,7 +148,7 @@ impl Inbox {
                     settle.settlements.len(),
                     RECORDS_MAX as usize,
                 )?;
-                self.settlements.append(&mut settle.settlements);
+                self.acknowledgements.append(&mut settle.settlements);
             }
             Some(Some(Message::Drain(_))) => self.is_draining = true,
             Some(_) => {
@@ -155,13 +159,13 @@ impl Inbox {
         Ok(())
     }
 
-    fn take_settlements(&mut self) -> Result<Vec<proto::Settlement>, Error> {
+    fn take_acknowledgements(&mut self) -> Result<Vec<proto::Settlement>, Error> {
         while !self.is_closed
-            && self.settlements.len() < RECORDS_MAX as usize
+            && self.acknowledgements.len() < RECORDS_MAX as usize
             && let Some(request) = self.requests.try_next().now_or_never()
         {
             self.add(request)?;
         }
-        Ok(std::mem::take(&mut self.settlements))
+        Ok(std::mem::take(&mut self.acknowledgements))
     }
 }

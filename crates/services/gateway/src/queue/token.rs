@@ -1,7 +1,7 @@
-//! The name of one delivery. It holds all that a leader needs, so any gateway can settle it. Every grant has a holder of its own, so
-//! a late verdict never counts for a later delivery.
+//! A token identifies one delivery. It contains everything that a leader needs, so the record can be acknowledged through any gateway.
+//! Every acquisition uses a member id of its own, so a late acknowledgement never applies to a later delivery.
 //!
-//! It is no secret: who may read the group and the topic may settle its records, as in Kafka.
+//! A token is not a secret. As in Kafka, any client that may read the group and the topic may acknowledge their records.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,7 +10,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Buf as _;
 use thalweg_rpc::Error;
-use thalweg_share_core::Holder;
+use thalweg_share_core::ShareMemberId;
 use thalweg_types::{Offset, PartitionIndex, TopicId, TopicIdPartition, Uuid};
 
 use crate::convert;
@@ -21,17 +21,17 @@ const BYTES: usize = 16 + 4 + 8 + 8;
 pub(super) struct Token {
     pub(super) at: TopicIdPartition,
     pub(super) offset: Offset,
-    pub(super) holder: Holder,
+    pub(super) member_id: ShareMemberId,
 }
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { at, offset, holder } = self;
+        let Self { at, offset, member_id } = self;
         let bytes = [
             &at.topic_id.0.as_bytes()[..],
             &at.partition.0.to_be_bytes(),
             &offset.0.to_be_bytes(),
-            &holder.0.to_be_bytes(),
+            &member_id.0.to_be_bytes(),
         ];
         f.write_str(&URL_SAFE_NO_PAD.encode(bytes.concat()))
     }
@@ -51,6 +51,6 @@ impl FromStr for Token {
         let mut rest = &bytes[..];
         let topic_id = TopicId(Uuid::from_bytes(rest.get_u128().to_be_bytes()));
         let at = TopicIdPartition { topic_id, partition: PartitionIndex(rest.get_i32()) };
-        Ok(Self { at, offset: Offset(rest.get_i64()), holder: Holder(rest.get_u64()) })
+        Ok(Self { at, offset: Offset(rest.get_i64()), member_id: ShareMemberId(rest.get_u64()) })
     }
 }

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_share::Taker;
+use thalweg_share::ShareFetcher;
 use thalweg_share_core::{
-    Ack, AckKind, Acquired, Grant, Holder, Leaders as _, Parting, Refusal, Room, Settlement,
-    ShareCall,
+    Ack, AckType, Acknowledgements, AcquiredRange, Acquisition, FetchBudget, Leaders as _,
+    SessionEnd, ShareCall, ShareError, ShareMemberId,
 };
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{GroupId, Offset, TopicIdPartition, TopicName};
 use tokio::time::Instant;
 
-use super::settling::Settling;
+use super::pending_acks::PendingAcks;
 use super::token::Token;
 use super::{allowed_group, error_of};
 use crate::convert;
@@ -23,7 +23,7 @@ use crate::decode::{Form, Hidden, decode};
 use crate::shared::{Shared, unknown_topic};
 
 const TOPICS_MAX: usize = 100;
-/// A wait ends after this time, so that new partitions and lost rights are noticed.
+/// A wait ends after this time, so that new partitions and revoked permissions are noticed.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Worker<'a> {
@@ -31,17 +31,17 @@ pub(super) struct Worker<'a> {
     context: &'a CallContext,
     pub(super) group: GroupId,
     pub(super) topics: Vec<TopicName>,
-    /// Of the last exchange. Each has the next number.
-    pub(super) holder: Holder,
-    taker: Taker,
+    /// The member id of the last exchange. Each exchange uses the next number: see `token.rs`.
+    pub(super) member_id: ShareMemberId,
+    fetcher: ShareFetcher,
 }
 
 /// The records of one response.
-struct Load {
+struct Deliveries {
     deliveries: Vec<proto::Delivery>,
     bytes_left: usize,
-    /// Granted by their stored size, but too large once they are decompressed.
-    left_out: Vec<Settlement>,
+    /// Withdrawals of records that were acquired by their stored size, but do not fit once they are decompressed.
+    left_out: Vec<Acknowledgements>,
 }
 
 impl<'a> Worker<'a> {
@@ -55,94 +55,101 @@ impl<'a> Worker<'a> {
         let group = allowed_group(shared, context, group)?;
         let topics =
             topics.iter().map(|name| convert::topic_name(name)).collect::<Result<_, _>>()?;
-        let holder = Holder(RandomState::new().hash_one(&group));
+        let member_id = ShareMemberId(RandomState::new().hash_one(&group));
         let mut worker = Self {
             shared,
             context,
-            taker: Taker::new(group.clone(), holder.0),
+            fetcher: ShareFetcher::new(group.clone(), member_id.0),
             group,
             topics,
-            holder,
+            member_id,
         };
         worker.follow_topics()?;
         Ok(worker)
     }
 
-    /// Settles, and takes what is there now. It fails only if there is nothing else to tell.
+    /// Sends the acknowledgements, and acquires the records that are available now. It fails only if there are no records or results to
+    /// return.
     pub(super) async fn exchange(
         &mut self,
-        mut settling: Settling,
+        mut pending_acks: PendingAcks,
         records_max: u32,
         bytes_max: usize,
     ) -> Result<proto::ReceiveResponse, Error> {
         self.follow_topics()?;
-        self.holder.0 = self.holder.0.wrapping_add(1);
+        self.member_id.0 = self.member_id.0.wrapping_add(1);
         let leaders = self.shared.broker.routed();
-        let room = Room { records_max, bytes_max, is_exact: true, ..Room::default() };
+        let budget =
+            FetchBudget { records_max, bytes_max, is_exact: true, ..FetchBudget::default() };
         let answer = self
-            .taker
-            .exchange(leaders, settling.take_valid(), (self.holder, room), |_| Ok(()))
+            .fetcher
+            .exchange(leaders, pending_acks.take_valid(), (self.member_id, budget), |_| Ok(()))
             .await;
         let locks_end =
             Instant::now() + Duration::from_millis(answer.lock_ms.saturating_sub(answer.used_ms));
-        let mut load = Load { deliveries: Vec::new(), bytes_left: bytes_max, left_out: Vec::new() };
+        let mut out =
+            Deliveries { deliveries: Vec::new(), bytes_left: bytes_max, left_out: Vec::new() };
         let mut failure = None;
-        for (at, result) in answer.granted {
+        for (at, result) in answer.acquisitions {
             let added = match result {
-                Ok(grant) => self.add(&mut load, at, grant).await,
-                Err(refusal) => Err(error_of(refusal)),
+                Ok(acquisition) => self.add(&mut out, at, acquisition).await,
+                Err(error) => Err(error_of(error)),
             };
             failure = failure.or_else(|| added.err());
         }
-        if !load.left_out.is_empty() {
+        if !out.left_out.is_empty() {
             leaders
                 .share(ShareCall {
                     group: self.group.clone(),
-                    settlements: load.left_out,
-                    take: None,
+                    acknowledgements: out.left_out,
+                    acquire: None,
                 })
                 .await;
         }
-        let results = settling.results(answer.settled);
+        let results = pending_acks.results(answer.ack_results);
         let lock = locks_end.saturating_duration_since(Instant::now());
         match failure {
-            Some(error) if load.deliveries.is_empty() && results.is_empty() => Err(error),
+            Some(error) if out.deliveries.is_empty() && results.is_empty() => Err(error),
             _ => Ok(proto::ReceiveResponse {
-                deliveries: load.deliveries,
+                deliveries: out.deliveries,
                 lock_ms: u32::try_from(lock.as_millis()).unwrap_or(u32::MAX),
                 results,
             }),
         }
     }
 
-    /// Returns when another exchange is worth it, or after `time_max`.
+    /// Returns when another exchange may find records, or after `time_max`.
     pub(super) async fn wait(&self, time_max: Duration) {
-        self.taker.wait(self.shared.broker.routed(), time_max.min(WAIT_MAX)).await;
+        self.fetcher.wait(self.shared.broker.routed(), time_max.min(WAIT_MAX)).await;
     }
 
-    /// Why the last exchange could not look at some partition, if that passes.
-    pub(super) fn trouble(&self) -> Option<&Refusal> {
-        self.taker.trouble()
+    /// The transient error that kept the last exchange from reading a partition, if there was one.
+    pub(super) fn transient_error(&self) -> Option<&ShareError> {
+        self.fetcher.transient_error()
     }
 
-    /// Ends the deliveries of these grants, and those of an exchange that was cut short.
-    pub(super) async fn part(
+    /// Ends the session for these acquisitions, and for the last exchange, which may have been cancelled before its answer arrived.
+    pub(super) async fn end_session(
         &self,
-        grants: BTreeSet<(TopicIdPartition, Holder)>,
-        parting: Parting,
+        acquisitions: BTreeSet<(TopicIdPartition, ShareMemberId)>,
+        session_end: SessionEnd,
     ) {
-        let last = self.taker.partitions().map(|at| (at, self.holder));
-        let settlement =
-            |(at, holder)| Settlement { at, holder, acks: Vec::new(), parting: Some(parting) };
-        let settlements = last.chain(grants).map(settlement).collect();
+        let last = self.fetcher.partitions().map(|at| (at, self.member_id));
+        let acknowledgement = |(at, member_id)| Acknowledgements {
+            at,
+            member_id,
+            acks: Vec::new(),
+            session_end: Some(session_end),
+        };
+        let acknowledgements = last.chain(acquisitions).map(acknowledgement).collect();
         self.shared
             .broker
             .routed()
-            .share(ShareCall { group: self.group.clone(), settlements, take: None })
+            .share(ShareCall { group: self.group.clone(), acknowledgements, acquire: None })
             .await;
     }
 
-    /// Also checks the rights, for every exchange (S4).
+    /// Adds new partitions of the topics. It also checks the permissions, and so runs before every exchange (S4).
     fn follow_topics(&mut self) -> Result<(), Error> {
         let (image, rights) = (self.shared.feed.image(), self.shared.rights(self.context)?);
         rights.check(Read.on_group(self.group.as_str()))?;
@@ -157,15 +164,15 @@ impl<'a> Worker<'a> {
                     .map(|&partition| TopicIdPartition { topic_id: topic.id, partition }),
             );
         }
-        self.taker.add(partitions);
+        self.fetcher.add(partitions);
         Ok(())
     }
 
     async fn add(
         &self,
-        load: &mut Load,
+        out: &mut Deliveries,
         at: TopicIdPartition,
-        Grant { batches, ranges }: Grant,
+        Acquisition { batches, ranges }: Acquisition,
     ) -> Result<(), Error> {
         let topic = self
             .shared
@@ -177,18 +184,18 @@ impl<'a> Worker<'a> {
             .fetched_bytes
             .inc_by(batches.iter().map(|batch| batch.len() as u64).sum());
         let mut next = first.first;
-        if load.bytes_left > 0 {
+        if out.bytes_left > 0 {
             let decoded =
-                decode(Form::Records, batches, &Hidden::default(), next, load.bytes_left).await?;
-            load.bytes_left = load.bytes_left.saturating_sub(decoded.bytes);
+                decode(Form::Records, batches, &Hidden::default(), next, out.bytes_left).await?;
+            out.bytes_left = out.bytes_left.saturating_sub(decoded.bytes);
             next = decoded.next_offset.unwrap_or(next);
-            load.deliveries.extend(decoded.records.into_iter().filter_map(|record| {
+            out.deliveries.extend(decoded.records.into_iter().filter_map(|record| {
                 let offset = Offset(record.offset);
                 let range = ranges
                     .get(ranges.partition_point(|range| range.last < offset))
                     .filter(|range| range.first <= offset)?;
                 Some(proto::Delivery {
-                    token: Token { at, offset, holder: self.holder }.to_string(),
+                    token: Token { at, offset, member_id: self.member_id }.to_string(),
                     topic: topic.clone(),
                     partition: at.partition.0,
                     record: Some(record),
@@ -196,12 +203,17 @@ impl<'a> Worker<'a> {
                 })
             }));
         }
-        let withdrawal = |&Acquired { first, last, .. }| {
-            (last >= next).then(|| Ack { first: first.max(next), last, kind: AckKind::Withdraw })
+        let withdrawal = |&AcquiredRange { first, last, .. }| {
+            (last >= next).then(|| Ack { first: first.max(next), last, kind: AckType::Withdraw })
         };
         let acks: Vec<_> = ranges.iter().filter_map(withdrawal).collect();
         if !acks.is_empty() {
-            load.left_out.push(Settlement { at, holder: self.holder, acks, parting: None });
+            out.left_out.push(Acknowledgements {
+                at,
+                member_id: self.member_id,
+                acks,
+                session_end: None,
+            });
         }
         Ok(())
     }

@@ -3,30 +3,30 @@
 use std::collections::BTreeMap;
 
 use thalweg_group_core::record::{Head, ShareRecord};
-use thalweg_share_core::{BLOCK_OFFSETS, Block, Stored};
+use thalweg_share_core::{BLOCK_OFFSETS, Block, StoredState};
 use thalweg_types::{LeaderEpoch, Offset};
 
-use super::{Checker, Owed, WindowId};
+use super::{Checker, LoadId, Owed};
 use crate::log::{Log, Written};
 use crate::world::index;
 
 #[derive(Default)]
-pub(super) struct StoredWindow {
+pub(super) struct StoredSharePartition {
     head: Option<Head>,
-    /// The offsets in its blocks, and whether they are dying.
+    /// The offsets in its blocks, and whether they are waiting for their dead letter.
     unfinished: BTreeMap<i64, bool>,
 }
 
-impl StoredWindow {
-    /// By this window's account.
-    pub(super) fn dying<'a>(
+impl StoredSharePartition {
+    /// The records that are stored as waiting for their dead letter, if this load is still the current one.
+    pub(super) fn dead_lettering<'a>(
         &'a self,
-        window: WindowId,
+        load_id: LoadId,
         log: &'a Log,
     ) -> impl Iterator<Item = &'a Written> {
-        let is_current = self.head.is_some_and(|head| WindowId::of(head.id) == window);
-        let dying = self.unfinished.iter().filter(move |it| is_current && *it.1);
-        dying.filter_map(|it| log.at(*it.0)).filter(|record| self.has_passed(record))
+        let is_current = self.head.is_some_and(|head| LoadId::of(head.id) == load_id);
+        let dead_lettering = self.unfinished.iter().filter(move |it| is_current && *it.1);
+        dead_lettering.filter_map(|it| log.at(*it.0)).filter(|record| self.has_passed(record))
     }
 
     /// A leader cannot have meant a record that a later one has written.
@@ -43,14 +43,14 @@ impl StoredWindow {
 }
 
 impl Checker {
-    pub(crate) fn expect_reset(&mut self, id: WindowId) {
+    pub(crate) fn expect_reset(&mut self, id: LoadId) {
         self.next_reset = Some(id);
     }
 
-    /// The window that may store at this moment.
-    pub(crate) fn writer(&self, partition: usize) -> WindowId {
+    /// The load that may store at this moment.
+    pub(crate) fn writer(&self, partition: usize) -> LoadId {
         let head = self.partitions[partition].stored.head;
-        head.map(|head| WindowId::of(head.id)).unwrap_or_default()
+        head.map(|head| LoadId::of(head.id)).unwrap_or_default()
     }
 
     pub(crate) fn stored(&mut self, record: ShareRecord, logs: &[Log]) {
@@ -68,7 +68,7 @@ impl Checker {
         self.judge_store(partition, &logs[partition]);
     }
 
-    /// Whether the wait for the end is over. After the deadline it is, and what is left breaks Q4.
+    /// Whether the run can end. After the deadline it always can, and any unfinished record then violates Q4.
     pub(crate) fn has_finished(&mut self, logs: &[Log], is_late: bool) -> bool {
         let left = self.partitions.iter().zip(logs).find_map(|(partition, log)| {
             let stored = &partition.stored;
@@ -90,7 +90,7 @@ impl Checker {
         let partition = &mut self.partitions[partition];
         partition.stored.head = head;
         let Some(head) = head else { return };
-        let id = WindowId::of(head.id);
+        let id = LoadId::of(head.id);
         if Some(id) == self.next_reset && id != partition.reset {
             partition.reset = id;
             partition.histories.clear();
@@ -110,10 +110,10 @@ impl Checker {
                 self.fail(format!("Q5: {run:?} is stored at offset {first}"));
             }
             for offset in first..first + i64::from(run.count) {
-                let is_dying = matches!(run.state, Stored::Dying { .. });
-                self.partitions[partition].stored.unfinished.insert(offset, is_dying);
-                // A stored grant counts although its answer may never reach the worker.
-                if let (Stored::Held(_), Some(record)) = (&run.state, log.at(offset)) {
+                let is_dead_lettering = matches!(run.state, StoredState::DeadLettering { .. });
+                self.partitions[partition].stored.unfinished.insert(offset, is_dead_lettering);
+                // A stored acquisition counts although its answer may never reach the worker.
+                if let (StoredState::Acquired(_), Some(record)) = (&run.state, log.at(offset)) {
                     let history = self.history(record);
                     history.deliveries = history.deliveries.max(run.deliveries);
                 }
@@ -128,9 +128,9 @@ impl Checker {
                 self.is_open(record, log)
                     .then(|| format!("Q4: {record:?} is stored as finished without a reason"))
             } else {
-                let window = self.known(record)?.accepted_by?;
+                let load_id = self.known(record)?.accepted_by?;
                 Some(format!(
-                    "Q1: {record:?} is stored as unfinished, but {window:?} has accepted it"
+                    "Q1: {record:?} is stored as unfinished, but {load_id:?} has accepted it"
                 ))
             }
         });
