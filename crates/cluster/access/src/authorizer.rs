@@ -168,9 +168,10 @@ impl Rights<'_> {
     pub fn check_creation(self, topic: &str) -> Result<(), Refusal> {
         self.shared.feed.with_image(|image| {
             let on_cluster = Operation::Create.on_cluster();
-            let right = match self.is_granted(image.access(), on_cluster) {
-                true => on_cluster,
-                false => Operation::Create.on_topic(topic),
+            let right = if self.is_granted(image.access(), on_cluster) {
+                on_cluster
+            } else {
+                Operation::Create.on_topic(topic)
             };
             self.check_in(image, right, Naming::Open)
         })
@@ -202,12 +203,10 @@ impl Rights<'_> {
     pub fn check_idempotence(self) -> Result<(), Refusal> {
         self.shared.feed.with_image(|image| {
             let (access, identity) = (image.access(), &self.caller.identity);
-            match access.allows_on_any(identity, self.host(), Operation::Write, ResourceType::Topic)
-            {
-                true => Ok(()),
-                false => {
-                    self.check_in(image, Operation::IdempotentWrite.on_cluster(), Naming::Open)
-                }
+            if access.allows_on_any(identity, self.host(), Operation::Write, ResourceType::Topic) {
+                Ok(())
+            } else {
+                self.check_in(image, Operation::IdempotentWrite.on_cluster(), Naming::Open)
             }
         })
     }
@@ -216,10 +215,13 @@ impl Rights<'_> {
         let access = image.access();
         let outcome = match access.mode() {
             Mode::Off => return Ok(()),
-            _ if self.is_granted(access, right) => match is_change(right.operation) {
-                true => Outcome::Allowed,
-                false => return Ok(()),
-            },
+            _ if self.is_granted(access, right) => {
+                if is_change(right.operation) {
+                    Outcome::Allowed
+                } else {
+                    return Ok(());
+                }
+            }
             Mode::Rehearse => Outcome::Rehearsed,
             Mode::On => Outcome::Refused,
         };

@@ -163,9 +163,10 @@ impl Window {
 }
 
 fn share_of(event: &Event) -> Option<usize> {
-    match event.is(Kind::Refused) || event.is(Kind::LoginFailed) {
-        true => Some(REFUSALS_MAX),
-        false => event.is(Kind::Change).then_some(ALLOWED_MAX),
+    if event.is(Kind::Refused) || event.is(Kind::LoginFailed) {
+        Some(REFUSALS_MAX)
+    } else {
+        event.is(Kind::Change).then_some(ALLOWED_MAX)
     }
 }
 

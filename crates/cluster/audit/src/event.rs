@@ -131,9 +131,10 @@ impl Kind {
 
 /// A text that was cut ends in an ellipsis, and is longer than `bytes_max`. So it differs from every text that was not.
 fn cut(text: &str, bytes_max: usize) -> String {
-    match text.len() > bytes_max {
-        true => format!("{}…", &text[..text.ceil_char_boundary(bytes_max)]),
-        false => text.to_owned(),
+    if text.len() > bytes_max {
+        format!("{}…", &text[..text.ceil_char_boundary(bytes_max)])
+    } else {
+        text.to_owned()
     }
 }
 

@@ -86,16 +86,18 @@ impl Verifier {
             let chain =
                 ChainReport { node, id, first_sequence, last_sequence, last_hash, lost_count };
             self.chains.insert(key, chain);
-            return match sequence == 0 || self.is_trimmed {
-                true => Ok(()),
-                false => fault("the records before it are missing"),
+            return if sequence == 0 || self.is_trimmed {
+                Ok(())
+            } else {
+                fault("the records before it are missing")
             };
         };
         if sequence <= chain.last_sequence {
             // Retention may have deleted a record and left its second copy.
-            return match self.is_trimmed && sequence < chain.first_sequence {
-                true => Ok(()),
-                false => fault("it is out of order, or differs from another record of its number"),
+            return if self.is_trimmed && sequence < chain.first_sequence {
+                Ok(())
+            } else {
+                fault("it is out of order, or differs from another record of its number")
             };
         }
         let linked = match sequence - chain.last_sequence - 1 {

@@ -190,9 +190,10 @@ async fn dispatch(member: &dyn Member, context: &RequestContext, request: Reques
         Request::ListGroups(_) => ListGroupsResponse::default().into(),
         Request::ListTransactions(_) => ListTransactionsResponse::default().into(),
         served_by!(TransactionCoordinator) => {
-            let code = match member.image().has_transactions() {
-                true => ErrorCode::NotCoordinator,
-                false => TRANSACTIONS_OFF_CODE,
+            let code = if member.image().has_transactions() {
+                ErrorCode::NotCoordinator
+            } else {
+                TRANSACTIONS_OFF_CODE
             };
             refused::refuse(&request, code, version)
         }

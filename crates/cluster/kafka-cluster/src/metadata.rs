@@ -102,9 +102,12 @@ pub(crate) fn describe_cluster(
 /// Removes duplicates, as Kafka does. Otherwise a request that repeats a large topic could get a response thousands of times its size.
 fn each_once(mut wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic> {
     let (mut ids, mut names) = (HashSet::new(), HashSet::new());
-    wanted.retain(|topic| match topic.topic_id.is_zero() {
-        true => names.insert(topic.name.clone()),
-        false => ids.insert(topic.topic_id),
+    wanted.retain(|topic| {
+        if topic.topic_id.is_zero() {
+            names.insert(topic.name.clone())
+        } else {
+            ids.insert(topic.topic_id)
+        }
     });
     wanted
 }

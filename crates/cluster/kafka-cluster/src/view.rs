@@ -191,9 +191,10 @@ impl<'a> View<'a> {
 
     /// Whether the answering node stands in for `node`, which clients do not see. Exactly one visible node does.
     pub fn stands_for(&self, node: NodeId) -> bool {
-        match self.has_stand_ins() {
-            true => self.stand_in_for_node(node) == Some(self.me),
-            false => node == self.me,
+        if self.has_stand_ins() {
+            self.stand_in_for_node(node) == Some(self.me)
+        } else {
+            node == self.me
         }
     }
 

@@ -203,9 +203,8 @@ impl RoutedCoordinators {
     ) -> Result<(Client, OwnedSemaphorePermit), Error> {
         let endpoint = internal_endpoint(image, node)?;
         let mut known = self.known.lock();
-        known.retain(|id, connections| match *id == node {
-            true => connections.lead_to(&endpoint),
-            false => image.node(*id).is_some(),
+        known.retain(|id, connections| {
+            if *id == node { connections.lead_to(&endpoint) } else { image.node(*id).is_some() }
         });
         let _connections_live_there = self.runtime.enter();
         let dialer = self.controller.dialer();

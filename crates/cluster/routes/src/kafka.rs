@@ -46,10 +46,8 @@ const WITH_OFFSET_NOT_AVAILABLE: i16 = 5;
 
 /// The transaction that a Produce request of this version names.
 pub fn transaction(transactional_id: Option<&KafkaString>, version: i16) -> Option<Transaction> {
-    let protocol = match version >= PROTOCOL_2_SINCE {
-        true => TransactionProtocol::V2,
-        false => TransactionProtocol::V1,
-    };
+    let protocol =
+        if version >= PROTOCOL_2_SINCE { TransactionProtocol::V2 } else { TransactionProtocol::V1 };
     transactional_id.map(|id| Transaction { id: Arc::<str>::from(id.clone()).into(), protocol })
 }
 

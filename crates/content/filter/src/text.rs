@@ -19,9 +19,12 @@ impl Text {
     pub(crate) fn new(text: &str) -> Result<Self, Invalid> {
         Invalid::check_length("text", text, TEXT_BYTES_MAX)?;
         // Patterns are compiled without Unicode tables, so other letters than ASCII's are spelled out.
-        let any_case = |letter: char| match letter.is_ascii() {
-            true => regex::escape(&letter.to_string()),
-            false => format!("(?:{letter}|{}|{})", letter.to_lowercase(), letter.to_uppercase()),
+        let any_case = |letter: char| {
+            if letter.is_ascii() {
+                regex::escape(&letter.to_string())
+            } else {
+                format!("(?:{letter}|{}|{})", letter.to_lowercase(), letter.to_uppercase())
+            }
         };
         let pattern = format!("(?i){}", text.chars().map(any_case).collect::<String>());
         let built = RegexBuilder::new(&pattern).unicode(false).build();

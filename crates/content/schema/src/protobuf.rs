@@ -123,9 +123,10 @@ impl Read {
         };
         // Kafka Connect uses Confluent's options without importing them.
         let read = Self::once(text, references, reading, false).or_else(|error| {
-            match builtin::is_about_meta(&error) {
-                true => Self::once(text, references, reading, true),
-                false => Err(error),
+            if builtin::is_about_meta(&error) {
+                Self::once(text, references, reading, true)
+            } else {
+                Err(error)
             }
         });
         if strictness == Strictness::Strict {

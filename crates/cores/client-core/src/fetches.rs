@@ -226,9 +226,10 @@ impl Fetches {
 
     /// The user's pause. The partition need not be assigned.
     pub fn set_paused(&mut self, partition: &TopicPartition, is_paused: bool) {
-        match is_paused {
-            true => self.paused.insert(partition.clone()),
-            false => self.paused.remove(partition),
+        if is_paused {
+            self.paused.insert(partition.clone())
+        } else {
+            self.paused.remove(partition)
         };
         self.settle(partition);
     }

@@ -123,9 +123,10 @@ fn consumer_group(
     operations: impl Fn(ErrorCode) -> i32,
 ) -> consumer::DescribedGroup {
     // The empty group name can only have offsets, so it cannot be described.
-    let (error, message) = match group.group.is_empty() {
-        true => (ErrorCode::InvalidGroupId, None),
-        false => (group.error, group.error_message),
+    let (error, message) = if group.group.is_empty() {
+        (ErrorCode::InvalidGroupId, None)
+    } else {
+        (group.error, group.error_message)
     };
     consumer::DescribedGroup {
         error_code: error.code(),

@@ -78,9 +78,10 @@ impl<C: Cores> To<'_, C> {
                 })
                 .collect(),
             session_timeout_ms: request.session_timeout_ms,
-            rebalance_timeout_ms: match has_rebalance_timeout {
-                true => request.rebalance_timeout_ms,
-                false => request.session_timeout_ms,
+            rebalance_timeout_ms: if has_rebalance_timeout {
+                request.rebalance_timeout_ms
+            } else {
+                request.session_timeout_ms
             },
             requires_known_member: self.version >= TWO_STEPS_SINCE,
             supports_skipping_assignment: self.version >= SKIPS_ASSIGNMENT_SINCE,
@@ -138,21 +139,20 @@ impl<C: Cores> To<'_, C> {
 
     pub(crate) async fn leave(self, request: LeaveGroupRequest) -> LeaveGroupResponse {
         let group = request.group_id;
-        let members = match self.version >= MANY_LEAVE_SINCE {
-            true => {
-                let members = request.members.into_iter();
-                let leaving = members.map(|member| LeavingMember {
-                    member: member_id(&member.member_id),
-                    instance: instance_id(member.group_instance_id),
-                    reason: member.reason.as_ref().map(text),
-                });
-                leaving.collect()
-            }
-            false => vec![LeavingMember {
+        let members = if self.version >= MANY_LEAVE_SINCE {
+            let members = request.members.into_iter();
+            let leaving = members.map(|member| LeavingMember {
+                member: member_id(&member.member_id),
+                instance: instance_id(member.group_instance_id),
+                reason: member.reason.as_ref().map(text),
+            });
+            leaving.collect()
+        } else {
+            vec![LeavingMember {
                 member: member_id(&request.member_id),
                 instance: None,
                 reason: None,
-            }],
+            }]
         };
         let leave = Leave { group: group_id(&group), members };
         let Response::Leave(left) = self.ask(&group, Request::Leave(leave)).await else {

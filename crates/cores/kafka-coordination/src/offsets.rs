@@ -112,11 +112,10 @@ impl<C: Cores> To<'_, C> {
         let fetched = self.fetched(fetch).await;
         // Versions without an error for the group report it on each partition.
         let has_place = self.version >= GROUP_ERROR_SINCE || fetched.error == ErrorCode::None;
-        let topics = match has_place {
-            true => fetched.topics,
-            false => {
-                topics.unwrap_or_default().into_iter().map(|t| refused(t, fetched.error)).collect()
-            }
+        let topics = if has_place {
+            fetched.topics
+        } else {
+            topics.unwrap_or_default().into_iter().map(|t| refused(t, fetched.error)).collect()
         };
         let topic = |topic: FetchedTopic| OffsetFetchResponseTopic {
             name: named(topic.topic).0,

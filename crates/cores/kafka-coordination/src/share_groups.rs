@@ -272,9 +272,10 @@ fn share_group(
     group: DescribedConsumerGroup,
     authorized_operations: i32,
 ) -> describe::DescribedGroup {
-    let (error, message) = match group.group.is_empty() {
-        true => (ErrorCode::InvalidGroupId, None),
-        false => (group.error, group.error_message),
+    let (error, message) = if group.group.is_empty() {
+        (ErrorCode::InvalidGroupId, None)
+    } else {
+        (group.error, group.error_message)
     };
     describe::DescribedGroup {
         error_code: error.code(),

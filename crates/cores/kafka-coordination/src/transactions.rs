@@ -57,9 +57,10 @@ impl<C: Cores> To<'_, C> {
             id: text(&request.transactional_id).into(),
             producer: producer(request.producer_id, request.producer_epoch),
             protocol: dialect::protocol(self.version),
-            result: match request.committed {
-                true => TransactionResult::Commit,
-                false => TransactionResult::Abort,
+            result: if request.committed {
+                TransactionResult::Commit
+            } else {
+                TransactionResult::Abort
             },
         };
         let next = match self.cores.ask_transaction(Request::End(end)).await {

@@ -73,9 +73,10 @@ pub struct CompactionConfig {
 impl LogConfig {
     /// The age at which the active segment ends, before jitter. Only ended segments can be compacted.
     pub(crate) fn segment_age_ms_max(&self) -> i64 {
-        match self.cleanup_policy.compact {
-            true => self.segment_ms.min(self.compaction.lag_ms_max),
-            false => self.segment_ms,
+        if self.cleanup_policy.compact {
+            self.segment_ms.min(self.compaction.lag_ms_max)
+        } else {
+            self.segment_ms
         }
     }
 }

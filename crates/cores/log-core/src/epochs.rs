@@ -159,9 +159,10 @@ impl EpochIndex {
     ) -> Offset {
         let own_end =
             self.floor_end(diverging.epoch, log_end).map_or(log_start, |own| own.end_offset);
-        let end = match mutant!(Mutant::M7) {
-            true => diverging.end_offset,
-            false => diverging.end_offset.min(own_end),
+        let end = if mutant!(Mutant::M7) {
+            diverging.end_offset
+        } else {
+            diverging.end_offset.min(own_end)
         };
         end.clamp(log_start, log_end)
     }

@@ -107,10 +107,8 @@ impl Sessions {
         if broker_epoch < known.broker_epoch {
             return false;
         }
-        let began_at = match broker_epoch == known.broker_epoch {
-            true => known.began_at,
-            false => new.began_at,
-        };
+        let began_at =
+            if broker_epoch == known.broker_epoch { known.began_at } else { new.began_at };
         let left_at = known.left_at.filter(|_| mutant!(Mutant::M31));
         *known = Session { applied: Some(applied), began_at, left_at, ..new };
         if image.node(node).is_some_and(|node| node.role == NodeRole::Coordinator && node.is_live())

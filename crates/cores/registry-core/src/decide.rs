@@ -306,12 +306,13 @@ impl State {
     }
 
     fn check_room(&self, bytes: usize) -> Result<(), Refusal> {
-        match self.size_bytes() + bytes > STATE_BYTES_MAX {
-            true => Err(Refusal::Full(format!(
+        if self.size_bytes() + bytes > STATE_BYTES_MAX {
+            Err(Refusal::Full(format!(
                 "it holds {} MiB; delete schemas permanently",
                 STATE_BYTES_MAX >> 20
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 }

@@ -188,9 +188,12 @@ impl State {
         normalizes: bool,
         deleted: Deleted,
     ) -> Option<(i32, Version)> {
-        let is_equal = |known: &Arc<Stored>| match normalizes {
-            true => known.normalized_fingerprint == schema.normalized_fingerprint,
-            false => known.fingerprint == schema.fingerprint,
+        let is_equal = |known: &Arc<Stored>| {
+            if normalizes {
+                known.normalized_fingerprint == schema.normalized_fingerprint
+            } else {
+                known.fingerprint == schema.fingerprint
+            }
         };
         let equal = self
             .versions(subject, deleted)

@@ -119,9 +119,10 @@ impl Table {
     }
 
     fn deadlines_of(&mut self, entry: &Entry) -> &mut Deadlines {
-        match entry.transaction.state.is_idle() {
-            true => &mut self.idle[Usage::of(&entry.transaction) as usize],
-            false => &mut self.open,
+        if entry.transaction.state.is_idle() {
+            &mut self.idle[Usage::of(&entry.transaction) as usize]
+        } else {
+            &mut self.open
         }
     }
 }

@@ -190,9 +190,10 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
             return;
         }
         self.calls.insert(token);
-        let proof = match C::must_be_current(&request) || !has_lease {
-            true => self.proof(now),
-            false => Proof::Nothing,
+        let proof = if C::must_be_current(&request) || !has_lease {
+            self.proof(now)
+        } else {
+            Proof::Nothing
         };
         let Phase::Serving(serving) = &mut self.phase else { return };
         let effects = serving.core.handle(token, request, now);
@@ -356,10 +357,7 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
 
     /// The proof needed for an answer that the lease alone does not allow.
     fn proof(&self, now: Now) -> Proof {
-        match now.moment < self.lease_until {
-            true => Proof::Check,
-            false => Proof::Append,
-        }
+        if now.moment < self.lease_until { Proof::Check } else { Proof::Append }
     }
 
     // ---- Between phases ----
@@ -451,9 +449,10 @@ impl<C: Core, F: Fn() -> C> Machine<C, F> {
             _ => Report::LoadFailed(failure.why),
         };
         self.actions.push_back(Action::Report(report));
-        let (of_taken, refusal) = match now.moment < self.lease_until {
-            true => (Refusal::Interrupted, Refusal::Loading),
-            false => (Refusal::NotCoordinator, Refusal::NotCoordinator),
+        let (of_taken, refusal) = if now.moment < self.lease_until {
+            (Refusal::Interrupted, Refusal::Loading)
+        } else {
+            (Refusal::NotCoordinator, Refusal::NotCoordinator)
         };
         self.refuse_all(of_taken);
         let until = now.moment.saturating_add_ms(self.pause_ms);

@@ -75,11 +75,10 @@ impl LogStore {
         let counters = Arc::new(LogCounters::default());
         let summary = Summary::of(&contents);
         let flusher = Flusher::new(files, summary, file_bytes_max, ballast, counters.clone());
-        let (jobs, writer) = match is_inline {
-            true => flusher.inline(lock),
-            false => {
-                flusher.start(lock).map_err(StartError::io("start the writer thread for", dir))?
-            }
+        let (jobs, writer) = if is_inline {
+            flusher.inline(lock)
+        } else {
+            flusher.start(lock).map_err(StartError::io("start the writer thread for", dir))?
         };
         let store = Self { contents: Arc::new(RwLock::new(contents)), jobs };
         Ok(OpenedLog { store, writer, counters })

@@ -211,11 +211,12 @@ impl Quorum {
         let node_id = options.voter_id()?;
         let config = config(&options)?;
         let opening = options.clone();
-        let opened = match options.is_simulated {
-            true => self::open::open(&opening, machine)?,
-            false => tokio::task::spawn_blocking(move || self::open::open(&opening, machine))
+        let opened = if options.is_simulated {
+            self::open::open(&opening, machine)?
+        } else {
+            tokio::task::spawn_blocking(move || self::open::open(&opening, machine))
                 .await
-                .map_err(|error| engine_error(&error))??,
+                .map_err(|error| engine_error(&error))??
         };
         let (endpoint, fingerprint) = (options.endpoint, options.fingerprint);
         let peer = Peer { dir_id: opened.dir_id, endpoint, fingerprint };

@@ -353,9 +353,10 @@ impl FileRange {
                 0 => header.base_offset <= next_offset && next_offset < header.next_offset(),
                 _ => header.base_offset == next_offset,
             };
-            let reason = match follows {
-                true => check_batch(batch, &header, &self.epochs).err(),
-                false => Some("batch offsets are out of sequence".to_owned()),
+            let reason = if follows {
+                check_batch(batch, &header, &self.epochs).err()
+            } else {
+                Some("batch offsets are out of sequence".to_owned())
             };
             match reason {
                 None => {}

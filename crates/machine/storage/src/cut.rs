@@ -118,9 +118,10 @@ pub(crate) fn carry_out(place: Place<'_>, to: &LogCheckpoint) -> io::Result<Opti
 
 /// Whether a producer snapshot is of the history that is left.
 pub(crate) fn keeps_snapshot(to: &LogCheckpoint, snapshot: Offset) -> bool {
-    match is_anew(to) {
-        true => to.producers == ProducersAt::snapshot_of(snapshot),
-        false => snapshot <= to.active.next_offset,
+    if is_anew(to) {
+        to.producers == ProducersAt::snapshot_of(snapshot)
+    } else {
+        snapshot <= to.active.next_offset
     }
 }
 

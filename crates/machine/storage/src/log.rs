@@ -218,9 +218,10 @@ impl Log {
                 fills_backlog_cache: false,
             }),
             files: Mutex::new(Files {
-                durable_active_base: match parts.is_checkpointed {
-                    true => parts.checkpoint.active.base_offset,
-                    false => Offset::ZERO,
+                durable_active_base: if parts.is_checkpointed {
+                    parts.checkpoint.active.base_offset
+                } else {
+                    Offset::ZERO
                 },
                 durable_log_start: parts.checkpoint.log_start,
                 checkpoint: parts.checkpoint,

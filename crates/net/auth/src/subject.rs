@@ -100,9 +100,10 @@ fn from_java(pattern: &str) -> String {
             (Some(class), sign) => {
                 let class = String::from_utf8_lossy(class.as_bytes()).to_lowercase();
                 let not = if sign == b'P' { "^" } else { "" };
-                match POSIX_CLASSES.contains(&class.as_str()) {
-                    true => format!("[[:{not}{class}:]]{hyphen}").into_bytes(),
-                    false => found[0].to_vec(),
+                if POSIX_CLASSES.contains(&class.as_str()) {
+                    format!("[[:{not}{class}:]]{hyphen}").into_bytes()
+                } else {
+                    found[0].to_vec()
                 }
             }
             (None, class) if b"dDsSwW".contains(&class) => {

@@ -73,9 +73,10 @@ pub(crate) fn address_of(uri: &Uri) -> &str {
 
 pub(crate) fn uri(endpoint: &str, scheme: &str) -> Result<Uri, InvalidEndpoint> {
     let invalid = |reason: String| InvalidEndpoint { endpoint: endpoint.to_owned(), reason };
-    let text = match endpoint.contains("://") {
-        true => endpoint.to_owned(),
-        false => format!("{scheme}://{endpoint}"),
+    let text = if endpoint.contains("://") {
+        endpoint.to_owned()
+    } else {
+        format!("{scheme}://{endpoint}")
     };
     let uri: Uri = text.parse().map_err(|error| invalid(format!("{error}")))?;
     if uri.scheme_str() != Some(scheme) {

@@ -199,10 +199,8 @@ impl Several {
         let (mut tries, mut earlier) = (0, None::<String>);
         loop {
             let target = self.known.lock().current.clone();
-            let until = match repeatable {
-                true => end.min(Instant::now() + self.options.try_time_max),
-                false => end,
-            };
+            let until =
+                if repeatable { end.min(Instant::now() + self.options.try_time_max) } else { end };
             let mut given_up =
                 GivenUp { several: self, target: &target, since: Some(Instant::now()) };
             let tried = self.try_at(&target, &parts, &body, until).await;
@@ -225,10 +223,8 @@ impl Several {
             tries += 1;
             let was_told = self.turn(&target, hint);
             // A round of tries that led nowhere, or a hint that may be going in circles.
-            let pause = match was_told {
-                true => tries > 1,
-                false => tries % self.known.lock().round.len() == 0,
-            };
+            let pause =
+                if was_told { tries > 1 } else { tries % self.known.lock().round.len() == 0 };
             let waited = if pause { jittered(wait) } else { Duration::ZERO };
             if Instant::now() + waited >= end {
                 return Status::from(error).into_http();

@@ -237,9 +237,10 @@ impl<M: Message + Default> Messages<M> {
             }
             let frame = std::future::poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await;
             let Some(frame) = frame.transpose()? else {
-                return match self.is_ended && !self.arrived.has_remaining() {
-                    true => Ok(None),
-                    false => Err(Status::unknown("the response ended unexpectedly")),
+                return if self.is_ended && !self.arrived.has_remaining() {
+                    Ok(None)
+                } else {
+                    Err(Status::unknown("the response ended unexpectedly"))
                 };
             };
             match frame.into_data() {

@@ -60,9 +60,10 @@ impl<W: Write> Write for Ordered<W> {
         let reorders = |it| matches!(it, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         let mut shown = String::with_capacity(event.len());
         for character in String::from_utf8_lossy(event).chars() {
-            match reorders(character) {
-                true => shown += &format!("\\u{:04x}", u32::from(character)),
-                false => shown.push(character),
+            if reorders(character) {
+                shown += &format!("\\u{:04x}", u32::from(character))
+            } else {
+                shown.push(character)
             }
         }
         self.0.write_all(shown.as_bytes()).map(|()| event.len())

@@ -42,12 +42,13 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
         }
         (None, None) => true,
     };
-    match is_own {
-        true => Ok(()),
-        false => Err(forbidden(
+    if is_own {
+        Ok(())
+    } else {
+        Err(forbidden(
             "another site has sent this form",
             "Nothing was changed. Use the console's own pages.",
-        )),
+        ))
     }
 }
 

@@ -75,9 +75,10 @@ impl Command {
         }
         let operands: Vec<_> =
             self.operands.iter().map(|word| quoted(word)).collect::<Option<_>>()?;
-        let arguments = match self.operands.iter().any(|operand| operand.starts_with('-')) {
-            true => [options, vec!["--".to_owned()], operands].concat(),
-            false => [operands, options].concat(),
+        let arguments = if self.operands.iter().any(|operand| operand.starts_with('-')) {
+            [options, vec!["--".to_owned()], operands].concat()
+        } else {
+            [operands, options].concat()
         };
         let command =
             format!("thalweg {} {}", self.name, arguments.join(" ")).trim_end().to_owned();

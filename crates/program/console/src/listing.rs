@@ -60,9 +60,10 @@ impl<'a> Listing<'a> {
         let is_current = self.visit.text("sort") == column;
         let reverse = if is_current && !self.is_reversed() { "yes" } else { "" };
         let address = self.visit.address.clone().without("after").without("skip");
-        let (arrow, order) = match is_number == self.is_reversed() {
-            true => ("↑", "ascending"),
-            false => ("↓", "descending"),
+        let (arrow, order) = if is_number == self.is_reversed() {
+            ("↑", "ascending")
+        } else {
+            ("↓", "descending")
         };
         html! {
             a href=(address.with("sort", column).with("reverse", reverse)) { (column) }

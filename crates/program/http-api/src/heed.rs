@@ -82,14 +82,15 @@ impl<'a> Heed<'a> {
         let of_header = |name: &HeaderName| {
             let (name, mut values) = (name.as_str(), headers.get_all(name).iter());
             let first = values.next();
-            match COMMON.contains(&name) || taken.headers.contains(&name) {
-                true => values
+            if COMMON.contains(&name) || taken.headers.contains(&name) {
+                values
                     .any(|value| Some(value) != first)
-                    .then(|| format!("header {name} is given twice, and only the first counts")),
-                false => DEMANDS
+                    .then(|| format!("header {name} is given twice, and only the first counts"))
+            } else {
+                DEMANDS
                     .iter()
                     .any(|start| name.starts_with(start))
-                    .then(|| format!("header {name:.40} is ignored")),
+                    .then(|| format!("header {name:.40} is ignored"))
             }
         };
         let query = self.head.uri.query().filter(|_| !taken.has_query).unwrap_or_default();

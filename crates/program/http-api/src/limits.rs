@@ -81,10 +81,8 @@ impl Limits {
     }
 
     pub(crate) fn admit(&self, is_stream: bool) -> Result<Place, Problem> {
-        let (places, what) = match is_stream {
-            true => (&self.streams, "event streams"),
-            false => (&self.requests, "requests"),
-        };
+        let (places, what) =
+            if is_stream { (&self.streams, "event streams") } else { (&self.requests, "requests") };
         let permit = Arc::clone(places).try_acquire_owned().map_err(|_| {
             busy(&format!("it has {} {what} (gateway.http.requests_max)", self.places_max))
         })?;
@@ -168,11 +166,10 @@ fn unpack(packed: &[u8], mut buffer: Buffer) -> Result<Bytes, Problem> {
 impl Buffer {
     fn check(&self, size: usize) -> Result<(), Problem> {
         let Self { bytes_max, when, .. } = self;
-        match size > *bytes_max {
-            true => {
-                Err(Problem::too_large(format!("the body has more than {bytes_max} bytes{when}")))
-            }
-            false => Ok(()),
+        if size > *bytes_max {
+            Err(Problem::too_large(format!("the body has more than {bytes_max} bytes{when}")))
+        } else {
+            Ok(())
         }
     }
 
@@ -211,9 +208,10 @@ pub(crate) fn check_parsed_size(json: &str, bytes_max: usize) -> Result<(), Prob
             _ => {}
         }
     }
-    match parsed_bytes > bytes_max {
-        true => Err(Problem::too_large("the body has too many JSON values")),
-        false => Ok(()),
+    if parsed_bytes > bytes_max {
+        Err(Problem::too_large("the body has too many JSON values"))
+    } else {
+        Ok(())
     }
 }
 

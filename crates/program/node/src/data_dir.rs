@@ -197,9 +197,10 @@ impl BrokerDir {
 fn folder_in(path: &Path, name: &str) -> Result<PathBuf, DataDirError> {
     std::fs::create_dir_all(path).map_err(|error| unusable(path, error))?;
     let folder = path.join(name);
-    match folder.exists() && !folder.is_dir() {
-        true => Err(unusable(&folder, io::ErrorKind::NotADirectory.into())),
-        false => Ok(folder),
+    if folder.exists() && !folder.is_dir() {
+        Err(unusable(&folder, io::ErrorKind::NotADirectory.into()))
+    } else {
+        Ok(folder)
     }
 }
 

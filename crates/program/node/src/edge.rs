@@ -76,8 +76,11 @@ async fn bind(what: &'static str, settings: &EdgeListener) -> Result<TcpListener
 
 /// Whether the last client found a gateway.
 fn check(machine: &Machine, name: &'static str, reached: Arc<AtomicBool>) {
-    machine.readiness.check(name, move || match reached.load(Ordering::Relaxed) {
-        true => Ok(()),
-        false => Err("no gateway accepts connections; check edge.*.gateways".to_owned()),
+    machine.readiness.check(name, move || {
+        if reached.load(Ordering::Relaxed) {
+            Ok(())
+        } else {
+            Err("no gateway accepts connections; check edge.*.gateways".to_owned())
+        }
     });
 }

@@ -229,9 +229,10 @@ pub(super) async fn serve(
         tls: machine
             .tls_acceptor(Application::Grpc, grpc.connections_max)
             .filter(|_| grpc.protocol.has_tls()),
-        policy: Some(match grpc.protocol.has_sasl() {
-            true => machine.policy.clone().with_login(grpc.connections_max),
-            false => machine.policy.clone(),
+        policy: Some(if grpc.protocol.has_sasl() {
+            machine.policy.clone().with_login(grpc.connections_max)
+        } else {
+            machine.policy.clone()
         }),
         connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,

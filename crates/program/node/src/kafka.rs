@@ -112,9 +112,10 @@ impl Listeners {
             name: listener.name,
             bound,
             tls: acceptor.clone().filter(|_| listener.protocol.has_tls()),
-            policy: Some(match listener.protocol.has_sasl() {
-                true => with_login.clone(),
-                false => machine.policy.clone(),
+            policy: Some(if listener.protocol.has_sasl() {
+                with_login.clone()
+            } else {
+                machine.policy.clone()
             }),
         });
         let handle = listener::start_several(listeners.collect(), options, Arc::new(backend))?;

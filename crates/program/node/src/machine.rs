@@ -232,12 +232,11 @@ impl Machine {
         let weak = Arc::downgrade(broker);
         self.readiness.check_cluster("session", move || {
             let Some(broker) = weak.upgrade() else { return Err("closed".to_owned()) };
-            match broker.image().is_live(broker.node_id()) {
-                true => Ok(()),
-                false => {
-                    Err("fenced: the controller did not receive this broker's heartbeat in time"
-                        .to_owned())
-                }
+            if broker.image().is_live(broker.node_id()) {
+                Ok(())
+            } else {
+                Err("fenced: the controller did not receive this broker's heartbeat in time"
+                    .to_owned())
             }
         });
     }

@@ -48,9 +48,12 @@ impl Operations {
         let stopping = Arc::new(AtomicBool::new(false));
         machine.readiness.check("started", || Err("the services are starting".to_owned()));
         let flag = Arc::clone(&stopping);
-        machine.readiness.check("running", move || match flag.load(Ordering::Acquire) {
-            true => Err("the services are stopping".to_owned()),
-            false => Ok(()),
+        machine.readiness.check("running", move || {
+            if flag.load(Ordering::Acquire) {
+                Err("the services are stopping".to_owned())
+            } else {
+                Ok(())
+            }
         });
         let (registry, readiness) = (Arc::clone(&machine.registry), machine.readiness.clone());
         let api = http_api::new(settings, machine.service);
@@ -114,11 +117,10 @@ fn security(settings: &Settings, machine: &Machine) -> Option<Security> {
 /// The edge has no metadata, and so knows neither users nor ACLs.
 fn may_watch_edge(caller: &Caller) -> Result<(), String> {
     let is_local = caller.peer.is_some_and(|peer| peer.ip().to_canonical().is_loopback());
-    match is_local || caller.identity.proof == Proof::Certificate {
-        true => Ok(()),
-        false => {
-            Err("the edge has no users; connect from its machine or with a certificate".into())
-        }
+    if is_local || caller.identity.proof == Proof::Certificate {
+        Ok(())
+    } else {
+        Err("the edge has no users; connect from its machine or with a certificate".into())
     }
 }
 

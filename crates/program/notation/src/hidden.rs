@@ -10,9 +10,10 @@ pub fn is_hidden(character: char) -> bool {
 pub fn escaped(text: &str, kept: &[char]) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
-        match is_hidden(character) && !kept.contains(&character) {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
+        if is_hidden(character) && !kept.contains(&character) {
+            shown.extend(character.escape_default())
+        } else {
+            shown.push(character)
         }
     }
     shown

@@ -52,9 +52,12 @@ pub fn byte_rate(text: &str) -> Result<u64, String> {
 
 /// The rate of the quota with this name of Kafka's. Only bytes take a unit.
 pub fn quota_rate(quota: &str, text: &str) -> Result<f64, String> {
-    text.parse().or_else(|_| match quota.ends_with("_byte_rate") {
-        true => byte_rate(text).map(|bytes| bytes as f64),
-        false => Err("expected a number, such as 20 or 0.5".to_owned()),
+    text.parse().or_else(|_| {
+        if quota.ends_with("_byte_rate") {
+            byte_rate(text).map(|bytes| bytes as f64)
+        } else {
+            Err("expected a number, such as 20 or 0.5".to_owned())
+        }
     })
 }
 

@@ -303,9 +303,10 @@ impl Reconciler {
             return;
         }
         // A topic that is or was in the trash keeps its folders.
-        let created = match image.renamed_topics().is_empty() {
-            true => self.log_dir.create_all(&logs),
-            false => self.log_dir.create_all_apart(&logs),
+        let created = if image.renamed_topics().is_empty() {
+            self.log_dir.create_all(&logs)
+        } else {
+            self.log_dir.create_all_apart(&logs)
         };
         for ((topic, index, state), created) in wanted.into_iter().zip(created) {
             let host =

@@ -47,9 +47,10 @@ where
     let first_try = move |image: &Image| {
         let Decision { records, response } = decide(image)?;
         let ending = ending(image, &records);
-        Ok(match ending.is_empty() {
-            true => Decision { records, response: FirstTry::Decided(response) },
-            false => Decision { records: Vec::new(), response: FirstTry::Postponed(ending) },
+        Ok(if ending.is_empty() {
+            Decision { records, response: FirstTry::Decided(response) }
+        } else {
+            Decision { records: Vec::new(), response: FirstTry::Postponed(ending) }
         })
     };
     match calls.decide(first_try).await? {

@@ -425,9 +425,12 @@ impl Controller for Server {
         let proto::DeleteTopicsRequest { topics, now } = request.into_inner();
         let asked = translate::topic_references(topics)?;
         let (topics, policy, at) = (asked.clone(), Arc::clone(&self.policy), self.clock.now());
-        let decided = self.calls.decide(move |image| match now {
-            true => Ok(image.decide_erase_topics(&topics, &policy)),
-            false => Ok(image.decide_trash_topics(&topics, at, &policy)),
+        let decided = self.calls.decide(move |image| {
+            if now {
+                Ok(image.decide_erase_topics(&topics, &policy))
+            } else {
+                Ok(image.decide_trash_topics(&topics, at, &policy))
+            }
         });
         let decided = decided.await;
         let (index, results) = decided.map_err(|error| self.status(error))?;

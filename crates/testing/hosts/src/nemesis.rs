@@ -103,10 +103,7 @@ impl Nemesis {
         }
         for (a, b, held, _) in self.cut.extract_if(.., |(_, _, _, until)| ended(until)) {
             self.trace.note_at(at, format_args!("{a} and {b} find each other"));
-            match held {
-                true => sim.release(a, b),
-                false => sim.repair(a, b),
-            }
+            if held { sim.release(a, b) } else { sim.repair(a, b) }
         }
     }
 
@@ -234,9 +231,10 @@ impl Nemesis {
             return;
         }
         self.trace.note_at(now, format_args!("{a} and {b} lose each other, held: {held}"));
-        match held {
-            true => sim.hold(a.clone(), b.clone()),
-            false => sim.partition(a.clone(), b.clone()),
+        if held {
+            sim.hold(a.clone(), b.clone())
+        } else {
+            sim.partition(a.clone(), b.clone())
         }
         self.cut.push((a, b, held, until));
     }

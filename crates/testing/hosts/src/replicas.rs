@@ -129,9 +129,10 @@ fn compare_compacted(name: &str, logs: &[Arc<Log>], compared: &mut Compared) -> 
         for (at, batch) in batches(log, log.offsets().log_start())? {
             removed += summary.add(&batch).map_err(|error| format!("{name} at {at}: {error}"))?;
         }
-        match log.topic_partition().topic.is_internal() {
-            true => compared.removed_commits += removed,
-            false => compared.removed += removed,
+        if log.topic_partition().topic.is_internal() {
+            compared.removed_commits += removed
+        } else {
+            compared.removed += removed
         }
         compared.erasing += u64::from(log.compaction().marks.erased_to > Offset::ZERO);
         summaries.push(summary);

@@ -337,10 +337,7 @@ impl Env {
             Event::Deliver { message: Message::Ask { ask: Ask::Alter { .. }, .. }, .. }
         );
         let is_held = self.network.is_held(from, to) || (is_proposal && self.holds_proposals);
-        match is_held {
-            true => self.held.push((from, to, event)),
-            false => self.at(at, event),
-        }
+        if is_held { self.held.push((from, to, event)) } else { self.at(at, event) }
     }
 
     /// From now on everything from one host to the other waits, in order.
@@ -372,9 +369,10 @@ impl Env {
         self.network.set_held(from, to, false);
         let waiting = std::mem::take(&mut self.held);
         for (a, b, event) in waiting {
-            match (a, b) == (from, to) {
-                true => self.at(self.now, event),
-                false => self.held.push((a, b, event)),
+            if (a, b) == (from, to) {
+                self.at(self.now, event)
+            } else {
+                self.held.push((a, b, event))
             }
         }
     }

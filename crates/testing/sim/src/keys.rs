@@ -19,9 +19,10 @@ const WINDOW_STEP: u64 = 24;
 
 pub(crate) fn key_of(value: u64) -> usize {
     let mut rng = Rng::new(value, "k");
-    let key = match rng.chance(500) {
-        true => rng.below(HOT_KEYS),
-        false => HOT_KEYS + value / WINDOW_STEP + rng.below(WINDOW_KEYS),
+    let key = if rng.chance(500) {
+        rng.below(HOT_KEYS)
+    } else {
+        HOT_KEYS + value / WINDOW_STEP + rng.below(WINDOW_KEYS)
     };
     key as usize
 }

@@ -220,9 +220,10 @@ impl Sim {
     }
 
     fn pause(&mut self, host: Host) {
-        let host = match self.nemesis.rng.chance(300) {
-            true => FIRST_CONTROLLER + self.nemesis.rng.index(CONTROLLERS),
-            false => host,
+        let host = if self.nemesis.rng.chance(300) {
+            FIRST_CONTROLLER + self.nemesis.rng.index(CONTROLLERS)
+        } else {
+            host
         };
         let time = self.nemesis.rng.between(100 * MS, 6 * SECOND);
         self.env.fault(|| format!("host {host} stands still for {} ms", time / MS));
@@ -307,9 +308,10 @@ impl Sim {
 
     fn disturb_controllers(&mut self) {
         let at = self.nemesis.rng.index(CONTROLLERS);
-        let at = match self.nemesis.rng.chance(600) {
-            true => self.quorum.newest_active().unwrap_or(at),
-            false => at,
+        let at = if self.nemesis.rng.chance(600) {
+            self.quorum.newest_active().unwrap_or(at)
+        } else {
+            at
         };
         if self.quorum.is_up(at) {
             self.quorum.crash(&mut self.env, at);

@@ -110,10 +110,7 @@ pub struct Report {
 /// When a process does not come back, or a producer is not served any more.
 pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report {
     let Plan { time, troubles_min, seed, replicas, through_gateways } = plan;
-    let kafka = match through_gateways {
-        true => cluster.gateway_bootstrap(),
-        false => cluster.bootstrap(),
-    };
+    let kafka = if through_gateways { cluster.gateway_bootstrap() } else { cluster.bootstrap() };
     create_topic(cluster, replicas);
     let target = Target { client, kafka, grpc: cluster.grpc(1) };
     let mut breaker = Breaker { cluster, random: Dice::new(seed), troubles: Vec::new() };

@@ -92,9 +92,10 @@ impl<'a> Parser<'a> {
             _ => return Err(fail()),
         };
         let versions = versions_of(versions, everything).ok_or_else(fail)?;
-        let name = match is_header {
-            true => format!("{}Header", direction.suffix()),
-            false => format!("{name}{}", direction.suffix()),
+        let name = if is_header {
+            format!("{}Header", direction.suffix())
+        } else {
+            format!("{name}{}", direction.suffix())
         };
         self.structure(name, line.indent, versions)?;
         Ok(Message {

@@ -70,9 +70,8 @@ fn item_bytes(field: &FieldDescriptor) -> usize {
 }
 
 fn message_bytes(message: &MessageDescriptor) -> usize {
-    let bytes = |field: FieldDescriptor| match is_list(&field) {
-        true => size_of::<Vec<u8>>(),
-        false => item_bytes(&field),
+    let bytes = |field: FieldDescriptor| {
+        if is_list(&field) { size_of::<Vec<u8>>() } else { item_bytes(&field) }
     };
     let plain = message.fields().filter(|field| field.containing_oneof().is_none()).map(bytes);
     let choices = message.oneofs().filter_map(|oneof| oneof.fields().map(bytes).max());

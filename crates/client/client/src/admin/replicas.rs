@@ -88,9 +88,10 @@ impl Admin {
                 check_code(response.error_code)?;
                 let topics = response.replica_election_results.into_iter();
                 by_partition(topics.map(|it| (it.topic, it.partition_result)), |it| {
-                    let elected = match it.error_code == ErrorCode::ElectionNotNeeded.code() {
-                        true => Ok(false),
-                        false => check(it.error_code, &it.error_message).map(|()| true),
+                    let elected = if it.error_code == ErrorCode::ElectionNotNeeded.code() {
+                        Ok(false)
+                    } else {
+                        check(it.error_code, &it.error_message).map(|()| true)
                     };
                     (it.partition_id, elected)
                 })

@@ -86,10 +86,8 @@ impl Admin {
         items: &[Item],
         refreshes: bool,
     ) -> Vec<(usize, Result<Option<NodeId>, Error>)> {
-        let metadata = match refreshes {
-            true => self.cluster.refresh().await,
-            false => Ok(self.cluster.metadata()),
-        };
+        let metadata =
+            if refreshes { self.cluster.refresh().await } else { Ok(self.cluster.metadata()) };
         let mut routes = Vec::new();
         for (index, item) in items.iter().enumerate() {
             if !item.is_final {

@@ -70,9 +70,8 @@ impl Requests {
 
     fn write(&self, to: &mut Writer, version: i16, flights: &[Flight]) -> Result<(), EncodeError> {
         let flexible = version >= ProduceRequest::FLEXIBLE_FROM;
-        let count = |to: &mut Writer, count: usize| match flexible {
-            true => to.unsigned_varint(count as u32 + 1),
-            false => to.u32(count as u32),
+        let count = |to: &mut Writer, count: usize| {
+            if flexible { to.unsigned_varint(count as u32 + 1) } else { to.u32(count as u32) }
         };
         let end = |to: &mut Writer| {
             if flexible {

@@ -61,9 +61,10 @@ impl Asked<'_> {
 
     fn coordinating(self) -> Result<(), ErrorCode> {
         self.allowed()?;
-        match self.node.shared.state().coordinator == self.node.id {
-            true => Ok(()),
-            false => Err(ErrorCode::NotCoordinator),
+        if self.node.shared.state().coordinator == self.node.id {
+            Ok(())
+        } else {
+            Err(ErrorCode::NotCoordinator)
         }
     }
 }

@@ -60,9 +60,10 @@ impl Asked<'_> {
             (given, _) => given,
         };
         let config = log_config(&topic.configs)?;
-        let topic_id = match validate_only {
-            true => state.check_new_topic(&topic.name, num_partitions).map(|_| Uuid::ZERO)?,
-            false => state.create_topic(&topic.name, num_partitions, config)?.0,
+        let topic_id = if validate_only {
+            state.check_new_topic(&topic.name, num_partitions).map(|_| Uuid::ZERO)?
+        } else {
+            state.create_topic(&topic.name, num_partitions, config)?.0
         };
         let replication_factor = state.nodes.len() as i16;
         Ok(CreatableTopicResult {

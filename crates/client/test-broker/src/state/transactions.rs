@@ -66,9 +66,10 @@ impl State {
             return None;
         }
         let refusals = add.partitions.iter().map(|at| {
-            let code = match exists(at) {
-                true => ErrorCode::OperationNotAttempted,
-                false => ErrorCode::UnknownTopicOrPartition,
+            let code = if exists(at) {
+                ErrorCode::OperationNotAttempted
+            } else {
+                ErrorCode::UnknownTopicOrPartition
             };
             (at.clone(), Err(Refusal::NotServed(code)))
         });

@@ -33,10 +33,11 @@ pub(super) fn transact_command(principal: &str, id: &str) -> Option<String> {
         stem = &id[..at];
     }
     let prefix = id.get(..stem.len() + usize::from(id[stem.len()..].starts_with('-')))?;
-    match stem.is_empty() || prefix == id {
-        true => allow_command(principal, Operation::Write.on_transactional_id(id)),
-        false => allow_command(principal, Operation::Write.on_transactional_id(prefix))
-            .map(|command| command + " --prefix"),
+    if stem.is_empty() || prefix == id {
+        allow_command(principal, Operation::Write.on_transactional_id(id))
+    } else {
+        allow_command(principal, Operation::Write.on_transactional_id(prefix))
+            .map(|command| command + " --prefix")
     }
 }
 
@@ -90,9 +91,10 @@ fn quoted(word: &str) -> Option<Cow<'_, str>> {
         return None;
     }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._:@-".contains(&byte);
-    Some(match word.bytes().all(is_plain) {
-        true => word.into(),
-        false => format!("'{}'", word.replace('\'', r"'\''")).into(),
+    Some(if word.bytes().all(is_plain) {
+        word.into()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''")).into()
     })
 }
 

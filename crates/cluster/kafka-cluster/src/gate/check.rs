@@ -48,9 +48,10 @@ impl<'a> Check<'a> {
         (name, id): (&str, Uuid),
         ids_since: i16,
     ) -> Result<(), Refusal> {
-        match self.version >= ids_since {
-            true => self.rights.check_topic_id(operation, TopicId(id)),
-            false => self.rights.check(operation.on_topic(name)),
+        if self.version >= ids_since {
+            self.rights.check_topic_id(operation, TopicId(id))
+        } else {
+            self.rights.check(operation.on_topic(name))
         }
     }
 

@@ -88,9 +88,10 @@ pub(super) fn fetch_offsets(
         }
         response.groups.extend(request.groups.iter_mut().filter_map(|one| take_topics(check, one)));
     }
-    Ok(match response.topics.is_empty() && response.groups.is_empty() {
-        true => Ruling::Pass,
-        false => Ruling::PassRest(Box::new(response.into())),
+    Ok(if response.topics.is_empty() && response.groups.is_empty() {
+        Ruling::Pass
+    } else {
+        Ruling::PassRest(Box::new(response.into()))
     })
 }
 

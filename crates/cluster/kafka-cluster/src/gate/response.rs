@@ -84,9 +84,10 @@ fn withhold_records(rights: Rights<'_>, version: i16, response: &mut FetchRespon
         if topic.partitions.iter().all(|partition| partition.records.is_empty()) {
             continue;
         }
-        let checked = match version >= FetchResponse::TOPIC_IDS_FROM {
-            true => rights.check_topic_id(Read, TopicId(topic.topic_id)),
-            false => rights.check(Read.on_topic(&topic.topic)),
+        let checked = if version >= FetchResponse::TOPIC_IDS_FROM {
+            rights.check_topic_id(Read, TopicId(topic.topic_id))
+        } else {
+            rights.check(Read.on_topic(&topic.topic))
         };
         if let Err(refusal) = checked {
             for partition in &mut topic.partitions {
@@ -105,9 +106,12 @@ fn withhold_records(rights: Rights<'_>, version: i16, response: &mut FetchRespon
 fn hide_offsets(rights: Rights<'_>, version: i16, response: &mut OffsetFetchResponse) {
     response.topics.retain(|topic| rights.allows(Describe.on_topic(&topic.name)));
     for group in &mut response.groups {
-        group.topics.retain(|topic| match version >= OffsetFetchResponse::TOPIC_IDS_FROM {
-            true => rights.allows_topic_id(Describe, TopicId(topic.topic_id)),
-            false => rights.allows(Describe.on_topic(&topic.name)),
+        group.topics.retain(|topic| {
+            if version >= OffsetFetchResponse::TOPIC_IDS_FROM {
+                rights.allows_topic_id(Describe, TopicId(topic.topic_id))
+            } else {
+                rights.allows(Describe.on_topic(&topic.name))
+            }
         });
     }
 }
@@ -154,9 +158,10 @@ pub(super) fn narrow(rights: Rights<'_>, on: Right<'_>, operations: &mut i32) {
 
 /// As in Kafka, a client that may not describe the cluster learns nothing of its permissions there.
 fn narrow_cluster(rights: Rights<'_>, operations: &mut i32) {
-    match *operations == NOT_ASKED || rights.allows(Describe.on_cluster()) {
-        true => narrow(rights, Describe.on_cluster(), operations),
-        false => *operations = 0,
+    if *operations == NOT_ASKED || rights.allows(Describe.on_cluster()) {
+        narrow(rights, Describe.on_cluster(), operations)
+    } else {
+        *operations = 0
     }
 }
 

@@ -39,11 +39,12 @@ pub(super) fn describe_offsets(
             ..Default::default()
         }));
     }
-    match groups.is_empty() {
-        true => Ruling::Pass,
-        false => Ruling::PassRest(Box::new(
+    if groups.is_empty() {
+        Ruling::Pass
+    } else {
+        Ruling::PassRest(Box::new(
             DescribeShareGroupOffsetsResponse { groups, ..Default::default() }.into(),
-        )),
+        ))
     }
 }
 

@@ -79,9 +79,10 @@ pub(super) async fn fetch(
     }
     let answers = {
         let mut fetch = Fetch::new(reads, &call, topic_ids, memory);
-        match call.bounds.min_bytes == 0 || call.bounds.max_wait.is_zero() {
-            true => fetch.look(fetch.all(), Min::Nothing, ANSWER_TIME_MAX).await,
-            false => fetch.wait().await,
+        if call.bounds.min_bytes == 0 || call.bounds.max_wait.is_zero() {
+            fetch.look(fetch.all(), Min::Nothing, ANSWER_TIME_MAX).await
+        } else {
+            fetch.wait().await
         }
         fetch.answers
     };
@@ -242,9 +243,10 @@ impl<'a> Fetch<'a> {
         let target = &self.targets[index];
         target.check_topic(image)?;
         let near = nearest(image, &target.at, &self.call.rack)?;
-        match self.refused.contains(&index) || self.reads.nodes.is_silent(near) {
-            true => leader(image, &target.at),
-            false => Ok(near),
+        if self.refused.contains(&index) || self.reads.nodes.is_silent(near) {
+            leader(image, &target.at)
+        } else {
+            Ok(near)
         }
     }
 
@@ -364,9 +366,10 @@ impl<'a> Fetch<'a> {
         for share in self.shares.iter_mut().filter(|share| !share.is_void) {
             let has_moved = share.indexes.iter().any(|index| {
                 let at = &self.targets[*index].at;
-                let now = match self.refused.contains(index) {
-                    true => leader(&image, at),
-                    false => nearest(&image, at, &self.call.rack),
+                let now = if self.refused.contains(index) {
+                    leader(&image, at)
+                } else {
+                    nearest(&image, at, &self.call.rack)
                 };
                 now.is_ok_and(|now| now != share.node)
             });

@@ -95,9 +95,12 @@ impl Markers {
     ) -> Result<Queued, Error> {
         let (endpoint, client) = nodes.appends(image, node)?;
         let mut links = self.links.lock();
-        links.retain(|id, link| match *id == node {
-            true => link.endpoint == endpoint && !link.awaited.lock().has_ended,
-            false => image.node(*id).is_some(),
+        links.retain(|id, link| {
+            if *id == node {
+                link.endpoint == endpoint && !link.awaited.lock().has_ended
+            } else {
+                image.node(*id).is_some()
+            }
         });
         let link = links.entry(node).or_insert_with(|| Link::open(nodes, endpoint, client));
         let queued = link.await_next();

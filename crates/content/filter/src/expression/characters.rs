@@ -52,8 +52,5 @@ fn class(rest: &mut Chars<'_>) -> String {
             _ => &member,
         });
     }
-    match is_wide {
-        true => format!("(?:[{narrow}&&[:ascii:]]|(?u-i:[{wide}&&[:^ascii:]]))"),
-        false => narrow,
-    }
+    if is_wide { format!("(?:[{narrow}&&[:ascii:]]|(?u-i:[{wide}&&[:^ascii:]]))") } else { narrow }
 }

@@ -28,9 +28,10 @@ struct Reader<'a> {
 pub(super) fn read(text: &str, wanted: &Wanted) -> Result<Option<Built<'static>>, Undecided> {
     let mut reader = Reader { text, at: 0, value_count: 0 };
     let built = reader.value(wanted, DEPTH_MAX);
-    match reader.value_count > VALUES_MAX {
-        true => Err(Undecided::OverBudget),
-        false => Ok(built.filter(|_| reader.peek().is_none())),
+    if reader.value_count > VALUES_MAX {
+        Err(Undecided::OverBudget)
+    } else {
+        Ok(built.filter(|_| reader.peek().is_none()))
     }
 }
 

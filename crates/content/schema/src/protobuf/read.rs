@@ -67,9 +67,10 @@ impl File {
             .map_err(|error| {
                 let told = format!("{error:?}");
                 let told = told.trim_start_matches(':');
-                let told = match told.starts_with(|it: char| it.is_ascii_digit()) {
-                    true => format!("line {told}"),
-                    false => format!("line {}: {told}", bare.trim_end().lines().count()),
+                let told = if told.starts_with(|it: char| it.is_ascii_digit()) {
+                format!("line {told}")
+                } else {
+                format!("line {}: {told}", bare.trim_end().lines().count())
                 };
                 // The parser has one message for both.
                 told.replace("invalid group name", "invalid group name, or an import that is no plain relative path; nothing is fetched")

@@ -157,9 +157,10 @@ impl Fetches {
         let names: BTreeMap<TopicId, &TopicName> =
             flight.partitions.iter().map(|(partition, id)| (*id, &partition.topic)).collect();
         for topic in response.responses {
-            let name = match topic.topic_id.is_zero() {
-                true => TopicName::new(&topic.topic).ok(),
-                false => names.get(&TopicId(topic.topic_id)).map(|name| (*name).clone()),
+            let name = if topic.topic_id.is_zero() {
+                TopicName::new(&topic.topic).ok()
+            } else {
+                names.get(&TopicId(topic.topic_id)).map(|name| (*name).clone())
             };
             let Some(name) = name else { continue };
             for fetched in topic.partitions {

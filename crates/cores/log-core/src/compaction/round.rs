@@ -165,9 +165,10 @@ impl Mapping {
         });
         // The outcome of a transaction may lie beyond the mapped batches, but it is committed.
         let has_markers = || log.producers().iter().any(|(_, state)| state.last_marker.is_some());
-        let cleaned_end = match self.has_transactions || has_markers() {
-            true => log.offsets().high_watermark().max(self.batch_end),
-            false => self.batch_end,
+        let cleaned_end = if self.has_transactions || has_markers() {
+            log.offsets().high_watermark().max(self.batch_end)
+        } else {
+            self.batch_end
         };
         let retention_ms = log.config().compaction.delete_retention_ms;
         Round {

@@ -69,10 +69,10 @@ impl TopicConfig {
             compression_level: values.compression_level(compression_type),
             delete_retention_ms: values.number("delete.retention.ms"),
             // Coordinators rely on their writes being on disk, so internal topics ignore the configured durability.
-            durability: match image.topic_by_id(topic).is_some_and(|topic| topic.name.is_internal())
-            {
-                true => Durability::Fsync,
-                false => values.text("thalweg.durability").parse().unwrap_or_default(),
+            durability: if image.topic_by_id(topic).is_some_and(|topic| topic.name.is_internal()) {
+                Durability::Fsync
+            } else {
+                values.text("thalweg.durability").parse().unwrap_or_default()
             },
             index_interval_bytes: values.size("index.interval.bytes").unwrap_or(0),
             max_compaction_lag_ms: values.number("max.compaction.lag.ms"),

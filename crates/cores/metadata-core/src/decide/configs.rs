@@ -80,9 +80,10 @@ impl Image {
         let mut response = Vec::with_capacity(request.resources.len());
         let repeated = repeated_targets(request);
         for alteration in &request.resources {
-            let altered = match repeated.contains(&alteration.target) {
-                true => Err(Error::DuplicateConfigTarget(alteration.target.clone())),
-                false => self.alter_resource(alteration, policy),
+            let altered = if repeated.contains(&alteration.target) {
+                Err(Error::DuplicateConfigTarget(alteration.target.clone()))
+            } else {
+                self.alter_resource(alteration, policy)
             };
             response.push(altered.map(|(resource, changes)| {
                 records.extend(changes);

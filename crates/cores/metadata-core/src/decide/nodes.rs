@@ -222,9 +222,10 @@ impl Image {
         let Some((last, past)) = self.node(node_id).zip(request.past.as_ref()) else {
             return false;
         };
-        let has_missed = match last.features.levels(THALWEG_VERSION).contains(&LINEAGE_LEVEL) {
-            true => !past.incarnations.contains(&last.incarnation),
-            false => request.previous_broker_epoch.is_some_and(|epoch| epoch < last.broker_epoch),
+        let has_missed = if last.features.levels(THALWEG_VERSION).contains(&LINEAGE_LEVEL) {
+            !past.incarnations.contains(&last.incarnation)
+        } else {
+            request.previous_broker_epoch.is_some_and(|epoch| epoch < last.broker_epoch)
         };
         has_missed && !mutant!(Mutant::M47)
     }
@@ -376,9 +377,10 @@ impl Image {
     fn check_not_late(&self, request: &RegisterNode, node_id: NodeId) -> Result<(), Error> {
         let follows = request.past.as_ref().and_then(|past| past.follows);
         let has_heard = follows == self.node(node_id).map(|last| last.incarnation);
-        match self.has_gone_back(request, node_id) && !has_heard {
-            true => Err(Error::LateRegistration(node_id)),
-            false => Ok(()),
+        if self.has_gone_back(request, node_id) && !has_heard {
+            Err(Error::LateRegistration(node_id))
+        } else {
+            Ok(())
         }
     }
 

@@ -191,9 +191,10 @@ impl Image {
         let needed = assigned.filter(|id| !without.contains(id));
         let running = self.live_brokers().map(|node| node.id);
         let missing: BTreeSet<_> = needed.chain(running).filter(is_away).collect();
-        match missing.is_empty() {
-            true => Ok(()),
-            false => Err(Error::BrokersNotWaiting(missing.into_iter().collect())),
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::BrokersNotWaiting(missing.into_iter().collect()))
         }
     }
 

@@ -185,9 +185,10 @@ pub(super) fn valid_name(image: &Image, given: &str) -> ItemResult<TopicName> {
         name: given.chars().take(thalweg_types::TOPIC_NAME_BYTES_MAX + 1).collect(),
         reason,
     })?;
-    match given.starts_with(ALIAS_PREFIX) && image.has_tiered_storage() {
-        true => Err(Error::SystemTopicName(name)),
-        false => Ok(name),
+    if given.starts_with(ALIAS_PREFIX) && image.has_tiered_storage() {
+        Err(Error::SystemTopicName(name))
+    } else {
+        Ok(name)
     }
 }
 

@@ -27,9 +27,12 @@ impl Image {
         if !self.has_tiered_storage() || delete_grace_ms(self, &policy.settings) == 0 {
             return Decision { records, response };
         }
-        let record = |RemovedTopic { name, topic_id }| match self.is_internal_topic(&name) {
-            true => Record::TopicDeleted { topic_id },
-            false => Record::TopicTrashed { topic_id, name, at },
+        let record = |RemovedTopic { name, topic_id }| {
+            if self.is_internal_topic(&name) {
+                Record::TopicDeleted { topic_id }
+            } else {
+                Record::TopicTrashed { topic_id, name, at }
+            }
         };
         Decision { records: response.iter().flatten().cloned().map(record).collect(), response }
     }

@@ -18,9 +18,10 @@ impl Image {
 
     /// Whether a controller may be added under this id.
     pub fn check_new_voter(&self, voter_id: u64) -> Result<(), Error> {
-        match self.retired_voters.contains(&voter_id) {
-            true => Err(Error::VoterRetired(voter_id)),
-            false => Ok(()),
+        if self.retired_voters.contains(&voter_id) {
+            Err(Error::VoterRetired(voter_id))
+        } else {
+            Ok(())
         }
     }
 

@@ -53,9 +53,10 @@ impl Image {
                 if !target.unwrap_or(&state.replicas).iter().any(|id| stays(&id)) {
                     continue;
                 }
-                let reason = match state.is_reassigning() {
-                    true => StayReason::BeingMoved,
-                    false => StayReason::NoOtherBroker,
+                let reason = if state.is_reassigning() {
+                    StayReason::BeingMoved
+                } else {
+                    StayReason::NoOtherBroker
                 };
                 let topic = topic.name.clone();
                 staying.push(Staying { topic, partition: *partition, reason });

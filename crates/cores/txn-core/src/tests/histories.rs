@@ -181,9 +181,10 @@ impl Run {
             }
         }
         let is_stored = self.world.replayed().iter().eq(self.world.core.iter());
-        match self.world.state().is_idle() && self.unanswered.is_empty() && is_stored {
-            true => Ok(()),
-            false => Err(format!("it does not end: {:?}", self.world.core)),
+        if self.world.state().is_idle() && self.unanswered.is_empty() && is_stored {
+            Ok(())
+        } else {
+            Err(format!("it does not end: {:?}", self.world.core))
         }
     }
 }

@@ -48,9 +48,12 @@ impl Transactions {
     pub(super) fn abort(&mut self, step: &mut Step, abort: &Abort) -> Result<(), Refusal> {
         let transaction = self.get(&abort.id).ok_or(Refusal::NotFound)?;
         let current = transaction.current();
-        let follows = |seen: Producer| match seen.is_exhausted() {
-            true => current.id != seen.id && current == Producer::first(current.id),
-            false => current == seen.raised(),
+        let follows = |seen: Producer| {
+            if seen.is_exhausted() {
+                current.id != seen.id && current == Producer::first(current.id)
+            } else {
+                current == seen.raised()
+            }
         };
         if transaction.abort_cause == Some(AbortCause::Operator)
             && abort.producer.is_none_or(follows)

@@ -63,9 +63,10 @@ impl Transactions {
 
     /// The next epoch, or a new producer id if there is none.
     pub(super) fn successor(&mut self, producer: Producer) -> Result<Producer, Refusal> {
-        match producer.is_exhausted() {
-            true => self.stock.take().map(Producer::first),
-            false => Ok(producer.raised()),
+        if producer.is_exhausted() {
+            self.stock.take().map(Producer::first)
+        } else {
+            Ok(producer.raised())
         }
     }
 }

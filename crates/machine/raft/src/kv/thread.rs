@@ -55,18 +55,17 @@ pub(crate) fn start(kv: GuardedKv, is_simulated: bool) -> io::Result<(KvHandle, 
     let failure = Arc::new(Mutex::new(None));
     let handle = KvHandle { jobs: jobs.clone(), failure: failure.clone() };
     let mut owner = Owner { kv, failure };
-    let ends = match is_simulated {
-        true => Ends::Task(tokio::spawn(async move {
+    let ends = if is_simulated {
+        Ends::Task(tokio::spawn(async move {
             while waiting.recv().await.is_some_and(|job| owner.carry_out(job)) {}
             owner.close();
-        })),
-        false => {
-            let thread = std::thread::Builder::new().name("raft-state".to_owned());
-            Ends::Thread(thread.spawn(move || {
-                while waiting.blocking_recv().is_some_and(|job| owner.carry_out(job)) {}
-                owner.close();
-            })?)
-        }
+        }))
+    } else {
+        let thread = std::thread::Builder::new().name("raft-state".to_owned());
+        Ends::Thread(thread.spawn(move || {
+            while waiting.blocking_recv().is_some_and(|job| owner.carry_out(job)) {}
+            owner.close();
+        })?)
     };
     Ok((handle, KvThread { jobs, ends }))
 }

@@ -110,9 +110,10 @@ impl Quorum {
                 member: Member { node_id: *id, peer: peer.clone() },
                 is_voter: membership.voter_ids().any(|voter| voter == *id),
                 matched,
-                last_heard: match is_own {
-                    true => Some(Duration::ZERO),
-                    false => heard.map(|at| at.into_inner().elapsed()),
+                last_heard: if is_own {
+                    Some(Duration::ZERO)
+                } else {
+                    heard.map(|at| at.into_inner().elapsed())
                 },
             }
         });
@@ -321,10 +322,7 @@ fn check_new_voter(state: &QuorumState, node_id: u64, answer: &Answer) -> Result
                 found: found.peer.dir_id,
             });
         }
-        return match known.is_voter {
-            true => Err(ChangeError::AlreadyVoter { node_id }),
-            false => Ok(()),
-        };
+        return if known.is_voter { Err(ChangeError::AlreadyVoter { node_id }) } else { Ok(()) };
     }
     let is_one_of_us = |theirs: &Member| {
         let known = state.members.iter().map(|known| &known.member);

@@ -42,9 +42,12 @@ impl Quorum {
             (metrics.last_applied, metrics.vote)
         };
         let Some(applied) = applied else { return false };
-        let conflicts = |theirs: LogId| match theirs.index <= applied.index {
-            true => self.engine.log_id_at(theirs.index).is_some_and(|own| own != theirs),
-            false => theirs.leader_id < applied.leader_id,
+        let conflicts = |theirs: LogId| {
+            if theirs.index <= applied.index {
+                self.engine.log_id_at(theirs.index).is_some_and(|own| own != theirs)
+            } else {
+                theirs.leader_id < applied.leader_id
+            }
         };
         // The vote in the metrics may be older than the entry that was applied last.
         let is_deposed = request.vote.leader_id < vote.leader_id.max(applied.leader_id);

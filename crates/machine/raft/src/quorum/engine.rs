@@ -254,9 +254,10 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
                 Change::Remove(id) => {
                     let ids = BTreeSet::from([id]);
                     let is_voter = self.raft.voter_ids().any(|voter| voter == id);
-                    let change = match is_voter {
-                        true => ChangeMembers::RemoveVoters(ids),
-                        false => ChangeMembers::RemoveNodes(ids),
+                    let change = if is_voter {
+                        ChangeMembers::RemoveVoters(ids)
+                    } else {
+                        ChangeMembers::RemoveNodes(ids)
                     };
                     self.raft.change_membership(change, false).await
                 }

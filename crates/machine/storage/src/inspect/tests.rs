@@ -28,9 +28,10 @@ fn written(bench: &Bench) {
 }
 
 fn verify(fs: &SimFs, with_marks: bool) -> (Verified, Vec<Finding>) {
-    let marks = match with_marks {
-        true => DurableMarks::read(fs, Path::new("/data")).unwrap(),
-        false => DurableMarks::default(),
+    let marks = if with_marks {
+        DurableMarks::read(fs, Path::new("/data")).unwrap()
+    } else {
+        DurableMarks::default()
     };
     let mut findings = Vec::new();
     let mut report = |finding: &Finding| findings.push(finding.clone());

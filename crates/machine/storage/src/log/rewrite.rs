@@ -322,8 +322,9 @@ impl Output {
 
 /// Nothing was written, so the dir does not fail. The usual cause is the limit of open files.
 fn open_error(path: PathBuf, error: io::Error) -> RewriteError {
-    match is_out_of_space(&error) {
-        true => RewriteError::NoSpace,
-        false => RewriteError::Open { path, source: Arc::new(error) },
+    if is_out_of_space(&error) {
+        RewriteError::NoSpace
+    } else {
+        RewriteError::Open { path, source: Arc::new(error) }
     }
 }

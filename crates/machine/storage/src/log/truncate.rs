@@ -308,9 +308,10 @@ impl Log {
         let written = self
             .write_journal(state, EntryKind::Truncation { to: log_end }, log_end, false)
             .map_err(append_error)?;
-        let producers = match core.producers().is_empty() {
-            true => ProducersAt::Empty,
-            false => ProducersAt::snapshot_of(log_end),
+        let producers = if core.producers().is_empty() {
+            ProducersAt::Empty
+        } else {
+            ProducersAt::snapshot_of(log_end)
         };
         let snapshot = (producers != ProducersAt::Empty).then_some(log_end);
         let checkpoint = checkpoint_of(self.id, &core, written.end_position, producers);

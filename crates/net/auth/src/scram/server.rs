@@ -52,9 +52,10 @@ impl Challenged {
             return Err(Failure::OtherUser);
         }
         // The name is then that of a delegation token (KIP-48), and there are none.
-        let account = match attributes.any(|one| one.eq_ignore_ascii_case("tokenauth=true")) {
-            true => accounts.stand_in(&name, mechanism),
-            false => accounts.find(&name, mechanism),
+        let account = if attributes.any(|one| one.eq_ignore_ascii_case("tokenauth=true")) {
+            accounts.stand_in(&name, mechanism)
+        } else {
+            accounts.find(&name, mechanism)
         };
         let nonce = format!("{client_nonce}{server_nonce}");
         let ScramCredential { salt, iterations, .. } = &*account.credential;

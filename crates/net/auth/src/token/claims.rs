@@ -14,16 +14,18 @@ use serde_json::Value;
 pub struct PathError(String);
 
 pub(super) fn check(path: &str) -> Result<(), PathError> {
-    match is_json_path(path) && steps(path).is_none() {
-        true => Err(PathError(path.to_owned())),
-        false => Ok(()),
+    if is_json_path(path) && steps(path).is_none() {
+        Err(PathError(path.to_owned()))
+    } else {
+        Ok(())
     }
 }
 
 pub(super) fn find<'a>(claims: &'a Value, path: &str) -> Option<&'a Value> {
-    match is_json_path(path) {
-        true => steps(path)?.into_iter().try_fold(claims, |object, name| object.get(name)),
-        false => find_dotted(claims, path),
+    if is_json_path(path) {
+        steps(path)?.into_iter().try_fold(claims, |object, name| object.get(name))
+    } else {
+        find_dotted(claims, path)
     }
 }
 

@@ -73,9 +73,10 @@ impl Acceptor {
             };
             back_off = BACK_OFF_MIN;
             // A proxy's connection counts for its client, whose address comes later.
-            let place = match entrance.policy.as_ref().is_some_and(|policy| policy.is_proxy(peer)) {
-                true => self.places.take_unassigned(&self.counters),
-                false => self.places.take(peer.ip(), &self.counters),
+            let place = if entrance.policy.as_ref().is_some_and(|policy| policy.is_proxy(peer)) {
+                self.places.take_unassigned(&self.counters)
+            } else {
+                self.places.take(peer.ip(), &self.counters)
             };
             let Some(place) = place else { continue };
             // Best effort. Without this limit, the kernel keeps megabytes for every slow reader, at this process's expense.

@@ -427,9 +427,10 @@ impl Connection {
         share: Share,
         wakers: Wakers<'_>,
     ) {
-        let state = match self.slots.iter().all(|earlier| earlier.admits(question.key)) {
-            true => SlotState::begin(answer, question.key, wakers),
-            false => SlotState::Deferred(answer),
+        let state = if self.slots.iter().all(|earlier| earlier.admits(question.key)) {
+            SlotState::begin(answer, question.key, wakers)
+        } else {
+            SlotState::Deferred(answer)
         };
         self.slots_bytes += request_bytes;
         self.slots.push_back(Slot { question, request_bytes, _share: share, state });

@@ -101,12 +101,13 @@ fn oversized(request: &Request<Body>) -> Option<Error> {
         return None;
     }
     let cause = format!("the headers have {bytes} bytes, and the limit is {HEADER_LIST_BYTES_MAX}");
-    let error = match headers.get(AUTHORIZATION).is_some_and(|login| login.len() > bytes / 2) {
-        true => Error::new(
+    let error = if headers.get(AUTHORIZATION).is_some_and(|login| login.len() > bytes / 2) {
+        Error::new(
             ErrorCode::SaslAuthenticationFailed,
             format!("the token is too large for gRPC: {cause}; have its issuer send fewer claims"),
-        ),
-        false => Error::invalid_request(cause),
+        )
+    } else {
+        Error::invalid_request(cause)
     };
     Some(error.not_applied())
 }

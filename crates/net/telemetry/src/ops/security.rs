@@ -82,9 +82,10 @@ impl Security {
     pub(super) async fn tells_reasons(&self, client: &Client, headers: &HeaderMap) -> bool {
         let has_credentials = headers.contains_key(header::AUTHORIZATION)
             || client.connected.identity.proof == Proof::Certificate;
-        match self.policy.is_login_required() {
-            true => has_credentials && self.admit(client, headers).await.is_ok(),
-            false => (self.may_watch)(&client.connected).is_ok(),
+        if self.policy.is_login_required() {
+            has_credentials && self.admit(client, headers).await.is_ok()
+        } else {
+            (self.may_watch)(&client.connected).is_ok()
         }
     }
 

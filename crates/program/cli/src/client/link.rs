@@ -153,9 +153,10 @@ fn matching(
 ) -> Result<Vec<TopicName>, Failure> {
     let names = names.filter_map(|name| TopicName::new(&name).ok());
     let matching: Vec<_> = names.filter(|name| pattern.compiled.matches(name)).collect();
-    match matching.is_empty() {
-        true => Err(Failure::Incomplete(format!("no topic's whole name matches {}", pattern.text))),
-        false => Ok(matching),
+    if matching.is_empty() {
+        Err(Failure::Incomplete(format!("no topic's whole name matches {}", pattern.text)))
+    } else {
+        Ok(matching)
     }
 }
 

@@ -22,22 +22,22 @@ use arguments::Doctor;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Doctor) -> Result<(), Failure> {
     let format = if arguments.json { OutputFormat::Json } else { arguments.format };
-    let (of, mut findings) = match arguments.is_local() {
-        true => local::examine(arguments.config, arguments.service).await?,
-        false => {
-            let server = Server::at(bootstrap)?;
-            let facts = thalweg_doctor::gather(&mut server.admin(), arguments.watch.0).await;
-            let facts = facts.map_err(|status| server.failed(status))?;
-            (format!("cluster {}", facts.cluster.cluster_id), thalweg_doctor::judge(&facts))
-        }
+    let (of, mut findings) = if arguments.is_local() {
+        local::examine(arguments.config, arguments.service).await?
+    } else {
+        let server = Server::at(bootstrap)?;
+        let facts = thalweg_doctor::gather(&mut server.admin(), arguments.watch.0).await;
+        let facts = facts.map_err(|status| server.failed(status))?;
+        (format!("cluster {}", facts.cluster.cluster_id), thalweg_doctor::judge(&facts))
     };
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     write(format, &of, &findings)?;
     let count = |severity| findings.iter().filter(|one| one.severity == severity).count();
     let (errors, warnings) = (count(Severity::Error), count(Severity::Warning));
-    match errors > 0 || (arguments.strict && warnings > 0) {
-        true => Err(Failure::Found(format!("{of}: {errors} errors, {warnings} warnings"))),
-        false => Ok(()),
+    if errors > 0 || (arguments.strict && warnings > 0) {
+        Err(Failure::Found(format!("{of}: {errors} errors, {warnings} warnings")))
+    } else {
+        Ok(())
     }
 }
 

@@ -69,9 +69,12 @@ impl Failure {
 /// Identifies what a path holds. If it holds no Thalweg files, the error says what was `expected`.
 fn target(path: &Path, expected: &'static str) -> Result<Target, Failure> {
     let found = inspect::target(&RealFs, path).map_err(Failure::read(path))?;
-    found.ok_or_else(|| match path.exists() {
-        true => Failure::Unknown { path: path.to_owned(), expected },
-        false => Failure::Nowhere { path: path.to_owned() },
+    found.ok_or_else(|| {
+        if path.exists() {
+            Failure::Unknown { path: path.to_owned(), expected }
+        } else {
+            Failure::Nowhere { path: path.to_owned() }
+        }
     })
 }
 

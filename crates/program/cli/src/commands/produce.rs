@@ -45,9 +45,10 @@ const REQUEST_BYTES_MAX: usize = 2 * lines::LINE_BYTES_MAX;
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(), Failure> {
     check(&arguments)?;
     // Before anything is made on the server: a file that cannot be read is a mistake of the caller.
-    let input = match arguments.tombstone && arguments.record_key.is_some() {
-        true => lines::Input::none(),
-        false => lines::Input::open(arguments.file.as_deref())?,
+    let input = if arguments.tombstone && arguments.record_key.is_some() {
+        lines::Input::none()
+    } else {
+        lines::Input::open(arguments.file.as_deref())?
     };
     let encoder = Encoder::open(bootstrap, &arguments).await?;
     let link = link(bootstrap, &arguments).await?;

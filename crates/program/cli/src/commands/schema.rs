@@ -218,12 +218,13 @@ async fn check(server: &Server, candidate: Candidate) -> Result<(), Failure> {
                 .try_for_each(|it| writeln!(Stdout, "{}", hidden::escaped(&it.message, &[])))?;
         }
     }
-    match incompatibilities.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Found(format!(
+    if incompatibilities.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Found(format!(
             "{} would refuse this schema at level {level}",
             candidate.subject
-        ))),
+        )))
     }
 }
 

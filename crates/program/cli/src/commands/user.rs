@@ -86,9 +86,10 @@ fn new_password(user: &str, file: Option<&Path>) -> Result<Secret, String> {
         });
     }
     let password = ask(&format!("New password of {user}: "))?;
-    match ask("The same again: ")? == password {
-        true => Ok(password),
-        false => Err("the two passwords differ; nothing was changed".to_owned()),
+    if ask("The same again: ")? == password {
+        Ok(password)
+    } else {
+        Err("the two passwords differ; nothing was changed".to_owned())
     }
 }
 

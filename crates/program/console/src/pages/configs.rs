@@ -55,11 +55,10 @@ pub(super) async fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Pag
     let config = found.ok_or_else(|| Problem::not_found("topics have no such config"))?;
     let current = config.value.as_deref().unwrap_or_default();
     let is_changed = !visit.text("changed").is_empty();
-    let command = match is_changed && !is_own(&config) {
-        true => Command::new("config unset topic").operand(topic).operand(name),
-        false => {
-            Command::new("config set topic").operand(topic).operand(format!("{name}={current}"))
-        }
+    let command = if is_changed && !is_own(&config) {
+        Command::new("config unset topic").operand(topic).operand(name)
+    } else {
+        Command::new("config set topic").operand(topic).operand(format!("{name}={current}"))
     };
     let content = html! {
         h2 { (name) }

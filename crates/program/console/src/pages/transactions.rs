@@ -31,12 +31,13 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
     let row = |open: &proto::BlockingTransaction| {
         let is_owned = blocking::is_owned(open);
         let abort = Action::AbortTransaction.address();
-        let abort = match is_owned {
-            true => abort.with("id", &open.transactional_id),
-            false => abort
+        let abort = if is_owned {
+            abort.with("id", &open.transactional_id)
+        } else {
+            abort
                 .with("topic", &open.topic)
                 .with("partition", open.partition)
-                .with("producer", open.producer_id),
+                .with("producer", open.producer_id)
         };
         [
             if is_owned {

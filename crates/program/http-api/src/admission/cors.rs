@@ -22,12 +22,13 @@ pub(crate) fn check_site(options: &Options, head: &Head) -> Result<(), Problem> 
         (Some(origin), None) => origin.split_once("://").is_some_and(|it| Some(it.1) == of("host")),
         (None, None) => true,
     };
-    match is_allowed {
-        true => Ok(()),
-        false => Err(Problem::forbidden(
+    if is_allowed {
+        Ok(())
+    } else {
+        Err(Problem::forbidden(
             "a page of another site has sent this request; to allow that, add its origin to \
              gateway.http.origins",
-        )),
+        ))
     }
 }
 

@@ -110,12 +110,11 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
 /// A browser abandons a stream if the status is not 200. So a reconnection gets a transient error as an event.
 pub(crate) fn refuse(head: &Head, problem: Problem) -> Response {
     let will_pass = problem.error.retriable && problem.status != StatusCode::NOT_FOUND;
-    match will_pass && head.headers.contains_key(LAST_ID_HEADER) {
-        true => {
-            let events = format!("{RETRY}{}", failure(&problem.error));
-            (HEADERS, [(header::CONNECTION, "close")], events).into_response()
-        }
-        false => problem.into_response(),
+    if will_pass && head.headers.contains_key(LAST_ID_HEADER) {
+        let events = format!("{RETRY}{}", failure(&problem.error));
+        (HEADERS, [(header::CONNECTION, "close")], events).into_response()
+    } else {
+        problem.into_response()
     }
 }
 

@@ -112,20 +112,20 @@ impl Input {
     }
 
     fn of_json(&self, is_lines: bool, text: &str, body: &Bytes) -> Result<Read, Problem> {
-        let (unit, pieces) = match is_lines {
-            true => {
-                let is_sequence = text.as_bytes().first() == Some(&RECORD_SEPARATOR);
-                let (text, unit, end) = match is_sequence {
-                    true => (&text[1..], "record", RECORD_SEPARATOR),
-                    false => (text, "line", b'\n'),
-                };
-                // Text is cut only at ASCII here, so each line is UTF-8.
-                let lines = lines(text.as_bytes(), end).map(|(number, line)| {
-                    (number, str::from_utf8(line.trim_ascii()).unwrap_or_default())
-                });
-                (unit, self.counted(lines)?)
-            }
-            false => ("record", self.counted((1..).zip(self.documents(text)?))?),
+        let (unit, pieces) = if is_lines {
+            let is_sequence = text.as_bytes().first() == Some(&RECORD_SEPARATOR);
+            let (text, unit, end) = if is_sequence {
+                (&text[1..], "record", RECORD_SEPARATOR)
+            } else {
+                (text, "line", b'\n')
+            };
+            // Text is cut only at ASCII here, so each line is UTF-8.
+            let lines = lines(text.as_bytes(), end).map(|(number, line)| {
+                (number, str::from_utf8(line.trim_ascii()).unwrap_or_default())
+            });
+            (unit, self.counted(lines)?)
+        } else {
+            ("record", self.counted((1..).zip(self.documents(text)?))?)
         };
         let (mut records, mut doubt) = (Vec::with_capacity(pieces.len()), None);
         for (number, piece) in pieces {
@@ -259,9 +259,10 @@ fn is_trailing(error: &serde_json::Error) -> bool {
 }
 
 fn unreadable(error: &serde_json::Error) -> Problem {
-    let advice = match is_trailing(error) {
-        true => "; JSON lines need Content-Type: application/x-ndjson",
-        false => "",
+    let advice = if is_trailing(error) {
+        "; JSON lines need Content-Type: application/x-ndjson"
+    } else {
+        ""
     };
     let reason = error.to_string();
     Problem::input(format!("cannot read the JSON: {reason:.200}{advice}; nothing was stored"))

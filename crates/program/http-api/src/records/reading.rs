@@ -282,16 +282,10 @@ impl Reading {
             fetched.iter().filter(|_| self.decodes).flat_map(|one| one.records.iter().cloned());
         let request =
             DecodeRecordsRequest { records: records.collect(), topic: self.topic.clone() };
-        let mut decoded = match request.records.is_empty() {
-            true => Vec::new().into_iter(),
-            false => self
-                .gateway
-                .registry()
-                .decode_records(request)
-                .await?
-                .into_inner()
-                .records
-                .into_iter(),
+        let mut decoded = if request.records.is_empty() {
+            Vec::new().into_iter()
+        } else {
+            self.gateway.registry().decode_records(request).await?.into_inner().records.into_iter()
         };
         Ok(fetched.iter().map(|one| decoded.by_ref().take(one.records.len()).collect()).collect())
     }

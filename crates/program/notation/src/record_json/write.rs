@@ -119,8 +119,9 @@ fn embeddable(text: &str) -> Option<Cow<'_, RawValue>> {
         serde_json::from_str::<Value>(text).ok()?;
     }
     // In valid JSON, a line break can only stand between two tokens.
-    match memchr2(b'\r', b'\n', json.get().as_bytes()).is_some() {
-        true => RawValue::from_string(json.get().replace(['\r', '\n'], "")).ok().map(Cow::Owned),
-        false => Some(Cow::Borrowed(json)),
+    if memchr2(b'\r', b'\n', json.get().as_bytes()).is_some() {
+        RawValue::from_string(json.get().replace(['\r', '\n'], "")).ok().map(Cow::Owned)
+    } else {
+        Some(Cow::Borrowed(json))
     }
 }

@@ -38,9 +38,10 @@ fn copy(source: &Path, target: &Path) {
     for entry in fs::read_dir(source).expect("a directory") {
         let entry = entry.expect("an entry");
         let target = target.join(entry.file_name());
-        match entry.file_type().expect("a type").is_dir() {
-            true => copy(&entry.path(), &target),
-            false => drop(fs::copy(entry.path(), target).expect("a copy")),
+        if entry.file_type().expect("a type").is_dir() {
+            copy(&entry.path(), &target)
+        } else {
+            fs::copy(entry.path(), target).expect("a copy");
         }
     }
 }

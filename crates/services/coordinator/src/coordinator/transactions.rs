@@ -43,9 +43,10 @@ impl Coordinator {
     }
 
     pub(super) fn require_transactions(&self) -> Result<(), Error> {
-        match self.feed.image().has_transactions() {
-            true => Ok(()),
-            false => Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF)),
+        if self.feed.image().has_transactions() {
+            Ok(())
+        } else {
+            Err(Error::new(TRANSACTIONS_OFF_CODE, TRANSACTIONS_OFF))
         }
     }
 

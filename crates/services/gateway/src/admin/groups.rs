@@ -222,9 +222,10 @@ pub(super) async fn delete_offsets(
     shared.require(context, Read.on_topic(&request.topic))?;
     let topic = convert::topic_name(&request.topic)?;
     convert::at_most("the number of partitions", request.partitions.len(), SCOPE_PARTITIONS_MAX)?;
-    let partitions: BTreeSet<i32> = match request.partitions.is_empty() {
-        true => (0..shared.partition_count(&topic)?.cast_signed()).collect(),
-        false => request.partitions.into_iter().collect(),
+    let partitions: BTreeSet<i32> = if request.partitions.is_empty() {
+        (0..shared.partition_count(&topic)?.cast_signed()).collect()
+    } else {
+        request.partitions.into_iter().collect()
     };
     let deleted = match groups::describe(shared, group, context).await.map(|it| it.r#type()) {
         Ok(proto::GroupType::Share) => {

@@ -65,9 +65,10 @@ pub(super) async fn fetch(
         },
         rack,
     };
-    let fetched = match call.partitions.is_empty() {
-        true => Vec::new(),
-        false => read(shared, &context.caller, call).await?,
+    let fetched = if call.partitions.is_empty() {
+        Vec::new()
+    } else {
+        read(shared, &context.caller, call).await?
     };
 
     let mut budget = Budget { left_bytes: max_bytes as usize, is_used: false };

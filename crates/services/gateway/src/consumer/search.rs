@@ -147,9 +147,10 @@ impl Search<'_> {
     }
 
     async fn scan(&self, mut page: Page) -> Result<Page, Error> {
-        let permit = match self.options.has_filter {
-            true => Some(self.shared.search_threads.take(&self.context.caller).await),
-            false => None,
+        let permit = if self.options.has_filter {
+            Some(self.shared.search_threads.take(&self.context.caller).await)
+        } else {
+            None
         };
         let scanning = tokio::task::spawn_blocking(move || {
             let (began, _permit) = (std::time::Instant::now(), permit);

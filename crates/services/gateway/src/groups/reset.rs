@@ -52,9 +52,10 @@ pub(crate) async fn reset(
             return Err(Error::new(ErrorCode::GroupIdNotFound, message).not_applied());
         }
     };
-    let mut committed = match is_share_group {
-        true => share::progress(shared, group, context).await?.starts,
-        false => offsets::committed(shared, group, None, false, context).await?,
+    let mut committed = if is_share_group {
+        share::progress(shared, group, context).await?.starts
+    } else {
+        offsets::committed(shared, group, None, false, context).await?
     };
     committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
     let names = if scopes.is_empty() {
@@ -197,19 +198,18 @@ async fn commit(
         if positions.is_empty() {
             continue;
         }
-        let results = match is_share_group {
-            true => share::reset(shared, group, positions, context).await?,
-            false => {
-                offsets::commit(
-                    shared,
-                    group,
-                    non_member(context),
-                    Member::default(),
-                    positions,
-                    context.deadline,
-                )
-                .await?
-            }
+        let results = if is_share_group {
+            share::reset(shared, group, positions, context).await?
+        } else {
+            offsets::commit(
+                shared,
+                group,
+                non_member(context),
+                Member::default(),
+                positions,
+                context.deadline,
+            )
+            .await?
         };
         for row in chunk {
             let name = (row.topic.clone(), row.partition);

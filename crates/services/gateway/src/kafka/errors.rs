@@ -76,9 +76,10 @@ pub(super) fn read_code(error: &Error) -> ErrorCode {
 
 /// After NOT_LEADER_OR_FOLLOWER every client refreshes its metadata and tries again.
 fn look_again_if_passing(code: ErrorCode) -> ErrorCode {
-    match code.is_retriable() || code == ErrorCode::BrokerNotAvailable {
-        true => ErrorCode::NotLeaderOrFollower,
-        false => code,
+    if code.is_retriable() || code == ErrorCode::BrokerNotAvailable {
+        ErrorCode::NotLeaderOrFollower
+    } else {
+        code
     }
 }
 

@@ -42,9 +42,10 @@ pub(super) async fn produce(
     let mut answers = Vec::new();
     let mut shapes = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
-        let named = match version >= ProduceRequest::TOPIC_IDS_FROM {
-            true => TopicRef::Id(topic.topic_id),
-            false => TopicRef::Name(&topic.name),
+        let named = if version >= ProduceRequest::TOPIC_IDS_FROM {
+            TopicRef::Id(topic.topic_id)
+        } else {
+            TopicRef::Name(&topic.name)
         };
         let (name, topic_id) = (named.find(&image), named.id());
         shapes.push((topic.name.clone(), topic.topic_id, topic.partition_data.len()));

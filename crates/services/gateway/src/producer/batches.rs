@@ -188,9 +188,10 @@ fn pieces_of(
     bytes_max: usize,
 ) -> Result<Vec<Part>, Error> {
     let partition = whole.partition;
-    let indexes = match whole.record_indexes.is_empty() {
-        true => (0..whole.record_count).collect(),
-        false => whole.record_indexes.clone(),
+    let indexes = if whole.record_indexes.is_empty() {
+        (0..whole.record_count).collect()
+    } else {
+        whole.record_indexes.clone()
     };
     // A codec makes random bytes a little longer.
     let room = (bytes_max - bytes_max / 64).saturating_sub(HEADER_BYTES);

@@ -9,13 +9,14 @@ use thalweg_types::ErrorCode;
 /// The error of a batch or of offsets. `is_fenced` is awaited only if their epoch is over.
 pub(crate) async fn of_write(error: Error, is_fenced: impl Future<Output = bool>) -> Error {
     let is_over = matches!(error.code, ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced);
-    match is_over && !is_fenced.await {
-        true => recoded(
+    if is_over && !is_fenced.await {
+        recoded(
             error,
             ErrorCode::TransactionAbortable,
             "this epoch is over: the transaction has ended or timed out; abort with EndTransaction",
-        ),
-        false => of_identity(error),
+        )
+    } else {
+        of_identity(error)
     }
 }
 

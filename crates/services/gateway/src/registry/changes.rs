@@ -288,9 +288,10 @@ async fn checked<T>(
     };
     let faults = registry.incompatibilities(context, candidate, checks).await?;
     let faults: Vec<_> = faults.into_iter().map(|fault| fault.message).collect();
-    Ok(match faults.is_empty() {
-        true => decided,
-        false => Err(Refusal::Incompatible { subject: subject.to_owned(), level, faults }),
+    Ok(if faults.is_empty() {
+        decided
+    } else {
+        Err(Refusal::Incompatible { subject: subject.to_owned(), level, faults })
     })
 }
 

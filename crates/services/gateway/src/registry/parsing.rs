@@ -157,11 +157,10 @@ fn stored(
 ) -> Result<Stored, Refusal> {
     let (format, normalized) = (schema.format(), schema.text(Form::Normalized));
     let normalized_hash = hash(format, &normalized, &references);
-    let (text, own_hash) = match normalizes {
-        true => (normalized, normalized_hash),
-        false => {
-            (schema.text(Form::Stored), hash(format, &schema.text(Form::Identity), &references))
-        }
+    let (text, own_hash) = if normalizes {
+        (normalized, normalized_hash)
+    } else {
+        (schema.text(Form::Stored), hash(format, &schema.text(Form::Identity), &references))
     };
     if text.len() > SCHEMA_BYTES_MAX {
         return Err(InvalidSchema(format!(

@@ -42,9 +42,10 @@ type Found = Result<(Arc<Schema>, String), String>;
 
 /// For a search.
 pub(crate) fn decoders(registry: &Arc<Registry>, context: &CallContext) -> Decoders {
-    match registry.feed.has_topic() {
-        true => Decoders::new(Arc::new(Readable::new(registry, context))),
-        false => Decoders::default(),
+    if registry.feed.has_topic() {
+        Decoders::new(Arc::new(Readable::new(registry, context)))
+    } else {
+        Decoders::default()
     }
 }
 
@@ -136,11 +137,10 @@ pub(super) async fn encode(
 /// Also accepts a string without its quotes, because that is how people type keys.
 fn encode_text(schema: &Schema, text: &str, message: Option<&str>) -> Result<Vec<u8>, Mismatch> {
     schema.encode(text, message).or_else(|mismatch| {
-        match text.trim_start().starts_with(['{', '[']) {
-            true => Err(mismatch),
-            false => schema
-                .encode(&serde_json::Value::from(text).to_string(), message)
-                .map_err(|_| mismatch),
+        if text.trim_start().starts_with(['{', '[']) {
+            Err(mismatch)
+        } else {
+            schema.encode(&serde_json::Value::from(text).to_string(), message).map_err(|_| mismatch)
         }
     })
 }

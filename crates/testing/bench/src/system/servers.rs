@@ -13,9 +13,10 @@ pub(crate) enum Servers {
 
 impl Servers {
     pub(crate) fn start(site: &Site, system: &System, has_replicas: bool) -> Result<Self, Error> {
-        Ok(match has_replicas {
-            true => Self::Three(Cluster::start(site, system)?),
-            false => Self::One(Running::start(site, system)?),
+        Ok(if has_replicas {
+            Self::Three(Cluster::start(site, system)?)
+        } else {
+            Self::One(Running::start(site, system)?)
         })
     }
 

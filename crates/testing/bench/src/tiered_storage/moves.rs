@@ -26,13 +26,11 @@ pub(super) fn run(bytes: u64) -> Result<(), Error> {
         fill(&cluster, bytes, is_tiered)?;
         let joined = join(&mut cluster)?.as_secs_f64();
         drop(cluster);
-        let restored = match is_tiered {
-            true => {
-                let cluster =
-                    Cluster::start("moves", &shape(2, &bucket)).ok_or(Error::NoProgram)?;
-                format!("{:.1}", restore(&cluster).as_secs_f64())
-            }
-            false => String::new(),
+        let restored = if is_tiered {
+            let cluster = Cluster::start("moves", &shape(2, &bucket)).ok_or(Error::NoProgram)?;
+            format!("{:.1}", restore(&cluster).as_secs_f64())
+        } else {
+            String::new()
         };
         let kind = if is_tiered { "tiered" } else { "not tiered" };
         println!("| {} MiB, {kind} | {joined:.1} | {restored} |", bytes >> 20);
@@ -61,9 +59,10 @@ fn join(cluster: &mut Cluster) -> Result<Duration, Error> {
     let took = begun.elapsed();
     let (id, topic) = (cluster.id_of_broker(2), cluster.json("topic describe load").remove(0));
     let partitions = topic["partitions"].as_array().into_iter().flatten();
-    match partitions.filter(|it| it["leader"] == id).count() == PARTITIONS as usize / 2 {
-        true => Ok(took),
-        false => Err(Error::Malformed("the new broker does not lead half of the partitions")),
+    if partitions.filter(|it| it["leader"] == id).count() == PARTITIONS as usize / 2 {
+        Ok(took)
+    } else {
+        Err(Error::Malformed("the new broker does not lead half of the partitions"))
     }
 }
 

@@ -85,9 +85,10 @@ impl History {
         for ((group, partition), calls) in &state.calls {
             calls.check().map_err(|what| format!("{what} ({group}, partition {partition})"))?;
         }
-        match state.calls.values().any(Calls::has_progress) {
-            true => Ok(()),
-            false => Err("V6: no offset was committed and fetched again".to_owned()),
+        if state.calls.values().any(Calls::has_progress) {
+            Ok(())
+        } else {
+            Err("V6: no offset was committed and fetched again".to_owned())
         }
     }
 }

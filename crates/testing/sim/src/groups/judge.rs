@@ -129,10 +129,8 @@ impl Judge {
         let token = Token(value.metadata.parse().unwrap_or(0));
         let is_stray = self.calls.get(&token).is_some_and(|call| call.is_stray);
         let key = (key.group.clone(), key.partition.0);
-        let was_stray = match is_stray {
-            true => !self.overtaken.insert(key),
-            false => self.overtaken.remove(&key),
-        };
+        let was_stray =
+            if is_stray { !self.overtaken.insert(key) } else { self.overtaken.remove(&key) };
         is_stray || was_stray
     }
 

@@ -76,9 +76,10 @@ impl Sim {
                 Admin::MinIsr { topic, min_isr }
             }
             2 if is_whole => {
-                let durability = match self.nemesis.rng.chance(500) {
-                    true => Durability::Replicated,
-                    false => Durability::Fsync,
+                let durability = if self.nemesis.rng.chance(500) {
+                    Durability::Replicated
+                } else {
+                    Durability::Fsync
                 };
                 Admin::Durability { topic, durability }
             }

@@ -115,10 +115,8 @@ impl Sim {
         let anybody = FIRST_COORDINATOR + self.coordinated_rng.index(COORDINATORS);
         let right = self.assigned(id).filter(|_| self.coordinated_rng.chance(800));
         let number = self.env.fresh_id();
-        let ask = match self.coordinated_rng.chance(600) {
-            true => Counting::Add(number),
-            false => Counting::Look,
-        };
+        let ask =
+            if self.coordinated_rng.chance(600) { Counting::Add(number) } else { Counting::Look };
         let token = Token(number);
         self.judge.asked(token, ask);
         send_call(&mut self.env, right.unwrap_or(anybody), id, token, ask);

@@ -36,9 +36,10 @@ const LANES: [&[&str]; 2] =
 fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
     let parts: Vec<String> = env::args().skip(1).collect();
-    let is_well = match parts.is_empty() {
-        true => run_lanes() && run("failover", &image),
-        false => parts.iter().all(|part| run(part, &image)),
+    let is_well = if parts.is_empty() {
+        run_lanes() && run("failover", &image)
+    } else {
+        parts.iter().all(|part| run(part, &image))
     };
     if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -114,9 +114,12 @@ fn wait_dropped(kafka: SocketAddr, topic: &str, offset: i64) {
 /// The files below `folder` whose names end so, in order of path.
 fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|it| it.path());
-    let of_entry = |path: PathBuf| match path.is_dir() {
-        true => files(&path, ending),
-        false => Vec::from_iter(path.to_string_lossy().ends_with(ending).then(|| path.clone())),
+    let of_entry = |path: PathBuf| {
+        if path.is_dir() {
+            files(&path, ending)
+        } else {
+            Vec::from_iter(path.to_string_lossy().ends_with(ending).then(|| path.clone()))
+        }
     };
     let mut found: Vec<_> = entries.flat_map(of_entry).collect();
     found.sort();

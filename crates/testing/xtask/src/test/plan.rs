@@ -82,9 +82,10 @@ pub(super) fn build(
         if !is_wanted(package) {
             continue;
         }
-        let name = match target.is_test() || !target.is_lib() {
-            true => format!("{} {}", package.name, target.name),
-            false => format!("{} unit", package.name),
+        let name = if target.is_test() || !target.is_lib() {
+            format!("{} {}", package.name, target.name)
+        } else {
+            format!("{} unit", package.name)
         };
         let directory = package.manifest_path.parent().map_or(root, |it| it.as_std_path());
         let whole = Run {

@@ -267,10 +267,8 @@ impl Reader {
         bytes_min: usize,
         mut item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
-        let count = match flexible {
-            true => i64::from(self.unsigned_varint()?) - 1,
-            false => i64::from(self.i32()?),
-        };
+        let count =
+            if flexible { i64::from(self.unsigned_varint()?) - 1 } else { i64::from(self.i32()?) };
         let Ok(count) = usize::try_from(count) else {
             return if nullable { Ok(None) } else { Err(DecodeError::Null) };
         };

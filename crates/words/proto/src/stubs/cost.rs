@@ -71,9 +71,10 @@ fn walk(
             decode_varint(&mut content)?;
         }
         let before = if std::mem::replace(&mut list_tag, tag) == tag { item_count } else { 0 };
-        item_count = match is_delimited && field.is_packable {
-            true => before + content.iter().filter(|byte| byte.is_ascii()).count(),
-            false => before + 1,
+        item_count = if is_delimited && field.is_packable {
+            before + content.iter().filter(|byte| byte.is_ascii()).count()
+        } else {
+            before + 1
         };
         *bytes += (capacity(item_count) - capacity(before)) * field.item_bytes;
         if let Some(nested) = field.nested.filter(|_| is_delimited && depth < DEPTH_MAX) {

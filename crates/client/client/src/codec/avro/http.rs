@@ -103,10 +103,12 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 /// `text` as one segment of a path (RFC 3986).
 pub(super) fn segment(text: &str) -> String {
-    let encoded =
-        text.bytes().map(|byte| match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("%{byte:02X}"),
-        });
+    let encoded = text.bytes().map(|byte| {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            char::from(byte).to_string()
+        } else {
+            format!("%{byte:02X}")
+        }
+    });
     encoded.collect()
 }

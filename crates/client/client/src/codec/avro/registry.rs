@@ -108,9 +108,10 @@ struct Refusal {
 impl SchemaRegistryBuilder {
     /// Changes one setting: `basic.auth.user.info`, `bearer.auth.token`, `http.timeout.ms`, or one of the client's `ssl.*`.
     pub fn set(mut self, name: &str, value: &str) -> Result<Self, Error> {
-        match trim(name).starts_with("ssl.") {
-            true => self.tls.set(name, value)?,
-            false => self.settings.set(name, value)?,
+        if trim(name).starts_with("ssl.") {
+            self.tls.set(name, value)?
+        } else {
+            self.settings.set(name, value)?
         }
         Ok(self)
     }
@@ -250,9 +251,10 @@ impl SchemaRegistry {
         };
         let mut error = error(kind, &format!("responded {status} {message:.500}").trim_end());
         error.retriable = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-        match status == StatusCode::NOT_FOUND && MISSING_CODES.contains(&error_code) {
-            true => Err(Failure::Final(error)),
-            false => Err(Failure::Other(error)),
+        if status == StatusCode::NOT_FOUND && MISSING_CODES.contains(&error_code) {
+            Err(Failure::Final(error))
+        } else {
+            Err(Failure::Other(error))
         }
     }
 }

@@ -230,9 +230,10 @@ impl Lanes {
                 Error::new(ErrorCode::RequestTimedOut, "timed out before the batch could be sent")
             }
         };
-        error = match entry.is_in_doubt {
-            true => Error::from(ErrorCode::RequestTimedOut).outcome_unknown(),
-            false => error.not_applied(),
+        error = if entry.is_in_doubt {
+            Error::from(ErrorCode::RequestTimedOut).outcome_unknown()
+        } else {
+            error.not_applied()
         };
         self.remove(ticket);
         Some(error)

@@ -246,9 +246,10 @@ impl Declared {
                 format!("let the {part} take only what the old schema allows for other {parts}"),
             ),
             Self::Both | Self::Neither => (
-                match closed {
-                    true => ["ADDITIONAL_PROPERTIES_REMOVED", "ADDITIONAL_ITEMS_REMOVED"],
-                    false => ["ADDITIONAL_PROPERTIES_NARROWED", "ADDITIONAL_ITEMS_NARROWED"],
+                if closed {
+                    ["ADDITIONAL_PROPERTIES_REMOVED", "ADDITIONAL_ITEMS_REMOVED"]
+                } else {
+                    ["ADDITIONAL_PROPERTIES_NARROWED", "ADDITIONAL_ITEMS_NARROWED"]
                 },
                 format!("{writer} allows other {parts} that {reader} does not"),
                 format!("allow other {parts} as the old schema does"),

@@ -110,9 +110,10 @@ fn narrowed(
     reader: &str,
     writer: &str,
 ) -> Fault {
-    let (rule, instead, reader_cure) = match had {
-        true => (changed, "may allow more", "keep it as it is in the old schema, or remove it"),
-        false => (added, "does not", "remove it"),
+    let (rule, instead, reader_cure) = if had {
+        (changed, "may allow more", "keep it as it is in the old schema, or remove it")
+    } else {
+        (added, "does not", "remove it")
     };
     Fault {
         rule,

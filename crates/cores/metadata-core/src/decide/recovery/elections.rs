@@ -73,9 +73,10 @@ fn elect(
         holders.partition(|holder| inventory.descends(holder.stock));
     let was = inventory.source.partition_by_id(id).unwrap_or(own);
     // Leader epochs mean something within one history only, so only logs of one history are compared.
-    let chosen = match descending.is_empty() {
-        false => choose(&descending, was, inventory.source),
-        true => choose(&others, own, before),
+    let chosen = if descending.is_empty() {
+        choose(&others, own, before)
+    } else {
+        choose(&descending, was, inventory.source)
     };
     let chosen = chosen.or_else(|| without_any_log(id, was, inventory));
 
@@ -83,9 +84,10 @@ fn elect(
     let skipped = |last: Option<i32>| last.unwrap_or(0).saturating_add(EPOCHS_SKIPPED);
     let mut state = was.clone().without_leader();
     state.partition_epoch = PartitionEpoch(skipped(known().map(|it| it.partition_epoch.0).max()));
-    state.leader_epoch = match mutant!(Mutant::M49) {
-        false => LeaderEpoch(skipped(known().map(|it| it.leader_epoch.0).max())),
-        true => own.leader_epoch,
+    state.leader_epoch = if mutant!(Mutant::M49) {
+        own.leader_epoch
+    } else {
+        LeaderEpoch(skipped(known().map(|it| it.leader_epoch.0).max()))
     };
     let is_complete = chosen.is_some_and(|(_, is_complete)| is_complete);
     match chosen {

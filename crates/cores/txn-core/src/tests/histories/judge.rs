@@ -98,9 +98,10 @@ impl Judge {
             _ => (false, false),
         };
         check(by_owner || by_other, "X1: nothing allows this record", &(old, &new))?;
-        let is_next = match from.epoch == EPOCH_MAX {
-            true => to.epoch.0 == 0 && self.used.iter().all(|used| used.id != to.id),
-            false => to.id == from.id && to.epoch.0 == from.epoch.0 + 1,
+        let is_next = if from.epoch == EPOCH_MAX {
+            to.epoch.0 == 0 && self.used.iter().all(|used| used.id != to.id)
+        } else {
+            to.id == from.id && to.epoch.0 == from.epoch.0 + 1
         };
         check(
             !is_raised || is_next && self.used.insert(to),

@@ -90,9 +90,10 @@ impl LogPort for HeldLog {
         _batch: Bytes,
     ) -> impl Future<Output = Result<(), PortError>> + Send + 'static {
         let (answer, answered) = oneshot::channel();
-        match condition.opens_chain {
-            true => answer.send(Ok(())).expect("the receiver is here"),
-            false => self.0.send(answer).expect("the test is running"),
+        if condition.opens_chain {
+            answer.send(Ok(())).expect("the receiver is here")
+        } else {
+            self.0.send(answer).expect("the test is running")
         }
         answered.map(|answer| answer.expect("the test answers"))
     }

@@ -101,9 +101,10 @@ pub(super) fn open(
     let is_newer = |(cut, _): &(LogCheckpoint, bool)| {
         checkpoint.is_none_or(|checkpoint| checkpoint.covered_position < cut.covered_position)
     };
-    let cut = match names.iter().any(|name| name == layout::TRUNCATION) {
-        true => read_cut(shared, id, path)?.filter(is_newer),
-        false => None,
+    let cut = if names.iter().any(|name| name == layout::TRUNCATION) {
+        read_cut(shared, id, path)?.filter(is_newer)
+    } else {
+        None
     };
     let place = cut::Place { fs: &shared.fs, open_files: &shared.open_files, folder: path };
     let mut compaction = compaction::State::default();

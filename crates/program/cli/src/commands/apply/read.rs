@@ -194,9 +194,10 @@ fn quotas(mut fields: Fields<'_>, manifest: &mut Manifest) -> Result<(), Mistake
             return Err(field.mistake(format!("{entity} has this quota further up")));
         }
     }
-    match manifest.quotas.len() == before {
-        true => Err(fields.mistake("the quota has no rate, such as producer_byte_rate")),
-        false => Ok(()),
+    if manifest.quotas.len() == before {
+        Err(fields.mistake("the quota has no rate, such as producer_byte_rate"))
+    } else {
+        Ok(())
     }
 }
 

@@ -93,9 +93,12 @@ fn line(key: &str, value: impl Into<Value>) -> String {
 
 /// With escapes for the characters that would make a line read differently from what it means.
 fn visible(value: &Value) -> String {
-    let escaped = |character: char| match is_hidden(character) || matches!(character, '"' | '\\') {
-        true => format!("\\u{:04X}", u32::from(character)),
-        false => character.to_string(),
+    let escaped = |character: char| {
+        if is_hidden(character) || matches!(character, '"' | '\\') {
+            format!("\\u{:04X}", u32::from(character))
+        } else {
+            character.to_string()
+        }
     };
     match value {
         Value::String(text) if text.contains(is_hidden) => {

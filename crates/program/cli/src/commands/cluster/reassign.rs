@@ -114,12 +114,13 @@ async fn planned(
         replicas: Vec::new(),
     });
     let moves: Vec<_> = targets.chain(cancelled).collect();
-    match moves.is_empty() {
-        true => Err(Failure::Usage(
+    if moves.is_empty() {
+        Err(Failure::Usage(
             "no reassignments given; for example: thalweg cluster reassign orders:0=1,2,3"
                 .to_owned(),
-        )),
-        false => Ok(moves),
+        ))
+    } else {
+        Ok(moves)
     }
 }
 
@@ -138,11 +139,10 @@ fn remarks(
         })
         .collect();
     if moves.is_empty() && staying.is_empty() {
-        lines.push(match arguments.even_out {
-            true => {
-                "nothing to move: replicas are already balanced across the live brokers".to_owned()
-            }
-            false => format!("nothing to move: no replica is on {}", ids(&arguments.leaving)),
+        lines.push(if arguments.even_out {
+            "nothing to move: replicas are already balanced across the live brokers".to_owned()
+        } else {
+            format!("nothing to move: no replica is on {}", ids(&arguments.leaving))
         });
     }
     lines

@@ -151,10 +151,7 @@ async fn cancel(server: &Server, format: OutputFormat) -> Result<(), Failure> {
         .into_iter()
         .map(|one| proto::Reassignment { partition: one.partition, replicas: Vec::new() });
     let back: Vec<_> = back.collect();
-    let results = match back.is_empty() {
-        true => Vec::new(),
-        false => reassign::begin(server, &back).await?,
-    };
+    let results = if back.is_empty() { Vec::new() } else { reassign::begin(server, &back).await? };
     write_results(format, "taken back", results)
 }
 

@@ -14,9 +14,10 @@ const PARTITIONS_PER_CALL: usize = 1_000;
 
 pub(super) async fn elect(server: &Server, arguments: &Elect) -> Result<(), Failure> {
     let accept_data_loss = arguments.accept_data_loss;
-    let partitions: Vec<_> = match arguments.all {
-        true => leaderless(server).await?.into_iter().map(|(name, _)| name).collect(),
-        false => arguments.partitions.iter().map(named).collect(),
+    let partitions: Vec<_> = if arguments.all {
+        leaderless(server).await?.into_iter().map(|(name, _)| name).collect()
+    } else {
+        arguments.partitions.iter().map(named).collect()
     };
     let mut elections = Vec::new();
     for partitions in partitions.chunks(PARTITIONS_PER_CALL) {
@@ -36,13 +37,14 @@ pub(super) async fn elect(server: &Server, arguments: &Elect) -> Result<(), Fail
     if failed > 0 {
         return Err(Failure::Partly { failed, asked: elections.len() });
     }
-    match accept_data_loss || elections.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Usage(
+    if accept_data_loss || elections.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Usage(
             "nothing was changed: add --accept-data-loss to elect the leaders above and \
              permanently lose the records they lack"
                 .to_owned(),
-        )),
+        ))
     }
 }
 
@@ -65,9 +67,10 @@ fn elected(election: &proto::UncleanElection, is_done: bool) -> String {
         }
         None => format!("{leader} {leads}, records from {log_end} on are lost"),
     };
-    match abandoned.is_empty() {
-        true => result,
-        false => format!("{result}; unreachable replicas that had all records: {}", ids(abandoned)),
+    if abandoned.is_empty() {
+        result
+    } else {
+        format!("{result}; unreachable replicas that had all records: {}", ids(abandoned))
     }
 }
 

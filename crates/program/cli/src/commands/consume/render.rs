@@ -89,9 +89,10 @@ impl Renderer {
         match arguments.output {
             RecordFormat::Raw => Self::Raw {
                 key_separator: arguments.key_separator.clone().map(|text| text.0),
-                delimiter: match arguments.no_delimiter {
-                    true => Vec::new(),
-                    false => arguments.delimiter.0.clone(),
+                delimiter: if arguments.no_delimiter {
+                    Vec::new()
+                } else {
+                    arguments.delimiter.0.clone()
                 },
             },
             RecordFormat::Json => Self::Json,

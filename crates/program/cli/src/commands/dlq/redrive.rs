@@ -33,9 +33,10 @@ struct Writer<'a> {
 
 pub(super) async fn run(server: &Server, arguments: &Redrive) -> Result<(), Failure> {
     // First, because it ends the transaction of an earlier run that was interrupted.
-    let mut writer = match arguments.dry_run {
-        true => None,
-        false => Some(Writer::begin(server, progress_group(&arguments.letters.group)).await?),
+    let mut writer = if arguments.dry_run {
+        None
+    } else {
+        Some(Writer::begin(server, progress_group(&arguments.letters.group)).await?)
     };
     let mut waiting = Waiting::open(server, &arguments.letters).await?;
     let (mut count, mut topics) = (0, BTreeSet::new());

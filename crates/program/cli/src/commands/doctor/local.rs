@@ -110,12 +110,11 @@ async fn gather(service: Service, settings: &Settings, dialer: &Dialer) -> Facts
         None => None,
     };
     let endpoints = controllers_of(service, settings);
-    let controllers = match endpoints.is_empty() {
-        true => None,
-        false => {
-            let own = Own::of(service, settings);
-            Some(controllers::ask(dialer, endpoints, own).await)
-        }
+    let controllers = if endpoints.is_empty() {
+        None
+    } else {
+        let own = Own::of(service, settings);
+        Some(controllers::ask(dialer, endpoints, own).await)
     };
     Facts {
         service,

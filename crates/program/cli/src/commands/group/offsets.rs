@@ -42,9 +42,10 @@ pub(super) async fn of_group(server: &Server, group: &str) -> Result<Offsets, Fa
         }
         offsets.extend(one.offset.map(|offset| ((one.topic, one.partition), offset)));
     }
-    match offsets.is_empty() {
-        true => Err(Failure::Incomplete(format!("group {group} has no committed offsets"))),
-        false => Ok(offsets),
+    if offsets.is_empty() {
+        Err(Failure::Incomplete(format!("group {group} has no committed offsets")))
+    } else {
+        Ok(offsets)
     }
 }
 

@@ -95,9 +95,10 @@ impl Encoder {
         let parts = parts.map(|part| part.map(Bytes::copy_from_slice));
         self.held.push(Held { number, input_bytes, timestamp, parts, headers });
         self.held_bytes += input_bytes;
-        match self.held.len() < HELD_LINES_MAX && self.held_bytes < HELD_BYTES_MAX {
-            true => Ok(()),
-            false => self.flush(outlet),
+        if self.held.len() < HELD_LINES_MAX && self.held_bytes < HELD_BYTES_MAX {
+            Ok(())
+        } else {
+            self.flush(outlet)
         }
     }
 

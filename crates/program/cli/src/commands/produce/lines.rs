@@ -87,16 +87,18 @@ fn send_chunks(
     let mut splitter = Splitter::default();
     while let Some(chunk) = next_chunk(incoming, records)? {
         let chunk = chunk.map_err(|error| Stopped::Failed(error.into()))?;
-        match records.is_one() {
-            true => splitter.gather(&chunk)?,
-            false => splitter.split(&chunk, |line| records.push(line, true))?,
+        if records.is_one() {
+            splitter.gather(&chunk)?
+        } else {
+            splitter.split(&chunk, |line| records.push(line, true))?
         }
         // No room means that enough spare buffers are around.
         let _ = used.try_send(chunk);
     }
-    match records.is_one() {
-        true => records.push(&splitter.begun, false),
-        false => splitter.finish(|line| records.push(line, false)),
+    if records.is_one() {
+        records.push(&splitter.begun, false)
+    } else {
+        splitter.finish(|line| records.push(line, false))
     }
 }
 

@@ -43,9 +43,10 @@ impl Records {
     ) -> Self {
         let separator = arguments.key_separator.as_ref();
         Self {
-            format: match arguments.tombstone && arguments.record_key.is_some() {
-                true => InputFormat::Whole,
-                false => arguments.input,
+            format: if arguments.tombstone && arguments.record_key.is_some() {
+                InputFormat::Whole
+            } else {
+                arguments.input
             },
             key: arguments.record_key.clone(),
             is_tombstone: arguments.tombstone,

@@ -140,9 +140,10 @@ async fn create_topics(
     let bytes_max = (bytes_max + LETTER_HEADER_BYTES).min(i32::MAX as u64).to_string();
     let own = [TAKES_LETTERS, ("retention.ms", "-1"), ("max.message.bytes", &bytes_max)];
     let own = own.map(|(name, value)| Config { name: name.into(), value: value.into() });
-    match create_if_missing(server, new_topic(letters, Some(1), None, own.into())).await? {
-        true => Ok(()),
-        false => set(server, &Resource::Topic(letters.clone()), [TAKES_LETTERS], false).await,
+    if create_if_missing(server, new_topic(letters, Some(1), None, own.into())).await? {
+        Ok(())
+    } else {
+        set(server, &Resource::Topic(letters.clone()), [TAKES_LETTERS], false).await
     }
 }
 

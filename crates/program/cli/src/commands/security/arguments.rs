@@ -83,11 +83,10 @@ fn host(text: &str) -> Result<String, &'static str> {
 
 fn client(text: &str) -> Result<String, String> {
     let is_allowed = |byte| is_plain(byte) || matches!(byte, b'.' | b'@');
-    match (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed) {
-        true => Ok(text.to_owned()),
-        false => {
-            Err(format!("expected 1 to {NAME_BYTES_MAX} letters, digits, '.', '@', '_' and '-'"))
-        }
+    if (1..=NAME_BYTES_MAX).contains(&text.len()) && text.bytes().all(is_allowed) {
+        Ok(text.to_owned())
+    } else {
+        Err(format!("expected 1 to {NAME_BYTES_MAX} letters, digits, '.', '@', '_' and '-'"))
     }
 }
 

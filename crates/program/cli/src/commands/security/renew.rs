@@ -13,9 +13,10 @@ pub(super) fn run(renew: &Renew) -> Result<(), Failure> {
     }
     let root = Authority::load(&directory.join("ca.pem"), &directory.join("ca.key"));
     let root = root.map_err(incomplete)?;
-    let hosts = match renew.hosts.is_empty() {
-        true => hosts_in(&directory.join("server.pem")).map_err(incomplete)?,
-        false => renew.hosts.clone(),
+    let hosts = if renew.hosts.is_empty() {
+        hosts_in(&directory.join("server.pem")).map_err(incomplete)?
+    } else {
+        renew.hosts.clone()
     };
     if hosts.is_empty() {
         return Err(Failure::Usage("server.pem names no host; give them with --host".to_owned()));

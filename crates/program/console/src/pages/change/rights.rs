@@ -69,17 +69,18 @@ pub(super) const QUOTA: &[Field] =
 pub(super) fn password(visit: &Visit, is_new: bool) -> Result<Plan<'_>, Problem> {
     let name = filled(visit, "name")?;
     let name = name.strip_prefix("User:").unwrap_or(name);
-    let (command, expect, effect) = match is_new {
-        true => (
+    let (command, expect, effect) = if is_new {
+        (
             "user add",
             proto::Expect::New,
             " can authenticate, and has the permissions of the ACLs and roles that name it.",
-        ),
-        false => (
+        )
+    } else {
+        (
             "user passwd",
             proto::Expect::Existing,
             " must authenticate again: its open connections lose their permissions.",
-        ),
+        )
     };
     let effect = html! { p { strong { (text::name(name)) } (effect) } };
     let plan = of_security(effect, Command::new(command).operand(name), async move {
@@ -141,15 +142,16 @@ pub(super) fn rule(visit: &Visit, is_added: bool) -> Result<Plan<'_>, Problem> {
     } };
     Ok(of_security(effect, rule_command(&rule, operation, resource, is_added), async move {
         let (mut security, rules) = (visit.gateway.security(), vec![rule]);
-        let results = match is_added {
-            true => security
+        let results = if is_added {
+            security
                 .add_rules(proto::AddRulesRequest { rules })
                 .await
-                .map(|it| it.into_inner().results),
-            false => security
+                .map(|it| it.into_inner().results)
+        } else {
+            security
                 .remove_rules(proto::RemoveRulesRequest { rules })
                 .await
-                .map(|it| it.into_inner().results),
+                .map(|it| it.into_inner().results)
         };
         let result = Problem::first(results.map_err(Problem::of_change)?)?;
         check_result(result.error, is_added || result.changed)

@@ -76,9 +76,10 @@ async fn search(visit: &Visit, ranges: Vec<SearchRange>) -> Result<SearchRespons
 impl Tail {
     /// Before the next look.
     pub(crate) fn pause(&self) -> Duration {
-        match self.has_begun {
-            false => Duration::ZERO,
-            true => PAUSE.max(PAUSE_PER_PARTITION * self.ends.len() as u32),
+        if self.has_begun {
+            PAUSE.max(PAUSE_PER_PARTITION * self.ends.len() as u32)
+        } else {
+            Duration::ZERO
         }
     }
 

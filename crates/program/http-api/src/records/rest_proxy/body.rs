@@ -147,9 +147,10 @@ impl Envelope {
 
 /// Serde would also take a list, and read its items as the members in their order.
 fn object<'a, T: Deserialize<'a>>(json: &'a str) -> Result<T, String> {
-    match json.trim_ascii_start().starts_with('{') {
-        true => serde_json::from_str(json).map_err(|why| why.to_string()),
-        false => Err("expected a JSON object".to_owned()),
+    if json.trim_ascii_start().starts_with('{') {
+        serde_json::from_str(json).map_err(|why| why.to_string())
+    } else {
+        Err("expected a JSON object".to_owned())
     }
 }
 

@@ -201,9 +201,10 @@ impl Lane {
                 Err(error) => return self.fail_to_decode(&error),
             }
         }
-        match self.is_backward {
-            true => self.left.end = self.window.start.clamp(self.left.start, self.left.end),
-            false => self.left.start = self.window.end.clamp(self.left.start, self.left.end),
+        if self.is_backward {
+            self.left.end = self.window.start.clamp(self.left.start, self.left.end)
+        } else {
+            self.left.start = self.window.end.clamp(self.left.start, self.left.end)
         }
         self.release();
     }
@@ -211,9 +212,10 @@ impl Lane {
     /// Keeps the first `count` matches. The offsets of the others count as unsearched again.
     pub(super) fn keep(&mut self, count: usize) {
         let Some(&Found { offset, .. }) = self.found.get(count) else { return };
-        match self.is_backward {
-            true => self.left.end = offset + 1,
-            false => self.left.start = offset,
+        if self.is_backward {
+            self.left.end = offset + 1
+        } else {
+            self.left.start = offset
         }
         self.found_bytes -= self.found.drain(count..).map(|found| found.bytes).sum::<usize>();
         self.park();
@@ -295,9 +297,10 @@ impl Lane {
                 self.park();
                 return Ok(false);
             }
-            match self.is_backward {
-                true => self.left.end = record.offset.0,
-                false => self.left.start = record.offset.0 + 1,
+            if self.is_backward {
+                self.left.end = record.offset.0
+            } else {
+                self.left.start = record.offset.0 + 1
             }
             match scan.terms.filter.matches(self.name.partition, record, &self.decoders) {
                 Ok(true) => self.add(decoded.header(), record, rank, scan.terms),

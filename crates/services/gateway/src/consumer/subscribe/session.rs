@@ -309,9 +309,10 @@ impl Session {
         let missing = self.options.topics.iter().filter(|topic| image.topic(topic).is_none());
         let topics: Vec<_> = missing.cloned().collect();
         let known = std::mem::replace(&mut self.missing, topics.clone());
-        match topics.iter().all(|topic| known.contains(topic)) {
-            true => Ok(()),
-            false => self.tell(Told::Missing(proto::TopicsMissing { topics })),
+        if topics.iter().all(|topic| known.contains(topic)) {
+            Ok(())
+        } else {
+            self.tell(Told::Missing(proto::TopicsMissing { topics }))
         }
     }
 

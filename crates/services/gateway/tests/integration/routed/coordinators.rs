@@ -48,9 +48,10 @@ struct Scripted(Arc<Mutex<Vec<ErrorCode>>>);
 impl KafkaCalls for Scripted {
     async fn call(&self, call: CallRequest) -> Result<Bytes, tonic::Status> {
         let error_code = self.0.lock().unwrap().pop().unwrap().code();
-        Ok(match call.api_key == i32::from(ApiKey::EndTxn as i16) {
-            true => body(5, EndTxnResponse { error_code, ..Default::default() }),
-            false => body(5, InitProducerIdResponse { error_code, ..Default::default() }),
+        Ok(if call.api_key == i32::from(ApiKey::EndTxn as i16) {
+            body(5, EndTxnResponse { error_code, ..Default::default() })
+        } else {
+            body(5, InitProducerIdResponse { error_code, ..Default::default() })
         })
     }
 }

@@ -63,9 +63,10 @@ impl Bench {
     fn topic(&self, arguments: &[&str]) -> Result<String, String> {
         let arguments: Vec<_> = ["topic"].into_iter().chain(arguments.iter().copied()).collect();
         let finished = finish(&mut self.server.command(&arguments), &[]);
-        match finished.status.success() {
-            true => Ok(String::from_utf8_lossy(&finished.stdout).into_owned()),
-            false => Err(finished.stderr),
+        if finished.status.success() {
+            Ok(String::from_utf8_lossy(&finished.stdout).into_owned())
+        } else {
+            Err(finished.stderr)
         }
     }
 

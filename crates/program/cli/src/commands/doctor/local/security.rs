@@ -17,9 +17,12 @@ pub(super) fn judge(
     tls: &Result<Option<NodeTls>, FileError>,
 ) -> Vec<Finding> {
     let is_accepted = settings.security.open == OpenListeners::Accept;
-    let open = settings.open_listeners(service).into_iter().map(|open| match is_accepted {
-        true => Finding::note(CHECK, open.to_string(), "keep it on a private network"),
-        false => Finding::warning(CHECK, open.to_string(), open.remedy),
+    let open = settings.open_listeners(service).into_iter().map(|open| {
+        if is_accepted {
+            Finding::note(CHECK, open.to_string(), "keep it on a private network")
+        } else {
+            Finding::warning(CHECK, open.to_string(), open.remedy)
+        }
     });
     let certificate = match tls {
         Ok(tls) => tls.as_ref().map(|tls| expiry(tls.node().figures().expires_at)),
@@ -35,8 +38,9 @@ pub(super) fn judge(
 fn expiry(expires_at: Timestamp) -> Finding {
     let days = expires_at.duration_since(Timestamp::now()).as_hours() / 24;
     let what = format!("the certificate for other nodes is valid for {days} more days");
-    match days < DAYS_LEFT_MIN {
-        true => Finding::warning(CHECK, what, "replace it; see `thalweg security renew`"),
-        false => Finding::ok(CHECK, what),
+    if days < DAYS_LEFT_MIN {
+        Finding::warning(CHECK, what, "replace it; see `thalweg security renew`")
+    } else {
+        Finding::ok(CHECK, what)
     }
 }

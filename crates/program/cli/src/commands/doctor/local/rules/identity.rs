@@ -120,8 +120,8 @@ fn new_disk(image: &Image, own: &Own, findings: &mut Vec<Finding>) {
         .filter(|node| Some(node.role) == own.role)
         .find(|node| node.endpoints.iter().any(|endpoint| own.endpoints.contains(endpoint)));
     let Some(node) = same_place else { return };
-    findings.push(match node.fenced {
-        true => Finding::warning(
+    findings.push(if node.fenced {
+        Finding::warning(
             CHECK,
             format!("the directory is empty, but broker {} previously used this address", node.id),
             format!(
@@ -130,13 +130,14 @@ fn new_disk(image: &Image, own: &Own, findings: &mut Vec<Finding>) {
                  `thalweg cluster unregister-broker {0}`",
                 node.id
             ),
-        ),
-        false => Finding::error(
+        )
+    } else {
+        Finding::error(
             CHECK,
             format!("broker {} is live at the address that this broker would advertise", node.id),
             "give each broker its own address; if that broker is this node, it is running with a \
              different data directory",
-        ),
+        )
     });
 }
 
