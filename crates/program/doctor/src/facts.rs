@@ -23,7 +23,7 @@ pub struct Facts {
     pub asked_for_ms: u64,
     /// `None`: the gateway is of a release without transactions.
     pub blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
-    /// Empty while no topic is archived.
+    /// Empty while no topic is tiered.
     pub bucket: Result<proto::DescribeBucketResponse, String>,
     /// Reassignments that were in progress in both samples.
     pub moves: Vec<Watched>,

@@ -55,7 +55,7 @@ fn explain(activity: &Activity) -> (State, String) {
         Activity::Disabled => (State::Disabled, "the cleaner is switched off".to_owned()),
         Activity::AwaitsUpgrade => (
             State::NeedsFeatureLevel,
-            format!("the cluster lacks feature level {THALWEG_VERSION}={COMPACTION_LEVEL}"),
+            format!("the cluster lacks feature version {THALWEG_VERSION}={COMPACTION_LEVEL}"),
         ),
         Activity::Failed(error) => {
             let state = match error {

@@ -92,7 +92,7 @@ impl InternalService {
         let proto::CallRequest { api_key, api_version, body, .. } = call;
         let (version, request) = decode(api_key, api_version, body)?;
         if request.served_by() == ServedBy::WindowStore {
-            permissions::require(role, &[Role::Broker], "load or store a share group's window")?;
+            permissions::require(role, &[Role::Broker], "load or store a share-partition")?;
         } else if request.api_key() != ApiKey::AddPartitionsToTxn {
             permissions::require(
                 role,

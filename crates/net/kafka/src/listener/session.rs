@@ -60,7 +60,7 @@ pub(super) struct Checked {
 /// A frame that the connection may not send now.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Forbidden {
-    #[error("the client has not logged in, and this listener requires SASL")]
+    #[error("the client has not authenticated, and this listener requires SASL")]
     Stranger,
     #[error("the client did not log in in time")]
     Late,

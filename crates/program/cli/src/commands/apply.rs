@@ -81,8 +81,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), F
     let of_topic = |name: &TopicName, reason: String| {
         in_file(format!("line {}: topic {name}: {reason}; nothing was changed", lines[name]))
     };
-    let archives = prune && archives_by_default(&server, &sections, &wanted).await?;
-    let mut steps = plan::steps(&present, &wanted, prune, archives)
+    let tiers = prune && tiers_by_default(&server, &sections, &wanted).await?;
+    let mut steps = plan::steps(&present, &wanted, prune, tiers)
         .map_err(|(name, reason)| of_topic(&name, reason))?;
     steps.retain(|step| sections.contains(&step.section()));
     let check::Verdict { refused, mut forbidden } =
@@ -115,20 +115,20 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), F
     Err(Failure::Incomplete(format!("nothing was changed: {reason}")))
 }
 
-/// Whether new topics get an archive once `--prune` is done.
-async fn archives_by_default(
+/// Whether new topics are tiered once `--prune` is done.
+async fn tiers_by_default(
     server: &Server,
     sections: &[Section],
     wanted: &Manifest,
 ) -> Result<bool, Failure> {
     let is_on = |manifest: &Manifest| {
-        manifest.configs.get(defaults::ARCHIVES).is_some_and(|it| it == "true")
+        manifest.configs.get(defaults::TIERING_DEFAULT).is_some_and(|it| it == "true")
     };
     if sections.contains(&Section::Configs) || !sections.contains(&Section::Topics) {
         return Ok(is_on(wanted));
     }
     match gateway::manifest(server, &[Section::Configs]).await {
-        // In doubt, an archive stays.
+        // In doubt, a topic stays tiered.
         Err(failure) if failure.is(ErrorCode::ClusterAuthorizationFailed) => Ok(true),
         present => Ok(is_on(&present?)),
     }

@@ -1,4 +1,4 @@
-//! The bucket and the backups, once a topic is archived.
+//! The bucket and the backups, once a topic is tiered.
 
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1::{BackupStatus, BrokerBucket, TopicDescription};
@@ -43,7 +43,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         let advice = "keep it on another disk than the logs, or set bucket.url to an object store";
         found.push(Finding::note("bucket", what, advice));
     }
-    found.extend(unarchived(&facts.topics));
+    found.extend(untiered(&facts.topics));
     found.extend(mended(&described.brokers));
     if let Some(status) = &described.backups {
         found.push(recovery_point(status));
@@ -54,7 +54,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     findings.extend(found);
 }
 
-fn unarchived(topics: &[TopicDescription]) -> Option<Finding> {
+fn untiered(topics: &[TopicDescription]) -> Option<Finding> {
     let lacks = |it: &&TopicDescription| {
         !it.internal && it.partitions.iter().any(|it| it.archive.is_none())
     };

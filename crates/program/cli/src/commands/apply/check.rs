@@ -8,7 +8,7 @@ use thalweg_metadata_core::ARCHIVE_VERSION;
 use thalweg_proto::admin::v1::DescribeFeaturesRequest;
 use thalweg_types::ErrorCode;
 
-use super::loss::ARCHIVE;
+use super::loss::TIERING;
 use super::plan::{Difference, Step};
 use super::rights::Rehearsal;
 use super::{Configs, Manifest, defaults, steps};
@@ -50,7 +50,7 @@ pub(super) async fn plan(
         if let Step::AlterConfigs(Resource::AllBrokers, changes) = step {
             inherited = defaults::inherited(changes);
             if levels.get(ARCHIVE_VERSION).is_none_or(|level| *level == 0) {
-                inherited.remove(ARCHIVE);
+                inherited.remove(TIERING);
             }
         }
     }
@@ -69,7 +69,7 @@ fn inheriting(step: &Step, present: &Manifest, inherited: &Configs) -> Step {
         }
         Step::AlterConfigs(Resource::Topic(name), changes) => {
             let own = present.topics.get(name).map(|topic| &topic.configs);
-            for (key, value) in inherited.iter().filter(|(key, _)| *key != ARCHIVE) {
+            for (key, value) in inherited.iter().filter(|(key, _)| *key != TIERING) {
                 let to = Some(value.clone());
                 match changes.iter_mut().find(|change| change.key == *key) {
                     Some(change) => change.to = change.to.take().or(to),

@@ -4,7 +4,7 @@ use thalweg_metadata_core::config::broker_config;
 
 use super::plan::{Difference, Step};
 
-pub(super) const ARCHIVE: &str = "remote.storage.enable";
+pub(super) const TIERING: &str = "remote.storage.enable";
 
 impl Step {
     pub(super) fn may_lose_records(&self) -> bool {
@@ -29,7 +29,7 @@ impl Step {
 pub(super) fn keeps_records(name: &str, value: &str) -> bool {
     let is_above = |limit: &str| value.parse::<i64>().ok() > limit.parse().ok();
     match name {
-        ARCHIVE => value == "true",
+        TIERING => value == "true",
         "min.compaction.lag.ms" | "log.cleaner.min.compaction.lag.ms" => is_above("0"),
         "thalweg.backup.keep.ms" | "thalweg.delete.grace.ms" => {
             broker_config(name).and_then(|it| it.default).is_some_and(is_above)
@@ -73,7 +73,7 @@ mod tests {
             assert!(!speaks || keeps_records(config.name, most), "{}", config.name);
         }
         assert!(
-            !keeps_records("thalweg.backup.keep.ms", "1000") && !keeps_records(ARCHIVE, "false")
+            !keeps_records("thalweg.backup.keep.ms", "1000") && !keeps_records(TIERING, "false")
         );
     }
 }

@@ -11,7 +11,7 @@ use thalweg_metadata_core::access::{
 use thalweg_types::TopicName;
 
 use super::arguments::Section;
-use super::loss::{ARCHIVE, keeps_records};
+use super::loss::{TIERING, keeps_records};
 use super::{Configs, Manifest, Topic, defaults};
 use crate::commands::config::arguments::Resource;
 
@@ -47,7 +47,7 @@ pub(super) struct Difference<K, V> {
 /// Topics, ACLs and members are removed last, so a run that fails has not taken them away early. A config is unset in the same
 /// step as the other configs of its resource. ACLs that deny are added before those that allow, and removed after them.
 ///
-/// `archives_by_default` says whether new topics get an archive once the plan is carried out.
+/// `tiers_by_default` says whether new topics are tiered once the plan is carried out.
 ///
 /// # Errors
 /// A topic that no step can bring to the wanted state, and the reason.
@@ -55,7 +55,7 @@ pub(super) fn steps(
     present: &Manifest,
     wanted: &Manifest,
     prune: bool,
-    archives_by_default: bool,
+    tiers_by_default: bool,
 ) -> Result<Vec<Step>, (TopicName, String)> {
     let Manifest { configs, topics, groups, members, rules, quotas, levels } = wanted;
     check_names(present, topics)?;
@@ -76,8 +76,8 @@ pub(super) fn steps(
         let mut changes = differences(&existing.configs, &topic.configs, prune);
         // The cluster has written that config, as it would again for this file.
         changes.retain(|it| {
-            !(archives_by_default
-                && it.key == ARCHIVE
+            !(tiers_by_default
+                && it.key == TIERING
                 && it.to.is_none()
                 && it.from.as_deref() == Some("true"))
         });

@@ -64,7 +64,7 @@ async fn a_stranger_gets_no_call_but_those_for_logging_in_and_health() {
     }
     // These requests have no bodies, so the reason matters.
     let log = secure.server.whole_log();
-    assert!(log.contains("has not logged in") && !log.contains("request, version"), "{log}");
+    assert!(log.contains("has not authenticated") && !log.contains("request, version"), "{log}");
 
     let (channel, mut methods) = (secure.files.channel(secure.server.grpc()), methods());
     assert!(methods.len() > 40, "{methods:?}");
