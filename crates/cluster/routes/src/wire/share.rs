@@ -161,7 +161,7 @@ pub fn encode_status(
         blocking_offset: longest_key_queue.map(|(offset, _)| offset.0),
         blocking_records: longest_key_queue.map_or(0, |(_, count)| count as i64),
         expired_locks,
-        dead_letter_failure: dead_letter_failure,
+        dead_letter_failure,
     }
 }
 

@@ -1340,7 +1340,6 @@ pub const KEYS: &[Key] = &[
         1,
         10_000_000,
         "Maximum number of transactional ids in each partition of `__transaction_state`. At the \
-         limit, a new id replaces the id that has been idle longest, provided that it has been \
-         idle for a minute.",
+         limit, a new id evicts one that has been idle for a minute.",
     ),
 ];

@@ -1,4 +1,4 @@
-//! One FetchStream: the server sends what is there and what comes, as long as the client has granted credit.
+//! One FetchStream: the server sends stored records and then new ones, as long as the client has granted credit.
 //!
 //! ```text
 //!            ┌────────── credit left, nothing in hand: ask the brokers, wait for records ──────────┐
@@ -247,7 +247,7 @@ impl Reader {
         let asked = std::mem::take(&mut self.partitions);
         for (partition, fetched) in asked.into_iter().zip(fetched) {
             let is_empty = fetched.result.is_ok() && fetch::size_bytes(&fetched) == 0;
-            if self.is_ridden_out(&fetched, leader_wait_max) || is_empty {
+            if self.is_brief_leader_error(&fetched, leader_wait_max) || is_empty {
                 self.partitions.push(partition);
             } else {
                 self.in_hand.push_back(InHand::new(partition, fetched.result, self.form));
@@ -257,7 +257,7 @@ impl Reader {
 
     /// Whether the result is a leader error that has lasted less than `wait_max`. The reader then continues as if there were no new
     /// records.
-    fn is_ridden_out(&mut self, fetched: &FetchedPartition, wait_max: Duration) -> bool {
+    fn is_brief_leader_error(&mut self, fetched: &FetchedPartition, wait_max: Duration) -> bool {
         let name = (fetched.topic.clone(), fetched.partition);
         match &fetched.result {
             Err(error) if is_about_leader(error) => {
