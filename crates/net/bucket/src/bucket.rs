@@ -72,7 +72,7 @@ struct Call {
 type Listing = BoxStream<'static, object_store::Result<ObjectMeta>>;
 
 impl Bucket {
-    /// Reads the keys and the trusted roots, but neither calls the bucket nor starts a thread.
+    /// Reads the keys and the trusted CAs, but neither calls the bucket nor starts a thread.
     pub fn open(options: BucketOptions) -> Result<Self, OpenError> {
         let location = Location::parse(&options.url)?;
         let (url, deadline) = (location.to_string(), options.deadline);

@@ -163,7 +163,7 @@ pub(crate) fn network(options: &BucketOptions, needs_roots: bool) -> Result<Http
     if needs_roots && roots.is_empty() {
         let place = file.unwrap_or("this system");
         return Err(invalid(format!(
-            "{place} has no trusted roots: name a PEM file of them in SSL_CERT_FILE"
+            "{place} has no trusted CAs: name a PEM file of them in SSL_CERT_FILE"
         )));
     }
     #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs no CMake")]

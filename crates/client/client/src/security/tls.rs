@@ -88,7 +88,7 @@ pub(crate) fn tls_error(address: &Address, error: &io::Error) -> Option<Error> {
     let error = error.get_ref()?.downcast_ref::<rustls::Error>()?;
     let what = match error {
         InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-            "has a certificate that no trusted root signed: set ssl.ca.location".into()
+            "has a certificate that no trusted CA signed: set ssl.ca.location".into()
         }
         InvalidCertificate(problem) => match unverifiable(problem) {
             Some(cause) => format!("has a certificate that {cause}"),
@@ -146,7 +146,7 @@ fn unverifiable(problem: &CertificateError) -> Option<&'static str> {
         ),
         (
             "CaUsedAsEndEntity",
-            "is marked as a root: make it with `openssl req -x509 -addext basicConstraints=CA:FALSE`",
+            "is marked as a CA: make it with `openssl req -x509 -addext basicConstraints=CA:FALSE`",
         ),
         (
             "UnsupportedSignatureAlgorithm",
@@ -165,7 +165,7 @@ fn system_roots() -> Result<Pem, Error> {
     }
     match SYSTEM_ROOTS.iter().find(|path| Path::new(path).exists()) {
         Some(path) => Pem::read("the system's roots", path),
-        None => Err(invalid("the system has no file of trusted roots: set ssl.ca.location")),
+        None => Err(invalid("the system has no file of trusted CAs: set ssl.ca.location")),
     }
 }
 

@@ -111,7 +111,7 @@ async fn certificates(server: &SecureServer) {
         [("ssl.certificate.location", &*path("client-alice.pem")), ("ssl.key.location", &key)];
     assert_fails(admin(server, &mixed), ErrorKind::InvalidSetting, "with its key").await;
     let untrusted = admin(server, &[("ssl.ca.location", &other.path("ca.pem"))]);
-    assert_fails(untrusted, ErrorKind::Tls, "no trusted root").await;
+    assert_fails(untrusted, ErrorKind::Tls, "no trusted CA").await;
     let missing = admin(server, &[("ssl.ca.location", &path("missing.pem"))]);
     assert_fails(missing, ErrorKind::InvalidSetting, "cannot read ssl.ca.location").await;
 

@@ -49,7 +49,7 @@ impl Stage {
         let secrets = Secrets::new(test)?;
         let mut make = Command::new("bash");
         make.current_dir(secrets.file("")).args(["-eo", "pipefail", "-c", RECIPES, "recipes"]);
-        make.args([cure("X.509 version 1"), cure("self-signed and marked as a root")]);
+        make.args([cure("X.509 version 1"), cure("self-signed and marked as a CA")]);
         succeed(make, "");
         let (live, trusted) = (secrets.file("live.pem"), secrets.file("trusted.pem"));
         fs::copy(secrets.file("by-sha384.pem"), &live).expect("the folder is ours");
