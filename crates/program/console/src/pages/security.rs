@@ -24,7 +24,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         Mode::Off | Mode::Unspecified => badge(Tone::Neutral, "off: everything is allowed"),
     };
     let figures = [
-        ("Authorisation", mode),
+        ("Authorization", mode),
         ("You are", text::name(&me.principal)),
         ("Your roles", names(&me.roles)),
     ];
@@ -182,7 +182,7 @@ async fn quotas(visit: &Visit) -> Result<Markup, Problem> {
         let mut limits: Vec<_> = quota.values.iter().collect();
         limits.sort_by_key(|(name, _)| *name);
         let limits = html! {
-            @for (name, value) in limits { div { (limit(name, *value)) " " (link(&delete.clone().with("quota", name), "Lift")) } }
+            @for (name, value) in limits { div { (limit(name, *value)) " " (link(&delete.clone().with("quota", name), "Remove")) } }
         };
         [entity(&whose), limits]
     };

@@ -127,7 +127,7 @@ def rights_are_given_and_taken(person: Visitor) -> None:
     giving.append(confirm(person))
     given = person.run(export)
     assert all(line in given for line in ('members = ["User:bob"]', 'topic = "eu."\nprefix = true', "= 5000000")), given
-    follow_in_row(person, "Quotas", "each user", "Lift")
+    follow_in_row(person, "Quotas", "each user", "Remove")
     taking = [confirm(person)]
     follow_in_row(person, "ACLs", "Role:staff", "Remove")
     taking.append(confirm(person))
