@@ -22,12 +22,8 @@ pub(crate) enum Error {
     Encode(#[from] thalweg_kafka::EncodeError),
     #[error("cannot decode a response: {0}")]
     Decode(#[from] thalweg_kafka::DecodeError),
-    #[error("cannot use the CA certificate in {0}: {1}")]
-    Ca(String, String),
     #[error("{0} failed: {1}")]
     Failed(String, String),
-    #[error(transparent)]
-    Client(#[from] thalweg_client::Error),
     #[error("it needs Apache Kafka's own clients; pass --kafka-jars")]
     NoJars,
     #[error("{0} measurements failed; see above")]
@@ -42,8 +38,6 @@ pub(crate) enum Error {
     NotStarted(String, io::Error),
     #[error("a server ended ({0}); see {1}")]
     Ended(ExitStatus, String),
-    #[error("cannot read /proc/{0}/task/*/schedstat")]
-    NoThreadTimes(u32),
     #[error("partition {partition} of {topic} has {count} in-sync replicas, expected {expected}")]
     NotInSync { topic: String, partition: i32, count: usize, expected: usize },
     #[error("topic {topic} has leaders on {count} brokers, expected {expected}")]

@@ -3,7 +3,6 @@
 mod calls;
 mod connection;
 mod leaders;
-mod stream;
 
 use bytes::Bytes;
 use thalweg_kafka::messages::fetch::{FetchPartition, FetchTopic};
@@ -18,7 +17,6 @@ use crate::{Fetch, Place};
 pub(crate) use calls::{Resource, create_topic, delete_topic, metadata, set_config};
 pub(crate) use connection::Connection;
 pub(crate) use leaders::Leaders;
-pub(crate) use stream::Tls;
 
 const PRODUCE: i16 = 3;
 const FETCH: i16 = 4;
@@ -37,7 +35,7 @@ pub(crate) struct Producer {
 impl Producer {
     /// Ready once all `partitions` are led.
     pub(crate) fn open(place: &Place, partitions: &[i32]) -> Result<Self, Error> {
-        let mut connection = Connection::open_with(place.address(), place.tls.as_ref())?;
+        let mut connection = Connection::open(place.address())?;
         for partition in partitions {
             connection.end_of(&place.topic, *partition)?;
         }
@@ -74,8 +72,7 @@ pub(crate) fn fetch(
     start: Start<'_>,
 ) -> Result<(), Error> {
     let topic = &arguments.place.topic;
-    let mut connection =
-        Connection::open_with(arguments.place.address(), arguments.place.tls.as_ref())?;
+    let mut connection = Connection::open(arguments.place.address())?;
     let mut ends = Vec::new();
     for partition in partitions {
         let end = connection.end_of(topic, *partition)?;

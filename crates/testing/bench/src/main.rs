@@ -13,7 +13,6 @@ use thalweg_types::CompressionType;
 
 mod batches;
 mod chart;
-mod client;
 mod compare;
 mod connections;
 mod error;
@@ -61,11 +60,6 @@ enum Command {
         /// The SVG file to write.
         svg: PathBuf,
     },
-    /// Run our client library and librdkafka by turns on one core, and print rate, CPU and latency.
-    Client(client::Client),
-    /// One turn of our client in `client`.
-    #[command(hide = true)]
-    ClientRun(client::Run),
     /// Measure tiered storage: writing, reading, reassignment and restore, with the program that THALWEG_BIN names.
     TieredStorage(tiered_storage::TieredStorage),
 }
@@ -84,9 +78,6 @@ struct Place {
     /// Address of the partition leader's Kafka listener [default: 127.0.0.1:9092], or of the gateway [default: 127.0.0.1:50051].
     #[arg(long)]
     address: Option<SocketAddr>,
-    /// Connect to the Kafka listener with TLS 1.3 and AES-128-GCM, and trust the CA certificate in this PEM file.
-    #[arg(long = "ca", value_name = "FILE", value_parser = kafka::Tls::trusting, conflicts_with = "protocol")]
-    tls: Option<kafka::Tls>,
     #[arg(long)]
     topic: String,
     /// First partition to use.
@@ -165,7 +156,6 @@ impl Place {
         Self {
             protocol: Protocol::Kafka,
             address: Some(address),
-            tls: None,
             topic: topic.to_owned(),
             partition: 0,
             partitions: 1,
@@ -196,8 +186,6 @@ fn main() -> ExitCode {
         Command::Fetch(arguments) => ("fetch", fetch::run(&arguments).map(print("fetch"))),
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
         Command::Chart { page, svg } => ("chart", chart::run(&page, &svg).map_err(Into::into)),
-        Command::Client(arguments) => ("client", client::run(&arguments)),
-        Command::ClientRun(arguments) => ("client-run", client::run_ours(&arguments)),
         Command::TieredStorage(arguments) => ("tiered-storage", tiered_storage::run(&arguments)),
     };
     match outcome {

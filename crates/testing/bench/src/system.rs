@@ -21,7 +21,6 @@ pub(crate) use site::Site;
 pub(crate) struct System {
     pub(crate) name: &'static str,
     server: Server,
-    topic_configs: TopicConfigs,
 }
 
 #[derive(Debug)]
@@ -30,34 +29,27 @@ enum Server {
     Kafka { jars: PathBuf },
 }
 
-type TopicConfigs = &'static [(&'static str, &'static str)];
-
 /// Thalweg, then Apache Kafka, both with their default durability.
 pub(crate) fn with_defaults(site: &Site) -> Vec<System> {
-    let mut systems = vec![System::ours("Thalweg", site, &[])];
-    systems.extend(site.kafka_jars.iter().map(|jars| System {
-        name: "Kafka",
-        server: Server::Kafka { jars: jars.clone() },
-        topic_configs: &[],
-    }));
+    let mut systems = vec![System::ours(site)];
+    systems.extend(
+        site.kafka_jars
+            .iter()
+            .map(|jars| System { name: "Kafka", server: Server::Kafka { jars: jars.clone() } }),
+    );
     systems
-}
-
-/// Ours, acknowledging from memory, so that the disk holds no client back.
-pub(crate) fn for_clients(site: &Site) -> System {
-    System::ours("Thalweg, replicated", site, &[("thalweg.durability", "replicated")])
 }
 
 /// Another build of Thalweg, with default settings.
 pub(crate) fn baseline(program: &Path) -> System {
     let server = Server::Thalweg { program: program.to_owned(), settings: Vec::new() };
-    System { name: "Baseline", server, topic_configs: &[] }
+    System { name: "Baseline", server }
 }
 
 impl System {
-    fn ours(name: &'static str, site: &Site, topic_configs: TopicConfigs) -> Self {
+    fn ours(site: &Site) -> Self {
         let (program, settings) = (site.thalweg.clone(), site.settings.clone());
-        Self { name, server: Server::Thalweg { program, settings }, topic_configs }
+        Self { name: "Thalweg", server: Server::Thalweg { program, settings } }
     }
 
     pub(crate) fn is_ours(&self) -> bool {

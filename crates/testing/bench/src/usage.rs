@@ -1,14 +1,10 @@
 //! The CPU time, memory and disk writes of a process and its threads, read from `/proc`.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 /// Ticks of the kernel's CPU accounting in a second: fixed at 100 on Linux, whatever the kernel's own tick is.
 const TICKS_PER_SECOND: f64 = 100.0;
-
-/// The kernel rounds a process's user time and system time down to a tick each. Threads are counted in nanoseconds.
-const ROUNDING_SECONDS: f64 = 2.0 / TICKS_PER_SECOND;
 
 /// Part of the names of Java's JIT compiler threads, as far as the kernel keeps them.
 const COMPILER_THREAD: &str = "CompilerThre";
@@ -18,12 +14,11 @@ const COMPILER_THREAD: &str = "CompilerThre";
 pub(crate) struct Sample {
     /// Includes threads that have ended.
     cpu_seconds: f64,
-    threads: BTreeMap<u32, Thread>,
+    threads: Vec<Thread>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 struct Thread {
-    id: u32,
     /// The kernel keeps only the first 15 bytes.
     name: String,
     cpu_ns: u64,
@@ -34,27 +29,15 @@ impl Sample {
     pub(crate) fn take(pid: u32) -> Option<Self> {
         let cpu_seconds = cpu_seconds(pid)?;
         // A thread may end between the listing and the reading.
-        let threads: BTreeMap<_, _> = fs::read_dir(format!("/proc/{pid}/task"))
+        let threads: Vec<_> = fs::read_dir(format!("/proc/{pid}/task"))
             .ok()?
             .filter_map(|entry| Thread::read(&entry.ok()?.path()))
-            .map(|thread| (thread.id, thread))
             .collect();
         (!threads.is_empty()).then_some(Self { cpu_seconds, threads })
     }
 
-    /// The CPU time since an earlier sample. Live threads are counted exactly, and ended ones as the remainder of the process's time.
-    pub(crate) fn seconds_since(&self, before: &Self) -> f64 {
-        let spent_ns = |thread: &Thread| {
-            thread.cpu_ns.saturating_sub(before.threads.get(&thread.id).map_or(0, |old| old.cpu_ns))
-        };
-        let live_seconds = self.threads.values().map(spent_ns).sum::<u64>() as f64 / 1e9;
-        let all_seconds = self.cpu_seconds - before.cpu_seconds;
-        if all_seconds - live_seconds > ROUNDING_SECONDS { all_seconds } else { live_seconds }
-    }
-
     pub(crate) fn compiler_seconds(&self) -> f64 {
-        let compilers =
-            self.threads.values().filter(|thread| thread.name.contains(COMPILER_THREAD));
+        let compilers = self.threads.iter().filter(|thread| thread.name.contains(COMPILER_THREAD));
         compilers.map(|thread| thread.cpu_ns).sum::<u64>() as f64 / 1e9
     }
 
@@ -66,15 +49,14 @@ impl Sample {
 
 impl Thread {
     fn read(task: &Path) -> Option<Self> {
-        let id = task.file_name()?.to_str()?.parse().ok()?;
         let read = |name| fs::read_to_string(task.join(name)).ok();
-        Self::parse(id, &read("comm")?, &read("schedstat")?)
+        Self::parse(&read("comm")?, &read("schedstat")?)
     }
 
     /// `schedstat` holds the time on a CPU, the time waiting for one, and the number of time slices.
-    fn parse(id: u32, comm: &str, schedstat: &str) -> Option<Self> {
+    fn parse(comm: &str, schedstat: &str) -> Option<Self> {
         let cpu_ns = schedstat.split_ascii_whitespace().next()?.parse().ok()?;
-        Some(Self { id, name: comm.trim_end().to_owned(), cpu_ns })
+        Some(Self { name: comm.trim_end().to_owned(), cpu_ns })
     }
 }
 
@@ -126,8 +108,8 @@ fn number_after(text: &str, label: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn sample(cpu_seconds: f64, threads: &[(u32, &str, &str)]) -> Sample {
-        let parse = |&(id, comm, schedstat)| (id, Thread::parse(id, comm, schedstat).unwrap());
+    fn sample(cpu_seconds: f64, threads: &[(&str, &str)]) -> Sample {
+        let parse = |&(comm, schedstat)| Thread::parse(comm, schedstat).unwrap();
         Sample { cpu_seconds, threads: threads.iter().map(parse).collect() }
     }
 
@@ -146,30 +128,15 @@ mod tests {
 
     #[test]
     fn a_thread_has_its_running_time_and_not_its_waiting_time() {
-        let expected = Thread { id: 7, name: "G1 Conc#0".to_owned(), cpu_ns: 500 };
-        assert_eq!(Thread::parse(7, "G1 Conc#0\n", "500 90 3\n"), Some(expected));
-        assert_eq!(Thread::parse(7, "a\n", "\n"), None);
-    }
-
-    #[test]
-    fn new_threads_count_in_full_and_ended_ones_as_the_remainder() {
-        let before = sample(3.0, &[(1, "a", "1000000000 0 10"), (2, "b", "2000000000 0 5")]);
-        let after = sample(5.0, &[(1, "a", "2000000000 0 14"), (3, "a", "250000000 0 2")]);
-        assert_eq!(after.seconds_since(&before), 2.0);
+        let expected = Thread { name: "G1 Conc#0".to_owned(), cpu_ns: 500 };
+        assert_eq!(Thread::parse("G1 Conc#0\n", "500 90 3\n"), Some(expected));
+        assert_eq!(Thread::parse("a\n", "\n"), None);
     }
 
     #[test]
     fn the_compiler_does_not_count_as_serving() {
-        let threads = [(1, "java", "1000000000 0 1"), (2, "C2 CompilerThre", "500000000 0 1")];
+        let threads = [("java", "1000000000 0 1"), ("C2 CompilerThre", "500000000 0 1")];
         let sample = sample(2.0, &threads);
         assert_eq!((sample.serving_seconds(), sample.compiler_seconds()), (1.5, 0.5));
-    }
-
-    #[test]
-    fn rounding_is_not_taken_for_ended_threads() {
-        for total in [0.49, 0.51] {
-            let after = sample(total, &[(1, "a", "500000000 0 1")]);
-            assert_eq!(after.seconds_since(&sample(0.0, &[])), 0.5);
-        }
     }
 }

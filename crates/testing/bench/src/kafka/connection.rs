@@ -10,7 +10,6 @@ use thalweg_testkit::wire::frames;
 use thalweg_types::ErrorCode;
 
 use super::calls::{LATEST, list_offset};
-use super::stream::{Stream, Tls};
 use crate::error::Error;
 
 /// A broker that is silent for longer is taken to be gone.
@@ -22,7 +21,7 @@ const CREATION_WAIT_MAX: Duration = Duration::from_secs(600);
 const LEADER_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) struct Connection {
-    stream: BufReader<Stream>,
+    stream: BufReader<TcpStream>,
     /// Correlation ids count up from 0; answers must come in the same order.
     sent: i32,
     received: i32,
@@ -33,14 +32,10 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn open(address: SocketAddr) -> Result<Self, Error> {
-        Self::open_with(address, None)
-    }
-
-    pub(crate) fn open_with(address: SocketAddr, tls: Option<&Tls>) -> Result<Self, Error> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(SILENCE_MAX))?;
-        let stream = BufReader::with_capacity(64 * 1024, Stream::new(stream, tls)?);
+        let stream = BufReader::with_capacity(64 * 1024, stream);
         Ok(Self {
             stream,
             sent: 0,
@@ -126,7 +121,7 @@ fn write_all(stream: &mut impl Write, parts: &[Bytes]) -> Result<(), Error> {
         }
         IoSlice::advance_slices(&mut rest, written);
     }
-    Ok(stream.flush()?)
+    Ok(())
 }
 
 #[cfg(test)]

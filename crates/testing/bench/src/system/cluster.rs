@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
 use super::thalweg::Services;
-use super::{Server, Site, System, TopicConfigs, apache_kafka};
+use super::{Server, Site, System, apache_kafka};
 use crate::error::Error;
 use crate::kafka::{self, Connection, Leaders};
 
@@ -23,7 +23,6 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub(crate) struct Cluster {
     processes: Vec<Process>,
     brokers: Vec<SocketAddr>,
-    topic_configs: TopicConfigs,
 }
 
 #[derive(Default)]
@@ -41,8 +40,7 @@ impl Cluster {
             Server::Thalweg { program, settings } => Plan::thalweg(site, program, settings)?,
             Server::Kafka { jars } => Plan::kafka(site, jars)?,
         };
-        let mut cluster =
-            Self { processes: Vec::new(), brokers, topic_configs: system.topic_configs };
+        let mut cluster = Self { processes: Vec::new(), brokers };
         for (name, command) in nodes {
             let process = Process::spawn(command, site.file(&format!("{name}.log")))?;
             cluster.processes.push(process);
@@ -55,7 +53,7 @@ impl Cluster {
 
     /// Makes a topic with a replica on each broker, and waits until all replicas are in sync.
     pub(crate) fn make_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Error> {
-        let configs = [self.topic_configs, &[("min.insync.replicas", "2")]].concat();
+        let configs = [("min.insync.replicas", "2")];
         let mut connection = Connection::open(self.brokers[0])?;
         kafka::create_topic(&mut connection, topic, partitions, BROKER_COUNT as i16, &configs)?;
         self.retry(|cluster| cluster.leaders(topic)?.await_serving(topic))

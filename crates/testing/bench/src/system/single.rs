@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
-use super::{Server, Site, System, TopicConfigs, apache_kafka, thalweg};
+use super::{Server, Site, System, apache_kafka, thalweg};
 use crate::error::Error;
 use crate::{Protocol, kafka};
 
@@ -15,7 +15,6 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub(crate) struct Running {
     process: Process,
     name: &'static str,
-    topic_configs: TopicConfigs,
     /// Kafka; gRPC, or Kafka's controller; HTTP.
     addresses: [SocketAddr; 3],
     started: Instant,
@@ -41,17 +40,14 @@ impl Running {
         };
         let started = Instant::now();
         let process = Process::spawn(command, site.file("server.log"))?;
-        let (name, topic_configs) = (system.name, system.topic_configs);
-        Ok(Self { process, name, topic_configs, addresses, started })
+        Ok(Self { process, name: system.name, addresses, started })
     }
 
     /// Waits until the server has started and serves the new topic.
     pub(crate) fn make_topic(&self, topic: &str, partitions: i32) -> Result<(), Error> {
         loop {
             let made = kafka::Connection::open(self.address(Protocol::Kafka)).and_then(
-                |mut connection| {
-                    kafka::create_topic(&mut connection, topic, partitions, 1, self.topic_configs)
-                },
+                |mut connection| kafka::create_topic(&mut connection, topic, partitions, 1, &[]),
             );
             match made {
                 Ok(()) => {
@@ -76,10 +72,5 @@ impl Running {
 
     pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
-    }
-
-    /// Ends it at once: nobody needs what it has on disk.
-    pub(crate) fn stop(mut self) -> Result<(), Error> {
-        self.process.kill()
     }
 }
