@@ -4,10 +4,10 @@
 //!
 //! | layer | modules |
 //! |---|---|
-//! | starting and stopping | `start`, `shutdown` |
+//! | starting | `start` |
 //! | protocols | `kafka`; `internal`, the gRPC service for other nodes, with `grpc_errors` |
 //! | features | `share` (share groups), `backup` |
-//! | administration | `configs`, `deletion`, `erasure`, `maintenance`, `storage_report` |
+//! | administration | `configs`, `deletion`, `erasure`, `maintenance`, `shutdown`, `storage_report` |
 //! | writes | `produce`, then `transactions`, then `append` |
 //! | the running broker | [`broker`], which holds all that is below |
 //! | background work | `tasks`, `replication`, `tiering`, `metadata_copy` |

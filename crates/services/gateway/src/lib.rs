@@ -19,7 +19,7 @@
 //! | topic | modules |
 //! |---|---|
 //! | gRPC clients in groups | `consumer::subscribe` |
-//! | how much a worker holds, and for how long | `pace`, `queue::holds` |
+//! | how many records a worker may acquire, and for how long | `pace`, `queue::in_flight` |
 //! | group lag and its diagnosis | `groups::lag`, `groups::diagnose::rules` |
 //! | transactions over gRPC | `producer::transactions`; for operators `transactions` |
 //! | the permissions that each method needs | `rights::table` |
