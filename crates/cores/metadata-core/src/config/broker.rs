@@ -29,6 +29,8 @@ pub struct BrokerConfig {
     pub download_rate: u64,
     /// `remote.fetch.max.wait.ms`.
     pub remote_fetch_wait_ms: u64,
+    /// `producer.id.expiration.ms`.
+    pub producer_id_expiration_ms: i64,
 }
 
 /// The configs of a broker's cleaner and scrubber.
@@ -86,6 +88,7 @@ impl BrokerConfig {
             upload_rate: rate("remote.log.manager.copy.max.bytes.per.second"),
             download_rate: rate("remote.log.manager.fetch.max.bytes.per.second"),
             remote_fetch_wait_ms: rate("remote.fetch.max.wait.ms"),
+            producer_id_expiration_ms: values.number("producer.id.expiration.ms"),
         }
     }
 }

@@ -127,6 +127,7 @@ impl PartitionHub {
         self.trace.configure(own.trace_slow_ms);
         if let Some(tiered_storage) = &self.tiered_storage {
             tiered_storage.set_rates(own.upload_rate, own.download_rate);
+            tiered_storage.set_producer_expiration_ms(own.producer_id_expiration_ms);
         }
         let defaults = StaticConfigs::default();
         let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;

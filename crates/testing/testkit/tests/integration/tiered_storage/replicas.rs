@@ -21,6 +21,22 @@ fn reassign(cluster: &Cluster, brokers: &[usize]) {
     cluster.ok(&format!("cluster reassign orders:0={}", ids.join(",")));
 }
 
+/// Sends the same batch at each call, and returns the error code and the base offset.
+fn one_idempotent_batch() -> impl Fn(SocketAddr) -> (i16, i64) {
+    let mut batch = BatchBuilder::new(CompressionType::None).producer(
+        ProducerId(7),
+        ProducerEpoch(0),
+        Sequence(0),
+    );
+    batch.push(Timestamp(now_ms()), None, Some(b"record 0"), &[]).unwrap();
+    let batch = batch.finish().unwrap();
+    move |kafka| {
+        let answer: ProduceResponse = call(kafka, 9, produce_request("orders", &[&batch]));
+        let produced = &answer.responses[0].partition_responses[0];
+        (produced.error_code, produced.base_offset)
+    }
+}
+
 #[test]
 fn a_new_replica_copies_only_what_the_remote_log_lacks_and_knows_its_producers() {
     let test = "tiered storage: new replica";
@@ -30,18 +46,7 @@ fn a_new_replica_copies_only_what_the_remote_log_lacks_and_knows_its_producers()
     cluster.ok("topic create orders --replication-factor 1 --config remote.storage.enable=true");
     let (old, _) = cluster.replicas_of("orders", 0).unwrap();
     let new = 3 - old;
-    let mut batch = BatchBuilder::new(CompressionType::None).producer(
-        ProducerId(7),
-        ProducerEpoch(0),
-        Sequence(0),
-    );
-    batch.push(Timestamp(now_ms()), None, Some(b"record 0"), &[]).unwrap();
-    let batch = batch.finish().unwrap();
-    let send = |kafka| {
-        let answer: ProduceResponse = call(kafka, 9, produce_request("orders", &[&batch]));
-        let produced = &answer.responses[0].partition_responses[0];
-        (produced.error_code, produced.base_offset)
-    };
+    let send = one_idempotent_batch();
     assert_eq!(send(cluster.kafka(old)), (0, 0));
     produce(&cluster, "orders", 1..50);
     cluster.ok("backup now");
@@ -55,6 +60,28 @@ fn a_new_replica_copies_only_what_the_remote_log_lacks_and_knows_its_producers()
     assert_eq!(send(cluster.kafka(new)), (0, 0), "a repetition (P3)");
     produce(&cluster, "orders", 50..60);
     assert_eq!(consume(&cluster, "orders"), lines(0..60));
+}
+
+#[test]
+fn a_remote_log_forgets_its_producers_after_the_configured_time() {
+    let bucket = tempfile::tempdir().unwrap();
+    let shape = shape(2, bucket.path()).with("broker.log.retention_check_interval_ms", "200");
+    let Some(cluster) = Cluster::start("tiered storage: producers expire", &shape) else { return };
+    cluster.ok("topic create orders --replication-factor 1 --config remote.storage.enable=true");
+    let (old, _) = cluster.replicas_of("orders", 0).unwrap();
+    let new = 3 - old;
+    let send = one_idempotent_batch();
+    assert_eq!(send(cluster.kafka(old)), (0, 0));
+    cluster.ok("backup now");
+    cluster.ok("config set cluster producer.id.expiration.ms=1");
+    produce(&cluster, "orders", 1..2);
+    cluster.ok("backup now");
+
+    // The new replica must not be the one that forgets.
+    cluster.ok("config set cluster producer.id.expiration.ms=86400000");
+    reassign(&cluster, &[new]);
+    wait_dropped(cluster.kafka(new), "orders", 2);
+    assert_eq!(send(cluster.kafka(new)), (0, 2));
 }
 
 #[test]
