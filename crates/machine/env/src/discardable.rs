@@ -5,8 +5,6 @@
 //!
 //! Unlike a page of the page cache, a discarded page never comes back from a disk. Whatever is held is thus exactly what was put there (D2).
 
-mod send;
-
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut, Range};
 use std::sync::Arc;
@@ -16,16 +14,20 @@ use parking_lot::{Mutex, RwLock};
 use rustix::mm::Advice;
 
 use crate::mapping::Mapping;
-pub use send::{is_sendable, send};
+use crate::os;
+pub use crate::os::{is_sendable, send, send_before};
+
+/// Whether this system can take any [`Region`] that is offered.
+pub const IS_SUPPORTED: bool = os::OFFER_PAGES.is_some();
 
 /// Two huge pages.
 pub const REGION_BYTES: usize = 4 << 20;
 
-/// The smallest page of any machine.
+/// The smallest page of any machine. A larger page only has several witnesses, which it loses together.
 const PAGE_BYTES: usize = 4096;
 
 /// The addresses of the regions that are held now.
-static HELD: RwLock<BTreeSet<usize>> = RwLock::new(BTreeSet::new());
+pub(crate) static HELD: RwLock<BTreeSet<usize>> = RwLock::new(BTreeSet::new());
 
 /// A region that is being filled. Its bytes mean nothing until they are written.
 #[derive(Debug)]
@@ -75,7 +77,7 @@ impl Region {
         let witnesses = self[..filled_bytes].chunks(PAGE_BYTES).map(witness).collect();
         let region =
             Discardable { mapping: self.0, filled_bytes, witnesses, holders: Mutex::default() };
-        region.advise(Advice::LinuxFree).then_some(region)
+        region.advise(os::OFFER_PAGES).then_some(region)
     }
 }
 
@@ -115,7 +117,8 @@ impl Discardable {
     }
 
     /// Only while nobody holds it.
-    fn advise(&self, advice: Advice) -> bool {
+    fn advise(&self, advice: Option<Advice>) -> bool {
+        let Some(advice) = advice else { return false };
         #[expect(unsafe_code, reason = "the only way to offer memory")]
         // SAFETY: the range is this mapping, and no reference to its bytes exists. The next one is made only after `touch` has found them.
         unsafe {
@@ -127,7 +130,7 @@ impl Discardable {
     pub fn discard(&self) {
         let holders = self.holders.lock();
         if holders.count == 0 {
-            self.advise(Advice::LinuxDontNeed);
+            self.advise(os::DISCARD_PAGES);
         }
     }
 }
@@ -138,7 +141,7 @@ impl Drop for Held {
         holders.count -= 1;
         if holders.count == 0 {
             HELD.write().remove(&self.region.mapping.start().addr());
-            self.region.advise(Advice::LinuxFree);
+            self.region.advise(os::OFFER_PAGES);
         }
     }
 }
@@ -169,6 +172,7 @@ impl DerefMut for Region {
 }
 
 #[cfg(test)]
+#[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 mod tests {
     use super::*;
 

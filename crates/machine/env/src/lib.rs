@@ -7,6 +7,7 @@ mod clock;
 pub mod discardable;
 pub mod fs;
 mod mapping;
+mod os;
 mod random;
 pub mod simulation;
 

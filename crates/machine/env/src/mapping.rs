@@ -3,9 +3,11 @@
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
-use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+use rustix::mm::{MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
-/// What the kernel calls a huge page on the machines this runs on; elsewhere only the advice is without effect.
+use crate::os;
+
+/// A huge page where pages have 4 KiB. It is a multiple of the larger pages of some Arm kernels, where only the advice is without effect.
 pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// Zeroed pages of the system that nobody else uses.
@@ -31,8 +33,9 @@ impl Mapping {
             let start = all.byte_add(before);
             let _ = munmap(all, before);
             let _ = munmap(start.byte_add(kept), alignment - before);
-            let _ =
-                madvise(start, bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES, Advice::LinuxHugepage);
+            if let Some(advice) = os::HUGE_PAGES {
+                let _ = madvise(start, bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES, advice);
+            }
             Some(Self { start: NonNull::new(start.cast())?, bytes: kept })
         }
     }

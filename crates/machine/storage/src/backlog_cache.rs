@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use thalweg_env::discardable::{Discardable, REGION_BYTES, Region, held_bytes};
+use thalweg_env::discardable::{self, Discardable, REGION_BYTES, Region, held_bytes};
 use thalweg_types::Offset;
 
 use crate::chunk::{FileRange, FileSlice, Wanted};
@@ -86,7 +86,8 @@ struct Filled {
 impl BacklogCache {
     pub(crate) fn new(bytes_max: usize, held_bytes_max: usize) -> Self {
         let (filling, contents) = Default::default();
-        Self { regions_max: bytes_max / REGION_BYTES, held_bytes_max, filling, contents }
+        let regions_max = if discardable::IS_SUPPORTED { bytes_max / REGION_BYTES } else { 0 };
+        Self { regions_max, held_bytes_max, filling, contents }
     }
 
     /// `segment` has these batches now. Readers find them once their region is offered.

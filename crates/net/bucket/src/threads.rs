@@ -18,6 +18,14 @@ const BLOCKING_THREADS_MAX: usize = 16;
 /// O1: on a busy machine, producers come first. Beside one busy thread, the bucket still gets about a tenth of a core.
 const NICE: i32 = 10;
 
+/// Only Linux applies a priority to one thread; other systems would slow the whole process.
+fn lower_priority() {
+    if cfg!(target_os = "linux") {
+        // It fails only if the process has a lower priority already.
+        let _ = setpriority_process(None, NICE);
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Threads(OnceLock<Runtime>);
 
@@ -43,8 +51,7 @@ impl Threads {
             .thread_name("bucket")
             .worker_threads(cores.clamp(2, 4))
             .max_blocking_threads(BLOCKING_THREADS_MAX)
-            // Linux applies it to one thread. It fails only if the process has a lower priority already.
-            .on_thread_start(|| _ = setpriority_process(None, NICE))
+            .on_thread_start(lower_priority)
             .enable_all()
             .build()?;
         if let Err(second) = self.0.set(runtime) {

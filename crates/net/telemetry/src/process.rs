@@ -1,4 +1,4 @@
-//! The resources that the process uses, read on each scrape.
+//! The resources that the process uses, read on each scrape. A system without /proc reports only the times.
 
 use std::fmt;
 use std::fs;

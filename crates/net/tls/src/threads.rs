@@ -12,6 +12,14 @@ use tokio::task::JoinSet;
 /// Connected clients come first. Beside one busy thread, handshakes still get about a tenth of a core.
 const NICE: i32 = 10;
 
+/// Only Linux applies a priority to one thread; other systems would slow the whole process.
+fn lower_priority() {
+    if cfg!(target_os = "linux") {
+        // It fails only if the process has a lower priority already.
+        let _ = setpriority_process(None, NICE);
+    }
+}
+
 /// Dropping it cancels the handshakes that run on it.
 #[derive(Debug)]
 pub struct HandshakeThreads(Option<Runtime>);
@@ -24,8 +32,7 @@ impl HandshakeThreads {
         let runtime = Builder::new_multi_thread()
             .worker_threads(count)
             .thread_name("tls-handshake")
-            // Linux applies it to one thread. It fails only if the process has a lower priority already.
-            .on_thread_start(|| _ = setpriority_process(None, NICE))
+            .on_thread_start(lower_priority)
             .build()?;
         Ok(Self(Some(runtime)))
     }

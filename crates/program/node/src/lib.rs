@@ -17,6 +17,7 @@ mod controller;
 mod coordination;
 mod coordinator;
 mod data_dir;
+#[cfg_attr(not(target_os = "linux"), path = "edge/absent.rs")]
 mod edge;
 mod error;
 mod gateway;

@@ -23,11 +23,15 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::logins;
 
+/// macOS has no hard limit on open files, but may refuse a soft limit above its `OPEN_MAX`. Linux always has a hard limit.
+const OPEN_FILES_WITHOUT_HARD_LIMIT: u64 = 10_240;
+
 /// Raises the open-file limit to its hard limit and returns it. The usual 1,024 exists only for programs that predate `poll`.
 fn raise_open_files() -> Option<u64> {
     let limit = getrlimit(Resource::Nofile);
-    match setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        Ok(()) => limit.maximum,
+    let wanted = limit.maximum.or_else(|| Some(limit.current?.max(OPEN_FILES_WITHOUT_HARD_LIMIT)));
+    match setrlimit(Resource::Nofile, Rlimit { current: wanted, ..limit }) {
+        Ok(()) => wanted,
         Err(_) => limit.current,
     }
 }

@@ -1,7 +1,7 @@
 //! The one program. It chooses the allocator; `thalweg-cli` does the rest.
 
 /// glibc's allocator is several times slower on concurrent large buffers, which is what batches are.
-#[cfg(feature = "jemalloc")]
+#[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
@@ -15,7 +15,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// - `dirty_decay_ms:30000`: what nobody used for half a minute goes back to the system. The newest batches leave memory many at a time, and
 ///   at a moderate rate it takes longer than the usual ten seconds until all of it is used again.
 /// - `background_thread:true`: also when nothing is allocated any more.
-#[cfg(feature = "jemalloc")]
+#[cfg(all(feature = "jemalloc", target_os = "linux"))]
 #[expect(
     unsafe_code,
     reason = "jemalloc looks for this symbol; nothing else in the program has its name"

@@ -3,18 +3,19 @@
 mod direct;
 
 use std::fs;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::io::{self, IoSlice};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{Access, Advice, AtFlags, CWD, FallocateFlags, FlockOperation};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::fs::{Access, AtFlags, CWD, FlockOperation};
+use rustix::io::Errno;
 use thalweg_types::Timestamp;
 
 use super::{DirEntry, DirLock, EntryKind, File, Fs, OpenMode, Space, Volume};
+use crate::os;
 use direct::DirectHandle;
 
 /// The operating system's file system.
@@ -52,36 +53,6 @@ impl DirLock for RealDirLock {
             _ => Ok(()),
         }
     }
-}
-
-/// The first Linux version whose `syncfs` reports write errors. It reports an error once to each open file.
-const SYNCFS_REPORTS_SINCE: (u32, u32) = (5, 8);
-
-/// File systems whose `syncfs` waits for the disk and reports its failures, by the type in `statfs`: ext2 to ext4, xfs, btrfs. FUSE, overlays
-/// and network file systems may return before anything is durable.
-const SYNCFS_TRUSTED_TYPES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
-
-/// A directory of the file system, kept open so that no failure is missed between two syncs.
-#[derive(Debug)]
-struct RealVolume(fs::File);
-
-impl Volume for RealVolume {
-    fn sync_files(&self) -> io::Result<()> {
-        self.sync_files_and_names()
-    }
-
-    fn sync_files_and_names(&self) -> io::Result<()> {
-        rustix::fs::syncfs(&self.0)?;
-        // ext4 without a journal writes inodes after it has flushed the disk's own cache: this flushes it again.
-        self.0.sync_all()
-    }
-}
-
-/// Major and minor number of the running kernel.
-fn kernel_version() -> Option<(u32, u32)> {
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").ok()?;
-    let mut numbers = release.split(|c: char| !c.is_ascii_digit());
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 impl Fs for RealFs {
@@ -169,24 +140,7 @@ impl Fs for RealFs {
     }
 
     fn volume(&self, path: &Path) -> io::Result<Option<Box<dyn Volume>>> {
-        if kernel_version().is_none_or(|version| version < SYNCFS_REPORTS_SINCE) {
-            return Ok(None);
-        }
-        let directory = fs::File::open(path)?;
-        // The field's width differs between machines; the numbers have 32 bits.
-        if !SYNCFS_TRUSTED_TYPES.contains(&(rustix::fs::fstatfs(&directory)?.f_type as u32)) {
-            return Ok(None);
-        }
-        Ok(Some(Box::new(RealVolume(directory))))
-    }
-}
-
-impl RealFile {
-    fn sync_file_range(&self, flags: libc::c_uint) -> io::Result<()> {
-        #[expect(unsafe_code, reason = "rustix lacks this call")]
-        // SAFETY: the descriptor is open, and the call touches no memory of the process.
-        let outcome = unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, flags) };
-        if outcome == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+        os::volume(path)
     }
 }
 
@@ -196,13 +150,7 @@ impl File for RealFile {
     }
 
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>> {
-        let slices = &mut [IoSliceMut::new(buffer)];
-        match rustix::io::preadv2(&self.file, slices, position, ReadWriteFlags::NOWAIT) {
-            Ok(count) => Ok(Some(count)),
-            // Not in memory, or a file system that cannot tell: the caller reads the waiting way.
-            Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INTR) => Ok(None),
-            Err(errno) => Err(errno.into()),
-        }
+        os::read_cached_at(&self.file, buffer, position)
     }
 
     fn write_all_vectored_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
@@ -222,17 +170,11 @@ impl File for RealFile {
     }
 
     fn start_writeback(&self) {
-        let _ = self.sync_file_range(libc::SYNC_FILE_RANGE_WRITE);
+        os::start_writeback(&self.file);
     }
 
     fn await_writeback(&self) -> io::Result<()> {
-        match self.sync_file_range(libc::SYNC_FILE_RANGE_WAIT_BEFORE) {
-            // A sandbox lacks the call, so the sync does all the waiting.
-            Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)) => {
-                Ok(())
-            }
-            waited => waited,
-        }
+        os::await_writeback(&self.file)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -241,11 +183,7 @@ impl File for RealFile {
 
     fn sync_and_forget(&self) -> io::Result<()> {
         self.file.sync_data()?;
-        match rustix::fs::fadvise(&self.file, 0, None, Advice::DontNeed) {
-            // A file system without it has no such memory, or keeps it.
-            Ok(()) | Err(Errno::INVAL | Errno::NOSYS) => Ok(()),
-            Err(errno) => Err(errno.into()),
-        }
+        os::forget(&self.file)
     }
 
     fn sync_all(&self) -> io::Result<()> {
@@ -266,12 +204,7 @@ impl File for RealFile {
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, bytes) {
-            // A file system without reservation: the caller's prewriting allocates the blocks.
-            Err(Errno::OPNOTSUPP) => self.file.set_len(bytes.max(self.len()?)),
-            Err(errno) => Err(errno.into()),
-            Ok(()) => Ok(()),
-        }
+        os::allocate(&self.file, bytes)
     }
 
     fn descriptor(&self) -> Option<BorrowedFd<'_>> {

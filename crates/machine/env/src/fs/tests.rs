@@ -226,6 +226,15 @@ fn a_read_that_was_made_to_fail_says_so_and_the_next_one_succeeds() {
 }
 
 #[test]
+fn reserving_less_than_a_file_has_does_not_cut_it() {
+    let (directory, fs) = real();
+    let file = fs.open(&directory.path().join("f"), OpenMode::CreateNew).unwrap();
+    file.write_all_at(&[7; 100], 0).unwrap();
+    file.allocate(10).unwrap();
+    assert_eq!(file.len().unwrap(), 100);
+}
+
+#[test]
 fn a_real_file_system_tells_its_size() {
     let space = RealFs.space(&std::env::temp_dir()).unwrap();
     assert!(0 < space.total_bytes && space.available_bytes <= space.total_bytes, "{space:?}");

@@ -20,6 +20,7 @@ use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
 mod backlog;
+#[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 mod backlog_cache;
 mod bypass;
 mod compaction;

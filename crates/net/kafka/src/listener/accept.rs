@@ -19,6 +19,7 @@ use super::wire::{ByteStream, UnregisteredWire, Wire};
 use super::{Accepted, Entrance};
 
 /// What the kernel takes of a connection's answers beyond those that are on the wire.
+#[cfg(target_os = "linux")]
 const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 /// First and longest pause after a failed accept. Without one, a process out of file descriptors would spin.
@@ -80,6 +81,7 @@ impl Acceptor {
             };
             let Some(place) = place else { continue };
             // Best effort. Without this limit, the kernel keeps megabytes for every slow reader, at this process's expense.
+            #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX);
             // Answers are small and awaited; waiting to fill a packet would delay them.
             let prepared = socket.set_nodelay(true).and_then(|()| socket.into_std());

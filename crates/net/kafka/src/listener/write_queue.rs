@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use rustix::net::{SendFlags, sendmsg};
 use thalweg_env::discardable;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -123,9 +122,7 @@ impl WriteQueue {
         };
         // What comes before the records leaves in one packet with them.
         let before = slices.get(..uncopied).unwrap_or_default();
-        let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
-        let send = || Ok(sendmsg(socket, before, &mut Default::default(), flags)?);
-        socket.try_io(Interest::WRITABLE, send)
+        socket.try_io(Interest::WRITABLE, || discardable::send_before(socket.as_fd(), before))
     }
 
     /// Fills `slices` from the front of the queue and says how many.

@@ -18,11 +18,11 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use super::super::{BLOCK_BYTES, BlockBuffer};
 use super::write_all;
+use crate::os;
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
@@ -125,7 +125,7 @@ impl DirectHandle {
 
     fn handle(&self, file: &fs::File) -> Option<&fs::File> {
         let open = || {
-            let flags = i32::try_from(OFlags::DIRECT.bits()).ok()?;
+            let flags = i32::try_from(os::DIRECT_IO?.bits()).ok()?;
             let mut options = fs::OpenOptions::new();
             options.read(true).write(self.is_written).custom_flags(flags);
             let direct = options.open(&self.path).ok()?;

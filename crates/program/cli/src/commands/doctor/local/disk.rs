@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use rustix::fs::StatFs;
 use thalweg_controller::{VoterIdentity, voter_identity_at};
 use thalweg_env::fs::RealFs;
 use thalweg_settings::Service;
@@ -97,9 +98,7 @@ impl Disk {
         self.total_bytes = system.f_blocks.saturating_mul(system.f_frsize);
         self.usable_bytes = system.f_bavail.saturating_mul(system.f_frsize);
         self.files_left_percent = (system.f_favail.saturating_mul(100)).checked_div(system.f_files);
-        self.kind = rustix::fs::statfs(there).map_or(Kind::Unknown, |found| {
-            Kind::of(u64::try_from(found.f_type).unwrap_or_default())
-        });
+        self.kind = rustix::fs::statfs(there).map_or(Kind::Unknown, |found| Kind::of(&found));
         let flush = measure(there)
             .map_err(|error| format!("cannot write to {}: {error}", there.display()))?;
         self.flush = Some(flush);
@@ -121,8 +120,21 @@ impl Disk {
 }
 
 impl Kind {
-    fn of(magic: u64) -> Self {
-        match magic {
+    #[cfg(target_os = "macos")]
+    fn of(system: &StatFs) -> Self {
+        let name = system.f_fstypename.map(i8::cast_unsigned);
+        match name.split(|byte| *byte == 0).next().unwrap_or_default() {
+            b"apfs" => Self::Local("APFS"),
+            b"hfs" => Self::Local("HFS+"),
+            b"nfs" => Self::Remote("NFS"),
+            b"smbfs" => Self::Remote("SMB"),
+            _ => Self::Unknown,
+        }
+    }
+
+    #[cfg(not(target_os = "macos"))]
+    fn of(system: &StatFs) -> Self {
+        match u64::try_from(system.f_type).unwrap_or_default() {
             0xef53 => Self::Local("ext4"),
             0x5846_5342 => Self::Local("xfs"),
             0x9123_683e => Self::Local("btrfs"),

@@ -4,13 +4,14 @@
 
 use std::cell::Cell;
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::{BorrowedFd, OwnedFd};
 
 use rustix::io::Errno;
+use rustix::net::{SendFlags, sendmsg};
 use rustix::pipe::{self, IoSliceRaw, PipeFlags, SpliceFlags};
 
-use super::{HELD, REGION_BYTES};
+use crate::discardable::{HELD, REGION_BYTES};
 
 /// Fewer bytes are copied faster than two system calls are made.
 const BYTES_MIN: usize = 64 << 10;
@@ -73,6 +74,11 @@ pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], has_more: bool) -> io::Result<
     Ok(sent?)
 }
 
+/// Copies what comes before a [`send`], so that it leaves in one packet with those bytes.
+pub fn send_before(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    Ok(sendmsg(socket, slices, &mut Default::default(), SendFlags::MORE | SendFlags::NOSIGNAL)?)
+}
+
 fn is_forbidden(errno: Errno) -> bool {
     matches!(errno, Errno::PERM | Errno::NOSYS)
 }
@@ -95,8 +101,8 @@ mod tests {
 
     use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
-    use super::super::Region;
     use super::*;
+    use crate::discardable::Region;
 
     #[test]
     fn sockets_that_take_a_part_at_a_time_each_get_their_own_bytes_also_after_the_region_is_gone() {
