@@ -5,6 +5,7 @@ mod proxy;
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
 
 use proxy::{Mishap, Proxy};
@@ -346,6 +347,15 @@ fn what_cannot_be_delivered_in_time_is_told_with_the_last_error() {
     }
     let output = shell.run_with(&["produce", "t", "--acks", "0"], b"a\n");
     assert_eq!(output.status.code(), Some(1), "nobody knows whether it would be stored twice");
+}
+
+#[test]
+fn consume_waits_for_a_new_leader_that_cannot_tell_its_offsets_yet() {
+    let shell = Shell::new();
+    shell.ok_with(&["produce", "t", "--create-topic"], b"one\n");
+    shell.proxy.unready_lists.store(2, Ordering::SeqCst);
+    assert_eq!(shell.ok(&["consume", "t"]), b"one\n");
+    assert_eq!(shell.proxy.unready_lists.load(Ordering::SeqCst), 0);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A proxy in front of a server's gRPC listener. It makes batches fail on demand and cuts lists into pages of one entry.
+//! A proxy in front of a server's gRPC listener. It makes batches and offset queries fail on demand and cuts lists into pages of one entry.
 //!
 //! Every other call passes unread, so a new call needs no change here.
 
@@ -15,6 +15,8 @@ use futures_util::future::BoxFuture;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::admin::v1::{ListGroupsRequest, ListTopicsRequest};
+use thalweg_proto::consumer::v1::ListOffsetsRequest;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::producer::v1::produce_stream_response::Result as Answer;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
@@ -46,13 +48,20 @@ pub(crate) struct Proxy {
     /// What happens to the next batches, one each; `None`: all goes well.
     mishaps: Mutex<VecDeque<Option<Mishap>>>,
     stored: AtomicUsize,
+    /// So many ListOffsets calls are answered as by a leader that was just elected.
+    pub(crate) unready_lists: AtomicUsize,
 }
 
 impl Proxy {
     /// Must be called within a tokio runtime.
     pub(crate) fn start(server: SocketAddr) -> (Arc<Self>, ServerHandle) {
         let server = channel(&server.to_string()).expect("an address");
-        let proxy = Arc::new(Self { server, mishaps: Mutex::default(), stored: 0.into() });
+        let proxy = Arc::new(Self {
+            server,
+            mishaps: Mutex::default(),
+            stored: 0.into(),
+            unready_lists: 0.into(),
+        });
         let routes = Routes::new()
             .with(Named::<AdminServer<()>>(Arc::clone(&proxy), PhantomData))
             .with(Named::<ProducerServer<()>>(Arc::clone(&proxy), PhantomData))
@@ -88,6 +97,19 @@ impl Proxy {
                     admin()
                         .list_groups(ListGroupsRequest { page_size: 1, ..asked.into_inner() })
                         .await
+                });
+                Grpc::new(ProstCodec::default()).unary(list, call).await
+            }
+            Some("ListOffsets") if self.unready_lists.load(Ordering::SeqCst) > 0 => {
+                self.unready_lists.fetch_sub(1, Ordering::SeqCst);
+                let list = service_fn(|asked: Request<ListOffsetsRequest>| async {
+                    let mut client = ConsumerClient::new(self.server.clone());
+                    let mut listed = client.list_offsets(asked.into_inner()).await?;
+                    for partition in &mut listed.get_mut().offsets {
+                        partition.error =
+                            Some(Error::from(ErrorCode::OffsetNotAvailable).to_detail());
+                    }
+                    Ok::<_, Status>(listed)
                 });
                 Grpc::new(ProstCodec::default()).unary(list, call).await
             }

@@ -12,7 +12,7 @@ use thalweg_kafka::messages::list_offsets::{
 use thalweg_kafka::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
 };
-use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::common::v1::{ErrorDetail, IsolationLevel};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_record::{Batches, control_batch, stamp};
@@ -36,6 +36,28 @@ const FETCH_BYTES_MAX: u32 = 32 << 20;
 pub(super) struct Reads {
     /// When each partition began to return transient errors.
     failing_since: Mutex<HashMap<(String, i32), Instant>>,
+}
+
+impl Reads {
+    /// The code that the client gets for a partition's result. A transient error, as after an election, makes it ask again.
+    fn code(
+        &self,
+        partition: (String, i32),
+        error: Option<ErrorDetail>,
+    ) -> Result<ErrorCode, Failure> {
+        let mut failing_since = self.failing_since.lock();
+        let Some(error) = error.map(Error::from_detail) else {
+            failing_since.remove(&partition);
+            return Ok(ErrorCode::None);
+        };
+        let what = format!("partition {} of {}", partition.1, partition.0);
+        let since = failing_since.entry(partition).or_insert_with(Instant::now);
+        let is_gone = error.code == ErrorCode::UnknownTopicOrPartition;
+        if !error.retriable || is_gone || since.elapsed() > LEADER_WAIT_MAX {
+            return Err(Failure::Refused { what, error });
+        }
+        Ok(ErrorCode::NotLeaderOrFollower)
+    }
 }
 
 impl Bridge {
@@ -66,19 +88,16 @@ impl Bridge {
             ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         let response =
             client.list_offsets(call).await.map_err(|status| self.server.failed(status))?;
-        let mut partitions =
-            response.into_inner().offsets.into_iter().map(|listed| match listed.error {
-                Some(error) => Err(Failure::refused(
-                    format!("partition {} of {}", listed.partition, listed.topic),
-                    error,
-                )),
-                None => Ok(ListOffsetsPartitionResponse {
-                    partition_index: listed.partition,
-                    offset: listed.offset.unwrap_or(-1),
-                    timestamp: listed.timestamp_ms.unwrap_or(-1),
-                    ..Default::default()
-                }),
-            });
+        let mut partitions = response.into_inner().offsets.into_iter().map(|listed| {
+            let code = self.reads.code((listed.topic, listed.partition), listed.error)?;
+            Ok::<_, Failure>(ListOffsetsPartitionResponse {
+                partition_index: listed.partition,
+                error_code: code.code(),
+                offset: listed.offset.unwrap_or(-1),
+                timestamp: listed.timestamp_ms.unwrap_or(-1),
+                ..Default::default()
+            })
+        });
         let topics = request.topics.iter().map(|topic| {
             let own = partitions.by_ref().take(topic.partitions.len());
             let partitions = own.collect::<Result<_, _>>()?;
@@ -132,21 +151,15 @@ impl Bridge {
         fetched: proto::FetchedPartition,
         from: Offset,
     ) -> Result<PartitionData, Failure> {
-        let (partition_index, name) = (fetched.partition, (fetched.topic, fetched.partition));
-        let mut failing_since = self.reads.failing_since.lock();
-        if let Some(error) = fetched.error.map(Error::from_detail) {
-            let since = failing_since.entry(name.clone()).or_insert_with(Instant::now);
-            let is_gone = error.code == ErrorCode::UnknownTopicOrPartition;
-            if !error.retriable || is_gone || since.elapsed() > LEADER_WAIT_MAX {
-                return Err(Failure::Refused {
-                    what: format!("partition {partition_index} of {}", name.0),
-                    error,
-                });
-            }
-            let error_code = ErrorCode::NotLeaderOrFollower.code();
-            return Ok(PartitionData { partition_index, error_code, ..Default::default() });
+        let partition_index = fetched.partition;
+        let code = self.reads.code((fetched.topic, partition_index), fetched.error)?;
+        if code != ErrorCode::None {
+            return Ok(PartitionData {
+                partition_index,
+                error_code: code.code(),
+                ..Default::default()
+            });
         }
-        failing_since.remove(&name);
         let mut records = fetched.batches;
         let last = records.last().and_then(|bytes| Batches::new(bytes).flatten().last());
         if last.map_or(from, |(header, _)| header.next_offset()) < Offset(fetched.next_offset) {
