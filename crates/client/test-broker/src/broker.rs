@@ -6,12 +6,13 @@ use std::{fmt, io};
 use thalweg_client::{Client, ClientBuilder};
 use thalweg_group_core::request::{FetchOffsets, TopicPartitions, TopicRef};
 use thalweg_group_core::{Request, Response};
+use thalweg_kafka::faults::{Fault, Order};
 use thalweg_log_core::LogConfig;
 use thalweg_record::BatchBuilder;
 use thalweg_types::{CompressionType, IsolationLevel, MemberEpoch, NodeId, Offset, PartitionIndex};
 use tokio::task::JoinHandle;
 
-use crate::faults::{Call, Fault};
+use crate::call::Call;
 use crate::network::{Network, PIPE_PORT, pipe_host};
 use crate::options::Options;
 use crate::shared::Shared;
@@ -144,7 +145,7 @@ impl TestBroker {
 
     /// How many calls of this kind have arrived, with or without a fault.
     pub fn calls(&self, call: Call) -> u64 {
-        self.shared.faults.lock().received(call)
+        self.shared.faults.received(call.key())
     }
 
     // ---- Faults ----
@@ -156,17 +157,22 @@ impl TestBroker {
 
     /// Like [`once`](Self::once), for the next `count` calls.
     pub fn times(&self, count: u32, call: Call, fault: Fault) {
-        self.shared.faults.lock().add_counted(call, fault, count);
+        self.shared.faults.place(Order {
+            call: call.key(),
+            fault,
+            count: Some(count),
+            client_id: None,
+        });
     }
 
     /// Every call of this kind gets the fault, until [`heal`](Self::heal). Counted faults come first.
     pub fn from_now(&self, call: Call, fault: Fault) {
-        self.shared.faults.lock().set_lasting(call, fault);
+        self.shared.faults.place(Order { call: call.key(), fault, count: None, client_id: None });
     }
 
     /// Removes all faults of calls. A call that was silenced stays unanswered.
     pub fn heal(&self) {
-        self.shared.faults.lock().clear();
+        self.shared.faults.clear(None);
     }
 
     /// Closes all connections. Clients may connect again at once.

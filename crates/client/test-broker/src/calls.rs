@@ -11,7 +11,6 @@ mod topics;
 use std::cmp::Ordering;
 
 use thalweg_kafka::fetch::FetchMemory;
-use thalweg_kafka::messages::{ShareAcknowledgeResponse, ShareFetchResponse};
 use thalweg_kafka::{Reply, Request, RequestContext};
 use thalweg_types::{ErrorCode, LeaderEpoch};
 
@@ -24,8 +23,6 @@ use crate::state::{Log, State, TopicKey};
 pub(crate) struct Asked<'a> {
     pub(crate) node: &'a Node,
     pub(crate) context: &'a RequestContext,
-    /// A fault: change nothing, and answer with this code.
-    pub(crate) refusal: Option<ErrorCode>,
 }
 
 impl Asked<'_> {
@@ -34,25 +31,14 @@ impl Asked<'_> {
         match request {
             Request::Produce(request) => shared.change(|state| self.produce(state, request)),
             Request::Fetch(request) => self.fetch(&request).await.into(),
-            Request::ShareFetch(request) => match self.refusal {
-                Some(code) => {
-                    ShareFetchResponse { error_code: code.code(), ..Default::default() }.into()
-                }
-                None => {
-                    // No budget, because the batches are in memory anyway.
-                    let memory = FetchMemory::new(usize::MAX);
-                    Box::pin(self.node.sessions.fetch(self.context, request, &memory)).await.into()
-                }
-            },
-            Request::ShareAcknowledge(request) => match self.refusal {
-                Some(code) => {
-                    ShareAcknowledgeResponse { error_code: code.code(), ..Default::default() }
-                        .into()
-                }
-                None => {
-                    Box::pin(self.node.sessions.acknowledge(self.context, request)).await.into()
-                }
-            },
+            Request::ShareFetch(request) => {
+                // No budget, because the batches are in memory anyway.
+                let memory = FetchMemory::new(usize::MAX);
+                Box::pin(self.node.sessions.fetch(self.context, request, &memory)).await.into()
+            }
+            Request::ShareAcknowledge(request) => {
+                Box::pin(self.node.sessions.acknowledge(self.context, request)).await.into()
+            }
             Request::ListOffsets(request) => self.list_offsets(&mut shared.state(), request).into(),
             Request::OffsetForLeaderEpoch(request) => {
                 self.epoch_ends(&mut shared.state(), request).into()
@@ -85,10 +71,6 @@ impl Asked<'_> {
         }
     }
 
-    fn allowed(self) -> Result<(), ErrorCode> {
-        self.refusal.map_or(Ok(()), Err)
-    }
-
     /// A log that this node leads. `known_epoch` is the leader epoch that the client gives, or -1.
     fn led<'s>(
         self,
@@ -96,7 +78,6 @@ impl Asked<'_> {
         (topic, partition): (TopicKey<'_>, i32),
         known_epoch: i32,
     ) -> Result<&'s mut Log, ErrorCode> {
-        self.allowed()?;
         let log = state.topics.log(topic, partition)?;
         match LeaderEpoch(known_epoch).cmp(&log.rules().leader_epoch()) {
             Ordering::Less if known_epoch >= 0 => Err(ErrorCode::FencedLeaderEpoch),

@@ -12,8 +12,8 @@
 #![deny(missing_docs)]
 
 mod broker;
+mod call;
 mod calls;
-mod faults;
 mod network;
 mod node;
 mod options;
@@ -22,6 +22,7 @@ mod shared;
 mod state;
 
 pub use broker::TestBroker;
-pub use faults::{Call, Fault};
+pub use call::Call;
 pub use options::Options;
 pub use state::StoredRecord;
+pub use thalweg_kafka::faults::Fault;

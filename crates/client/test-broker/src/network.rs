@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use thalweg_kafka::faults::Faulty;
 use thalweg_kafka::listener::{self, ListenerHandle, ListenerOptions};
 use thalweg_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream, copy_bidirectional, duplex};
@@ -115,7 +116,9 @@ impl Entrance {
         let (incoming, connections) = mpsc::unbounded_channel();
         let options = ListenerOptions::new((Ipv4Addr::LOCALHOST, PIPE_PORT).into());
         let connections = UnboundedReceiverStream::new(connections);
-        let listener = listener::start_local(options, node, connections);
+        let faults = node.shared.faults.clone();
+        let listener =
+            listener::start_local(options, Arc::new(Faulty::new(node, faults)), connections);
         Self { incoming, relays: Mutex::default(), _listener: listener }
     }
 

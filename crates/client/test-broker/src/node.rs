@@ -1,14 +1,13 @@
-//! One node behind Thalweg's Kafka listener. Every call passes the faults here.
+//! One node behind Thalweg's Kafka listener.
 
-use std::future::pending;
 use std::sync::Arc;
 
 use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
 use thalweg_share::Sessions;
 use thalweg_types::NodeId;
 
+use crate::call::Call;
 use crate::calls::Asked;
-use crate::faults::{Call, Fault};
 use crate::network::Way;
 use crate::shared::Shared;
 
@@ -73,31 +72,6 @@ impl Backend for Node {
     }
 
     async fn handle(self: &Arc<Self>, context: RequestContext, request: Request) -> Reply {
-        let fault = self.shared.faults.lock().receive(context.api_key);
-        let asked = |refusal| Asked { node: self, context: &context, refusal };
-        let apply = |request| asked(None).answer(request);
-        match fault {
-            None => apply(request).await,
-            Some(Fault::Silent) => pending().await,
-            Some(Fault::SilentAfterApplying) => {
-                apply(request).await;
-                pending().await
-            }
-            Some(Fault::Error(code)) => asked(Some(code)).answer(request).await,
-            Some(Fault::ErrorAfterApplying(code)) => {
-                apply(request.clone()).await;
-                asked(Some(code)).answer(request).await
-            }
-            Some(Fault::Close) => Reply::Close,
-            Some(Fault::CloseAfterApplying) => {
-                apply(request).await;
-                Reply::Close
-            }
-            Some(Fault::Delay(delay)) => {
-                let reply = apply(request).await;
-                tokio::time::sleep(delay).await;
-                reply
-            }
-        }
+        Asked { node: self, context: &context }.answer(request).await
     }
 }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use thalweg_kafka::faults::Faults;
 use tokio::sync::watch;
 use tokio::time::sleep_until;
 
-use crate::faults::{Call, Faults};
+use crate::call::Call;
 use crate::options::Options;
 use crate::state::State;
 
@@ -14,7 +15,7 @@ pub(crate) struct Shared {
     pub(crate) options: Options,
     /// The calls that are offered only up to some version.
     pub(crate) versions_max: Vec<(Call, i16)>,
-    pub(crate) faults: Mutex<Faults>,
+    pub(crate) faults: Faults,
     state: Mutex<State>,
     /// Wakes waiting fetches and the timer.
     changed: watch::Sender<()>,
@@ -26,7 +27,7 @@ impl Shared {
         Arc::new(Self {
             options,
             versions_max,
-            faults: Mutex::default(),
+            faults: Faults::default(),
             state,
             changed: watch::Sender::new(()),
         })

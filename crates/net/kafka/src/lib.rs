@@ -6,10 +6,11 @@
 //!
 //! The messages come from `kafka-codec` and are re-exported. The crate knows no storage and no rules; it calls a [`Backend`].
 //!
-//! Authentication is in `listener::session`. The memory budgets are in `listener::memory` and `fetch::memory`.
+//! Authentication is in `listener::session`. The memory budgets are in `listener::memory` and `fetch::memory`. `faults` has the faults that tests can order.
 
 pub mod api;
 pub mod backend;
+pub mod faults;
 pub mod fetch;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;

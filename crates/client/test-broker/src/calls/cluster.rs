@@ -11,7 +11,7 @@ use thalweg_kafka::messages::{
     MetadataResponse,
 };
 use thalweg_log_core::LogConfig;
-use thalweg_types::{ErrorCode, NodeId};
+use thalweg_types::NodeId;
 
 use super::Asked;
 use crate::network::{PIPE_PORT, Way, pipe_host};
@@ -56,18 +56,16 @@ impl Asked<'_> {
     ) -> MetadataResponseTopic {
         let nodes = state.running_nodes();
         let key = TopicKey::of(wanted.name.as_deref().unwrap_or_default(), wanted.topic_id);
-        let found = self.allowed().and_then(|()| {
-            if let TopicKey::Name(name) = key
-                && may_create
-                && state.topics.get(key).is_err()
-            {
+        let created = match key {
+            TopicKey::Name(name) if may_create && state.topics.get(key).is_err() => {
                 let partitions = self.node.shared.options.partitions;
-                state
-                    .create_topic(name, partitions, LogConfig::default())
-                    .map_err(|(code, _)| code)?;
+                let created = state.create_topic(name, partitions, LogConfig::default());
+                created.map(drop).map_err(|(code, _)| code)
             }
-            state.topics.get(key).map(|topic| described(topic, &nodes))
-        });
+            _ => Ok(()),
+        };
+        let found =
+            created.and_then(|()| state.topics.get(key).map(|topic| described(topic, &nodes)));
         found.unwrap_or_else(|code| MetadataResponseTopic {
             error_code: code.code(),
             name: Some(wanted.name.unwrap_or_default()),
@@ -82,7 +80,6 @@ impl Asked<'_> {
             DescribeClusterBroker { broker_id: id.0, host, port, ..Default::default() }
         });
         DescribeClusterResponse {
-            error_code: self.refusal.map_or(0, ErrorCode::code),
             cluster_id: CLUSTER_ID.into(),
             controller_id: self.node.id.0,
             brokers: brokers.collect(),
@@ -95,25 +92,17 @@ impl Asked<'_> {
         state: &State,
         request: FindCoordinatorRequest,
     ) -> FindCoordinatorResponse {
-        let (error_code, node_id, (host, port)) = match self.refusal {
-            Some(code) => (code.code(), -1, (KafkaString::default(), -1)),
-            None => (0, state.coordinator.0, self.endpoint(state, state.coordinator)),
-        };
+        let (node_id, (host, port)) =
+            (state.coordinator.0, self.endpoint(state, state.coordinator));
         if self.context.api_version < MANY_KEYS_SINCE {
-            return FindCoordinatorResponse {
-                error_code,
-                node_id,
-                host,
-                port,
-                ..Default::default()
-            };
+            return FindCoordinatorResponse { node_id, host, port, ..Default::default() };
         }
         let coordinators = request.coordinator_keys.into_iter().map(|key| Coordinator {
             key,
             node_id,
             host: host.clone(),
             port,
-            error_code,
+            error_code: 0,
             error_message: None,
         });
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() }

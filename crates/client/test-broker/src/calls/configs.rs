@@ -48,7 +48,6 @@ impl Asked<'_> {
         state: &mut State,
         resource: &DescribeConfigsResource,
     ) -> Result<[(&'static str, String); 2], ErrorCode> {
-        self.allowed()?;
         match resource.resource_type {
             BROKER => Ok([
                 ("num.partitions", self.node.shared.options.partitions.to_string()),

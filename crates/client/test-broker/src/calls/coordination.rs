@@ -27,7 +27,7 @@ const OPERATIONS_OMITTED: i32 = i32::MIN;
 pub(crate) struct Coordinator<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) client: Client,
-    /// An error if a fault was injected, or if the caller is at the wrong node.
+    /// An error if the caller is at the wrong node.
     pub(crate) admission: Result<(), ErrorCode>,
 }
 
@@ -52,15 +52,11 @@ impl Asked<'_> {
     }
 
     fn init_idempotent_producer(self) -> InitProducerIdResponse {
-        let (error_code, producer_id, producer_epoch) = match self.refusal {
-            Some(code) => (code.code(), -1, -1),
-            None => (0, self.node.shared.state().take_producer_ids(1).0, 0),
-        };
-        InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }
+        let producer_id = self.node.shared.state().take_producer_ids(1).0;
+        InitProducerIdResponse { producer_id, producer_epoch: 0, ..Default::default() }
     }
 
     fn coordinating(self) -> Result<(), ErrorCode> {
-        self.allowed()?;
         if self.node.shared.state().coordinator == self.node.id {
             Ok(())
         } else {

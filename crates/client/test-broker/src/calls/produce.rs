@@ -17,17 +17,17 @@ use crate::state::{Appended, Refused, State, TopicKey};
 const SECOND_PROTOCOL_SINCE: i16 = 12;
 
 impl Asked<'_> {
-    pub(super) fn produce(mut self, state: &mut State, request: ProduceRequest) -> Reply {
+    pub(super) fn produce(self, state: &mut State, request: ProduceRequest) -> Reply {
         let acks = Acks::from_wire(request.acks);
-        if acks.is_none() {
-            self.refusal = Some(ErrorCode::InvalidRequiredAcks);
-        }
         let id = request.transactional_id.as_ref();
         let responses = request.topic_data.iter().map(|topic| {
             let key = TopicKey::of(&topic.name, topic.topic_id);
             let partitions = topic.partition_data.iter();
             let stored = partitions.map(|data| {
-                let result = self.store(state, key, data, id);
+                let result = match acks {
+                    Some(_) => self.store(state, key, data, id),
+                    None => Err((ErrorCode::InvalidRequiredAcks, String::new())),
+                };
                 partition_response(state, key, data.index, result)
             });
             TopicProduceResponse {

@@ -45,7 +45,6 @@ impl Asked<'_> {
         topic: &CreatableTopic,
         validate_only: bool,
     ) -> Result<CreatableTopicResult, Refused> {
-        self.allowed().map_err(injected)?;
         if self.context.api_version < DEFAULTS_SINCE && topic.assignments.is_empty() {
             let missing = |code| Err((code, "this version has no default counts".to_owned()));
             match (topic.num_partitions, topic.replication_factor) {
@@ -80,8 +79,7 @@ impl Asked<'_> {
         request: CreatePartitionsRequest,
     ) -> CreatePartitionsResponse {
         let results = request.topics.into_iter().map(|topic| {
-            let grow = |()| state.grow_topic(&topic.name, topic.count, request.validate_only);
-            let grown = self.allowed().map_err(injected).and_then(grow);
+            let grown = state.grow_topic(&topic.name, topic.count, request.validate_only);
             let (error_code, error_message) = on_the_wire(grown.as_ref().err());
             CreatePartitionsTopicResult { name: topic.name, error_code, error_message }
         });
@@ -97,11 +95,10 @@ impl Asked<'_> {
         let wanted = request.topic_names.into_iter().map(by_name).chain(request.topics);
         let responses = wanted.map(|DeleteTopicState { name, topic_id }| {
             let key = TopicKey::of(name.as_deref().unwrap_or_default(), topic_id);
-            let (name, topic_id, error_code) =
-                match self.allowed().and_then(|()| state.delete_topic(key)) {
-                    Ok(topic) => (Some((&topic.name).into()), topic.id.0, 0),
-                    Err(code) => (name, topic_id, code.code()),
-                };
+            let (name, topic_id, error_code) = match state.delete_topic(key) {
+                Ok(topic) => (Some((&topic.name).into()), topic.id.0, 0),
+                Err(code) => (name, topic_id, code.code()),
+            };
             DeletableTopicResult { name, topic_id, error_code, error_message: None }
         });
         DeleteTopicsResponse { responses: responses.collect(), ..Default::default() }
@@ -129,10 +126,6 @@ fn log_config(configs: &[CreatableTopicConfig]) -> Result<LogConfig, Refused> {
         }
     }
     Ok(log)
-}
-
-fn injected(code: ErrorCode) -> Refused {
-    (code, "the test ordered this fault".to_owned())
 }
 
 fn on_the_wire(refused: Option<&Refused>) -> (i16, Option<KafkaString>) {
