@@ -18,6 +18,8 @@ use crate::{advertised, file};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
     Default,
+    /// A default that `thalweg dev` has in place of the usual one.
+    Dev,
     File(PathBuf),
     /// Name of the variable.
     Environment(String),
@@ -28,6 +30,7 @@ pub enum Source {
 /// The layers of one start, before they are read.
 #[derive(Debug, Clone, std::default::Default)]
 pub struct Layers {
+    dev_defaults: Vec<(&'static str, String)>,
     file: Option<PathBuf>,
     variables: Vec<(OsString, OsString)>,
     /// Key, flag and value. Those that are not given are kept for the message about a missing key.
@@ -49,6 +52,13 @@ type Raw = BTreeMap<String, (Value, Source)>;
 impl Layers {
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Replaces a default for `thalweg dev`. Every other layer is stronger.
+    #[must_use]
+    pub fn dev_default(mut self, key: &'static str, value: impl ToString) -> Self {
+        self.dev_defaults.push((key, value.to_string()));
+        self
     }
 
     /// The TOML file, if one is given.
@@ -146,6 +156,9 @@ impl Layers {
         }
         for (key, flag, value) in self.flags {
             raw.extend(value.map(|it| (key.to_owned(), (Value::from(it), Source::Flag(flag)))));
+        }
+        for (key, value) in self.dev_defaults {
+            raw.entry(key.to_owned()).or_insert_with(|| (Value::from(value), Source::Dev));
         }
         raw
     }
@@ -417,6 +430,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Default => f.write_str("default"),
+            Self::Dev => f.write_str("default of dev"),
             Self::File(path) => write!(f, "file {}", path.display()),
             Self::Environment(variable) => write!(f, "environment {variable}"),
             Self::Flag(flag) => write!(f, "flag {flag}"),

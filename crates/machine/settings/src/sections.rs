@@ -41,6 +41,7 @@ pub struct Settings {
 #[serde(deny_unknown_fields)]
 pub struct Standalone {
     pub data_dir: PathBuf,
+    pub ballast: bool,
 }
 
 /// What every process of a cluster must know of the others.

@@ -53,7 +53,9 @@ pub enum AppendError {
     )]
     NoSpace { available_bytes: u64, reserve_bytes: u64 },
     /// The batch does not fit into one journal file. Definite.
-    #[error("a batch of {size_bytes} bytes does not fit into a journal file")]
+    #[error(
+        "a batch of {size_bytes} bytes does not fit into a journal file (broker.journal.file_bytes)"
+    )]
     TooLarge { size_bytes: usize },
     #[error("the log has been deleted")]
     Deleted,

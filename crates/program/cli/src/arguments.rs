@@ -12,8 +12,8 @@ pub(crate) mod values;
 use values::Bootstrap;
 
 use crate::commands::{
-    acl, apply, audit, backup, bucket, cluster, config, consume, dlq, doctor, erase, export, group,
-    health, log, produce, queue, quota, role, schema, security, services, topic, txn, user,
+    acl, apply, audit, backup, bucket, cluster, config, consume, dev, dlq, doctor, erase, export,
+    group, health, log, produce, queue, quota, role, schema, security, services, topic, txn, user,
 };
 use crate::pipes::Stdout;
 
@@ -51,6 +51,8 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run the whole system in this process: controller, broker, coordinator and gateway.
     Standalone(Box<services::Standalone>),
+    /// Run a throwaway server for tests, which injects faults on request.
+    Dev(Box<dev::arguments::Dev>),
     /// Run a controller, a member of the quorum that manages cluster metadata.
     Controller(Box<services::Controller>),
     /// Run a broker, which stores partitions and serves Kafka clients.
@@ -137,15 +139,16 @@ pub(crate) enum Command {
     Completions { shell: Shell },
 }
 
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct Output {
     /// Output format.
     #[arg(long = "output", value_enum, default_value_t = OutputFormat::Table, value_name = "FORMAT")]
     pub(crate) format: OutputFormat,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum OutputFormat {
+    #[default]
     Table,
     Json,
 }
@@ -175,6 +178,7 @@ impl Cli {
             Command::Doctor(doctor) if !doctor.is_local() => doctor.to.as_ref(),
             // These must not fail on a client's settings, nor ask for a password.
             Command::Standalone(_)
+            | Command::Dev(_)
             | Command::Controller(_)
             | Command::Broker(_)
             | Command::Coordinator(_)

@@ -43,16 +43,18 @@ pub(crate) fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure::Told) => ExitCode::FAILURE,
-        Err(failure) => {
-            let failure = wrong_port::explain(failure);
-            // A message may contain a name that another client has chosen.
-            eprintln!(
-                "thalweg: {}",
-                thalweg_notation::hidden::escaped(&failure.to_string(), &['\n', '\t'])
-            );
-            ExitCode::from(failure.exit_code())
-        }
+        Err(failure) => report(&wrong_port::explain(failure)),
     }
+}
+
+/// Writes the failure to standard error, and returns the exit code for it.
+pub(crate) fn report(failure: &Failure) -> ExitCode {
+    // A message may contain a name that another client has chosen.
+    eprintln!(
+        "thalweg: {}",
+        thalweg_notation::hidden::escaped(&failure.to_string(), &['\n', '\t'])
+    );
+    ExitCode::from(failure.exit_code())
 }
 
 /// Runs a command that only prints, possibly without end. It writes to `io::stdout()`, and is done when the reader closes the pipe.

@@ -8,6 +8,7 @@ pub(crate) mod bucket;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod consume;
+pub(crate) mod dev;
 pub(crate) mod dlq;
 pub(crate) mod doctor;
 pub(crate) mod erase;
@@ -38,6 +39,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Standalone(node) => {
             thalweg_node::run(Service::Standalone, node.layers(), node.common.print_config)
         }
+        Command::Dev(arguments) => dev::run(&arguments),
         Command::Controller(node) => {
             thalweg_node::run(Service::Controller, node.layers(), node.common.print_config)
         }

@@ -59,6 +59,10 @@ impl Gateway {
         })
     }
 
+    pub(crate) fn check_on_cluster(&self, right: Operation) -> Result<(), Error> {
+        Ok(self.parts.authorizer.check(&self.caller, right.on_cluster())?)
+    }
+
     /// The partition count of a topic on which the user has this permission. Other users do not learn whether it exists (S3).
     pub(crate) fn partition_count(&self, right: Operation, topic: &str) -> Result<i32, Error> {
         self.parts.authorizer.check(&self.caller, right.on_topic(topic))?;

@@ -11,6 +11,7 @@
 
 mod admission;
 mod connect;
+mod faults;
 mod gateway;
 mod heed;
 mod limits;
@@ -27,6 +28,7 @@ use std::sync::{Arc, OnceLock};
 use axum::Router;
 use axum::routing::any;
 use thalweg_access::Authorizer;
+use thalweg_kafka::faults::Faults;
 use thalweg_login::Authenticator;
 use thalweg_metadata_feed::Feed;
 use thalweg_rpc::GrpcService;
@@ -60,6 +62,8 @@ pub struct Options {
     pub origins: Vec<String>,
     /// Requests at a time, and event streams at a time.
     pub requests_max: usize,
+    /// The faults that `/dev/faults` orders. Only `thalweg dev` has them.
+    pub faults: Option<Faults>,
 }
 
 /// The API starts before its gateway does, because a browser abandons an event stream if its reconnection is answered with 404.
@@ -92,6 +96,7 @@ impl HttpApi {
             ("/registry", serves_registry),
             ("/registry/", serves_registry),
             ("/registry/{*path}", serves_registry),
+            ("/dev/faults", self.0.options.faults.is_some()),
         ];
         let served = paths.into_iter().filter(|(_, is_served)| *is_served);
         let router =

@@ -20,7 +20,7 @@ use crate::limits::Place;
 use crate::media::ContentType;
 use crate::problem::Problem;
 use crate::records::{follow, read, rest_proxy, write};
-use crate::{Shared, connect, media, openapi, registry};
+use crate::{Shared, connect, faults, media, openapi, registry};
 
 /// Whatever a record holds, a browser neither guesses that it is a page nor runs any of it.
 const HEADERS: [(HeaderName, &str); 3] = [
@@ -94,6 +94,9 @@ async fn respond(
     let call = Call { shared, head, heed, gateway, place: shared.limits.admit(is_stream(head))? };
     let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
     match (&segments[..], &head.method) {
+        (["dev", "faults"], _) if let Some(faults) = &shared.options.faults => {
+            faults::answer(call, faults, body).await
+        }
         (["registry", path @ ..], _) => {
             Ok(registry::answer(call, path, body).await.into_response())
         }

@@ -14,7 +14,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
 use thalweg_controller::{Balancing, ControllerOptions, Handle, Voter};
-use thalweg_env::fs::Ballast;
 use thalweg_metadata_core::access::FirstUser;
 use thalweg_metadata_core::{BalanceLimits, StaticConfigs};
 use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
@@ -107,7 +106,7 @@ pub(super) fn options(
     options.clock = Arc::clone(&machine.clock);
     options.session_timeout = Duration::from_millis(settings.broker.session_timeout_ms);
     options.return_timeout = Duration::from_millis(settings.broker.return_timeout_ms);
-    options.quorum.ballast_bytes = Ballast::USUAL_BYTES;
+    options.quorum.ballast_bytes = machine.ballast_bytes;
     options.quorum.snapshot_after_entries = settings.controller.snapshot_after_entries;
     let source = settings.security.first_user.as_ref();
     options.first_user = source.map(first_user).transpose().map_err(StartError::FirstUser)?;

@@ -10,7 +10,7 @@ use super::machine::Machine;
 use super::operations::Operations;
 
 /// `None` if the process has no gateway, or if it is switched off. Like the console, it must not be easier to reach than gRPC.
-pub(super) fn new(settings: &Settings, service: Service) -> Option<HttpApi> {
+pub(super) fn new(settings: &Settings, machine: &Machine) -> Option<HttpApi> {
     let (gateway, like_console) = (&settings.gateway, console::options(settings));
     let options = Options {
         serves_calls: gateway.http.enabled,
@@ -21,10 +21,12 @@ pub(super) fn new(settings: &Settings, service: Service) -> Option<HttpApi> {
         serves_network_in_cleartext: !gateway.grpc.protocol.has_tls()
             && (like_console.trusts_network || settings.operations.protocol.has_sasl()),
         origins: gateway.http.origins.clone(),
+        faults: machine.faults.clone(),
         requests_max: gateway.http.requests_max,
     };
-    let has_gateway = matches!(service, Service::Gateway | Service::Standalone);
-    (has_gateway && (gateway.http.enabled || gateway.registry)).then(|| HttpApi::new(options))
+    let has_gateway = matches!(machine.service, Service::Gateway | Service::Standalone);
+    let has_routes = gateway.http.enabled || gateway.registry || machine.faults.is_some();
+    (has_gateway && has_routes).then(|| HttpApi::new(options))
 }
 
 pub(super) fn open(

@@ -30,7 +30,7 @@ mod machine;
 mod node;
 mod nodes;
 mod operations;
-mod process;
+pub mod process;
 mod standalone;
 mod tls;
 

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use thalweg_broker::LogEvents;
-use thalweg_env::fs::Ballast;
 use thalweg_settings::Settings;
 use thalweg_storage::{LogDir, LogDirOptions, NOTES_DIR, Reserve};
 
@@ -37,7 +36,7 @@ pub(super) async fn open(
     options.backlog_cache_bytes_max = settings.broker.backlog_cache_bytes_max;
     options.bypass_bytes_min = u64::try_from(settings.broker.journal.bypass_bytes_min).ok();
     options.reserve = reserve(settings);
-    options.ballast_bytes = Ballast::USUAL_BYTES;
+    options.ballast_bytes = machine.ballast_bytes;
     options.segment_files_max = segment_files_max(machine.open_files_max);
     let opened = tokio::task::spawn_blocking(move || LogDir::open(options)).await;
     let log_dir =

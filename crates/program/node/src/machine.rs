@@ -9,8 +9,9 @@ use thalweg_audit::Recorder;
 use thalweg_broker::Broker;
 use thalweg_controller::{Standing, StandingWatch};
 use thalweg_controller_client::{NodeSession, Standing as NodeStanding};
-use thalweg_env::fs::{Fs, RealFs};
+use thalweg_env::fs::{Ballast, Fs, RealFs};
 use thalweg_env::{Clock, OsRandom, Random, SystemClock};
+use thalweg_kafka::faults::Faults;
 use thalweg_login::{Authenticator, Policy};
 use thalweg_metadata_core::CatchingUp;
 use thalweg_metadata_feed::Feed;
@@ -52,6 +53,10 @@ pub(super) struct Machine {
     pub(super) policy: Policy,
     /// Decides who may see metrics. Empty until [`Self::know_users`].
     pub(super) watchers: Arc<OnceLock<(Feed, Authorizer)>>,
+    /// The disk space that each log keeps for starting on a full disk.
+    pub(super) ballast_bytes: u64,
+    /// Only in `thalweg dev`.
+    pub(super) faults: Option<Faults>,
     /// `None`: no listener uses TLS.
     tls: Option<(Arc<thalweg_tls::Server>, Arc<HandshakeThreads>)>,
 }
@@ -77,7 +82,10 @@ impl Machine {
             Some(server) => Some((server, Arc::new(HandshakeThreads::start()?))),
             None => None,
         };
+        let has_ballast = service != Service::Standalone || settings.standalone.ballast;
         Ok(Self {
+            ballast_bytes: if has_ballast { Ballast::USUAL_BYTES } else { 0 },
+            faults: None,
             audit,
             service,
             fs: Arc::new(RealFs),

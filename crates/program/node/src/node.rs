@@ -4,11 +4,14 @@ use std::io;
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
+use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
+use thalweg_kafka::faults::Faults;
 use thalweg_settings::{Loaded, Service};
 
 use super::error::StartError;
-use super::{broker, controller, coordinator, edge, gateway, standalone};
+use super::standalone::Standalone;
+use super::{broker, controller, coordinator, edge, gateway};
 
 /// Gets each listener's name and address as soon as it is bound, which can be long before the node is ready. An error ends the start.
 pub type Announce<'a> = &'a dyn Fn(&str, SocketAddr) -> io::Result<()>;
@@ -46,21 +49,45 @@ impl Node {
         loaded: &Loaded,
         announce: Announce<'_>,
     ) -> Result<Self, StartError> {
+        Self::compose(announce, async |announce| {
+            Ok(match service {
+                Service::Standalone => Box::new(Standalone::start(loaded, announce).await?) as _,
+                Service::Controller => {
+                    Box::new(controller::Controller::start(loaded, announce).await?) as _
+                }
+                Service::Broker => Box::new(broker::Broker::start(loaded, announce).await?) as _,
+                Service::Coordinator => {
+                    Box::new(coordinator::Coordinator::start(loaded, announce).await?) as _
+                }
+                Service::Gateway => Box::new(gateway::Gateway::start(loaded, announce).await?) as _,
+                Service::Edge => Box::new(edge::Edge::start(loaded, announce).await?) as _,
+            })
+        })
+        .await
+    }
+
+    /// Like [`start`](Self::start), for a standalone node that takes orders for faults at `/dev/faults`.
+    #[inline(never)]
+    pub fn start_dev<'a>(
+        loaded: &'a Loaded,
+        announce: Announce<'a>,
+    ) -> LocalBoxFuture<'a, Result<Self, StartError>> {
+        Box::pin(Self::compose(announce, async |announce| {
+            let faults = Some(Faults::default());
+            Ok(Box::new(Standalone::start_with(loaded, announce, faults).await?) as _)
+        }))
+    }
+
+    async fn compose(
+        announce: Announce<'_>,
+        start: impl AsyncFnOnce(Announce<'_>) -> Result<Box<dyn Composition>, StartError>,
+    ) -> Result<Self, StartError> {
         let listeners = Mutex::new(Vec::new());
-        let announce = &|name: &str, address| {
+        let services = start(&|name: &str, address| {
             listeners.lock().push((name.to_owned(), address));
             announce(name, address)
-        };
-        let services: Box<dyn Composition> = match service {
-            Service::Standalone => Box::new(standalone::Standalone::start(loaded, announce).await?),
-            Service::Controller => Box::new(controller::Controller::start(loaded, announce).await?),
-            Service::Broker => Box::new(broker::Broker::start(loaded, announce).await?),
-            Service::Coordinator => {
-                Box::new(coordinator::Coordinator::start(loaded, announce).await?)
-            }
-            Service::Gateway => Box::new(gateway::Gateway::start(loaded, announce).await?),
-            Service::Edge => Box::new(edge::Edge::start(loaded, announce).await?),
-        };
+        })
+        .await?;
         Ok(Self { services, listeners: listeners.into_inner() })
     }
 

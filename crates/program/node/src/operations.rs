@@ -56,7 +56,7 @@ impl Operations {
             }
         });
         let (registry, readiness) = (Arc::clone(&machine.registry), machine.readiness.clone());
-        let api = http_api::new(settings, machine.service);
+        let api = http_api::new(settings, machine);
         let routes = api.as_ref().map(HttpApi::router).unwrap_or_default();
         let served = ops::serve(address, registry, readiness, security(settings, machine), routes);
         let handle =

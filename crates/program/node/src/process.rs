@@ -4,6 +4,7 @@
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use super::node::Node;
 
 /// Why the process failed to start, to keep running or to shut down in time.
 #[derive(Debug, thiserror::Error)]
-enum Error {
+pub enum Error {
     #[error(transparent)]
     Settings(#[from] SettingsError),
     #[error(transparent)]
@@ -36,14 +37,21 @@ enum Error {
 pub fn run(service: Service, layers: Layers, print_config: bool) -> ExitCode {
     match load_and_serve(service, layers, print_config) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            complain(&error);
-            ExitCode::from(error.exit_code())
-        }
+        Err(error) => error.report(),
     }
 }
 
 fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Result<(), Error> {
+    let Some(loaded) = load(service, layers, print_config)? else { return Ok(()) };
+    let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
+    let outcome = runtime.block_on(serve(service, &loaded));
+    // Any remaining task has already had its time to finish.
+    runtime.shutdown_background();
+    outcome
+}
+
+/// Reads the settings and starts the log. With `print_config` it prints the settings instead, and returns `None`.
+pub fn load(service: Service, layers: Layers, print_config: bool) -> Result<Option<Loaded>, Error> {
     let warnings = layers.warnings();
     let loaded = layers.memory(memory_limit()).load(service);
     if print_config || loaded.is_err() {
@@ -51,7 +59,8 @@ fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Resul
     }
     let loaded = loaded?;
     if print_config {
-        return Ok(say(loaded.to_string().trim_end())?);
+        say(loaded.to_string().trim_end())?;
+        return Ok(None);
     }
     let operations = &loaded.settings.operations;
     let format = match operations.log_format {
@@ -60,11 +69,7 @@ fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Resul
     };
     init_logs(format, &operations.log_filter)?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
-    let outcome = runtime.block_on(serve(service, &loaded));
-    // Any remaining task has already had its time to finish.
-    runtime.shutdown_background();
-    outcome
+    Ok(Some(loaded))
 }
 
 async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
@@ -78,7 +83,6 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
         }
     };
 
-    let announce = |name: &str, address| say(&format!("{name} listening on {address}"));
     let node = tokio::select! {
         node = Node::start(service, loaded, &announce) => node?,
         name = stop() => {
@@ -105,14 +109,24 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
         Ok(why) => tracing::info!(why, "process is shutting down"),
         Err(error) => tracing::error!(%error, "process cannot go on and is shutting down"),
     }
-    let patience = Duration::from_millis(loaded.settings.operations.shutdown_timeout_ms);
-    tokio::time::timeout(patience, node.shutdown()).await.map_err(|_| Error::Stop(patience))?;
-    tracing::info!("process shutdown complete");
+    shut_down(node, loaded).await?;
     why.map(|_| ())
 }
 
+/// Stops a node within the time that its settings allow.
+pub async fn shut_down(node: Node, loaded: &Loaded) -> Result<(), Error> {
+    let patience = Duration::from_millis(loaded.settings.operations.shutdown_timeout_ms);
+    tokio::time::timeout(patience, node.shutdown()).await.map_err(|_| Error::Stop(patience))?;
+    tracing::info!("process shutdown complete");
+    Ok(())
+}
+
+pub fn announce(listener: &str, address: SocketAddr) -> io::Result<()> {
+    say(&format!("{listener} listening on {address}"))
+}
+
 /// Writes to standard output, at once. A node also serves when nobody reads that.
-fn say(line: &str) -> io::Result<()> {
+pub fn say(line: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match writeln!(out, "{line}").and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -126,10 +140,12 @@ fn complain(message: &dyn Display) {
 }
 
 impl Error {
-    fn exit_code(&self) -> u8 {
-        match self {
+    /// Writes the error to standard error, and returns the exit code for it.
+    pub fn report(&self) -> ExitCode {
+        complain(self);
+        ExitCode::from(match self {
             Self::Settings(_) | Self::Logs(_) => 2,
             Self::Start(_) | Self::Stop(_) | Self::Failed(_) | Self::Io(_) => 1,
-        }
+        })
     }
 }

@@ -21,6 +21,7 @@ use thalweg_console::Console;
 use thalweg_controller::{Controller, ControllerOptions};
 use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
+use thalweg_kafka::faults::{Faults, Faulty};
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_login::Roster;
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
@@ -46,6 +47,7 @@ pub(super) struct Standalone {
     console: Option<Console>,
     gateway: GatewayHandle,
     kafka: ListenerHandle,
+    faults: Option<Faults>,
     coordination: Coordination,
     broker: Arc<Broker>,
     /// Serves the controller's calls in memory.
@@ -70,11 +72,16 @@ struct Addresses {
 
 const SERVICE: Service = Service::Standalone;
 
-#[async_trait(?Send)]
-impl Composition for Standalone {
-    async fn start(loaded: &Loaded, announce: Announce<'_>) -> Result<Self, StartError> {
+impl Standalone {
+    /// With `faults`, Kafka calls pass them, and the HTTP listener takes orders for them.
+    pub(super) async fn start_with(
+        loaded: &Loaded,
+        announce: Announce<'_>,
+        faults: Option<Faults>,
+    ) -> Result<Self, StartError> {
         let settings = &loaded.settings;
-        let machine = Machine::new(settings, SERVICE)?;
+        let mut machine = Machine::new(settings, SERVICE)?;
+        machine.faults = faults;
         nodes::report_open_listeners(settings, SERVICE, &machine.registry);
         let bucket = bucket::open(settings, SERVICE)?;
         let data_dir = StandaloneDir::examine(&*machine.fs, &settings.standalone.data_dir)?;
@@ -136,12 +143,14 @@ impl Composition for Standalone {
             kafka::backend(&broker, Arc::clone(&coordinators) as _, &machine),
             KafkaBackend::new(Arc::clone(&coordinator)),
         );
-        let kafka = addresses.kafka.serve(
-            kafka::options(&settings.broker.kafka),
-            backend,
-            &feed,
-            &machine,
-        )?;
+        let options = kafka::options(&settings.broker.kafka);
+        let kafka = match machine.faults.clone() {
+            Some(faults) => {
+                let backend = Faulty::new(Arc::new(backend), faults);
+                addresses.kafka.serve(options, backend, &feed, &machine)?
+            }
+            None => addresses.kafka.serve(options, backend, &feed, &machine)?,
+        };
         let port = Arc::new(LocalBroker::new(Arc::clone(&broker), routed()));
         let audit =
             audit::start(&machine, "standalone".into(), &feed, &client, Arc::clone(&port) as _);
@@ -161,6 +170,7 @@ impl Composition for Standalone {
             console,
             gateway,
             kafka,
+            faults: machine.faults,
             coordination,
             broker,
             internal,
@@ -169,12 +179,20 @@ impl Composition for Standalone {
             operations,
         })
     }
+}
+
+#[async_trait(?Send)]
+impl Composition for Standalone {
+    async fn start(loaded: &Loaded, announce: Announce<'_>) -> Result<Self, StartError> {
+        Self::start_with(loaded, announce, None).await
+    }
 
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
         drop(self.console);
         self.gateway.shutdown().await;
         tracing::debug!("gateway stopped");
+        self.faults.inspect(Faults::stop);
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
         self.audit.close().await;

@@ -31,6 +31,12 @@ pub const KEYS: &[Key] = &[
         "Directory for the metadata log and the partition logs. Created if missing.",
     ),
     Key::new(
+        "standalone.ballast",
+        Kind::Boolean,
+        Default::Boolean(true),
+        "Whether some disk space is set aside, so that the node can start on a full disk.",
+    ),
+    Key::new(
         "cluster.controllers",
         Kind::Endpoints,
         Default::Required,

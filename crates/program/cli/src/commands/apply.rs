@@ -20,6 +20,7 @@ pub(super) mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
+use std::path::PathBuf;
 
 use serde_json::json;
 use thalweg_metadata_core::access::{Membership, QuotaEntity, QuotaKind, Rule};
@@ -62,7 +63,21 @@ struct Topic {
 }
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), Failure> {
-    let Apply { file, sections: only, dry_run, prune, accept_data_loss, output } = arguments;
+    let format = Some(arguments.output.format);
+    apply(bootstrap, arguments, format).await
+}
+
+/// Applies a whole file, and prints only warnings.
+pub(super) async fn quietly(bootstrap: &Bootstrap, file: PathBuf) -> Result<(), Failure> {
+    apply(bootstrap, Apply { file, ..Apply::default() }, None).await
+}
+
+async fn apply(
+    bootstrap: &Bootstrap,
+    arguments: Apply,
+    format: Option<OutputFormat>,
+) -> Result<(), Failure> {
+    let Apply { file, sections: only, dry_run, prune, accept_data_loss, output: _ } = arguments;
     let in_file = |reason| Failure::Usage(format!("{}: {reason}", file.display()));
     let text = thalweg_settings::text::read(&file, FILE_BYTES_MAX)
         .map_err(|error| in_file(error.to_string()))?;
@@ -104,7 +119,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), F
     let losing = steps.iter().filter(|step| step.may_lose_records());
     let mut held = losing.filter(|_| !accept_data_loss);
     let first_held = held.next();
-    run_steps(&server, &steps, dry_run || first_held.is_some(), output.format).await?;
+    run_steps(&server, &steps, dry_run || first_held.is_some(), format).await?;
     let Some(step) = first_held else { return Ok(()) };
     let count = output::counted(1 + held.count(), "step");
     let reason = format!("{count} can delete records, such as \"{step}\"; add --accept-data-loss");
@@ -143,7 +158,7 @@ async fn run_steps(
     server: &Server,
     steps: &[Step],
     is_plan: bool,
-    format: OutputFormat,
+    format: Option<OutputFormat>,
 ) -> Result<(), Failure> {
     let (mut facts, mut failure) = (Vec::new(), None);
     for (done, step) in steps.iter().enumerate() {
@@ -159,7 +174,7 @@ async fn run_steps(
                 }
             },
         };
-        if format == OutputFormat::Table {
+        if format == Some(OutputFormat::Table) {
             let line = hidden::escaped(&step.to_string(), &[]);
             // A full disk under the output must not stop the run half way.
             writeln!(Stdout, "{result:<8} {line}").ok();
@@ -167,9 +182,9 @@ async fn run_steps(
         facts.push(json!({ "step": step.to_string(), "result": result }));
     }
     let written = match format {
-        OutputFormat::Json => output::write_json(&facts),
-        OutputFormat::Table if steps.is_empty() => writeln!(Stdout, "nothing to change"),
-        OutputFormat::Table => Ok(()),
+        Some(OutputFormat::Json) => output::write_json(&facts),
+        Some(OutputFormat::Table) if steps.is_empty() => writeln!(Stdout, "nothing to change"),
+        Some(OutputFormat::Table) | None => Ok(()),
     };
     failure.map_or_else(|| Ok(written?), Err)
 }

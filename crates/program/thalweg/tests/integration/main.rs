@@ -7,6 +7,7 @@ mod compact_command;
 mod config_command;
 mod daily_commands;
 mod delete_command;
+mod dev_command;
 mod kafka_flag;
 mod leaderless;
 mod log_commands;

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 
 use crate::arguments::Output;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(after_help = "Examples:
   thalweg apply cluster.toml --dry-run
   thalweg apply cluster.toml --only rules --prune
@@ -32,7 +32,7 @@ pub(crate) struct Apply {
     pub(crate) output: Output,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Sections {
     /// Only these sections, separated by commas [default: all].
     #[arg(long, value_enum, value_delimiter = ',', ignore_case = true, value_name = "SECTIONS")]
