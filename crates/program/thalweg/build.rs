@@ -5,22 +5,26 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-const LINKER_OPTIONS: [&str; 2] = [
-    // Keeps one copy of functions whose code is the same, as that of generic ones often is. GNU's linker cannot do it.
-    "-Wl,--icf=all",
-    // Stores relocations in a fiftieth of the space. It needs glibc 2.36.
-    "-Wl,-z,pack-relative-relocs",
-];
+/// Keeps one copy of functions whose code is the same, as that of generic ones often is. GNU's linker cannot do it.
+const FOLD_FUNCTIONS: &str = "-Wl,--icf=all";
+
+/// Stores relocations in a fiftieth of the space. It needs glibc 2.36.
+const PACK_RELOCATIONS: &str = "-Wl,-z,pack-relative-relocs";
+
+/// Set by scripts/build-portable, whose program must run on an older glibc than this machine's.
+const PORTABLE: &str = "THALWEG_PORTABLE_BUILD";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=build.rs");
+    println!("cargo::rerun-if-env-changed={PORTABLE}");
     // A program for another machine cannot be tried here, and an unoptimised one should link quickly.
     if env::var("PROFILE")? != "release" || env::var("TARGET")? != env::var("HOST")? {
         return Ok(());
     }
     let folder = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(folder.join("trial.rs"), "fn main() {}")?;
-    for option in LINKER_OPTIONS {
+    let packing = env::var_os(PORTABLE).is_none().then_some(PACK_RELOCATIONS);
+    for option in [FOLD_FUNCTIONS].into_iter().chain(packing) {
         if works(option, &folder)? {
             println!("cargo::rustc-link-arg-bins={option}");
         }
