@@ -41,6 +41,7 @@ pub(super) struct Disk {
 
 /// The kinds of file system that the checks distinguish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(target_os = "macos", expect(dead_code, reason = "some kinds exist only on Linux"))]
 pub(super) enum Kind {
     /// Made for disks of this machine.
     Local(&'static str),
