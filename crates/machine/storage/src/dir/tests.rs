@@ -20,7 +20,6 @@ use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
 mod backlog;
-#[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 mod backlog_cache;
 mod bypass;
 mod compaction;

@@ -46,6 +46,7 @@ fn fetch(
 }
 
 #[test]
+#[cfg_attr(feature = "portable-io", ignore = "only Linux has the cache")]
 fn a_backlog_comes_from_memory_and_equals_what_the_disk_has() {
     let (bench, dir, logs) = opened(8, 2);
     for filler in 0..3 {
@@ -68,6 +69,7 @@ fn a_backlog_comes_from_memory_and_equals_what_the_disk_has() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable-io", ignore = "only Linux has the cache")]
 fn small_parts_fill_one_response() {
     let (bench, dir, logs) = opened(8, 2);
     for filler in 0..6 {
@@ -78,6 +80,7 @@ fn small_parts_fill_one_response() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable-io", ignore = "only Linux has the cache")]
 fn the_oldest_goes_at_the_bound_and_a_reader_keeps_what_it_has() {
     let (bench, dir, logs) = opened(2, 1);
     write(&dir, &logs, 50, 1);
@@ -91,6 +94,7 @@ fn the_oldest_goes_at_the_bound_and_a_reader_keeps_what_it_has() {
 }
 
 #[test]
+#[cfg_attr(feature = "portable-io", ignore = "only Linux has the cache")]
 fn a_truncated_log_gives_only_its_new_batches_and_frees_the_memory_of_the_old() {
     let (bench, dir, logs) = opened(8, 1);
     write(&dir, &logs, 20, 1);
@@ -103,6 +107,7 @@ fn a_truncated_log_gives_only_its_new_batches_and_frees_the_memory_of_the_old() 
 }
 
 #[test]
+#[cfg_attr(feature = "portable-io", ignore = "only Linux has the cache")]
 fn a_follower_fills_it_only_while_consumers_read_there() {
     let (bench, dir, logs) = opened(8, 2);
     write(&dir, &logs[..1], 20, 1);
@@ -114,4 +119,14 @@ fn a_follower_fills_it_only_while_consumers_read_there() {
     assert!(fetch(&bench, &logs[1], 0..10, 1 << 20).1);
     copy(10..20);
     assert!(!fetch(&bench, &logs[1], 10..20, 1 << 20).1);
+}
+
+#[test]
+#[cfg(feature = "portable-io")]
+fn without_discardable_memory_a_backlog_comes_from_the_disk() {
+    let (bench, dir, logs) = opened(8, 1);
+    write(&dir, &logs, 40, 1);
+    let (bytes, is_read) = fetch(&bench, &logs[0], 0..40, 1 << 20);
+    assert!(is_read && bytes.len() > 40 * VALUE_BYTES);
+    assert_eq!(dir.backlog_cache_bytes(), 0);
 }
