@@ -31,3 +31,4 @@ mod security;
 mod streams;
 mod tiered_storage;
 mod transactions;
+mod wheel;

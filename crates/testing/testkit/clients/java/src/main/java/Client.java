@@ -43,6 +43,7 @@ public class Client {
     static void run(String bootstrap, String verb, String[] args) throws Exception {
         switch (verb) {
             case "produce" -> produce(bootstrap, args[0], Integer.parseInt(args[1]), args[2]);
+            case "produce-one" -> produceOne(bootstrap, args[0], args[1]);
             case "consume" -> consume(bootstrap, partition(args), Long.parseLong(args[2]), Integer.parseInt(args[3]),
                 args.length > 4 ? Integer.parseInt(args[4]) : FETCH_BYTES);
             case "count-words" -> new WordCount().run(bootstrap, args[0], args[1], args[2], args.length > 3 ? args[3] : null);
@@ -94,6 +95,13 @@ public class Client {
             for (Future<RecordMetadata> answer : sent) {
                 answer.get();
             }
+        }
+    }
+
+    static void produceOne(String bootstrap, String topic, String idempotence) throws Exception {
+        Map<String, Object> settings = Map.of("bootstrap.servers", bootstrap, "enable.idempotence", idempotence);
+        try (var producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
+            producer.send(new ProducerRecord<>(topic, 0, null, "one".getBytes(StandardCharsets.UTF_8))).get();
         }
     }
 
