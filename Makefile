@@ -3,7 +3,11 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist run test check lint audit fix fuzz bench doc soak image up down test-containers
+.PHONY: help build dist release run test check lint audit fix fuzz bench doc soak image up down test-containers test-release
+
+# Hands a variable of make's command line to a script. The environment does not count, because many CI systems set names such as IMAGE.
+given = $(if $(filter command line,$(origin $(1))),$(2)='$(subst ','\'',$(or $($(1)),$(error $(1) is empty)))' )
+ready = $(call given,IMAGE,THALWEG_READY_IMAGE)$(call given,ARCHIVE,THALWEG_ARCHIVE)
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -17,6 +21,9 @@ build: ## Build the optimised binary, target/release/thalweg.
 
 dist: ## Pack the optimised binary as a .tar.gz in target/dist.
 	scripts/dist
+
+release: ## Make every file of a release in target/release-files. ARCHITECTURES=x86_64 makes only that one.
+	$(call given,ARCHITECTURES,THALWEG_ARCHITECTURES)scripts/release
 
 test: ## Run all tests, including those with real Kafka clients.
 	scripts/test
@@ -49,14 +56,17 @@ doc: ## Build the API documentation, and check its links.
 soak: ## Run the slow tests, and the simulators for SECONDS=600. PARTS=name runs only some.
 	scripts/soak $(or $(SECONDS),600) $(PARTS)
 
-image: ## Build the container image thalweg:latest, with the release build.
-	THALWEG_RELEASE=1 scripts/cluster image
+image: ## Build the container image thalweg:latest, with the release build. IMAGE=name or ARCHIVE=file takes a ready one.
+	$(ready)THALWEG_RELEASE=1 scripts/cluster image
 
-up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and authentication, BUCKET=1 a bucket. RELEASE=1 runs the release build.
-	$(if $(RELEASE),THALWEG_RELEASE=$(RELEASE) )$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
+up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and authentication, BUCKET=1 a bucket. RELEASE=1 runs the release build, IMAGE=name or ARCHIVE=file a ready one.
+	$(ready)$(if $(RELEASE),THALWEG_RELEASE=$(RELEASE) )$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
 
 down: ## Stop that cluster and keep its data.
 	scripts/cluster down
 
 test-containers: ## Break, scale and restart a container cluster under load.
 	scripts/test-containers
+
+test-release: ## Make a release, and try its files as their users would. It takes ARCHITECTURES too.
+	$(call given,ARCHITECTURES,THALWEG_ARCHITECTURES)scripts/test-release

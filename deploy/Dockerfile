@@ -5,7 +5,8 @@
 #
 # Three stages build the binary, so that third-party crates are compiled again only when a manifest changes, not with every line of our own.
 # scripts/test-dockerfile runs all stages without the compiler.
-# What runs it is a stage of its own, and the first one: scripts/cluster puts a binary that is built already on it.
+# What runs it is a stage of its own, and the first one: scripts/lib/image puts a finished binary on it, by cutting out the
+# three stages and running the last one.
 
 ARG RUST_IMAGE=rust:1.95-slim-bookworm
 ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian12:nonroot

@@ -1,4 +1,5 @@
-# One broker for development. The file needs only the image (make image), so you can copy it into your own project.
+# One broker for development. The file needs only the image, so you can copy it into your own project.
+# Name a ready image in THALWEG_IMAGE, or get thalweg:latest as docs/guides/install.md says.
 #
 # The broker advertises one address to Kafka clients:
 # - Clients on this machine connect to 127.0.0.1:9092.

@@ -4,10 +4,12 @@
 #   make up SECURE=1  the same with TLS and authentication (deploy/secure.yaml)
 #   make up BUCKET=1  the same with a bucket for tiered storage and backups (deploy/bucket.yaml)
 #   make up RELEASE=1 the same with the release build, which takes longer to compile than the quick one
+#   make up IMAGE=name, make up ARCHIVE=file
+#                     the same with a ready image, or with a release's .oci.tar or .tar.gz; compiles nothing
 #   make down         stops everything; keeps the data
 #
 # `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`. For the release build, set
-# THALWEG_IMAGE=thalweg:latest and THALWEG_IMAGE_PROFILE=release.
+# THALWEG_IMAGE=thalweg:latest and THALWEG_IMAGE_PROFILE=release. For a ready image, name it in THALWEG_IMAGE and add --no-build.
 #
 # scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
 # 9092, gRPC on 50051, the gateways' metrics and health on 8080. There is no authentication, so they are open to this machine only, unless

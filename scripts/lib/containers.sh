@@ -12,13 +12,14 @@ is_secured() { [ -e "$THALWEG_SECRETS/nodes.pem" ]; }
 # Likewise it keeps its bucket, which holds records that the brokers no longer have.
 has_bucket() { [ "${THALWEG_BUCKET:-}" = 1 ] || docker volume inspect "${project}_bucket" >/dev/null 2>&1; }
 is_observed() { [ "${THALWEG_OBSERVABILITY:-}" = 1 ]; }
+has_ready_image() { [ -n "${THALWEG_READY_IMAGE:-}${THALWEG_ARCHIVE:-}" ]; }
 
 # image_to_run: the one that THALWEG_IMAGE names, else the release build if it is wanted or is there already, else the quick build. So
 # a cluster that runs the release build never falls back to the quick one.
 image_to_run() {
     if [ -n "${THALWEG_IMAGE:-}" ]; then
         echo "$THALWEG_IMAGE"
-    elif [ "${THALWEG_RELEASE:-}" = 1 ] || docker image inspect thalweg:latest >/dev/null 2>&1; then
+    elif [ "${THALWEG_RELEASE:-}" = 1 ] || has_ready_image || docker image inspect thalweg:latest >/dev/null 2>&1; then
         echo thalweg:latest
     else
         echo thalweg:quick

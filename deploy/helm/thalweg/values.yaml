@@ -1,7 +1,7 @@
 # docs/guides/kubernetes.md explains these values, and docs/guides/sizing.md how to size them.
 
 image:
-  # `make image` builds it. Push it to a registry that your nodes can pull from.
+  # Push a release's image, or that of `make image`, to a registry that your nodes can pull from.
   repository: thalweg
   # Empty: the chart's version.
   tag: ""

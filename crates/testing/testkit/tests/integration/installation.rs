@@ -1,4 +1,5 @@
 //! Every way to install and start the program in docs/guides/install.md, run outside the checkout.
+//! scripts/test-release runs those that need the files of `make release`.
 
 use std::fs;
 use std::time::Duration;
@@ -41,6 +42,13 @@ fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
     let example = ".local/share/doc/thalweg/standalone.toml";
     let settings = shell.run(&format!("thalweg standalone --config {example} --print-config"), &[]);
     assert!(settings.contains("/var/lib/thalweg/standalone"), "{settings}");
+}
+
+#[test]
+fn a_release_is_refused_for_a_wrong_program_tag_or_folder() {
+    let Some(shell) = Shell::open("the refusals of make release") else { return };
+    let trial = repository().join("scripts/test-release");
+    shell.run(r#""$TRIAL" refusals"#, &[("TRIAL", trial.as_os_str())]);
 }
 
 #[test]
