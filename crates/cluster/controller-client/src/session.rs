@@ -220,6 +220,11 @@ impl NodeSession {
             })
             .await;
     }
+
+    /// Sends no more heartbeats, and tells nobody. It is for a node whose controller stops together with it.
+    pub fn abandon(&self) {
+        self.task.abort();
+    }
 }
 
 impl Shared {
@@ -230,7 +235,7 @@ impl Shared {
 
 impl Drop for NodeSession {
     fn drop(&mut self) {
-        self.task.abort();
+        self.abandon();
     }
 }
 

@@ -19,6 +19,7 @@ use thalweg_audit::Writer;
 use thalweg_broker::{Broker, BrokerOptions, InternalService, InternalStreams, LogEvents, Parts};
 use thalweg_console::Console;
 use thalweg_controller::{Controller, ControllerOptions};
+use thalweg_controller_client::NodeSession;
 use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
 use thalweg_kafka::faults::{Faults, Faulty};
@@ -59,6 +60,7 @@ pub(super) struct Standalone {
 
 struct Coordination {
     coordinator: Arc<Coordinator>,
+    session: Arc<NodeSession>,
     /// From the coordinator to the broker.
     streams: InternalStreams,
     between: ServerHandle,
@@ -159,13 +161,13 @@ impl Standalone {
             feed: feed.clone(),
             broker: port,
             coordinators,
-            session,
+            session: Arc::clone(&session),
         };
         let gateway = gateway::serve(settings, addresses.grpc, cluster, &machine).await?;
         http_api::open(&gateway, &feed, &machine, &operations);
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
-        let coordination = Coordination { coordinator, streams, between };
+        let coordination = Coordination { coordinator, session, streams, between };
         Ok(Self {
             console,
             gateway,
@@ -196,7 +198,7 @@ impl Composition for Standalone {
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
         self.audit.close().await;
-        let Coordination { coordinator, streams, between } = self.coordination;
+        let Coordination { coordinator, session, streams, between } = self.coordination;
         coordinator.stop();
         drop(coordinator);
         streams.close();
@@ -205,6 +207,7 @@ impl Composition for Standalone {
         self.broker.shutdown().await;
         tracing::debug!("broker stopped");
         drop(self.broker);
+        session.abandon();
         // Ends the streams that the server would otherwise wait for.
         self.controller.shutdown().await;
         self.internal.shutdown().await;
