@@ -128,10 +128,12 @@ fn read(text: &str) -> Result<Order, String> {
 
 fn call_named(name: &str) -> Result<ApiKey, String> {
     // The listener answers some calls itself, so they never reach the faults.
-    let calls = || ApiKey::ALL.iter().copied().filter(|key| key.served_by() != ServedBy::Listener);
-    calls().find(|key| key.name().eq_ignore_ascii_case(name.trim())).ok_or_else(|| {
-        let names: Vec<_> = calls().map(ApiKey::name).collect();
-        format!("no fault can be ordered for a call {name:?}; the calls are {}", names.join(", "))
+    let mut calls = ApiKey::ALL.iter().copied().filter(|key| key.served_by() != ServedBy::Listener);
+    calls.find(|key| key.name().eq_ignore_ascii_case(name.trim())).ok_or_else(|| {
+        format!(
+            "no fault can be ordered for a call {name:?}; name a Kafka call other than ApiVersions and \
+             SASL's, such as Produce, Fetch, OffsetCommit or EndTxn"
+        )
     })
 }
 

@@ -170,7 +170,7 @@ fn bad_orders_and_other_sites_are_refused() {
     let place = Place::new();
     let dev = place.start("");
     for (order, cause) in [
-        (r#"{"call": "Produse", "fault": "close"}"#, "the calls are Produce, Fetch"),
+        (r#"{"call": "Produse", "fault": "close"}"#, "such as Produce, Fetch"),
         (r#"{"call": "ApiVersions", "fault": "close"}"#, "no fault can be ordered"),
         (r#"{"call": "Produce", "fault": "explode"}"#, "close-after-applying"),
         (r#"{"call": "Produce", "fault": "error"}"#, r#"needs \"error\""#),
