@@ -53,7 +53,7 @@ impl Dev {
 fn produce(value: &str) -> ProduceRequest {
     let mut batch = BatchBuilder::new(CompressionType::None);
     batch.push(Timestamp(0), None, Some(value.as_bytes()), &[]).expect("it fits");
-    let records = Some(batch.finish().expect("a batch").into());
+    let records = Some(batch.finish().expect("a batch"));
     let partition_data = vec![PartitionProduceData { index: 0, records }];
     let topic = TopicProduceData { name: "t".into(), partition_data, ..Default::default() };
     ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() }
