@@ -28,8 +28,8 @@ fn one_idempotent_batch() -> impl Fn(SocketAddr) -> (i16, i64) {
         ProducerEpoch(0),
         Sequence(0),
     );
-    batch.push(Timestamp(now_ms()), None, Some(b"record 0"), &[]).unwrap();
-    let batch = batch.finish().unwrap();
+    batch.push(Timestamp(now_ms()), None, Some(b"record 0"), &[]).expect("a record");
+    let batch = batch.finish().expect("a batch");
     move |kafka| {
         let answer: ProduceResponse = call(kafka, 9, produce_request("orders", &[&batch]));
         let produced = &answer.responses[0].partition_responses[0];
