@@ -187,7 +187,8 @@ fn documents_name_only_commands_and_flags_that_exist() {
             .map(|piece| piece.trim().trim_start_matches("scripts/"));
         for line in pieces.filter_map(|piece| piece.strip_prefix("thalweg ")) {
             let mut command = &root;
-            for word in line.split_whitespace() {
+            // What follows `--` belongs to another program.
+            for word in line.split_whitespace().take_while(|word| *word != "--") {
                 if let Some(flag) = word.strip_prefix("--") {
                     assert!(
                         command.get_arguments().any(|known| known.get_long() == Some(flag)),
