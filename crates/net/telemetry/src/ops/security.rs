@@ -12,7 +12,7 @@ use axum::serve::{IncomingStream, Listener};
 use thalweg_login::{Failure, HttpSession, Policy};
 use thalweg_tls::Acceptor;
 use thalweg_types::{Caller, Proof};
-use tokio::io::{AsyncRead, AsyncWrite, copy_bidirectional, duplex};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, copy, duplex, sink, split};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -26,6 +26,9 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const FIRST_BYTE_TIME_MAX: Duration = Duration::from_secs(10);
 
 const PIPE_BYTES: usize = 16 * 1024;
+
+/// How long a client may still send after the last response. Closing with unread bytes resets the connection, which can destroy that response.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// `Err` gives the reason why a caller may not see metrics.
 pub type MayWatch = dyn Fn(&Caller) -> Result<(), String> + Send + Sync;
@@ -98,7 +101,7 @@ impl Security {
             Some(_) if is_plain_from_loopback(&socket, peer).await? => None,
             tls => tls,
         };
-        let mut stream: Box<dyn Io> = match &tls {
+        let stream: Box<dyn Io> = match &tls {
             Some(tls) => {
                 let stream = tls.accept(socket, Some(peer)).await?;
                 connected.identity = stream.identity().clone();
@@ -107,15 +110,36 @@ impl Security {
             None => Box::new(socket),
         };
         // axum cannot close a connection at a deadline, so it gets a pipe, and this task keeps the stream.
-        let ((served, mut kept), watched) = (duplex(PIPE_BYTES), Arc::clone(&session));
+        let ((served, kept), watched) = (duplex(PIPE_BYTES), Arc::clone(&session));
         tokio::spawn(async move {
             tokio::select! {
-                _ = copy_bidirectional(&mut stream, &mut kept) => {}
+                () = relay(stream, kept) => {}
                 () = watched.overdue() => {}
             }
         });
         let (connected, session) = (Arc::new(connected), Some(session));
         Some((Box::new(served), Client { connected, is_encrypted: tls.is_some(), session }))
+    }
+}
+
+/// Copies both ways. A server may refuse a request and close before the body arrives, and its response must still reach the client.
+async fn relay(client: impl Io, server: impl Io) {
+    let (mut from_client, mut to_client) = split(client);
+    let (mut from_server, mut to_server) = split(server);
+    // An error ends only its own direction.
+    let requests = async {
+        copy(&mut from_client, &mut to_server).await.ok();
+        to_server.shutdown().await.ok();
+        copy(&mut from_client, &mut sink()).await.ok();
+    };
+    let responses = async {
+        copy(&mut from_server, &mut to_client).await.ok();
+        to_client.shutdown().await.ok();
+    };
+    tokio::pin!(requests, responses);
+    tokio::select! {
+        () = &mut requests => responses.await,
+        () = &mut responses => drop(timeout(LINGER, requests).await),
     }
 }
 
@@ -195,5 +219,35 @@ impl IntoResponse for Refusal {
 impl fmt::Debug for Security {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Security").field("tls", &self.tls).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refusal_reaches_a_client_whose_body_comes_after_the_server_has_closed() {
+        let ((mut client, outer), (mut server, inner)) = (duplex(64), duplex(64));
+        server.write_all(b"401").await.unwrap();
+        drop(server);
+        client.write_all(b"body").await.unwrap();
+        // It ends although the client stays connected.
+        relay(outer, inner).await;
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert_eq!(response, "401");
+    }
+
+    #[tokio::test]
+    async fn the_server_learns_that_its_client_has_gone() {
+        let ((client, outer), (mut server, inner)) = (duplex(64), duplex(64));
+        let relaying = tokio::spawn(relay(outer, inner));
+        drop(client);
+        assert_eq!(server.read(&mut [0]).await.unwrap(), 0);
+        drop(server);
+        relaying.await.unwrap();
     }
 }
