@@ -1,14 +1,15 @@
 //! `thalweg apply`, and the file of topics, configs, ACLs and quotas that it shares with `thalweg export`.
 //!
 //! ```text
-//!   gateway, kafka ──► Manifest ──► write ──► file ──► read ──► Manifest ─┐
-//!                          └─────────────────────────────────────────────┴─► plan ──► check ──► steps
+//!   gateway, kafka ──► Manifest ──► write ──► files ──► read ──► Manifest ─┐
+//!                          └──────────────────────────────────────────────┴─► plan ──► check ──► steps
 //! ```
 
 pub(crate) mod arguments;
 mod catalogue;
 mod check;
 mod defaults;
+mod files;
 pub(super) mod gateway;
 pub(super) mod kafka;
 mod loss;
@@ -34,8 +35,6 @@ use crate::client::{Failure, Server};
 use crate::output;
 use crate::pipes::Stdout;
 use arguments::{Apply, Section};
-
-const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Values are spelled as the cluster stores them, so equal means unchanged.
 type Configs = BTreeMap<String, String>;
@@ -67,9 +66,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), F
     apply(bootstrap, arguments, format).await
 }
 
-/// Applies a whole file, and prints only warnings.
-pub(super) async fn quietly(bootstrap: &Bootstrap, file: PathBuf) -> Result<(), Failure> {
-    apply(bootstrap, Apply { file, ..Apply::default() }, None).await
+/// Applies whole files, and prints only warnings.
+pub(super) async fn quietly(bootstrap: &Bootstrap, files: Vec<PathBuf>) -> Result<(), Failure> {
+    apply(bootstrap, Apply { files, ..Apply::default() }, None).await
 }
 
 async fn apply(
@@ -77,15 +76,9 @@ async fn apply(
     arguments: Apply,
     format: Option<OutputFormat>,
 ) -> Result<(), Failure> {
-    let Apply { file, sections: only, dry_run, prune, accept_data_loss, output: _ } = arguments;
-    let in_file = |reason| Failure::Usage(format!("{}: {reason}", file.display()));
-    let text = thalweg_settings::text::read(&file, FILE_BYTES_MAX)
-        .map_err(|error| in_file(error.to_string()))?;
-    let read::File { manifest: wanted, lines, warnings } = read::file(&text).map_err(in_file)?;
-    warnings.into_iter().for_each(|warning| warn(&in_file(warning).to_string()));
-    if prune && wanted == Manifest::default() {
-        return Err(in_file("it is empty, so --prune would remove everything".to_owned()));
-    }
+    let Apply { files, sections: only, dry_run, prune, accept_data_loss, output: _ } = arguments;
+    let files::Merged { manifest: wanted, places } =
+        files::merged(&files, prune).map_err(Failure::Usage)?;
     // Reading a section needs a permission, which the caller may lack if the file does not use that section.
     let mut sections = only.chosen();
     // A file of release 0.3.0 has no groups, and must not take the queues' configs away.
@@ -94,7 +87,7 @@ async fn apply(
     let server = Server::at(bootstrap)?;
     let present = gateway::manifest(&server, &sections).await?;
     let of_topic = |name: &TopicName, reason: String| {
-        in_file(format!("line {}: topic {name}: {reason}; nothing was changed", lines[name]))
+        Failure::Usage(format!("{}: topic {name}: {reason}; nothing was changed", places[name]))
     };
     let tiers = prune && tiers_by_default(&server, &sections, &wanted).await?;
     let mut steps = plan::steps(&present, &wanted, prune, tiers)

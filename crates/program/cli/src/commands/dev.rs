@@ -104,9 +104,9 @@ async fn start(
 
 async fn serve(arguments: &Dev, addresses: &Addresses, stop: &mut Stop) -> Result<ExitCode, Error> {
     let bootstrap = addresses.grpc.parse().map_err(Failure::Usage)?;
-    for file in &arguments.apply {
+    if !arguments.apply.is_empty() {
         tokio::select! {
-            applied = Box::pin(apply::quietly(&bootstrap, file.clone())) => applied?,
+            applied = Box::pin(apply::quietly(&bootstrap, arguments.apply.clone())) => applied?,
             signal = stop.requested() => return Ok(stopped_early(arguments, signal)),
         }
     }

@@ -115,12 +115,15 @@ fn bad_input_is_named_and_leaves_nothing() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port_in_use = format!("--free-ports --http-address {}", taken.local_addr().unwrap());
     place.write("bad.toml", "[[topics]]\nname = \"orders\"\npartitons = 3\n");
+    place.write("one.toml", "[[topics]]\nname = \"orders\"\npartitions = 1\n");
+    place.write("two.toml", "[[topics]]\nname = \"orders\"\npartitions = 2\n");
     place.write("tls.toml", "[gateway.grpc]\nprotocol = \"SASL_PLAINTEXT\"\n");
     for (flags, code, cause) in [
         (port_in_use.as_str(), 1, "choose another address with --http-address"),
         ("-- no-such-command", 127, "cannot run no-such-command"),
         ("-- ./bad.toml", 126, "Permission denied"),
         ("--apply bad.toml -- touch ran", 2, "partitons"),
+        ("--apply one.toml --apply two.toml -- touch ran", 2, "in one.toml and in two.toml"),
         ("--apply missing.toml --free-ports", 2, "missing.toml"),
         ("--apply bad.toml --config tls.toml --free-ports", 2, "--apply needs"),
         ("--wait-for-config . --free-ports", 2, "Is a directory"),

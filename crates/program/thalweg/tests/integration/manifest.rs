@@ -91,6 +91,49 @@ fn only_prune_removes_and_a_refusal_changes_nothing() {
 }
 
 #[test]
+fn several_files_count_as_one_and_must_agree() {
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        fs::write(&path, text).unwrap();
+        path.display().to_string()
+    };
+    let all = file("all.toml", &script(GUIDE, "apply-file"));
+    for (text, what) in [
+        ("[configs]\nlog.retention.ms = '4d'", "config log.retention.ms"),
+        ("[[topics]]\nname = 'orders'\npartitions = 6", "topic orders"),
+        ("[[groups]]\nname = 'resizers'", "group resizers"),
+        ("[[quotas]]\nuser = '*'\nproducer_byte_rate = 1", "producer_byte_rate of "),
+        ("[[compatibility]]\nsubject = 'orders-value'\nlevel = 'NONE'", "subject orders-value"),
+    ] {
+        let other = file("other.toml", text);
+        let told = shell.fails(&format!("apply {all} {other}"), 2);
+        assert_says(&told, what);
+        assert_says(&told, &format!("is defined differently in {all} and in {other}"));
+    }
+    let wide = file("wide.toml", "\n[[topics]]\nname = 'wide'\nreplication_factor = 2");
+    assert_says(&shell.fails(&format!("apply {wide} {all}"), 2), "wide.toml: line 2: topic wide");
+    let empty = file("empty.toml", "");
+    assert_says(
+        &shell.fails(&format!("apply {all} {empty} --prune"), 2),
+        "empty.toml: it is empty",
+    );
+    assert_eq!(shell.ok("export"), "");
+
+    // It repeats a config in another spelling, and adds a member to a role of the other file.
+    let team = "configs.log.retention.ms = '72h'\n[[topics]]\nname = 'team'\n[[roles]]\nname = 'billing'\nmembers = 'bob'";
+    let team = file("team.toml", team);
+    shell.ok(&format!("apply {all} {team}"));
+    assert_says(&shell.ok("export"), r#"["Group:accounting", "User:alice", "User:bob"]"#);
+    shell.ok("topic create stray");
+    assert_eq!(
+        shell.ok(&format!("apply {team} {all} --prune --accept-data-loss")),
+        "done     delete topic stray and its records\n"
+    );
+}
+
+#[test]
 fn what_would_stop_a_run_half_way_is_found_before_it() {
     let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     let directory = tempfile::tempdir().unwrap();

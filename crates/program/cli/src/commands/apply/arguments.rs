@@ -10,11 +10,14 @@ use crate::arguments::Output;
 #[command(after_help = "Examples:
   thalweg apply cluster.toml --dry-run
   thalweg apply cluster.toml --only rules --prune
+  thalweg apply cluster.toml teams/*.toml
 
-Nothing changes unless the whole file is valid. The steps then run in the order
-of the plan, and the command stops at the first step that fails.")]
+Nothing changes unless every file is valid. The steps then run in the order of
+the plan, and the command stops at the first step that fails.")]
 pub(crate) struct Apply {
-    pub(crate) file: PathBuf,
+    /// Several files count as one, also for --prune, and must not contradict each other.
+    #[arg(value_name = "FILE", required = true)]
+    pub(crate) files: Vec<PathBuf>,
     #[command(flatten)]
     pub(crate) sections: Sections,
     /// Check the file and show the plan, but change nothing.
