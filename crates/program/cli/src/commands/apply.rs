@@ -101,6 +101,9 @@ async fn apply(
         warn(&format!(
             "the plan is not fully checked: you may not take {count}, such as \"{step}\": {failure}"
         ));
+        for gap in check::gaps(&server, &steps, &forbidden).await? {
+            warn(&format!("not validated: {gap}"));
+        }
         forbidden.clear();
     }
     if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {

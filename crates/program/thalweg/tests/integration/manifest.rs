@@ -1,5 +1,7 @@
 //! `export` and `apply`.
 
+mod reader;
+
 use std::fs;
 use std::path::Path;
 

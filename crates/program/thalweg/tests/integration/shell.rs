@@ -1,6 +1,8 @@
 //! Client commands against a real server, written as they are typed.
 
+use std::fs;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -15,6 +17,20 @@ impl Shell {
         let server = Server::start_with("client commands", settings)?;
         let shell = Self(server.grpc());
         Some((server, shell))
+    }
+
+    /// A server that requires a login, and the flags of its admin, whose password is in the file `password` of `directory`.
+    pub(crate) fn with_admin(directory: &Path) -> Option<(Server, Self, String)> {
+        let [first_user, password] = ["first-user", "password"].map(|name| directory.join(name));
+        fs::write(&first_user, "admin:a test password").expect("the folder is ours");
+        fs::write(&password, "a test password").expect("the folder is ours");
+        let (server, shell) = Self::standalone(&[
+            ("gateway.grpc.protocol", "SASL_PLAINTEXT"),
+            ("security.first_user", &format!("file:{}", first_user.display())),
+        ])?;
+        let admin = format!("--user admin --password-file {}", password.display());
+        shell.until(&format!("whoami {admin}"), "User:admin");
+        Some((server, shell, admin))
     }
 
     pub(crate) fn command(&self, arguments: &str) -> Command {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use thalweg_metadata_core::ARCHIVE_VERSION;
 use thalweg_proto::admin::v1::DescribeFeaturesRequest;
 use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::{Describe, DescribeConfigs};
 
 use super::loss::TIERING;
 use super::plan::{Difference, Step};
@@ -58,6 +59,37 @@ pub(super) async fn plan(
         verdict.refused = Rehearsal::of(server, &levels).await?.run(plan).err().map(|it| *it);
     }
     Ok(verdict)
+}
+
+/// What could not be validated in a plan that has `forbidden` steps, a line for each thing.
+pub(super) async fn gaps(
+    server: &Server,
+    plan: &[Step],
+    forbidden: &[(Step, Failure)],
+) -> Result<Vec<String>, Failure> {
+    let mut gaps = Vec::new();
+    for (step, _) in forbidden {
+        let mut gap = format!("\"{step}\" needs {}", step.right());
+        // Lists leave out what the caller may not see, so the plan takes it for missing.
+        let to_see = match step {
+            Step::CreateTopic(name, _) => Some(Describe.on_topic(name.as_str())),
+            Step::AlterConfigs(Resource::Group(name), _) => Some(DescribeConfigs.on_group(name)),
+            _ => None,
+        };
+        if let Some(right) = to_see {
+            match steps::check_right(server, right).await {
+                Err(failure) if is_forbidden(&failure) => {
+                    gap += &format!(", and may be done already: you also lack {right}");
+                }
+                outcome => outcome?,
+            }
+        }
+        gaps.push(gap);
+    }
+    if plan.iter().any(Step::changes_rights) {
+        gaps.push("whether the changes of ACLs and roles leave an admin, and the permissions that later steps need".to_owned());
+    }
+    Ok(gaps)
 }
 
 /// The step, with the defaults that earlier steps will have changed added as the topic's own configs.

@@ -117,7 +117,7 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
     }
 }
 
-async fn check_right(server: &Server, right: Right<'_>) -> Result<(), Failure> {
+pub(super) async fn check_right(server: &Server, right: Right<'_>) -> Result<(), Failure> {
     let request = security::ExplainRequest {
         operation: right.operation.code().into(),
         resource_type: right.resource.code().into(),
