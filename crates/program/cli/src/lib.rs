@@ -24,7 +24,7 @@ mod client;
 mod commands;
 mod output;
 
-/// Runs the command in the arguments of this process. Exit codes: 0 done, 1 failed, 2 wrong usage or configuration.
+/// Runs the command in the arguments of this process. Exit codes: 0 done, 1 failed, 2 wrong usage or configuration, 3 drift.
 pub fn run() -> ExitCode {
     match Cli::read() {
         Ok(cli) => commands::run(cli),

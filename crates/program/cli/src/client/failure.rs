@@ -36,6 +36,9 @@ pub(crate) enum Failure {
     /// A check found a problem, which has already been printed.
     #[error("{0}")]
     Found(String),
+    /// `apply --exit-code` has printed a plan with steps.
+    #[error("the cluster has drifted: the plan is not empty")]
+    Drift,
     /// The awaited event did not happen in time. It may still happen.
     #[error("{0}")]
     TimedOut(String),
@@ -84,6 +87,7 @@ impl Failure {
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::Usage(_) => 2,
+            Self::Drift => 3,
             _ => 1,
         }
     }

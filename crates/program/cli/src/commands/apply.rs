@@ -76,7 +76,8 @@ async fn apply(
     arguments: Apply,
     format: Option<OutputFormat>,
 ) -> Result<(), Failure> {
-    let Apply { files, sections: only, dry_run, prune, accept_data_loss, output: _ } = arguments;
+    let Apply { files, sections: only, dry_run, exit_code, prune, accept_data_loss, output: _ } =
+        arguments;
     let files::Merged { manifest: wanted, places } =
         files::merged(&files, prune).map_err(Failure::Usage)?;
     // Reading a section needs a permission, which the caller may lack if the file does not use that section.
@@ -116,14 +117,16 @@ async fn apply(
     let mut held = losing.filter(|_| !accept_data_loss);
     let first_held = held.next();
     run_steps(&server, &steps, dry_run || first_held.is_some(), format).await?;
-    let Some(step) = first_held else { return Ok(()) };
-    let count = output::counted(1 + held.count(), "step");
-    let reason = format!("{count} can delete records, such as \"{step}\"; add --accept-data-loss");
-    if dry_run {
+    if let Some(step) = first_held {
+        let count = output::counted(1 + held.count(), "step");
+        let reason =
+            format!("{count} can delete records, such as \"{step}\"; add --accept-data-loss");
+        if !dry_run {
+            return Err(Failure::Incomplete(format!("nothing was changed: {reason}")));
+        }
         warn(&reason);
-        return Ok(());
     }
-    Err(Failure::Incomplete(format!("nothing was changed: {reason}")))
+    if exit_code && !steps.is_empty() { Err(Failure::Drift) } else { Ok(()) }
 }
 
 /// Whether new topics are tiered once `--prune` is done.

@@ -93,7 +93,7 @@ fn only_prune_removes_and_a_refusal_changes_nothing() {
 }
 
 #[test]
-fn several_files_count_as_one_and_must_agree() {
+fn several_files_count_as_one_and_drift_from_them_has_an_exit_code() {
     let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
@@ -129,6 +129,10 @@ fn several_files_count_as_one_and_must_agree() {
     shell.ok(&format!("apply {all} {team}"));
     assert_says(&shell.ok("export"), r#"["Group:accounting", "User:alice", "User:bob"]"#);
     shell.ok("topic create stray");
+    let check = format!("apply {all} {team} --dry-run --exit-code");
+    assert_eq!(shell.ok(&check), "nothing to change\n");
+    assert_eq!(shell.json_with_code(&format!("{check} --prune"), 3)[0]["result"], "planned");
+    assert_says(&shell.fails(&format!("apply {all} --exit-code"), 2), "--dry-run");
     assert_eq!(
         shell.ok(&format!("apply {team} {all} --prune --accept-data-loss")),
         "done     delete topic stray and its records\n"

@@ -11,9 +11,13 @@ use crate::arguments::Output;
   thalweg apply cluster.toml --dry-run
   thalweg apply cluster.toml --only rules --prune
   thalweg apply cluster.toml teams/*.toml
+  thalweg apply cluster.toml --prune --dry-run --exit-code
 
 Nothing changes unless every file is valid. The steps then run in the order of
-the plan, and the command stops at the first step that fails.")]
+the plan, and the command stops at the first step that fails.
+
+Exit code: 0 if done, 1 if not, 2 for a usage error or a file that cannot be
+applied, 3 with --exit-code if the cluster differs from the files.")]
 pub(crate) struct Apply {
     /// Several files count as one, also for --prune, and must not contradict each other.
     #[arg(value_name = "FILE", required = true)]
@@ -23,6 +27,9 @@ pub(crate) struct Apply {
     /// Check the file and show the plan, but change nothing.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// With --dry-run, exit with 3 if the plan has a step.
+    #[arg(long, requires = "dry_run")]
+    pub(crate) exit_code: bool,
     /// Also remove the topics, configs, role members, ACLs, quotas and compatibility levels that
     /// are not in the file.
     #[arg(long)]

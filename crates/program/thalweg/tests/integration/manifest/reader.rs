@@ -27,7 +27,10 @@ fn a_reader_gets_the_plan_and_is_told_what_was_not_validated() {
     assert_says(&told, "-> 10\" needs AlterConfigs on group");
     assert_says(&told, "not validated: whether the changes of ACLs and roles leave an admin");
     assert!(!told.contains("done already"), "{told}");
-    assert_says(&shell.fails(&format!("{plan} --prune {reader}"), 0), "planned  remove rule: ");
+    assert_says(
+        &shell.fails(&format!("{plan} --prune --exit-code {reader}"), 3),
+        "planned  remove rule: ",
+    );
     assert_says(&shell.fails(&format!("apply {file} {reader}"), 1), "nothing was changed");
     assert_eq!(shell.ok(&format!("export {admin}")), before);
 
