@@ -6,6 +6,7 @@ pub(crate) mod arguments;
 mod decoder;
 mod format;
 mod member;
+mod newest_first;
 mod plan;
 mod printer;
 mod queue;
@@ -64,8 +65,11 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Consume) -> Result<(),
 async fn read(link: &Link, bootstrap: &Bootstrap, arguments: &Consume) -> Result<(), Failure> {
     let source = Source { client: &link.client, arguments };
     let (mut ranges, mut late) = plan::make(source, link).await?;
-    if let Some(filter) = search::filter(&arguments.filter) {
-        return search::run(&Server::at(bootstrap)?, arguments, filter, ranges, late).await;
+    if arguments.newest_first {
+        return newest_first::run(&Server::at(bootstrap)?, arguments, ranges, late).await;
+    }
+    if search::filter(&arguments.filter).is_some() {
+        return search::run(&Server::at(bootstrap)?, arguments, ranges, late).await;
     }
     if arguments.count == Some(0) {
         return Ok(());

@@ -12,6 +12,7 @@ mod kafka_flag;
 mod leaderless;
 mod log_commands;
 mod manifest;
+mod newest_first;
 mod records_commands;
 mod scrub_command;
 mod search;

@@ -13,6 +13,7 @@ use crate::commands::consume::format::Format;
   thalweg consume orders --partition 0 --from 1200 --count 5 --output table
   thalweg consume orders --from 2026-01-31T12:00:00Z --output json --follow
   thalweg consume orders --from -10
+  thalweg consume orders --newest-first --count 10
   thalweg consume orders --decode
   thalweg consume orders --from 2h --until 1h
   thalweg consume orders --where 'value.total > 100' --follow
@@ -81,6 +82,9 @@ pub(crate) struct Consume {
     pub(crate) until: Option<StartAt>,
     #[command(flatten)]
     pub(crate) filter: Filter,
+    /// Read backwards from --until or the end to --from, and merge the partitions by timestamp.
+    #[arg(long, conflicts_with_all = ["follow", "group", "queue", "kafka"])]
+    pub(crate) newest_first: bool,
     /// Isolation level. read-committed skips aborted records, and stops at the first open
     /// transaction.
     #[arg(long, value_enum, default_value_t = Isolation::ReadUncommitted, value_name = "LEVEL")]

@@ -3,6 +3,7 @@
 use std::io::{self, BufWriter, Write as _};
 
 use thalweg_client::Record;
+use thalweg_proto::consumer::v1::FoundRecord;
 
 use super::arguments::Consume;
 use super::decoder::Decoder;
@@ -53,6 +54,16 @@ impl Printer {
             self.print(at, &record.into())?;
         }
         self.flush().map(|()| records)
+    }
+
+    /// Prints the results of a search up to `--count`, and flushes.
+    pub(super) fn print_found(&mut self, records: &[FoundRecord]) -> io::Result<()> {
+        for found in records {
+            if let Some(record) = found.record.as_ref().filter(|_| !self.has_enough()) {
+                self.print((&found.topic, found.partition), &record.into())?;
+            }
+        }
+        self.flush()
     }
 
     pub(super) fn flush(&mut self) -> io::Result<()> {

@@ -40,25 +40,13 @@ pub(super) fn filter(filter: &Filter) -> Option<proto::RecordFilter> {
 pub(super) async fn run(
     server: &Server,
     arguments: &Consume,
-    filter: proto::RecordFilter,
     plan: Ranges,
     mut late: Late<'_>,
 ) -> Result<(), Failure> {
-    let isolation = match arguments.isolation {
-        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
-        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
-    };
-    let mut request = proto::SearchRequest {
-        ranges: on_the_wire(plan).collect(),
-        filter: Some(filter),
-        max_records: arguments.count.unwrap_or(u64::MAX).clamp(1, RECORDS_PER_CALL) as u32,
-        max_bytes: BYTES_PER_CALL,
-        max_wait_ms: WAIT_MS,
-        isolation_level: isolation.into(),
-        rack: arguments.rack.clone().unwrap_or_default(),
-        ..Default::default()
-    };
-    let (mut printer, mut undecided) = (Printer::begin(arguments, Some(server))?, 0);
+    let mut request =
+        proto::SearchRequest { ranges: on_the_wire(plan).collect(), ..request(arguments) };
+    let mut printer = Printer::begin(arguments, Some(server))?;
+    let mut undecided = Undecided::default();
     while !printer.has_enough() {
         let is_done = request.ranges.is_empty();
         let page = tokio::select! {
@@ -70,31 +58,58 @@ pub(super) async fn run(
             page = next_page(server, &request), if !is_done => page?,
             else => break,
         };
-        for found in &page.records {
-            if let Some(record) = found.record.as_ref().filter(|_| !printer.has_enough()) {
-                printer.print((&found.topic, found.partition), &record.into())?;
-            }
-        }
-        printer.flush()?;
-        if undecided == 0 && page.undecided_records > 0 {
+        printer.print_found(&page.records)?;
+        undecided.count(&page);
+        request.ranges = page.remaining;
+    }
+    undecided.tell_total();
+    Ok(())
+}
+
+/// The search that the arguments ask for, without its ranges.
+pub(super) fn request(arguments: &Consume) -> proto::SearchRequest {
+    let isolation = match arguments.isolation {
+        Isolation::ReadUncommitted => IsolationLevel::ReadUncommitted,
+        Isolation::ReadCommitted => IsolationLevel::ReadCommitted,
+    };
+    proto::SearchRequest {
+        filter: filter(&arguments.filter),
+        max_records: arguments.count.unwrap_or(u64::MAX).clamp(1, RECORDS_PER_CALL) as u32,
+        max_bytes: BYTES_PER_CALL,
+        max_wait_ms: WAIT_MS,
+        isolation_level: isolation.into(),
+        rack: arguments.rack.clone().unwrap_or_default(),
+        ..Default::default()
+    }
+}
+
+/// The number of records for which the expression had no result.
+#[derive(Default)]
+pub(super) struct Undecided(u64);
+
+impl Undecided {
+    /// Prints the reason for the first such record.
+    pub(super) fn count(&mut self, page: &proto::SearchResponse) {
+        if self.0 == 0 && page.undecided_records > 0 {
             let reason = thalweg_notation::hidden::escaped(&page.undecided_reason, &[]);
             eprintln!(
                 "thalweg: a record does not match, because the expression has no result: {reason}"
             );
         }
-        undecided += page.undecided_records;
-        request.ranges = page.remaining;
+        self.0 += page.undecided_records;
     }
-    if undecided > 1 {
-        eprintln!(
-            "thalweg: the expression had no result for {}",
-            output::counted(undecided, "record")
-        );
+
+    pub(super) fn tell_total(self) {
+        if self.0 > 1 {
+            eprintln!(
+                "thalweg: the expression had no result for {}",
+                output::counted(self.0, "record")
+            );
+        }
     }
-    Ok(())
 }
 
-fn on_the_wire(ranges: Ranges) -> impl Iterator<Item = proto::SearchRange> {
+pub(super) fn on_the_wire(ranges: Ranges) -> impl Iterator<Item = proto::SearchRange> {
     ranges.into_iter().map(|(at, offsets)| proto::SearchRange {
         topic: at.topic.to_string(),
         partition: at.partition.0,
