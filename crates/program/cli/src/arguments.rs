@@ -13,7 +13,8 @@ use values::Bootstrap;
 
 use crate::commands::{
     acl, apply, audit, backup, bucket, cluster, config, consume, dev, dlq, doctor, erase, export,
-    group, health, log, produce, queue, quota, role, schema, security, services, topic, txn, user,
+    group, health, log, produce, profile, queue, quota, role, schema, security, services, topic,
+    txn, user,
 };
 use crate::pipes::Stdout;
 
@@ -123,6 +124,9 @@ pub(crate) enum Command {
     #[command(after_help = "Example:
   thalweg whoami --user alice")]
     Whoami(Output),
+    /// List the connection profiles, and choose the current one.
+    #[command(subcommand)]
+    Profile(profile::arguments::Profile),
     /// Check a running cluster for problems, or check this machine before starting a node.
     Doctor(doctor::arguments::Doctor),
     /// Check whether a local process is ready; exit with 0 if it is.
@@ -188,6 +192,7 @@ impl Cli {
             | Command::Health(_)
             | Command::Security(_)
             | Command::Log(_)
+            | Command::Profile(_)
             | Command::Completions { .. } => return Ok(cli),
             _ => None,
         };

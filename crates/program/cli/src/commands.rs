@@ -17,6 +17,7 @@ pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod log;
 pub(crate) mod produce;
+pub(crate) mod profile;
 pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod role;
@@ -56,6 +57,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
             thalweg_node::run(Service::Edge, node.layers(), node.common.print_config)
         }
         Command::Completions { shell } => client::run(async { Ok(write_completions(shell)?) }),
+        Command::Profile(command) => client::run(async { profile::run(command) }),
         Command::Health(arguments) => health::run(&arguments),
         Command::Doctor(arguments) => client::run(doctor::run(&cli.bootstrap, arguments)),
         Command::Security(command) => client::run(security::run(command)),

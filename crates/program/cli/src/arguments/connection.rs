@@ -1,8 +1,11 @@
 //! How client commands reach a cluster and who they are there: flags, a profile and variables, resolved into one [`Bootstrap`].
 //!
 //! A flag wins over the profile, and the profile over a variable. So `--profile prod` never goes to an address that was exported earlier.
+//!
+//! The current profile, which `thalweg profile use` chooses, comes after the variables. It does not count at all if a flag or a variable
+//! names an address, because its credentials must not go to another cluster.
 
-mod profile;
+pub(crate) mod profile;
 #[cfg(test)]
 mod tests;
 
@@ -17,7 +20,7 @@ use thalweg_settings::Secret;
 use thalweg_tls::ClientFiles;
 
 use super::values::Bootstrap;
-use profile::Profile;
+use profile::{Profile, Profiles};
 
 /// How long one of several addresses may take to accept a connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -26,7 +29,8 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
-    /// Read the connection settings from this profile in ~/.config/thalweg/profiles.toml.
+    /// Read the connection settings from this profile in ~/.config/thalweg/profiles.toml [default: the
+    /// one of `thalweg profile use`, unless an address is given].
     // THALWEG_PROFILE is taken: it tells the scripts which build to use.
     #[arg(long, global = true, env = "THALWEG_CLI_PROFILE", value_name = "NAME")]
     profile: Option<String>,
@@ -87,15 +91,32 @@ impl Connection {
             password_file: self.password_file.clone(),
             token_file: self.token_file.clone(),
         };
-        let profile = self.profile.as_deref().map(Profile::load).transpose()?;
         let mut flags = given.clone().only(is_flag);
         flags.bootstrap = to.map(|to| to.uri.clone()).or(flags.bootstrap);
-        let variables = given.only(|id| !is_flag(id));
-        let (mut bootstrap, source) = merge([flags, profile.unwrap_or_default(), variables])?;
+        let mut variables = given.only(|id| !is_flag(id));
+        let names_address = to.is_some()
+            || matches.value_source("bootstrap") != Some(ValueSource::DefaultValue)
+            || innermost(matches).ids().any(|id| id == "kafka");
+        let layers = match &self.profile {
+            Some(name) => [flags, Profiles::find()?.load(name)?, variables],
+            None if names_address => [flags, variables, Profile::default()],
+            None => {
+                let mut current = Profiles::load_current()?.unwrap_or_default();
+                let default_address = variables.bootstrap.take();
+                current.bootstrap = current.bootstrap.or(default_address);
+                [flags, variables, current]
+            }
+        };
+        let (mut bootstrap, source) = merge(layers)?;
         bootstrap.choose_address();
         bootstrap.login = source.map(Source::read).transpose()?;
         Ok(bootstrap)
     }
+}
+
+/// The arguments of the last subcommand.
+fn innermost(matches: &ArgMatches) -> &ArgMatches {
+    matches.subcommand().map_or(matches, |(_, below)| innermost(below))
 }
 
 /// The first layer that has a setting decides it. A password and a token exclude each other, so the first that has either decides both.

@@ -13,6 +13,7 @@ mod leaderless;
 mod log_commands;
 mod manifest;
 mod newest_first;
+mod profile_command;
 mod records_commands;
 mod scrub_command;
 mod search;

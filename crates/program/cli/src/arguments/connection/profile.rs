@@ -1,8 +1,10 @@
 //! `profiles.toml`: one table for each cluster, with the connection's flags as keys.
+//!
+//! The choice of `thalweg profile use` is in a file beside it, so that no command ever writes to what the user has written.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::path::{Path, PathBuf};
+use std::{env, fs, io, process};
 
 use serde::Deserialize;
 use thalweg_settings::text;
@@ -10,37 +12,98 @@ use thalweg_settings::text;
 /// Far more than anyone has clusters.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
+const PROFILES_FILE: &str = "profiles.toml";
+const CURRENT_FILE: &str = "current-profile";
+
 /// The settings of a connection from one source. It holds the paths of secrets, never a secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Profile {
-    pub(super) bootstrap: Option<String>,
+pub(crate) struct Profile {
+    pub(crate) bootstrap: Option<String>,
     pub(super) ca: Option<PathBuf>,
     pub(super) cert: Option<PathBuf>,
     pub(super) key: Option<PathBuf>,
-    pub(super) user: Option<String>,
+    pub(crate) user: Option<String>,
     #[serde(alias = "password-file")]
     pub(super) password_file: Option<PathBuf>,
     #[serde(alias = "token-file")]
     pub(super) token_file: Option<PathBuf>,
 }
 
-impl Profile {
-    pub(super) fn load(name: &str) -> Result<Self, String> {
+/// The folder with the user's profiles.
+pub(crate) struct Profiles {
+    folder: PathBuf,
+    home: Option<PathBuf>,
+}
+
+impl Profiles {
+    pub(crate) fn find() -> Result<Self, String> {
         let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
         let home = variable("HOME");
         let config = variable("XDG_CONFIG_HOME").or_else(|| Some(home.as_ref()?.join(".config")));
-        let folder = config.ok_or("--profile needs HOME or XDG_CONFIG_HOME")?.join("thalweg");
-        let path = folder.join("profiles.toml");
-        let text = text::read(&path, FILE_BYTES_MAX).map_err(|error| error.to_string());
-        let profile = text.and_then(|text| Self::parse(&text, name));
-        let profile = profile.map_err(|reason| format!("{}: {reason}", path.display()))?;
-        Ok(profile.anchored(&folder, home.as_deref()))
+        let folder = config.ok_or("profiles need HOME or XDG_CONFIG_HOME")?.join("thalweg");
+        Ok(Self { folder, home })
     }
 
+    pub(crate) fn all(&self) -> Result<BTreeMap<String, Profile>, String> {
+        self.read(Profile::parse_all)
+    }
+
+    pub(crate) fn load(&self, name: &str) -> Result<Profile, String> {
+        let profile = self.read(|text| Profile::parse(text, name))?;
+        Ok(profile.anchored(&self.folder, self.home.as_deref()))
+    }
+
+    /// The name that `thalweg profile use` has stored.
+    pub(crate) fn current(&self) -> Result<Option<String>, String> {
+        let path = self.folder.join(CURRENT_FILE);
+        // A service's account often has a home that it cannot enter, and its commands need no profile.
+        if !path.exists() {
+            return Ok(None);
+        }
+        let text = text::read(&path, FILE_BYTES_MAX);
+        let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
+        Ok(text.lines().next().filter(|name| !name.is_empty()).map(str::to_owned))
+    }
+
+    /// The profile that `thalweg profile use` has chosen. If it is gone, commands fail instead of going to another cluster.
+    pub(super) fn load_current() -> Result<Option<Profile>, String> {
+        let Ok(profiles) = Self::find() else { return Ok(None) };
+        let profile = profiles.current()?.map(|name| profiles.load(&name)).transpose();
+        profile.map_err(|reason| {
+            format!("cannot use the current profile: {reason}; see `thalweg profile --help`")
+        })
+    }
+
+    /// A command that starts meanwhile reads the old name or the new one, never an empty file.
+    pub(crate) fn set_current(&self, name: Option<&str>) -> Result<(), String> {
+        let path = self.folder.join(CURRENT_FILE);
+        let outcome = match name {
+            Some(name) => {
+                let unfinished = self.folder.join(format!(".{CURRENT_FILE}.{}", process::id()));
+                fs::write(&unfinished, format!("{name}\n"))
+                    .and_then(|()| fs::rename(&unfinished, &path))
+                    .inspect_err(|_| drop(fs::remove_file(&unfinished)))
+            }
+            None => match fs::remove_file(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                outcome => outcome,
+            },
+        };
+        outcome.map_err(|error| format!("{}: {error}", path.display()))
+    }
+
+    fn read<T>(&self, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
+        let path = self.folder.join(PROFILES_FILE);
+        let text = text::read(&path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+        text.and_then(|text| parse(&text)).map_err(|reason| format!("{}: {reason}", path.display()))
+    }
+}
+
+impl Profile {
     /// The error quotes no line, because someone may have put a password there (S8).
-    pub(super) fn parse(text: &str, name: &str) -> Result<Self, String> {
-        let mut profiles: BTreeMap<String, Self> = toml::from_str(text).map_err(|error| {
+    fn parse_all(text: &str) -> Result<BTreeMap<String, Self>, String> {
+        toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             let cause = match error.message() {
                 message if message.starts_with("invalid type") => {
@@ -49,7 +112,11 @@ impl Profile {
                 message => message,
             };
             format!("line {}: {cause}", 1 + before.matches('\n').count())
-        })?;
+        })
+    }
+
+    pub(super) fn parse(text: &str, name: &str) -> Result<Self, String> {
+        let mut profiles = Self::parse_all(text)?;
         profiles.remove(name).ok_or_else(|| {
             let known: Vec<_> = profiles.into_keys().collect();
             format!("there is no profile {name:?}; the file has {known:?}")
