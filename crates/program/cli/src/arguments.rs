@@ -1,7 +1,5 @@
 //! The list of commands, and the arguments that several of them share.
 
-use std::io::{self, Write as _};
-
 use clap::error::ContextKind;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
@@ -9,6 +7,7 @@ use clap_complete::Shell;
 pub(crate) mod connection;
 pub(crate) mod values;
 
+use connection::Prompt;
 use values::Bootstrap;
 
 use crate::commands::{
@@ -16,7 +15,6 @@ use crate::commands::{
     group, health, log, produce, profile, queue, quota, role, schema, security, services, topic,
     txn, user,
 };
-use crate::pipes::Stdout;
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
 #[derive(Debug, Parser)]
@@ -139,7 +137,10 @@ pub(crate) enum Command {
     Log(log::arguments::Log),
     /// Write a completion script for a shell to standard output.
     #[command(after_help = "Example:
-  thalweg completions bash > /etc/bash_completion.d/thalweg")]
+  thalweg completions bash > /etc/bash_completion.d/thalweg
+
+In bash, zsh and fish, the script also completes the names of topics, groups,
+configs and profiles. It asks the cluster that the command line names.")]
     Completions { shell: Shell },
 }
 
@@ -196,7 +197,7 @@ impl Cli {
             | Command::Completions { .. } => return Ok(cli),
             _ => None,
         };
-        cli.bootstrap = cli.connection.resolve(&cli.bootstrap, to, &matches)?;
+        cli.bootstrap = cli.connection.resolve(&cli.bootstrap, to, &matches, Prompt::Allowed)?;
         Ok(cli)
     }
 }
@@ -205,14 +206,6 @@ impl Cli {
 fn misplaced_command(error: &clap::Error) -> Option<String> {
     let name = error.get(ContextKind::InvalidSubcommand)?.to_string();
     ["produce", "consume"].contains(&name.as_str()).then(|| format!("use `thalweg {name} TOPIC`"))
-}
-
-/// Writes the completion script of `shell` to standard output.
-pub(crate) fn write_completions(shell: Shell) -> io::Result<()> {
-    // The generator panics if a write fails.
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Cli::command(), "thalweg", &mut script);
-    Stdout.write_all(&script)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bucket;
 pub(crate) mod cluster;
+pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod dev;
@@ -32,7 +33,7 @@ use std::process::ExitCode;
 
 use thalweg_settings::Service;
 
-use crate::arguments::{Cli, Command, write_completions};
+use crate::arguments::{Cli, Command};
 use crate::client;
 
 pub(crate) fn run(cli: Cli) -> ExitCode {
@@ -56,7 +57,9 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Edge(node) => {
             thalweg_node::run(Service::Edge, node.layers(), node.common.print_config)
         }
-        Command::Completions { shell } => client::run(async { Ok(write_completions(shell)?) }),
+        Command::Completions { shell } => {
+            client::run(async { Ok(completions::write_script(shell)?) })
+        }
         Command::Profile(command) => client::run(async { profile::run(command) }),
         Command::Health(arguments) => health::run(&arguments),
         Command::Doctor(arguments) => client::run(doctor::run(&cli.bootstrap, arguments)),

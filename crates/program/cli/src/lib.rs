@@ -26,6 +26,9 @@ mod output;
 
 /// Runs the command in the arguments of this process. Exit codes: 0 done, 1 failed, 2 wrong usage or configuration, 3 drift.
 pub fn run() -> ExitCode {
+    if commands::completions::answer_script() {
+        return ExitCode::SUCCESS;
+    }
     match Cli::read() {
         Ok(cli) => commands::run(cli),
         Err(reason) => {

@@ -66,6 +66,13 @@ pub(crate) enum Login {
     Token(Secret),
 }
 
+/// Whether the user may be asked for a password that is in no file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Prompt {
+    Allowed,
+    Never,
+}
+
 /// A [`Login`] before its secret is read.
 #[derive(Debug, PartialEq, Eq)]
 enum Source {
@@ -74,12 +81,13 @@ enum Source {
 }
 
 impl Connection {
-    /// Completes `bootstrap`, which is what `--bootstrap` gave. `to` replaces its address. May ask for a password.
-    pub(super) fn resolve(
+    /// Completes `bootstrap`, which is what `--bootstrap` gave. `to` replaces its address.
+    pub(crate) fn resolve(
         &self,
         bootstrap: &Bootstrap,
         to: Option<&Bootstrap>,
         matches: &ArgMatches,
+        prompt: Prompt,
     ) -> Result<Bootstrap, String> {
         let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let given = Profile {
@@ -109,13 +117,13 @@ impl Connection {
         };
         let (mut bootstrap, source) = merge(layers)?;
         bootstrap.choose_address();
-        bootstrap.login = source.map(Source::read).transpose()?;
+        bootstrap.login = source.map(|source| source.read(prompt)).transpose()?;
         Ok(bootstrap)
     }
 }
 
 /// The arguments of the last subcommand.
-fn innermost(matches: &ArgMatches) -> &ArgMatches {
+pub(crate) fn innermost(matches: &ArgMatches) -> &ArgMatches {
     matches.subcommand().map_or(matches, |(_, below)| innermost(below))
 }
 
@@ -199,14 +207,16 @@ pub(crate) fn user_name(text: &str) -> Result<String, String> {
 }
 
 impl Source {
-    fn read(self) -> Result<Login, String> {
+    fn read(self, prompt: Prompt) -> Result<Login, String> {
         match self {
             Self::Token(file) => Ok(Login::Token(read_secret("--token-file", &file)?)),
             Self::Password { user, file: Some(file) } => {
                 Ok(Login::Password { user, password: read_secret("--password-file", &file)? })
             }
             // The terminal is opened by itself, so records can still come from standard input.
-            Self::Password { user, file: None } if io::stderr().is_terminal() => {
+            Self::Password { user, file: None }
+                if prompt == Prompt::Allowed && io::stderr().is_terminal() =>
+            {
                 Ok(Login::Password { password: ask(&format!("Password of {user}: "))?, user })
             }
             Self::Password { .. } => {

@@ -22,7 +22,7 @@ use crate::output;
 use arguments::Topic;
 
 /// Topics asked for at a time when listing.
-const PAGE: u32 = 1000;
+const PAGE: u32 = 10_000;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Topic) -> Result<(), Failure> {
     let server = Server::at(bootstrap)?;

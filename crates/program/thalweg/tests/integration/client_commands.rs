@@ -477,9 +477,11 @@ fn completions_and_help_need_no_server() {
         let output = Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments).output().unwrap();
         String::from_utf8(succeeded(arguments, output)).unwrap()
     };
-    for name in ["bash", "zsh", "fish"] {
+    for name in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = printed(&["completions", name]);
         assert!(script.contains("thalweg"), "{name}");
+        let has_names = ["bash", "zsh", "fish"].contains(&name);
+        assert_eq!(script.contains(&format!("__names {name}")), has_names, "{name}");
     }
     let help = printed(&["produce", "--help"]);
     assert!(help.contains("Examples:"), "{help}");

@@ -4,6 +4,7 @@ mod client_commands;
 mod closed_pipes;
 mod cluster_command;
 mod compact_command;
+mod completion;
 mod config_command;
 mod daily_commands;
 mod delete_command;
