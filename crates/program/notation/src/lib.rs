@@ -9,8 +9,10 @@ pub mod names;
 mod position;
 pub mod record_json;
 pub mod rights;
+mod subject;
 pub mod units;
 
 pub use key::Key;
 pub use last::start_of_last;
 pub use position::StartAt;
+pub use subject::{Versioned, reference};

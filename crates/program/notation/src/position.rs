@@ -55,6 +55,8 @@ fn time(text: &str) -> Option<Timestamp> {
             Instant::now().as_millisecond().saturating_sub_unsigned(ago_ms).max(0),
         ));
     }
+    // Pages and tables write times so.
+    let text = text.strip_suffix(" UTC").unwrap_or(text);
     let instant = match text.parse::<Instant>() {
         Ok(instant) => instant,
         // The name of a zone would be ignored.

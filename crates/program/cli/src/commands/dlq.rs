@@ -1,8 +1,6 @@
 //! `thalweg dlq`: list, show, redrive, discard.
 
 pub(crate) mod arguments;
-mod letters;
-mod redrive;
 
 use std::io::{self, Write as _};
 
@@ -10,19 +8,23 @@ use futures_util::{StreamExt as _, stream};
 use serde::Serialize;
 use serde_json::json;
 use serde_json::value::RawValue;
+use thalweg_notation::hidden::escaped;
 use thalweg_notation::record_json::Written;
-use thalweg_proto::consumer::v1::{Decoded, Record};
+use thalweg_proto::consumer::v1::{Decoded, Record, SearchRequest, SearchResponse};
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
+use thalweg_queue_admin::{Fault, Gateway, IfMissing, Letter, Pending, Redrive};
+use thalweg_types::ErrorCode;
 
 use crate::arguments::OutputFormat;
 use crate::arguments::values::Bootstrap;
-use crate::client::{Failure, Server};
+use crate::client::{Channel, Failure, Server};
 use crate::commands::consume::render;
 use crate::commands::consume::render::Shown;
+use crate::commands::consume::search::next_page;
+use crate::commands::group;
 use crate::output;
 use crate::pipes::Stdout;
-use arguments::{Dlq, Letters};
-use letters::{Letter, Waiting};
+use arguments::Dlq;
 
 const LOOKUPS_IN_FLIGHT_MAX: usize = 16;
 
@@ -44,33 +46,63 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Dlq) -> Result<(), Failu
     let server = Server::at(bootstrap)?;
     match command {
         Dlq::List { letters, output } => {
-            list(&server, Waiting::open(&server, &letters).await?, output.format).await
+            let choice = letters.choice();
+            list(&server, Pending::open(&server, &letters.group, &choice).await?, output.format)
+                .await
         }
         Dlq::Show(letters) => {
-            crate::client::while_read(show(&server, Waiting::open(&server, &letters).await?)).await
+            let choice = letters.choice();
+            let pending = Pending::open(&server, &letters.group, &choice).await?;
+            crate::client::while_read(show(&server, pending)).await
         }
-        Dlq::Redrive(arguments) => redrive::run(&server, &arguments).await,
-        Dlq::Discard(letters) => discard(Waiting::open(&server, &letters).await?).await,
+        Dlq::Redrive(arguments) => redrive(&server, &arguments).await,
+        Dlq::Discard(letters) => {
+            let choice = letters.choice();
+            let count = Pending::open(&server, &letters.group, &choice).await?.discard().await?;
+            Ok(writeln!(Stdout, "discarded {}", output::counted(count, "dead letter"))?)
+        }
     }
 }
 
-/// How many letters wait, up to `count_max`.
-pub(super) async fn count(server: &Server, group: &str, count_max: u64) -> Result<u64, Failure> {
-    let letters = Letters { group: group.to_owned(), count: Some(count_max) };
-    Waiting::open(server, &letters).await?.pass_over().await
+impl Gateway for Server {
+    type Transport = Channel;
+    type Error = Failure;
+
+    fn transport(&self) -> Channel {
+        self.channel()
+    }
+
+    async fn search(&self, request: &SearchRequest) -> Result<SearchResponse, Failure> {
+        next_page(self, request).await
+    }
+
+    fn error(&self, fault: Fault) -> Failure {
+        match fault {
+            Fault::Call(status) => self.failed(status),
+            Fault::Refused(what, error) => Failure::refused(what, error),
+            Fault::Unfit(why) => Failure::Usage(why),
+            Fault::Missing(why) => {
+                Failure::Incomplete(format!("{why}; skip such dead letters with --skip-missing"))
+            }
+        }
+    }
+
+    fn is_unknown_topic(failure: &Failure) -> bool {
+        failure.is(ErrorCode::UnknownTopicOrPartition)
+    }
 }
 
 async fn list(
     server: &Server,
-    mut waiting: Waiting<'_>,
+    mut pending: Pending<'_, Server>,
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let (mut facts, mut rows) = (Vec::new(), Vec::new());
-    while let Some(letters) = waiting.next().await? {
+    while let Some(letters) = pending.next().await? {
         let records = stream::iter(&letters).map(|letter| record_of(server, letter));
         let mut records = records.buffered(LOOKUPS_IN_FLIGHT_MAX).zip(stream::iter(&letters));
         while let Some((found, letter)) = records.next().await {
-            let Letter { origin, deliveries, cause, record: own } = letter;
+            let Letter { origin, deliveries, cause, record: own, .. } = letter;
             let mut fact = json!({
                 "topic": origin.topic, "partition": origin.partition, "offset": origin.offset,
                 "deliveries": deliveries, "given_up_ms": own.timestamp_ms, "cause": cause,
@@ -108,8 +140,8 @@ async fn list(
     Ok(output::write(format, &facts, &heading, rows)?)
 }
 
-async fn show(server: &Server, mut waiting: Waiting<'_>) -> Result<(), Failure> {
-    while let Some(letters) = waiting.next().await? {
+async fn show(server: &Server, mut pending: Pending<'_, Server>) -> Result<(), Failure> {
+    while let Some(letters) = pending.next().await? {
         for letter in letters {
             let Some((record, decoded)) = record_of(server, &letter).await? else {
                 eprintln!("thalweg: {}", letter.missing());
@@ -131,11 +163,7 @@ async fn record_of(
     server: &Server,
     letter: &Letter,
 ) -> Result<Option<(Record, DecodedRecord)>, Failure> {
-    let record = match letter.copy() {
-        None => letter.original(server).await?,
-        copy => copy,
-    };
-    let Some(record) = record else { return Ok(None) };
+    let Some(record) = letter.job(server).await? else { return Ok(None) };
     let request = DecodeRecordsRequest { records: vec![record.clone()], ..Default::default() };
     // Without a registry, the bytes are all there is to show.
     let decoded = server.registry().decode_records(request).await.ok();
@@ -146,9 +174,27 @@ fn json_of(part: Option<&Decoded>) -> Option<&RawValue> {
     serde_json::from_str(&part?.json).ok()
 }
 
-async fn discard(mut waiting: Waiting<'_>) -> Result<(), Failure> {
-    let count = waiting.pass_over().await?;
-    waiting.commit().await?;
-    writeln!(Stdout, "discarded {}", output::counted(count, "dead letter"))?;
+async fn redrive(server: &Server, arguments: &arguments::Redrive) -> Result<(), Failure> {
+    let arguments::Redrive { letters, to, trust_copies, skip_missing, dry_run } = arguments;
+    let redrive = Redrive {
+        to: to.as_ref().map(ToString::to_string),
+        trusts_copies: *trust_copies,
+        if_missing: if *skip_missing { IfMissing::Discard } else { IfMissing::Stop },
+        is_dry_run: *dry_run,
+    };
+    let warn = |why| eprintln!("thalweg: {why}");
+    let sent = redrive.run(server, &letters.group, &letters.choice(), warn).await?;
+    let names = |names: Vec<String>| escaped(&names.join(", "), &[]);
+    let to = match sent.topics.is_empty() {
+        true => String::new(),
+        false => format!(" to {}", names(sent.topics.iter().cloned().collect())),
+    };
+    let verb = if *dry_run { "would write" } else { "wrote" };
+    writeln!(Stdout, "{verb} {}{to}", output::counted(sent.record_count, "record"))?;
+    if *dry_run && sent.record_count > 0 {
+        let readers = group::reading(server, &[], &sent.topics).await?;
+        let readers = if readers.is_empty() { "none".to_owned() } else { names(readers) };
+        writeln!(Stdout, "groups that would get them: {readers}")?;
+    }
     Ok(())
 }

@@ -9,6 +9,7 @@ use std::io::Write as _;
 use serde::Serialize;
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_queue_admin::{Jobs, LETTERS_COUNTED_MAX, Tally, is_queue_config};
 
 use crate::arguments::OutputFormat;
 use crate::arguments::values::Bootstrap;
@@ -16,26 +17,10 @@ use crate::client::{Failure, Server, all_coordinators_listed};
 use crate::commands::config::arguments::Resource;
 use crate::commands::group::arguments::Type;
 use crate::commands::group::{lag, names};
-use crate::commands::{config, dlq, group};
+use crate::commands::{config, group};
 use crate::output;
 use crate::pipes::Stdout;
 use arguments::Queue;
-
-/// Counting dead letters means reading them, so it stops here.
-const LETTERS_COUNTED_MAX: u64 = 10_000;
-
-/// The configs that `describe` shows, by how their names begin.
-const CONFIG_PREFIXES: [&str; 3] = ["share.", "thalweg.share.", "errors.deadletterqueue."];
-
-/// Unfinished records, each in one state.
-#[derive(Default, Serialize)]
-struct Jobs {
-    waiting: i64,
-    held: i64,
-    delayed: i64,
-    /// Given up, and still without their letter.
-    dying: i64,
-}
 
 #[derive(Serialize)]
 struct Summary<'a> {
@@ -81,7 +66,7 @@ async fn describe(server: &Server, name: String, format: OutputFormat) -> Result
     let lag = lag::of(server, std::slice::from_ref(&name), false).await?.pop().unwrap_or_default();
     let summary = Summary::of(server, &lag).await?;
     let mut configs = configs(server, Resource::Group(name)).await?;
-    configs.retain(|it| CONFIG_PREFIXES.iter().any(|prefix| it.name.starts_with(prefix)));
+    configs.retain(|it| is_queue_config(&it.name));
     let partitions = lag.partitions.iter().map(|row| (row, Jobs::of([row])));
     if format == OutputFormat::Json {
         let mut facts = json!(summary);
@@ -117,22 +102,6 @@ async fn configs(server: &Server, of: Resource) -> Result<Vec<proto::DescribedCo
     described.map_err(|error| Failure::Refused { what: of.to_string(), error })
 }
 
-impl Jobs {
-    /// A partition that no worker asks for has no live window, so all its unfinished records count as waiting.
-    fn of<'a>(partitions: impl IntoIterator<Item = &'a proto::PartitionLag>) -> Self {
-        let mut jobs = Self::default();
-        for row in partitions {
-            let window = row.queue.clone().unwrap_or_default();
-            let others = window.held_records + window.delayed_records + window.dying_records;
-            jobs.waiting += (row.lag_records() - others).max(0);
-            jobs.held += window.held_records;
-            jobs.delayed += window.delayed_records;
-            jobs.dying += window.dying_records;
-        }
-        jobs
-    }
-}
-
 impl<'a> Summary<'a> {
     const HEADING: [&'static str; 8] =
         ["queue", "topics", "workers", "waiting", "held", "delayed", "dying", "dead"];
@@ -148,8 +117,8 @@ impl<'a> Summary<'a> {
         }
         let mut dead = None;
         if !lag.dead_letter_topic.is_empty() {
-            match dlq::count(server, &lag.group_id, LETTERS_COUNTED_MAX).await {
-                Ok(count) => dead = Some(count),
+            match Tally::default().renewed(server, &lag.group_id, usize::MAX).await {
+                Ok(tally) => dead = tally.count(),
                 Err(failure) => eprintln!("thalweg: {what}: cannot count its dead jobs: {failure}"),
             }
         }

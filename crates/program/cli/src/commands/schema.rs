@@ -17,7 +17,7 @@ use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
 use crate::output;
 use crate::pipes::Stdout;
-use arguments::{Candidate, Schema, Versioned};
+use arguments::{Candidate, Schema};
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Schema) -> Result<(), Failure> {
     let server = &Server::at(bootstrap)?;
@@ -276,17 +276,10 @@ fn read(Candidate { file, format, references, .. }: &Candidate) -> Result<proto:
     let path = if file == Path::new("-") { Path::new("/dev/stdin") } else { file };
     // In UTF-16 the largest schema has twice its size.
     let text = thalweg_settings::text::read(path, 2 * SCHEMA_BYTES_MAX as u64 + 2);
-    let references = references.iter().cloned();
     Ok(proto::Schema {
         format: format.name().to_owned(),
         text: text.map_err(|error| in_file(&error.to_string()))?,
-        references: references
-            .map(|(name, Versioned { subject, version })| proto::Reference {
-                name,
-                subject,
-                version,
-            })
-            .collect(),
+        references: references.clone(),
     })
 }
 

@@ -180,6 +180,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("telemetry", &[Any(Floor::Cores)]),
     ("notation", &[Any(Floor::Cores)]),
     ("doctor", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),
+    ("queue-admin", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),
     ("console", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
     ("http-api", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
     ("broker", &[Crate("raft")]),

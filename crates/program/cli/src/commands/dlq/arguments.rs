@@ -2,9 +2,11 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use thalweg_queue_admin::{Choice, Origin};
 use thalweg_types::TopicName;
 
 use crate::arguments::Output;
+use crate::arguments::values::Since;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -42,7 +44,19 @@ pub(crate) struct Letters {
     pub(crate) group: String,
     /// Maximum number of dead letters, starting with the first.
     #[arg(long, short, value_name = "LETTERS")]
-    pub(crate) count: Option<u64>,
+    count: Option<u64>,
+    /// Only the dead letter of this record; may be repeated.
+    #[arg(long, value_name = "TOPIC:PARTITION:OFFSET")]
+    only: Vec<Origin>,
+    /// Only dead letters with exactly this cause.
+    #[arg(long, value_name = "TEXT")]
+    cause: Option<String>,
+    /// Only records that were given up after this age (1h), date or time.
+    #[arg(long, value_name = "TIME")]
+    since: Option<Since>,
+    /// Only records that were given up before this age, date or time.
+    #[arg(long, value_name = "TIME")]
+    until: Option<Since>,
 }
 
 #[derive(Debug, Args)]
@@ -69,4 +83,16 @@ pub(crate) struct Redrive {
     /// Only show how many records would be written, and which groups would get them.
     #[arg(long)]
     pub(crate) dry_run: bool,
+}
+
+impl Letters {
+    pub(super) fn choice(&self) -> Choice {
+        Choice {
+            origins: self.only.clone(),
+            cause: self.cause.clone(),
+            since_ms: self.since.map(|time| time.0.0),
+            until_ms: self.until.map(|time| time.0.0),
+            count_max: self.count,
+        }
+    }
 }

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use thalweg_notation::Versioned;
 use thalweg_types::{Acks, CompressionType, TopicName};
 
 use crate::arguments::values::{Delimiter, Header, Span};
 use crate::arguments::{Kafka, OutputFormat};
-use crate::commands::schema::arguments::Versioned;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

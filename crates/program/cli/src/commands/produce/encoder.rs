@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use thalweg_client::Header;
+use thalweg_notation::Versioned;
 use thalweg_notation::avro_json;
 use thalweg_proto::registry::v1::{EncodeJsonRequest, ListVersionsRequest};
 use thalweg_schema::Format;
@@ -15,7 +16,6 @@ use super::arguments::Produce;
 use super::outlet::{Line, Outlet, Stopped};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
-use crate::commands::schema::arguments::Versioned;
 
 const HELD_LINES_MAX: usize = 2000;
 const HELD_BYTES_MAX: u64 = 512 << 10;

@@ -1,12 +1,13 @@
 //! `thalweg schema`: the schema registry.
 
-use std::convert::Infallible;
 use std::error::Error;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, value_parser};
+use thalweg_notation::reference;
+use thalweg_proto::registry::v1::Reference;
 use thalweg_registry_core::{Level, Mode};
 use thalweg_schema::Format;
 
@@ -126,7 +127,7 @@ pub(crate) struct Candidate {
     pub(crate) format: Option<Format>,
     /// A schema that this schema refers to as NAME; may be repeated.
     #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
-    pub(crate) references: Vec<(String, Versioned)>,
+    pub(crate) references: Vec<Reference>,
     #[command(flatten)]
     pub(crate) output: Output,
 }
@@ -182,31 +183,6 @@ pub(crate) struct Import {
     pub(crate) drop_metadata: bool,
 }
 
-/// A subject, and one of its versions or -1 for the latest.
-#[derive(Debug, Clone)]
-pub(crate) struct Versioned {
-    pub(crate) subject: String,
-    pub(crate) version: i32,
-}
-
-impl FromStr for Versioned {
-    type Err = Infallible;
-
-    fn from_str(text: &str) -> Result<Self, Infallible> {
-        let numbered = text
-            .rsplit_once(':')
-            .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));
-        let (subject, version) = numbered.unwrap_or((text, -1));
-        Ok(Self { subject: subject.to_owned(), version })
-    }
-}
-
 fn format(text: &str) -> Result<Format, &'static str> {
     Format::named(text.trim()).ok_or("expected avro, protobuf or json")
-}
-
-fn reference(text: &str) -> Result<(String, Versioned), &'static str> {
-    let (name, target) = text.split_once('=').ok_or("expected NAME=SUBJECT")?;
-    let Ok(target) = target.parse();
-    Ok((name.to_owned(), target))
 }

@@ -45,6 +45,51 @@ fn a_queue_is_created_once_and_counts_its_jobs() {
 }
 
 #[test]
+fn dead_letters_are_sent_back_and_discarded_in_any_order() {
+    let Some(server) = Server::start_with("queues::chosen", &FEW_PARTITIONS) else { return };
+    server.ok("topic create jobs --partitions 1");
+    server.ok("queue create jobs --topic jobs");
+    let queue = Queue::new(&server, "jobs", "", &["a:0", "b:1", "c:2", "d:3"]);
+    let pending =
+        || Vec::from_iter(server.json("dlq list jobs").iter().map(|it| it["offset"].clone()));
+    for (count, taken) in (1..).zip(queue.take(4)) {
+        assert_eq!(queue.settle(&taken, Verdict::Reject), None);
+        wait_until("the letter is written", || pending().len() == count);
+    }
+    assert_eq!(server.ok("dlq redrive jobs --only jobs:0:2"), "wrote 1 record to jobs\n");
+    assert_eq!(
+        server.ok("dlq discard jobs --only jobs:0:1 --only jobs:0:2"),
+        "discarded 1 dead letter\n"
+    );
+    for nothing in ["--cause other", "--until 1h", "--since 2999-01-01", "--only jobs:0:2"] {
+        assert_eq!(server.ok(&format!("dlq redrive jobs {nothing}")), "wrote 0 records\n");
+    }
+    assert_eq!(pending(), [0, 3]);
+    assert_eq!(server.json("queue list")[0]["dead"], 2);
+    assert!(refusal(&server, "dlq discard jobs --only jobs:0").contains("TOPIC:PARTITION:OFFSET"));
+    assert_eq!(server.ok("dlq redrive jobs --since 1h"), "wrote 2 records to jobs\n");
+    assert_eq!(server.ok("consume jobs --from 4"), "2\n0\n3\n");
+    assert!(pending().is_empty());
+}
+
+#[test]
+fn large_jobs_behind_small_letters_are_sent_back_in_several_transactions() {
+    let Some(server) = Server::start_with("queues::large", &FEW_PARTITIONS) else { return };
+    server.ok("queue create jobs --topic jobs --no-copies");
+    let jobs = format!("{}\n", "x".repeat(900_000)).repeat(6);
+    finish(&mut server.command_of("produce jobs"), jobs.as_bytes()).expect_success();
+    let queue = Queue::new(&server, "jobs", "", &[]);
+    for _ in 0..6 {
+        assert_eq!(queue.settle(&queue.take(1)[0], Verdict::Reject), None);
+    }
+    wait_until("the letters are written", || server.json("queue list")[0]["dead"] == 6);
+    assert_eq!(server.ok("dlq redrive jobs"), "wrote 6 records to jobs\n");
+    // The first transaction's marker has offset 11.
+    assert_eq!(server.ok("consume jobs --from 6 --format %o,"), "6,7,8,9,10,12,");
+    assert_eq!(server.json("queue list")[0]["dead"], 0);
+}
+
+#[test]
 fn dead_letters_show_what_their_schema_makes_of_them() {
     let Some(server) = Server::start_with("queues::decoded", &FEW_PARTITIONS) else { return };
     let schema = tempfile::Builder::new().suffix(".avsc").tempfile().expect("a file");

@@ -1,0 +1,259 @@
+//! The dead letters of one group that were neither sent back nor discarded.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use thalweg_notation::hidden::escaped;
+use thalweg_proto::admin::v1 as admin;
+use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::common::v1::IsolationLevel;
+use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_rpc::MESSAGE_BYTES_MAX;
+
+use crate::progress::{Progress, SPAN_MAX};
+use crate::{Choice, Fault, Gateway, Letter, Origin, answer, check};
+
+/// Counting dead letters means reading them, so it stops here.
+pub const LETTERS_COUNTED_MAX: u64 = 10_000;
+
+const LETTERS_PER_PAGE: u32 = 1_000;
+
+/// Reads them a page at a time, up to the ends that their topic had at first.
+pub struct Pending<'a, G> {
+    gateway: &'a G,
+    group: &'a str,
+    choice: &'a Choice,
+    topic: String,
+    /// The topics that the group has progress in.
+    sources: BTreeSet<String>,
+    /// With the end of each partition.
+    partitions: BTreeMap<i32, (Progress, i64)>,
+    /// The partitions and offsets of each record's pending letters. A new leader may have written a letter again.
+    seen: HashMap<Origin, Vec<(i32, i64)>>,
+    left: u64,
+}
+
+/// A count of pending letters, from which a later count can go on.
+#[derive(Debug, Default)]
+pub struct Tally {
+    count: u64,
+    is_complete: bool,
+    topic: String,
+    /// The stored progress in each partition, and the offset that counting has reached.
+    counted: BTreeMap<i32, (Progress, i64)>,
+}
+
+impl<'a, G: Gateway> Pending<'a, G> {
+    pub async fn open(
+        gateway: &'a G,
+        group: &'a str,
+        choice: &'a Choice,
+    ) -> Result<Self, G::Error> {
+        let (topic, sources) = topics_of(gateway, group).await?;
+        let ends = ends(gateway, &topic).await?;
+        let place = |&partition: &i32| proto::PartitionRef { topic: topic.clone(), partition };
+        let request = proto::CommittedOffsetsRequest {
+            group_id: progress_group(group),
+            partitions: ends.keys().map(place).collect(),
+            require_stable: true,
+        };
+        let committed = ConsumerClient::new(gateway.transport()).committed_offsets(request).await;
+        let mut partitions: BTreeMap<_, _> =
+            ends.into_iter().map(|(index, end)| (index, (Progress::default(), end))).collect();
+        for done in answer(gateway, committed)?.offsets {
+            let stored = Progress::stored(done.offset(), &done.metadata);
+            check(gateway, &format!("group {}", progress_group(group)), done.error)?;
+            partitions.entry(done.partition).and_modify(|(progress, _)| *progress = stored);
+        }
+        let (seen, left) = (HashMap::new(), choice.count_max.unwrap_or(u64::MAX));
+        Ok(Self { gateway, group, choice, topic, sources, partitions, seen, left })
+    }
+
+    /// The chosen letters of the next page, or `None` at the end. Other groups' letters, and records that are no letters, are passed over.
+    pub async fn next(&mut self) -> Result<Option<Vec<Letter>>, G::Error> {
+        let unread = self.partitions.iter().filter(|(_, (progress, end))| progress.next < *end);
+        let ranges: Vec<_> = unread
+            .map(|(&partition, (progress, end))| proto::SearchRange {
+                topic: self.topic.clone(),
+                partition,
+                start_offset: progress.next,
+                end_offset: Some(*end),
+                error: None,
+            })
+            .collect();
+        if ranges.is_empty() || self.left == 0 {
+            return Ok(None);
+        }
+        let request = proto::SearchRequest {
+            ranges,
+            max_records: LETTERS_PER_PAGE,
+            isolation_level: IsolationLevel::ReadCommitted.into(),
+            ..Default::default()
+        };
+        let page = self.gateway.search(&request).await?;
+        for range in &request.ranges {
+            let rest = page.remaining.iter().find(|rest| rest.partition == range.partition);
+            self.partitions.entry(range.partition).and_modify(|(progress, end)| {
+                progress.next = rest.map_or(*end, |rest| rest.start_offset);
+            });
+        }
+        Ok(Some(page.records.iter().filter_map(|found| self.admit(found)).collect()))
+    }
+
+    /// Notes a letter as pending, and returns it if it is chosen and the first for its record.
+    fn admit(&mut self, found: &proto::FoundRecord) -> Option<Letter> {
+        let letter = Letter::of(found.record.as_ref()?).filter(|it| it.group == self.group)?;
+        let (progress, _) = self.partitions.get_mut(&found.partition)?;
+        let offset = letter.record.offset;
+        let is_first = !self.seen.contains_key(&letter.origin);
+        let places = self.seen.entry(letter.origin.clone()).or_default();
+        if progress.is_done(offset) || (!is_first && places.is_empty()) {
+            progress.finish(offset);
+            return None;
+        }
+        progress.keep(offset);
+        places.push((found.partition, offset));
+        let is_chosen = is_first && self.left > 0 && self.choice.has(&letter);
+        self.left -= u64::from(is_chosen);
+        is_chosen.then_some(letter)
+    }
+
+    /// After the next commit, this letter is pending no longer.
+    pub(crate) fn finish(&mut self, letter: &Letter) {
+        let places = self.seen.get_mut(&letter.origin).map(std::mem::take).unwrap_or_default();
+        for (partition, offset) in places {
+            self.partitions.entry(partition).and_modify(|(progress, _)| progress.finish(offset));
+        }
+    }
+
+    /// Whether the group reads the topic that the letter names.
+    pub fn reads_origin_of(&self, letter: &Letter) -> bool {
+        self.sources.contains(&letter.origin.topic)
+    }
+
+    pub(crate) fn positions(&mut self) -> Result<Vec<proto::OffsetToCommit>, G::Error> {
+        let position = |(&partition, (progress, _)): (&i32, &mut (Progress, i64))| {
+            let (offset, metadata) = progress.settle()?;
+            let topic = self.topic.clone();
+            Some(proto::OffsetToCommit { topic, partition, offset, metadata, leader_epoch: None })
+        };
+        self.partitions.iter_mut().map(position).collect::<Option<_>>().ok_or_else(|| {
+            self.gateway.error(Fault::Unfit(format!(
+                "a chosen dead letter is {SPAN_MAX} or more offsets ahead of a pending one; \
+                 redrive or discard the older ones first"
+            )))
+        })
+    }
+
+    pub(crate) async fn commit(&mut self) -> Result<(), G::Error> {
+        let (group_id, offsets) = (progress_group(self.group), self.positions()?);
+        let what = format!("group {group_id}");
+        let request = proto::CommitRequest { group_id, member: None, offsets };
+        let committed = ConsumerClient::new(self.gateway.transport()).commit(request).await;
+        let partitions = answer(self.gateway, committed)?.partitions;
+        check(self.gateway, &what, partitions.into_iter().find_map(|partition| partition.error))
+    }
+
+    /// Returns how many letters were chosen.
+    pub async fn discard(mut self) -> Result<u64, G::Error> {
+        let mut count = 0;
+        while let Some(letters) = self.next().await? {
+            count += letters.len() as u64;
+            letters.iter().for_each(|letter| self.finish(letter));
+        }
+        self.commit().await?;
+        Ok(count)
+    }
+}
+
+impl Tally {
+    /// Up to [`LETTERS_COUNTED_MAX`]. `None` while there is more to read.
+    pub fn count(&self) -> Option<u64> {
+        self.is_complete.then_some(self.count)
+    }
+
+    /// Reads at most `pages_max` pages. Unless a letter was dealt with since this count, it goes on where that has stopped.
+    pub async fn renewed<G: Gateway>(
+        &self,
+        gateway: &G,
+        group: &str,
+        pages_max: usize,
+    ) -> Result<Self, G::Error> {
+        let all = Choice::default();
+        let mut pending = Pending::open(gateway, group, &all).await?;
+        let stored: Vec<_> = pending.partitions.values().map(|(it, _)| it.clone()).collect();
+        let mut count = 0;
+        if pending.topic == self.topic && stored.iter().eq(self.counted.values().map(|it| &it.0)) {
+            count = self.count;
+            for (now, before) in pending.partitions.values_mut().zip(self.counted.values()) {
+                now.0.next = before.1;
+            }
+        }
+        pending.left = LETTERS_COUNTED_MAX - count;
+        let mut is_complete = false;
+        for _ in 0..pages_max {
+            let Some(letters) = pending.next().await? else {
+                is_complete = true;
+                break;
+            };
+            count += letters.len() as u64;
+        }
+        let reached = pending.partitions.iter().zip(stored);
+        let counted = reached.map(|((index, (now, _)), stored)| (*index, (stored, now.next)));
+        Ok(Self { count, is_complete, counted: counted.collect(), topic: pending.topic })
+    }
+}
+
+/// Also the transactional id of a redrive.
+pub(crate) fn progress_group(group: &str) -> String {
+    format!("{group}.dead-letters")
+}
+
+/// The dead-letter topic, and those that the group reads.
+async fn topics_of<G: Gateway>(
+    gateway: &G,
+    group: &str,
+) -> Result<(String, BTreeSet<String>), G::Error> {
+    let what = format!("group {}", escaped(group, &[]));
+    let request = admin::GroupLagRequest { group_ids: vec![group.to_owned()], records_only: true };
+    let lags = admin(gateway).group_lag(request).await;
+    let mut lag = answer(gateway, lags)?.groups.pop().unwrap_or_default();
+    check(gateway, &what, lag.error.take())?;
+    let unfit = |why| Err(gateway.error(Fault::Unfit(format!("{what} {why}"))));
+    if lag.r#type() != admin::GroupType::Share {
+        return unfit("is not a share group");
+    }
+    if lag.dead_letter_topic.is_empty() {
+        return unfit("has no errors.deadletterqueue.topic.name");
+    }
+    Ok((lag.dead_letter_topic, lag.partitions.into_iter().map(|it| it.topic).collect()))
+}
+
+/// The last stable offset of each partition.
+async fn ends<G: Gateway>(gateway: &G, topic: &str) -> Result<BTreeMap<i32, i64>, G::Error> {
+    let request =
+        admin::DescribeTopicsRequest { names: vec![topic.to_owned()], topic_ids: Vec::new() };
+    let described = admin(gateway).describe_topics(request).await;
+    let described = answer(gateway, described)?.topics.pop().unwrap_or_default();
+    check(gateway, &format!("topic {topic}"), described.error)?;
+    let queries = described.partitions.into_iter().map(|it| proto::OffsetQuery {
+        topic: topic.to_owned(),
+        partition: it.partition,
+        spec: proto::OffsetSpec::Latest.into(),
+        ..Default::default()
+    });
+    let request = proto::ListOffsetsRequest {
+        queries: queries.collect(),
+        isolation_level: IsolationLevel::ReadCommitted.into(),
+    };
+    let listed = ConsumerClient::new(gateway.transport()).list_offsets(request).await;
+    let end = |it: proto::ListedOffset| {
+        check(gateway, &format!("{topic}-{}", it.partition), it.error)?;
+        Ok((it.partition, it.offset.unwrap_or(0)))
+    };
+    answer(gateway, listed)?.offsets.into_iter().map(end).collect()
+}
+
+fn admin<G: Gateway>(gateway: &G) -> AdminClient<G::Transport> {
+    AdminClient::new(gateway.transport()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
