@@ -4,6 +4,9 @@ use std::fmt;
 
 use serde::Serialize;
 
+/// Names told of many.
+pub(crate) const NAMED_MAX: usize = 5;
+
 /// From the least to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -26,15 +29,34 @@ pub struct Finding {
     pub what: String,
     /// Empty when there is nothing to do.
     pub advice: String,
+    /// The topics that `what` names, so that a page can link them.
+    #[serde(skip)]
+    pub topics: Vec<String>,
 }
 
 impl Finding {
+    pub(crate) fn new(
+        severity: Severity,
+        check: &'static str,
+        what: impl Into<String>,
+        advice: impl Into<String>,
+    ) -> Self {
+        Self { severity, check, what: what.into(), advice: advice.into(), topics: Vec::new() }
+    }
+
+    /// `names` are topics, or partitions as `TOPIC:PARTITION`. Like the text, it keeps only the first few.
+    pub(crate) fn naming(self, names: impl IntoIterator<Item: AsRef<str>>) -> Self {
+        let topic = |name: &str| name.split(':').next().unwrap_or(name).to_owned();
+        let topics = names.into_iter().take(NAMED_MAX).map(|name| topic(name.as_ref()));
+        Self { topics: topics.collect(), ..self }
+    }
+
     pub fn ok(check: &'static str, what: impl Into<String>) -> Self {
-        Self { severity: Severity::Ok, check, what: what.into(), advice: String::new() }
+        Self::new(Severity::Ok, check, what, "")
     }
 
     pub fn note(check: &'static str, what: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { severity: Severity::Note, check, what: what.into(), advice: advice.into() }
+        Self::new(Severity::Note, check, what, advice)
     }
 
     pub fn warning(
@@ -42,11 +64,11 @@ impl Finding {
         what: impl Into<String>,
         advice: impl Into<String>,
     ) -> Self {
-        Self { severity: Severity::Warning, check, what: what.into(), advice: advice.into() }
+        Self::new(Severity::Warning, check, what, advice)
     }
 
     pub fn error(check: &'static str, what: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { severity: Severity::Error, check, what: what.into(), advice: advice.into() }
+        Self::new(Severity::Error, check, what, advice)
     }
 }
 

@@ -11,10 +11,7 @@ mod tests;
 mod transactions;
 
 use crate::facts::Facts;
-use crate::finding::Finding;
-
-/// Names told of many.
-const NAMED_MAX: usize = 5;
+use crate::finding::{Finding, NAMED_MAX};
 
 /// Runs every rule, in the order in which an operator would investigate.
 pub fn judge(facts: &Facts) -> Vec<Finding> {

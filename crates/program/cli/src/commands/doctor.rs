@@ -56,7 +56,7 @@ fn write(format: OutputFormat, of: &str, findings: &[Finding]) -> Result<(), Fai
 
 /// A terminal wraps a long cell. In a pipe each row is one line, so the advice gets a row of its own.
 fn rows(finding: &Finding, is_terminal: bool) -> Vec<Vec<String>> {
-    let Finding { severity, check, what, advice } = finding;
+    let Finding { severity, check, what, advice, .. } = finding;
     let row = |text| vec![severity.to_string(), (*check).to_owned(), text];
     if advice.is_empty() {
         vec![row(what.clone())]

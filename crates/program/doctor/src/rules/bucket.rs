@@ -62,7 +62,7 @@ fn untiered(topics: &[TopicDescription]) -> Option<Finding> {
     let what =
         format!("topics without tiered storage would be empty after a restore: {}", named(&names));
     let advice = "run `thalweg config set topic NAME remote.storage.enable=true`";
-    (!names.is_empty()).then(|| Finding::note("backups", what, advice))
+    (!names.is_empty()).then(|| Finding::note("backups", what, advice).naming(&names))
 }
 
 fn recovery_point(status: &BackupStatus) -> Finding {
@@ -105,7 +105,8 @@ fn objects(status: &BackupStatus) -> impl Iterator<Item = Finding> {
                 "objects",
                 format!("{what}. These records are lost: {}", named(lost)),
                 FOR_LOSSES,
-            ),
+            )
+            .naming(status.losses.iter().map(|loss| &loss.topic)),
         }
     });
     let older = (status.older_broken_count > 0).then(|| {

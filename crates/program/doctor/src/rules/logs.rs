@@ -54,26 +54,32 @@ fn damage(replica: &ReplicaStatus) -> Vec<Finding> {
         let (offsets, fate) = (advice::offsets(range, replica), advice::fate(range));
         let what = format!("{place} {verb} damaged at {offsets}; {fate}");
         let advice = advice::for_damage(range.state(), replica);
-        findings.push(Finding { severity, check: "damage", what, advice });
+        findings.push(Finding::new(severity, "damage", what, advice).naming([&replica.topic]));
     }
     if replica.damage_left_out > 0 {
         let more = amounts::counted(replica.damage_left_out, "more damaged range");
-        findings.push(Finding::note(
-            "damage",
-            format!("{place} has or had {more}"),
-            format!("`thalweg topic scrub {}` lists the current ones", replica.topic),
-        ));
+        findings.push(
+            Finding::note(
+                "damage",
+                format!("{place} has or had {more}"),
+                format!("`thalweg topic scrub {}` lists the current ones", replica.topic),
+            )
+            .naming([&replica.topic]),
+        );
     }
     findings
 }
 
 fn failed_compaction(replica: &ReplicaStatus) -> Option<Finding> {
     let compaction = replica.compaction.as_ref().filter(|it| has_failed(it.state()))?;
-    Some(Finding::error(
-        "compaction",
-        format!("cannot compact {}: {}", place(replica), compaction.reason),
-        advice::for_compaction(compaction.state(), &replica.topic)?,
-    ))
+    Some(
+        Finding::error(
+            "compaction",
+            format!("cannot compact {}: {}", place(replica), compaction.reason),
+            advice::for_compaction(compaction.state(), &replica.topic)?,
+        )
+        .naming([&replica.topic]),
+    )
 }
 
 /// One finding for each cause, because it concerns whole brokers.
@@ -88,10 +94,9 @@ fn compaction_off(replicas: &[&ReplicaStatus]) -> Vec<Finding> {
         }
     }
     let findings = causes.into_iter().map(|((reason, advice), (topics, brokers))| {
-        let (topics, brokers) =
-            (named(&Vec::from_iter(topics)), ids("broker", &Vec::from_iter(brokers)));
-        let what = format!("{brokers} cannot compact {topics}: {reason}");
-        Finding::warning("compaction", what, advice.unwrap_or_default())
+        let (topics, brokers) = (Vec::from_iter(topics), ids("broker", &Vec::from_iter(brokers)));
+        let what = format!("{brokers} cannot compact {}: {reason}", named(&topics));
+        Finding::warning("compaction", what, advice.unwrap_or_default()).naming(topics)
     });
     findings.collect()
 }

@@ -176,7 +176,7 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
                 "the leader's disk was rolled back to an older state: stop that broker, restart \
                  broker {id}, then run `thalweg cluster elect --unclean --all`"
             ),
-        ));
+        ).naming(&broker.halted));
     }
     for problem in &broker.problems {
         let advice = "fix the cause; the broker retries every second";

@@ -12,12 +12,15 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let health = facts.cluster.partitions.unwrap_or_default();
     let offline = named_partitions(facts, |one| one.leader < 0);
     if !offline.is_empty() {
-        findings.push(Finding::error(
-            "offline",
-            format!("{} no leader: {}", having(&offline, "partition"), named(&offline)),
-            "start the brokers that hold them; if their disks are lost or were restored from \
+        findings.push(
+            Finding::error(
+                "offline",
+                format!("{} no leader: {}", having(&offline, "partition"), named(&offline)),
+                "start the brokers that hold them; if their disks are lost or were restored from \
              copies, see `thalweg cluster elect --unclean --all`",
-        ));
+            )
+            .naming(&offline),
+        );
     }
     let below = health.below_minimum.saturating_sub(health.without_leader);
     if below > 0 {
@@ -43,7 +46,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             format!("{} replicas out of sync: {}", having(&short, "partition"), named(&short)),
             "this is normal shortly after a broker restarts; if it persists, check that broker's \
              disk, network and log",
-        ));
+        ).naming(&short));
     }
     moves(facts, findings);
     if findings.len() == before {
@@ -94,7 +97,7 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
             ),
             "give its partitions more replicas with `thalweg cluster reassign`; for a new \
              cluster, set broker.offsets_topic_replication_factor",
-        ));
+        ).naming(&internal));
     }
     if !others.is_empty() {
         let count = having(&others, "topic");
@@ -104,7 +107,7 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
             "add replicas with `thalweg cluster reassign TOPIC:PARTITION=BROKER,BROKER,...`, and \
              set broker.default_replication_factor for new topics; if MirrorMaker made the topic, \
              check its configs too",
-        ));
+        ).naming(&others));
     }
 }
 
@@ -120,16 +123,19 @@ fn moves(facts: &Facts, findings: &mut Vec<Finding>) {
         }
     }
     if !waiting.is_empty() {
-        findings.push(Finding::error(
-            "moves",
-            format!(
-                "offline brokers hold up {}: {}",
-                counted(waiting.len(), "move"),
-                named(&waiting)
-            ),
-            "start those brokers, or cancel the moves: `thalweg cluster reassign --cancel \
+        findings.push(
+            Finding::error(
+                "moves",
+                format!(
+                    "offline brokers hold up {}: {}",
+                    counted(waiting.len(), "move"),
+                    named(&waiting)
+                ),
+                "start those brokers, or cancel the moves: `thalweg cluster reassign --cancel \
              TOPIC:PARTITION`",
-        ));
+            )
+            .naming(&waiting),
+        );
     }
     if !standing.is_empty() {
         let seconds = facts.watched_for.as_secs_f64();
@@ -142,7 +148,7 @@ fn moves(facts: &Facts, findings: &mut Vec<Finding>) {
             ),
             "check leader.replication.throttled.rate and the disks of the target brokers, or watch \
              longer with --watch",
-        ));
+        ).naming(&standing));
     }
     if !facts.moves.is_empty() && waiting.is_empty() && standing.is_empty() {
         findings.push(Finding::note("moves", format!("{} in progress", facts.moves.len()), ""));

@@ -58,7 +58,7 @@ fn hanging(one: &BlockingTransaction) -> Finding {
     let advice = format!(
         "run `thalweg txn abort --topic {topic} --partition {partition} --producer {producer_id}`"
     );
-    Finding::error(CHECK, what, advice)
+    Finding::error(CHECK, what, advice).naming([topic])
 }
 
 /// One finding for all partitions of a transaction.
@@ -82,5 +82,5 @@ fn late(parts: &[&BlockingTransaction]) -> Option<Finding> {
              and in-sync replicas of these partitions"
         }
     };
-    Some(Finding::error(CHECK, what, advice))
+    Some(Finding::error(CHECK, what, advice).naming(parts.iter().map(|it| &it.topic)))
 }
