@@ -8,6 +8,7 @@ use thalweg_telemetry::ops::Client;
 
 use crate::Options;
 use crate::problem::Problem;
+use crate::route::Address;
 
 /// Whether this connection may see the console, and if so whether it must authenticate first.
 pub(crate) fn needs_identity(
@@ -50,6 +51,12 @@ pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Problem> {
             "Nothing was changed. Use the console's own pages.",
         ))
     }
+}
+
+/// The page that the browser comes from, if it is one of this console.
+pub(crate) fn referrer(headers: &HeaderMap) -> Option<Address> {
+    let (_, rest) = text(headers, header::REFERER.as_str())?.split_once("://")?;
+    Address::parse(rest.strip_prefix(text(headers, "host")?)?)
 }
 
 /// The address that the browser has asked for. `None` for any name but `localhost`.

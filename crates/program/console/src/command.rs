@@ -5,6 +5,8 @@ use std::fmt::{Display, Write as _};
 use maud::{Markup, Render, html};
 use thalweg_notation::hidden::is_hidden;
 
+use crate::html::widgets;
+
 /// A command with a longer word is left out.
 const WORD_BYTES_MAX: usize = 4096;
 
@@ -93,7 +95,9 @@ impl Command {
 impl Render for Command {
     fn render(&self) -> Markup {
         match self.line() {
-            Some(line) => html! { pre.command { code { (line) } } },
+            Some(line) => {
+                html! { div.copyable { pre.command { code { (line) } } (widgets::copy_button(&line, "Copy")) } }
+            }
             None => html! { p.quiet { "This is too long for a command, or has a NUL character." } },
         }
     }

@@ -1,10 +1,11 @@
-//! The console's cookies: the session of a user who has logged in, and the token that forms send back.
+//! The console's cookies: the session of a user who has logged in, the token that forms send back, and the notice after a change.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD as BASE64, Engine as _};
 use http::{HeaderMap, HeaderValue, header};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 use crate::Options;
+use crate::notice::Notice;
 
 /// Browsers drop larger cookies.
 const COOKIE_BYTES_MAX: usize = 4000;
@@ -12,6 +13,8 @@ const COOKIE_BYTES_MAX: usize = 4000;
 /// A session holds its OAuth token, which may not fit into one cookie.
 const SESSION_NAMES: [&str; 4] = ["session", "session-2", "session-3", "session-4"];
 pub(crate) const SESSION_BYTES_MAX: usize = SESSION_NAMES.len() * COOKIE_BYTES_MAX;
+
+const NOTICE_NAME: &str = "notice";
 
 const TOKEN_NAME: &str = "token";
 const TOKEN_BYTES: usize = 24;
@@ -38,6 +41,15 @@ pub(crate) fn token(headers: &HeaderMap, options: Options) -> Option<&str> {
 
 pub(crate) fn set_token(token: &str, options: Options) -> HeaderValue {
     set(TOKEN_NAME, token, options)
+}
+
+pub(crate) fn notice(headers: &HeaderMap, options: Options) -> Option<Notice> {
+    Notice::of_cookie(read(NOTICE_NAME, headers, options)?)
+}
+
+/// `None` deletes it, once it has been shown.
+pub(crate) fn set_notice(notice: Option<&Notice>, options: Options) -> HeaderValue {
+    set(NOTICE_NAME, &notice.map(Notice::to_cookie).unwrap_or_default(), options)
 }
 
 pub(crate) fn new_token() -> String {

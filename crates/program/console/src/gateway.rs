@@ -5,24 +5,30 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_proto::consumer::v1::{SearchRequest, SearchResponse};
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::security::v1::security_client::SecurityClient;
-use thalweg_rpc::{Deadline, MESSAGE_BYTES_MAX, Routes};
-use thalweg_types::{Caller, PartitionIndex};
+use thalweg_queue_admin::Fault;
+use thalweg_rpc::{Deadline, Error, MESSAGE_BYTES_MAX, Routes};
+use thalweg_types::{Caller, ErrorCode, PartitionIndex};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
 use crate::Parts;
+use crate::problem::Problem;
 
 /// A node that is silent for longer is shown as not responding.
 const CALL_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// A search uses half of its deadline for reading, and may first have to wait for its quota.
+pub(crate) const SEARCH_WAIT: Duration = Duration::from_secs(7);
 
 /// A service that reaches its deadline answers with what it has. This leaves it the time to do so.
 const GRACE: Duration = Duration::from_millis(500);
@@ -71,6 +77,39 @@ impl Gateway {
 
     pub(crate) fn security(&self) -> SecurityClient<Self> {
         SecurityClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+}
+
+impl thalweg_queue_admin::Gateway for Gateway {
+    type Transport = Self;
+    type Error = Problem;
+
+    fn transport(&self) -> Self {
+        self.clone()
+    }
+
+    async fn search(&self, request: &SearchRequest) -> Result<SearchResponse, Problem> {
+        if let Some(range) =
+            request.ranges.iter().find(|it| self.is_leaderless(&it.topic, it.partition))
+        {
+            let what = format!("{}-{} has no leader", range.topic, range.partition);
+            return Err(Error::new(ErrorCode::LeaderNotAvailable, what).into());
+        }
+        let page = self.waiting(SEARCH_WAIT).consumer().search(request.clone()).await?.into_inner();
+        Problem::check(page.remaining.iter().find_map(|range| range.error.clone()))?;
+        Ok(page)
+    }
+
+    fn error(&self, fault: Fault) -> Problem {
+        match fault {
+            Fault::Call(status) => status.into(),
+            Fault::Refused(_, detail) => Error::from_detail(detail).into(),
+            Fault::Unfit(why) | Fault::Missing(why) => Problem::input(why),
+        }
+    }
+
+    fn is_unknown_topic(problem: &Problem) -> bool {
+        problem.status == StatusCode::NOT_FOUND
     }
 }
 

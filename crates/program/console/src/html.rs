@@ -1,9 +1,11 @@
 //! The parts that pages are made of. `maud` escapes all text and attributes, and nothing here switches that off.
 
 pub(crate) mod chart;
+pub(crate) mod findings;
 pub(crate) mod layout;
 pub(crate) mod payload;
 pub(crate) mod text;
+pub(crate) mod tree;
 pub(crate) mod widgets;
 
 use http::StatusCode;

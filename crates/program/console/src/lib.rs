@@ -14,10 +14,13 @@
 mod admission;
 mod command;
 mod cookies;
+mod field;
 mod gateway;
 mod html;
+mod json;
 mod listing;
 mod live;
+mod notice;
 mod pages;
 mod problem;
 mod reading;

@@ -71,7 +71,7 @@ impl<'a> Listing<'a> {
         }
     }
 
-    fn is_reversed(&self) -> bool {
+    pub(crate) fn is_reversed(&self) -> bool {
         !self.visit.text("reverse").is_empty()
     }
 }

@@ -1,13 +1,21 @@
 //! One module for each page. `show` reads, and `change` carries out a form.
 
+mod add_schema;
+mod audit;
+mod backups;
+mod broker;
 mod change;
 mod clients;
 mod cluster;
 mod configs;
+mod deleted_topics;
 mod diagnosis;
 mod group;
 mod groups;
+mod home;
 mod login;
+mod queue;
+mod queues;
 mod records;
 mod reset;
 mod schemas;
@@ -17,7 +25,10 @@ mod topic;
 mod topics;
 mod transactions;
 
+use thalweg_types::access::Operation;
+
 use crate::html::Page;
+use crate::notice::Notice;
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
@@ -26,12 +37,21 @@ pub(crate) use records::tail::Tail;
 
 /// What follows a form.
 pub(crate) enum Changed {
-    /// The result, or the form again with its problem.
+    /// The form again, with its problem or its next step.
     Shown(Page),
     /// Another page, so that a reload does not repeat the change.
-    See(Address),
-    /// The same with a new session, or with none if it is empty.
+    Done(Notice, Address),
+    /// Another page with a new session, or with none if it is empty.
     Session(String, Address),
+}
+
+impl Changed {
+    /// Returns to where the user was, or else shows the result.
+    fn back(visit: &Visit, text: impl Into<String>, result: Address) -> Self {
+        let back = visit.back().unwrap_or_else(|| result.clone());
+        let link = Some(result).filter(|result| !back.is_within(result));
+        Self::Done(Notice { text: text.into(), link }, back)
+    }
 }
 
 pub(crate) async fn show(visit: &Visit) -> Page {
@@ -42,11 +62,15 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         _ => Some(visit.shared.renderings.acquire().await),
     };
     let page = match route {
-        Route::Cluster => cluster::show(visit).await,
+        Route::Cluster if visit.may(Operation::Describe.on_cluster()) => cluster::show(visit).await,
+        Route::Cluster => home::show(visit).await,
+        Route::Broker => broker::show(visit).await,
+        Route::Backups => backups::show(visit).await,
+        Route::DeletedTopics => deleted_topics::show(visit).await,
         Route::Topics => topics::show(visit).await,
         Route::Topic => topic::show(visit).await,
         Route::Configs => configs::list(visit).await,
-        Route::Config => configs::form(visit, None).await,
+        Route::Config | Route::QueueConfig => configs::form(visit, None).await,
         Route::Records => records::list::show(visit).await,
         Route::Record => records::single::show(visit).await,
         Route::Download | Route::Bytes => {
@@ -58,11 +82,15 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Group => group::show(visit).await,
         Route::Diagnosis => diagnosis::show(visit).await,
         Route::Reset => reset::show(visit).await,
+        Route::Queues => queues::show(visit).await,
+        Route::Queue => Box::pin(queue::show(visit)).await,
+        Route::AddSchema => add_schema::show(visit).await,
         Route::Schemas => schemas::show(visit).await,
         Route::Subject => subject::show(visit).await,
         Route::Transactions => transactions::show(visit).await,
         Route::Clients => clients::show(visit).await,
         Route::Security => security::show(visit).await,
+        Route::Audit => audit::show(visit).await,
         Route::Login | Route::Logout => Ok(login::form(visit, None)),
         Route::Change(action) => Ok(Box::pin(change::show(visit, action)).await),
     };
@@ -71,7 +99,8 @@ pub(crate) async fn show(visit: &Visit) -> Page {
 
 pub(crate) async fn change(visit: &Visit) -> Changed {
     let changed = match visit.address.route() {
-        Route::Config => configs::change(visit).await,
+        Route::Config | Route::QueueConfig => configs::change(visit).await,
+        Route::AddSchema => add_schema::change(visit).await,
         Route::Write => records::write::change(visit).await,
         Route::Reset => reset::change(visit).await,
         Route::Change(action) => Box::pin(change::confirm(visit, action)).await,

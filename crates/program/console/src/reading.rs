@@ -1,13 +1,12 @@
 //! Reads offsets and records for pages, through the gateway's ListOffsets and Search. Only the beginning of each record is kept.
 
 use std::ops::Range;
-use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
-use crate::gateway::Gateway;
+use crate::gateway::{Gateway, SEARCH_WAIT};
 use crate::html::payload::Payload;
 use crate::problem::Problem;
 use crate::visit::Visit;
@@ -15,16 +14,9 @@ use crate::visit::Visit;
 /// Few enough to be answered within the time of one call.
 const QUERIES_PER_CALL: usize = 1000;
 
-/// A search uses half of its deadline for reading, and may first have to wait for its quota.
-const SEARCH_WAIT: Duration = Duration::from_secs(7);
-
-/// How much of a record is kept: bytes of its key and of its value, and headers.
-#[derive(Clone, Copy)]
-pub(crate) struct Detail(usize, usize);
-
-pub(crate) const LISTED: Detail = Detail(512, 3);
-pub(crate) const SHOWN: Detail = Detail(64 << 10, 100);
-
+/// How much of a record its page shows: bytes of its key and of its value, headers, and bytes of each header.
+const PAYLOAD_BYTES_MAX: usize = 64 << 10;
+const HEADERS_MAX: usize = 100;
 const HEADER_BYTES_MAX: usize = 512;
 
 /// A record, as much of it as a page shows.
@@ -40,21 +32,19 @@ pub(crate) struct Excerpt {
 }
 
 impl Excerpt {
-    pub(crate) fn of(found: proto::FoundRecord, Detail(bytes_max, headers_max): Detail) -> Self {
-        let record = found.record.unwrap_or_default();
-        let headers = record.headers.iter().take(headers_max).map(|header| {
+    pub(crate) fn of(found: &proto::FoundRecord) -> Self {
+        let record = found.record.clone().unwrap_or_default();
+        let headers = record.headers.iter().take(HEADERS_MAX).map(|header| {
             let cut = |bytes: &[u8]| Payload::cut(bytes, HEADER_BYTES_MAX);
             (cut(header.key.as_bytes()), header.value.as_deref().map(cut))
         });
-        let cut = |bytes: Option<&[u8]>, decoded| {
-            Some(Payload::cut(bytes?, bytes_max).with(decoded, bytes_max))
-        };
+        let [key, value] = Payload::key_and_value(found, PAYLOAD_BYTES_MAX);
         Self {
             partition: found.partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
-            key: cut(record.key.as_deref(), found.decoded_key),
-            value: cut(record.value.as_deref(), found.decoded_value),
+            key,
+            value,
             headers: headers.collect(),
             header_count: record.headers.len(),
         }

@@ -8,7 +8,10 @@ use std::fmt::{self, Display};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
     Cluster,
+    Broker,
+    Backups,
     Topics,
+    DeletedTopics,
     Topic,
     Configs,
     Config,
@@ -22,11 +25,16 @@ pub(crate) enum Route {
     Group,
     Diagnosis,
     Reset,
+    Queues,
+    Queue,
+    QueueConfig,
     Schemas,
     Subject,
+    AddSchema,
     Transactions,
     Clients,
     Security,
+    Audit,
     Login,
     Logout,
     Change(Action),
@@ -39,7 +47,11 @@ pub(crate) enum Action {
     AddPartitions,
     EmptyTopic,
     DeleteTopic,
+    RestoreTopic,
     SendAgain,
+    SendBack,
+    Discard,
+    BackUp,
     DeleteGroup,
     DeleteOffsets,
     AbortTransaction,
@@ -54,9 +66,12 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 40] = [
+const PATHS: [(Route, &str); 52] = [
     (Route::Cluster, "/"),
+    (Route::Broker, "/broker"),
+    (Route::Backups, "/backups"),
     (Route::Topics, "/topics"),
+    (Route::DeletedTopics, "/deleted-topics"),
     (Route::Topic, "/topic"),
     (Route::Configs, "/topic/configs"),
     (Route::Config, "/topic/config"),
@@ -72,11 +87,16 @@ const PATHS: [(Route, &str); 40] = [
     (Route::Group, "/group"),
     (Route::Diagnosis, "/group/diagnosis"),
     (Route::Reset, "/group/reset"),
+    (Route::Queues, "/queues"),
+    (Route::Queue, "/queue"),
+    (Route::QueueConfig, "/queue/config"),
     (Route::Schemas, "/schemas"),
+    (Route::AddSchema, "/schemas/add"),
     (Route::Subject, "/schemas/subject"),
     (Route::Transactions, "/transactions"),
     (Route::Clients, "/clients"),
     (Route::Security, "/security"),
+    (Route::Audit, "/audit"),
     (Route::Login, "/login"),
     (Route::Logout, "/logout"),
     (Route::Change(Action::CreateTopic), "/topic/create"),
@@ -84,6 +104,10 @@ const PATHS: [(Route, &str); 40] = [
     (Route::Change(Action::EmptyTopic), "/topic/empty"),
     (Route::Change(Action::DeleteTopic), "/topic/delete"),
     (Route::Change(Action::SendAgain), "/topic/send-again"),
+    (Route::Change(Action::RestoreTopic), "/topic/restore"),
+    (Route::Change(Action::SendBack), "/queue/send-back"),
+    (Route::Change(Action::Discard), "/queue/discard"),
+    (Route::Change(Action::BackUp), "/backups/now"),
     (Route::Change(Action::DeleteGroup), "/group/delete"),
     (Route::Change(Action::DeleteOffsets), "/group/delete-offsets"),
     (Route::Change(Action::AbortTransaction), "/transactions/abort"),
@@ -126,10 +150,19 @@ impl Route {
         self.address().with("group", group)
     }
 
+    /// Whether the page is a step of a change, and so no place to return to.
+    pub(crate) fn is_form(self) -> bool {
+        use Route::{AddSchema, Change, Config, Login, Logout, QueueConfig, Reset};
+        matches!(self, Change(_) | Config | QueueConfig | Reset | AddSchema | Login | Logout)
+    }
+
     /// The entry of the main navigation that it belongs to.
     pub(crate) fn section(self) -> Self {
         match self.path().split('/').nth(1) {
-            Some("topic") => Self::Topics,
+            Some("broker") => Self::Cluster,
+            Some("backups") => Self::Backups,
+            Some("topic" | "deleted-topics") => Self::Topics,
+            Some("queue") => Self::Queues,
             Some("group") => Self::Groups,
             Some("schemas") => Self::Schemas,
             Some("transactions") => Self::Transactions,
@@ -160,8 +193,13 @@ impl Address {
 
     /// Sets or replaces a parameter.
     pub(crate) fn with(self, name: &str, value: impl Display) -> Self {
+        self.with_all(name, [value])
+    }
+
+    /// Sets or replaces a parameter that may be repeated.
+    pub(crate) fn with_all(self, name: &str, values: impl IntoIterator<Item: Display>) -> Self {
         let mut address = self.without(name);
-        address.parameters.push((name.to_owned(), value.to_string()));
+        address.parameters.extend(values.into_iter().map(|it| (name.to_owned(), it.to_string())));
         address
     }
 
@@ -175,6 +213,11 @@ impl Address {
         Self { route, ..self }
     }
 
+    /// Whether it is the page `other`, perhaps with further parameters.
+    pub(crate) fn is_within(&self, other: &Self) -> bool {
+        self.route == other.route && other.parameters().all(|(name, value)| self.get(name) == value)
+    }
+
     pub(crate) fn route(&self) -> Route {
         self.route
     }
@@ -184,13 +227,24 @@ impl Address {
         let found = self.parameters.iter().find(|(known, _)| known == name);
         found.map_or("", |(_, value)| value)
     }
+
+    /// The values of a parameter that may be repeated.
+    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
+        self.parameters().filter(move |(known, _)| *known == name).map(|(_, value)| value)
+    }
+
+    /// Those that are not empty.
+    pub(crate) fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
+        let all = self.parameters.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        all.filter(|(_, value)| !value.is_empty())
+    }
 }
 
 impl Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.route.path())?;
         let mut query = form_urlencoded::Serializer::new(String::new());
-        query.extend_pairs(self.parameters.iter().filter(|(_, value)| !value.is_empty()));
+        query.extend_pairs(self.parameters());
         match query.finish() {
             query if query.is_empty() => Ok(()),
             query => write!(f, "?{query}"),

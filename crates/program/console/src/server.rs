@@ -28,10 +28,19 @@ const FORM_BYTES_MAX: usize = 2 << 20;
 const LOGIN_BYTES_MAX: usize = 64 << 10;
 const FORM_TIME_MAX: Duration = Duration::from_secs(10);
 
+/// Its parts share one scope, and are served as one file to save requests.
+const SCRIPT: &str = concat!(
+    include_str!("../assets/script/page.js"),
+    include_str!("../assets/script/times.js"),
+    include_str!("../assets/script/charts.js"),
+    include_str!("../assets/script/live.js"),
+    include_str!("../assets/script/records.js"),
+);
+
 /// Path, media type and content.
 const ASSETS: [(&str, &str, &str); 3] = [
     (layout::STYLE_PATH, "text/css; charset=utf-8", include_str!("../assets/console.css")),
-    (layout::SCRIPT_PATH, "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+    (layout::SCRIPT_PATH, "text/javascript; charset=utf-8", SCRIPT),
     (layout::ICON_PATH, "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 
@@ -56,7 +65,7 @@ pub(crate) async fn answer(
     let mut response = match asset {
         Some((_, kind, content)) => ([(header::CONTENT_TYPE, *kind)], *content).into_response(),
         None => respond(shared, &client, request).await.unwrap_or_else(|problem| {
-            document(problem.status, layout::document(None, &Page::of_problem(&problem)))
+            document(problem.status, layout::document(None, None, &Page::of_problem(&problem)))
         }),
     };
     response
@@ -99,7 +108,9 @@ async fn respond(
     let caller = Arc::new(Caller { identity, ..Caller::clone(connected) });
     let gateway = Gateway::new(&shared.parts, Arc::clone(&caller));
     let new_token = sent.is_none().then(|| cookies::set_token(&token, options));
-    let mut response = dispatch(&head, Visit { shared, caller, address, token, gateway }).await?;
+    let (referrer, is_update) = (admission::referrer(&head.headers), wants_events(&head.headers));
+    let visit = Visit { shared, caller, address, token, gateway, referrer, is_update };
+    let mut response = dispatch(&head, visit).await?;
     if let Some(cookie) = new_token {
         response.headers_mut().append(header::SET_COOKIE, cookie);
     }
@@ -107,6 +118,7 @@ async fn respond(
 }
 
 async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
+    let options = visit.shared.options;
     let page = match head.method {
         Method::GET if wants_events(&head.headers) => return live::stream(visit),
         Method::GET if visit.address.route() == Route::Download => {
@@ -118,16 +130,22 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
         Method::GET | Method::HEAD => pages::show(&visit).await,
         Method::POST => match pages::change(&visit).await {
             Changed::Shown(page) => page,
-            Changed::See(address) => return Ok(redirect(&address)),
+            Changed::Done(notice, address) => {
+                let set = [(header::SET_COOKIE, cookies::set_notice(Some(&notice), options))];
+                return Ok((set, redirect(&address)).into_response());
+            }
             Changed::Session(session, address) => {
-                let set = cookies::set_session(&session, visit.shared.options);
+                let set = cookies::set_session(&session, options);
                 let set = AppendHeaders(set.map(|cookie| (header::SET_COOKIE, cookie)));
                 return Ok((set, redirect(&address)).into_response());
             }
         },
         _ => return Ok(StatusCode::METHOD_NOT_ALLOWED.into_response()),
     };
-    Ok(document(page.status, layout::document(Some(&visit), &page)))
+    let notice = cookies::notice(&head.headers, options);
+    let shown = notice.as_ref().map(|_| [(header::SET_COOKIE, cookies::set_notice(None, options))]);
+    let markup = layout::document(Some(&visit), notice.as_ref(), &page);
+    Ok((shown, document(page.status, markup)).into_response())
 }
 
 /// The user of the session, or else of the connection's certificate, or else anonymous.

@@ -2,32 +2,35 @@
 //!
 //! It uses the node's own permissions. All open pages share one survey, and it slows down while nobody is looking.
 
+mod disks;
+mod history;
+mod orders;
 mod rates;
 mod readers;
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_doctor::{Facts, Finding};
 use thalweg_proto::consumer::v1::OffsetSpec;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::gateway::Gateway;
 use crate::problem::Problem;
 use crate::{Parts, reading};
-pub(crate) use rates::{Rates, Traffic};
+use disks::Disk;
+pub(crate) use history::{HISTORY_MS, Point, Subject, trend};
+use history::{History, Values};
+use orders::Orders;
+use rates::Rates;
+pub(crate) use rates::Traffic;
 pub(crate) use readers::Readers;
-
-pub(crate) const HISTORY_MS: i64 = 3_600_000;
 
 /// Between rounds, while a page is open and while none is.
 const WATCHED_PAUSE: Duration = Duration::from_secs(3);
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
-
-/// The history has at most an hour of the shorter pauses: about 100 KiB.
-const POINTS_MAX: usize = HISTORY_MS as usize / WATCHED_PAUSE.as_millis() as usize;
 
 /// In a large cluster the pause grows, by this much for each partition.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(500);
@@ -41,6 +44,7 @@ const FRESH_WAIT_MAX: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub(crate) struct Survey {
     report: watch::Sender<Arc<Report>>,
+    history: RwLock<History>,
     wanted: Notify,
 }
 
@@ -51,7 +55,8 @@ pub(crate) struct Report {
     pub(crate) snapshot: Option<Arc<Snapshot>>,
     /// Why the last round failed.
     pub(crate) failure: Option<Problem>,
-    pub(crate) history: Arc<Vec<Point>>,
+    /// When the last round ended.
+    time_ms: Option<i64>,
 }
 
 /// The cluster in one round.
@@ -62,40 +67,27 @@ pub(crate) struct Snapshot {
     /// The worst first.
     pub(crate) findings: Vec<Finding>,
     pub(crate) traffic: Traffic,
+    pub(crate) orders: Orders,
+    /// Of the brokers that responded.
+    pub(crate) disks: HashMap<i32, Disk>,
     /// `None` if the groups could not be listed.
     pub(crate) readers: Option<Readers>,
-}
-
-/// The cluster's totals at one time. `None`: unknown.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Point {
-    pub(crate) time_ms: i64,
-    pub(crate) rates: Option<Rates>,
-    pub(crate) stored_bytes: Option<f64>,
-    pub(crate) lag_records: Option<f64>,
 }
 
 impl Survey {
     /// Never returns.
     pub(crate) async fn run(&self, parts: &Parts) {
         let gateway = Gateway::new(parts, thalweg_access::own_caller());
-        let mut history = VecDeque::new();
         let mut latest: Option<Arc<Snapshot>> = None;
         loop {
             let _ = timeout(IDLE_PAUSE, self.wanted.notified()).await;
             let taken = take(&gateway, parts, latest.as_deref()).await;
             let time_ms = parts.clock.now().0;
-            let point = taken
-                .as_ref()
-                .map_or_else(|_| Point { time_ms, ..Point::default() }, Snapshot::point);
-            remember(&mut history, point);
+            let round: Vec<_> = taken.iter().flat_map(Snapshot::values).collect();
+            self.history.write().await.add(time_ms, round.into_iter());
             let failure = taken.map(|snapshot| latest = Some(Arc::new(snapshot))).err();
-            let history = Arc::new(history.iter().copied().collect());
-            self.report.send_replace(Arc::new(Report {
-                snapshot: latest.clone(),
-                failure,
-                history,
-            }));
+            let (snapshot, time_ms) = (latest.clone(), Some(time_ms));
+            self.report.send_replace(Arc::new(Report { snapshot, failure, time_ms }));
             sleep(pause(latest.as_deref())).await;
         }
     }
@@ -106,15 +98,16 @@ impl Survey {
         self.wanted.notify_one();
         let is_old = |report: &Report| {
             let pause = pause(report.snapshot.as_deref());
-            report
-                .history
-                .last()
-                .is_none_or(|last| now_ms - last.time_ms > 2 * pause.as_millis() as i64)
+            report.time_ms.is_none_or(|time_ms| now_ms - time_ms > 2 * pause.as_millis() as i64)
         };
         if is_old(&reports.borrow()) {
             let _ = timeout(FRESH_WAIT_MAX, reports.changed()).await;
         }
         Arc::clone(&reports.borrow())
+    }
+
+    pub(crate) async fn history(&self, subject: Subject<'_>) -> Vec<Point> {
+        self.history.read().await.of(subject)
     }
 
     /// Waits for the next round, but not much longer than the shorter pause: a page also has data of its own.
@@ -131,13 +124,38 @@ impl Snapshot {
         self.readers.as_ref().is_some_and(|readers| !readers.is_incomplete)
     }
 
-    fn point(&self) -> Point {
-        Point {
-            time_ms: self.time_ms,
-            rates: self.traffic.total,
-            stored_bytes: self.traffic.stored_bytes.map(|bytes| bytes as f64),
-            lag_records: self.readers.as_ref().map(|readers| readers.lag_records as f64),
-        }
+    /// What the history keeps of this round. [`Subject`] says what the values mean.
+    fn values(&self) -> impl Iterator<Item = (Subject<'_>, Values)> {
+        let Self { traffic, readers, .. } = self;
+        let real = |count: Option<u64>| count.map(|count| count as f64);
+        let written = |rates: Option<Rates>, third, fourth| {
+            [rates.map(|it| it.records), rates.map(|it| it.bytes), third, fourth]
+        };
+        let lag = readers.as_ref().and_then(|it| it.lag_records).map(|lag| lag as f64);
+        let cluster = (Subject::Cluster, written(traffic.total, real(traffic.stored_bytes), lag));
+        let brokers = self.facts.storage.brokers.iter().filter_map(move |broker| {
+            let id = broker.node_id;
+            let stored = real(Some(self.disks.get(&id)?.stored_bytes));
+            Some((
+                Subject::Broker(id),
+                written(traffic.of_broker(id), stored, real(broker.usable_bytes)),
+            ))
+        });
+        let groups = readers.iter().flat_map(|it| &it.by_group).flat_map(move |(name, group)| {
+            let known = |count: i64| group.is_whole.then_some(count as f64);
+            let lag = [known(group.lag_records), Some(group.member_count as f64), None, None];
+            let jobs = group.jobs.map(|it| {
+                [known(it.waiting), known(it.held), known(it.delayed), real(group.dead_count())]
+            });
+            [(Subject::Group(name), lag)]
+                .into_iter()
+                .chain(jobs.map(|it| (Subject::Queue(name), it)))
+        });
+        let topics = traffic.topics.values().map(move |topic| {
+            let read = topic.read_rates.map(|it| it.bytes);
+            (Subject::Topic(&topic.id), written(topic.rates, read, real(topic.size_bytes)))
+        });
+        [cluster].into_iter().chain(brokers).chain(groups).chain(topics)
     }
 }
 
@@ -160,46 +178,18 @@ async fn take(
     // The findings matter most when a broker is silent, so they do not depend on the rates.
     let [starts, ends] =
         [starts, ends].map(|listed| listed.unwrap_or_default().into_iter().map(|it| it.offset));
-    let previous = previous.map(|previous| &previous.traffic);
-    let mut traffic = Traffic::new(&topics, ends, &facts.storage, at, previous);
+    let earlier = previous.map(|previous| &previous.traffic);
+    let mut traffic = Traffic::new(&topics, ends, &facts.storage, at, earlier);
     traffic.count_records(&topics, starts);
-    for broker in &mut facts.storage.brokers {
-        broker.replicas = Vec::new();
-    }
-    let readers = Readers::gather(gateway).await.ok();
-    Ok(Snapshot { time_ms: parts.clock.now().0, facts, findings, traffic, readers })
+    let brokers = facts.storage.brokers.iter_mut();
+    let disks = brokers.filter_map(|broker| Some((broker.node_id, Disk::take(broker)?))).collect();
+    let readers = Readers::gather(gateway, previous.and_then(|it| it.readers.as_ref())).await.ok();
+    let (time_ms, orders) = (parts.clock.now().0, Orders::default());
+    Ok(Snapshot { time_ms, facts, findings, traffic, orders, disks, readers })
 }
 
 /// The least time between two rounds.
 fn pause(latest: Option<&Snapshot>) -> Duration {
     let partitions = latest.and_then(|latest| latest.facts.cluster.partitions);
     WATCHED_PAUSE.max(PAUSE_PER_PARTITION * partitions.unwrap_or_default().total)
-}
-
-/// Drops what is over an hour old, and what seems to be newer because the clock was set back.
-fn remember(history: &mut VecDeque<Point>, point: Point) {
-    history.retain(|old| (point.time_ms - HISTORY_MS..point.time_ms).contains(&old.time_ms));
-    if history.len() >= POINTS_MAX {
-        history.pop_front();
-    }
-    history.push_back(point);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_history_holds_an_hour_whatever_the_clock_does() {
-        let mut history = VecDeque::new();
-        let mut add = |time_ms| {
-            remember(&mut history, Point { time_ms, ..Point::default() });
-            history.len()
-        };
-        let day = (0..86_400_000).step_by(30_000);
-        assert_eq!(day.map(&mut add).last(), Some(121));
-        assert_eq!((86_400_000..86_410_000).map(&mut add).max(), Some(POINTS_MAX));
-        assert_eq!(add(0), 1);
-        assert!(POINTS_MAX * size_of::<Point>() < 128 << 10);
-    }
 }

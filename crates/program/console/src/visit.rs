@@ -4,6 +4,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use thalweg_login::Mechanism;
+use thalweg_notation::StartAt;
 use thalweg_types::Caller;
 use thalweg_types::access::Right;
 
@@ -21,6 +22,10 @@ pub(crate) struct Visit {
     /// Every form that changes something must send it back.
     pub(crate) token: String,
     pub(crate) gateway: Gateway,
+    /// The page of this console that the browser comes from.
+    pub(crate) referrer: Option<Address>,
+    /// Only the live parts of the page are needed.
+    pub(crate) is_update: bool,
 }
 
 impl Visit {
@@ -39,6 +44,30 @@ impl Visit {
         let text = self.text(name).trim();
         let invalid = |_| Problem::input(format!("{text:.40?} is not a valid number for {name}"));
         (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
+    }
+
+    /// A position, such as an offset or a time. `None` if the parameter is missing or blank.
+    pub(crate) fn position(&self, name: &str) -> Result<Option<StartAt>, Problem> {
+        let text = Some(self.text(name).trim()).filter(|text| !text.is_empty());
+        text.map(str::parse).transpose().map_err(Problem::input)
+    }
+
+    /// The same for a position that must be a time.
+    pub(crate) fn time_ms(&self, name: &str) -> Result<Option<i64>, Problem> {
+        match self.position(name) {
+            Ok(None) => Ok(None),
+            Ok(Some(StartAt::Timestamp(time))) => Ok(Some(time.0)),
+            _ => Err(Problem::input(format!(
+                "{:.40?} is not a time: expected an age such as 12h, or a time such as 2026-01-31T12:00",
+                self.text(name)
+            ))),
+        }
+    }
+
+    /// Where the user was before a change began. Forms hand it on as `back`.
+    pub(crate) fn back(&self) -> Option<Address> {
+        let back = Address::parse(self.text("back")).or_else(|| self.referrer.clone());
+        back.filter(|address| !address.route().is_form())
     }
 
     /// Checks a permission for data that a page takes from the survey, where no call checks it.

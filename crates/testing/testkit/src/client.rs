@@ -199,12 +199,14 @@ pub fn kcat(kafka: SocketAddr, test: &str) -> Option<Command> {
 /// A script of `clients/browser` that drives Debian's Chromium, or a recorded skip of the test.
 pub fn browser(script: &str, test: &str) -> Option<Command> {
     let environment = clients_directory().join("browser");
-    if !environment.join(".installed").exists() {
+    let axe = clients_directory().join("axe/node_modules/axe-core/axe.min.js");
+    if !environment.join(".installed").exists() || !axe.exists() {
         skip(test, "no browser: run scripts/install-test-clients");
         return None;
     }
     let mut command = Command::new(environment.join("bin/python"));
     command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/browser").join(script));
+    command.env("THALWEG_AXE", axe);
     Some(command)
 }
 

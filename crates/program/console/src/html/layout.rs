@@ -1,9 +1,12 @@
 //! The frame around every page: head, navigation and user.
 
 use maud::{DOCTYPE, Markup, html};
+use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_types::Proof;
+use thalweg_types::access::{Operation, Right};
 
 use super::{Page, text, widgets};
+use crate::notice::Notice;
 use crate::route::Route;
 use crate::visit::Visit;
 
@@ -11,18 +14,26 @@ pub(crate) const STYLE_PATH: &str = "/console.css";
 pub(crate) const SCRIPT_PATH: &str = "/console.js";
 pub(crate) const ICON_PATH: &str = "/icon.svg";
 
-const SECTIONS: [(Route, &str); 7] = [
-    (Route::Cluster, "Cluster"),
-    (Route::Topics, "Topics"),
-    (Route::Groups, "Groups"),
-    (Route::Schemas, "Schemas"),
-    (Route::Transactions, "Transactions"),
-    (Route::Clients, "Clients"),
-    (Route::Security, "Security"),
+/// Each with the permission without which it would show nothing.
+const SECTIONS: [(Route, &str, Option<Right<'static>>); 11] = [
+    (Route::Cluster, "Cluster", Some(Operation::Describe.on_cluster())),
+    (Route::Cluster, "Home", None),
+    (Route::Topics, "Topics", None),
+    (Route::Groups, "Groups", None),
+    (Route::Queues, "Queues", None),
+    (Route::Schemas, "Schemas", None),
+    (Route::Transactions, "Transactions", None),
+    (Route::Clients, "Clients", Some(Operation::Describe.on_cluster())),
+    (Route::Backups, "Backups", Some(Operation::Describe.on_cluster())),
+    (Route::Security, "Security", None),
+    (Route::Audit, "Audit", Some(Operation::Read.on_topic(AUDIT_TOPIC))),
 ];
 
 /// Without a `visit`, the request was turned away before its user was known.
-pub(crate) fn document(visit: Option<&Visit>, page: &Page) -> Markup {
+pub(crate) fn document(visit: Option<&Visit>, notice: Option<&Notice>, page: &Page) -> Markup {
+    let mut sections = SECTIONS.to_vec();
+    sections.retain(|(.., right)| right.is_none_or(|right| visit.is_some_and(|it| it.may(right))));
+    sections.dedup_by_key(|(route, ..)| *route);
     let current = visit.map(|visit| visit.address.route().section());
     html! {
         (DOCTYPE)
@@ -41,14 +52,20 @@ pub(crate) fn document(visit: Option<&Visit>, page: &Page) -> Markup {
                 header {
                     a.brand href="/" { img src=(ICON_PATH) alt="" width="24" height="24"; "Thalweg" }
                     nav aria-label="Main" {
-                        @for (route, name) in SECTIONS {
+                        @for (route, name, _) in sections {
                             a href=(route.path()) aria-current=[(current == Some(route)).then_some("page")] { (name) }
                         }
                     }
-                    @if let Some(visit) = visit { (user(visit)) }
+                    div.user {
+                        button #zone .plain.scripted type="button" aria-pressed="false" { "Local time" }
+                        @if let Some(visit) = visit { (user(visit)) }
+                    }
                 }
-                p #connection .problem role="status" hidden {}
-                main #main tabindex="-1" { (page.content) }
+                main #main tabindex="-1" {
+                    p #connection .problem role="status" hidden {}
+                    @if let Some(notice) = notice { (notice) }
+                    (page.content)
+                }
             }
         }
     }
@@ -65,10 +82,10 @@ fn user(visit: &Visit) -> Markup {
                     (widgets::hidden("token", &visit.token)) (name) button.plain { "Log out" }
                 }
             }
-            Proof::Certificate => { span.user { (name) } }
+            Proof::Certificate => { (name) }
             Proof::None => {
                 @if visit.address.route() != Route::Login && (has_users() || visit.takes_tokens()) {
-                    a.user href=(Route::Login.path()) { "Log in" }
+                    a href=(Route::Login.path()) { "Log in" }
                 }
             }
         }

@@ -1,14 +1,15 @@
 //! The bytes of a key, value or header: as folded JSON, as text, as what the gateway has decoded, or else as hex.
 
+use std::ops::Range;
+
 use maud::{Markup, html};
 use serde::de::IgnoredAny;
 use thalweg_notation::amounts;
-use thalweg_proto::consumer::v1::Decoded;
+use thalweg_proto::consumer::v1::{Decoded, FoundRecord};
 
-use super::text;
-
-/// Deeper JSON is shown as text.
-const DEPTH_MAX: usize = 16;
+use super::tree::Tree;
+use super::{text, widgets};
+use crate::field::Part;
 
 /// Bytes in one line of hex, few enough for a narrow screen.
 const HEX_LINE_BYTES: usize = 8;
@@ -16,6 +17,10 @@ const HEX_LINE_BYTES: usize = 8;
 const HEX_BYTES_MAX: usize = 2048;
 
 const LINE_CHARACTERS_MAX: usize = 160;
+
+/// A line begins this far before a match, and only so much of the searched text is marked.
+const CONTEXT_CHARACTERS: usize = 12;
+const MARKED_CHARACTERS_MAX: usize = 40;
 
 /// The beginning of some bytes. It does not keep the rest in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,21 +43,30 @@ impl Payload {
         }
     }
 
-    pub(crate) fn with(self, decoded: Option<Decoded>, bytes_max: usize) -> Self {
-        let cut = |it: Decoded| Box::new((it.format, Self::cut(it.json.as_bytes(), bytes_max)));
-        match decoded {
-            Some(Decoded { problem, .. }) if !problem.is_empty() => Self { problem, ..self },
-            decoded => Self { decoded: decoded.map(cut), ..self },
-        }
+    /// With what the gateway has decoded.
+    pub(crate) fn key_and_value(found: &FoundRecord, bytes_max: usize) -> [Option<Self>; 2] {
+        let Some(record) = &found.record else { return [None, None] };
+        [(&record.key, &found.decoded_key), (&record.value, &found.decoded_value)].map(
+            |(bytes, decoded)| {
+                let mut payload = Self::cut(bytes.as_ref()?, bytes_max);
+                match decoded {
+                    Some(Decoded { problem, .. }) if !problem.is_empty() => {
+                        payload.problem = problem.clone()
+                    }
+                    Some(Decoded { format, json, .. }) => {
+                        payload.decoded =
+                            Some(Box::new((format.clone(), Self::cut(json.as_bytes(), bytes_max))));
+                    }
+                    None => {}
+                }
+                Some(payload)
+            },
+        )
     }
 
     /// The format's name and the decoded JSON if there are any, or else the bytes themselves.
-    fn readable(&self) -> (Option<&str>, &Self) {
+    pub(crate) fn readable(&self) -> (Option<&str>, &Self) {
         self.decoded.as_deref().map_or((None, self), |(format, json)| (Some(format), json))
-    }
-
-    pub(crate) fn length(&self) -> usize {
-        self.length
     }
 
     /// All of it, if it is text.
@@ -81,8 +95,8 @@ impl Payload {
     }
 }
 
-/// One line, for a list.
-pub(crate) fn line(payload: Option<&Payload>) -> Markup {
+/// One line, for a list. If it contains `wanted` in any letter case, the line shows that part, and marks it.
+pub(crate) fn line(payload: Option<&Payload>, wanted: &str) -> Markup {
     let Some(payload) = payload.filter(|payload| payload.length > 0) else {
         return nothing(payload);
     };
@@ -91,24 +105,49 @@ pub(crate) fn line(payload: Option<&Payload>) -> Markup {
         Some(text) => (format, text.to_owned()),
         None => (Some("hex"), hex(&payload.start[..payload.start.len().min(LINE_CHARACTERS_MAX)])),
     };
-    let shown: String = all.chars().take(LINE_CHARACTERS_MAX).collect();
+    let part = |text: &str| {
+        let end = text.char_indices().nth(LINE_CHARACTERS_MAX).map_or(text.len(), |(at, _)| at);
+        html! { (text::in_order(&text::shortened(&text[..end]))) @if end < text.len() { "…" } }
+    };
     html! {
-        code { (text::in_order(&text::shortened(&shown))) @if shown.len() < all.len() { "…" } }
+        code {
+            @match find(&all, wanted).filter(|_| kind != Some("hex")) {
+                Some(found) => {
+                    @let start = all[..found.start].char_indices().nth_back(CONTEXT_CHARACTERS).map_or(0, |(at, _)| at);
+                    @if start > 0 { "…" }
+                    (part(&all[start..found.start])) mark { (part(&all[found.clone()])) } (part(&all[found.end..]))
+                }
+                None => (part(&all)),
+            }
+        }
         @if let Some(kind) = kind { " " span.quiet { (kind) } }
     }
 }
 
+fn find(text: &str, wanted: &str) -> Option<Range<usize>> {
+    let folded = |character: char| character.to_lowercase().next();
+    let wanted: Vec<_> = wanted.chars().take(MARKED_CHARACTERS_MAX).map(folded).collect();
+    text.char_indices().take_while(|_| !wanted.is_empty()).find_map(|(start, _)| {
+        let mut rest = text[start..].chars();
+        let is_match = wanted.iter().all(|it| rest.next().and_then(folded) == *it);
+        is_match.then(|| start..text.len() - rest.as_str().len())
+    })
+}
+
 /// As much as was kept of it. With `is_raw`, nothing is folded or decoded.
-pub(crate) fn block(payload: Option<&Payload>, is_raw: bool) -> Markup {
+pub(crate) fn block(
+    payload: Option<&Payload>,
+    part: Part,
+    tree: &mut Tree<'_>,
+    is_raw: bool,
+) -> Markup {
     let Some(payload) = payload.filter(|payload| payload.length > 0) else {
         return nothing(payload);
     };
     let (format, shown) = if is_raw { (None, payload) } else { payload.readable() };
     let (kind, shown_bytes, content) = match (shown.json(), shown.text()) {
-        (Some(json), _) if !is_raw => {
-            ("JSON", shown.length, html! { div.json { (folded("", json, 0)) } })
-        }
-        (_, Some(text)) => ("Text", text.len(), html! { pre { (visible(text)) } }),
+        (Some(json), _) if !is_raw => ("JSON", shown.length, tree.of(&part.whole(), json)),
+        (_, Some(text)) => ("Text", text.len(), html! { pre { (text::readable(text)) } }),
         (_, None) => {
             let bytes = &shown.start[..shown.start.len().min(HEX_BYTES_MAX)];
             ("Binary", bytes.len(), html! { pre { (dump(bytes)) } })
@@ -124,64 +163,13 @@ pub(crate) fn block(payload: Option<&Payload>, is_raw: bool) -> Markup {
     }
 }
 
-/// A button for the script, unless the text was cut. As JSON, the text keeps its line ends inside the attribute.
+/// Nothing, if the text was cut.
 pub(crate) fn copy_button(payload: &Payload, label: &str) -> Markup {
-    let json = payload.readable().1.whole_text().map(serde_json::Value::from);
-    html! { @if let Some(json) = json { button.plain type="button" data-copy=(json) hidden { (label) } " " } }
-}
-
-fn visible(text: &str) -> Markup {
-    text::in_order(&text::visible(text))
+    payload.readable().1.whole_text().map(|it| widgets::copy_button(it, label)).unwrap_or_default()
 }
 
 fn nothing(payload: Option<&Payload>) -> Markup {
     html! { span.quiet { @if payload.is_some() { "empty" } @else { "null" } } }
-}
-
-/// `json` is valid. Its own text is shown, so that members keep their order and numbers their digits.
-fn folded(label: &str, json: &str, depth: usize) -> Markup {
-    let is_object = json.starts_with('{');
-    let inner = json.get(1..json.len() - 1).unwrap_or_default().trim();
-    let label = html! { @if !label.is_empty() { span.member { (visible(label)) ": " } } };
-    if !json.starts_with(['{', '[']) || inner.is_empty() || depth == DEPTH_MAX {
-        return html! { div { (label) (visible(json)) } };
-    }
-    let items = split(inner, b',');
-    let (brackets, noun) = if is_object { ("{…}", "field") } else { ("[…]", "item") };
-    html! {
-        details open[depth < 2] {
-            summary { (label) (brackets) " " span.quiet { (text::counted(items.len(), noun)) } }
-            @for item in items {
-                @match split(item, b':').as_slice() {
-                    [name, value] => (folded(name, value, depth + 1)),
-                    _ => (folded("", item, depth + 1)),
-                }
-            }
-        }
-    }
-}
-
-/// Splits valid JSON at each `separator` outside strings and brackets.
-fn split(json: &str, separator: u8) -> Vec<&str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
-    let (mut depth, mut is_string, mut is_escaped) = (0_usize, false, false);
-    for (at, byte) in json.bytes().enumerate() {
-        match byte {
-            _ if is_escaped => is_escaped = false,
-            b'\\' => is_escaped = true,
-            b'"' => is_string = !is_string,
-            _ if is_string => {}
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' => depth -= 1,
-            _ if byte == separator && depth == 0 => {
-                parts.push(json[start..at].trim());
-                start = at + 1;
-            }
-            _ => {}
-        }
-    }
-    parts.push(json[start..].trim());
-    parts
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -206,29 +194,14 @@ mod tests {
     use super::*;
 
     fn shown(bytes: &[u8], bytes_max: usize) -> String {
-        block(Some(&Payload::cut(bytes, bytes_max)), false).0
+        block(Some(&Payload::cut(bytes, bytes_max)), Part::Value, &mut Tree::new(&[]), false).0
     }
 
     #[test]
-    fn json_keeps_its_order_and_digits() {
-        let markup =
-            shown(br#"{"z": 12345678901234567890123, "a,:\"]": [1.10, {}], "b": "\\"}"#, 100);
-        let places = [
-            "3 fields",
-            "12345678901234567890123",
-            "a,:\\&quot;]",
-            "2 items",
-            "1.10",
-            "{}",
-            "b&quot;",
-        ];
-        assert!(places.map(|part| markup.find(part).unwrap()).is_sorted(), "{markup}");
-    }
-
-    #[test]
-    fn deep_json_is_folded_only_so_far() {
-        let markup = shown(&[[b'['; 20_000], [b']'; 20_000]].concat(), 65_536);
-        assert_eq!(markup.matches("<details").count(), DEPTH_MAX);
+    fn a_line_shows_the_match_wherever_it_is() {
+        let text = format!("{} lives in Zürich.", "x".repeat(300));
+        let markup = line(Some(&Payload::cut(text.as_bytes(), 1000)), "ZÜR").0;
+        assert_eq!(markup, "<code>…xxx lives in <mark><bdi>Zür</bdi></mark>ich.</code>");
     }
 
     #[test]
@@ -246,7 +219,8 @@ mod tests {
         fn no_bytes_become_markup(text in r#"[\[\]{}":,\\<>x1 ä\n]{0,12}"#, cut in 1_usize..40) {
             for bytes in [format!("{text}<x>"), format!("[{text}]"), format!("{{\"<x>\":[{text}]}}")] {
                 let payload = Payload::cut(bytes.as_bytes(), cut);
-                let all = [block(Some(&payload), false), block(Some(&payload), true), line(Some(&payload))];
+                let block = |is_raw| block(Some(&payload), Part::Value, &mut Tree::new(&[]), is_raw);
+                let all = [block(false), block(true), line(Some(&payload), ""), line(Some(&payload), "<X")];
                 prop_assert!(all.iter().all(|markup| !markup.0.contains("<x")));
             }
         }

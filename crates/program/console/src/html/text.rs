@@ -24,6 +24,11 @@ pub(crate) fn name(text: &str) -> Markup {
     html! { bdi { (shortened(text)) } }
 }
 
+/// The same for a name with dots, after which it breaks where a line is too short.
+pub(crate) fn dotted(text: &str) -> Markup {
+    html! { bdi { @for part in shortened(text).split_inclusive('.') { (part) wbr; } } }
+}
+
 /// Text that may be JSON, whole or cut. Each of its strings has a direction of its own, so right-to-left words cannot move the names,
 /// numbers and brackets around them. Other text takes its direction from its first letter.
 pub(crate) fn in_order(text: &str) -> Markup {
@@ -47,14 +52,26 @@ pub(crate) fn in_order(text: &str) -> Markup {
     }
 }
 
+/// Other people's text, whole.
+pub(crate) fn readable(text: &str) -> Markup {
+    in_order(&visible(text))
+}
+
 /// A message of the server as a sentence. Its backticks stay text, because a name inside it may have some too.
 pub(crate) fn sentence(message: &str) -> Markup {
-    let mut text = visible(message);
+    html! { (capitalised(message)) (full_stop(message)) }
+}
+
+pub(crate) fn capitalised(text: &str) -> String {
+    let mut text = visible(text);
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();
     }
-    let end = if text.ends_with(['.', '?']) { "" } else { "." };
-    html! { (text) (end) }
+    text
+}
+
+pub(super) fn full_stop(message: &str) -> &'static str {
+    if message.ends_with(['.', '?']) { "" } else { "." }
 }
 
 /// With thousands separated.
@@ -93,7 +110,7 @@ pub(crate) fn age(ms: Option<i64>) -> Markup {
     known(ms.map(|ms| amounts::age(Some(ms))))
 }
 
-/// In UTC, so that a page reads the same for everybody it is sent to.
+/// In UTC, so that a page reads the same for everybody it is sent to. The script shows local time to those who ask.
 pub(crate) fn time(ms: i64) -> Markup {
     match Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0) {
         Some(time) => {

@@ -12,6 +12,10 @@ use crate::visit::Visit;
 /// Rows of a table on one page.
 pub(crate) const PAGE_ROWS: usize = 50;
 
+/// A group that is this far behind is pointed out.
+const LAG_MS_WARNING: i64 = 600_000;
+pub(crate) const LAG_MS_BAD: i64 = 3_600_000;
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Column {
     Text(&'static str),
@@ -32,6 +36,17 @@ pub(crate) struct Slice<'a, T> {
     pub(crate) items: &'a [T],
     /// Links to the other parts.
     pub(crate) links: Markup,
+}
+
+impl Tone {
+    pub(crate) fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Neutral => "neutral",
+            Self::Warning => "warning",
+            Self::Bad => "bad",
+        }
+    }
 }
 
 impl Column {
@@ -68,7 +83,7 @@ pub(crate) fn table_with_headings<const N: usize>(
     }
 }
 
-pub(crate) fn row<const N: usize>(columns: [Column; N], cells: [Markup; N]) -> Markup {
+fn row<const N: usize>(columns: [Column; N], cells: [Markup; N]) -> Markup {
     html! {
         tr {
             @for (index, (cell, (heading, is_number))) in cells.iter().zip(columns.map(Column::parts)).enumerate() {
@@ -93,13 +108,27 @@ pub(crate) fn figures<'a>(all: impl IntoIterator<Item = (&'a str, Markup)>) -> M
 }
 
 pub(crate) fn badge(tone: Tone, word: &str) -> Markup {
-    let class = match tone {
-        Tone::Good => "good",
-        Tone::Neutral => "neutral",
-        Tone::Warning => "warning",
-        Tone::Bad => "bad",
-    };
-    html! { span.badge.(class) { (word) } }
+    html! { span.badge.(tone.class()) { (word) } }
+}
+
+/// A figure that is not as it should be. It also gets a sign, because no state is told by colour alone.
+pub(crate) fn alarming(tone: Tone, figure: impl Render) -> Markup {
+    let word = if tone == Tone::Bad { "bad" } else { "warning" };
+    html! { strong.alarm.(tone.class()) { span role="img" aria-label=(word) {} (figure) } }
+}
+
+/// The age of the oldest record that a group has not read.
+pub(crate) fn behind_by(lag_ms: Option<i64>) -> Markup {
+    match lag_ms {
+        Some(LAG_MS_BAD..) => alarming(Tone::Bad, text::age(lag_ms)),
+        Some(LAG_MS_WARNING..) => alarming(Tone::Warning, text::age(lag_ms)),
+        _ => text::age(lag_ms),
+    }
+}
+
+/// For the script. As JSON, the text keeps its line ends inside the attribute.
+pub(crate) fn copy_button(text: &str, label: &str) -> Markup {
+    html! { button.plain.scripted type="button" data-copy=(serde_json::Value::from(text)) { (label) } }
 }
 
 pub(crate) fn problem(problem: &Problem) -> Markup {
@@ -129,12 +158,40 @@ pub(crate) fn tabs(kind: &str, name: &str, current: Route, all: &[(Route, &str)]
     }
 }
 
+/// Names with commas between them, and no more than a page has rows.
+pub(crate) fn names(all: impl ExactSizeIterator<Item = Markup>) -> Markup {
+    let count = all.len();
+    html! {
+        @for (index, name) in all.take(PAGE_ROWS).enumerate() { @if index > 0 { ", " } (name) }
+        @if count > PAGE_ROWS { " and " (count - PAGE_ROWS) " more" }
+        @if count == 0 { span.quiet { "none" } }
+    }
+}
+
 pub(crate) fn topic_link(topic: &str) -> Markup {
     html! { a href=(Route::Topic.of_topic(topic)) { (text::name(topic)) } }
 }
 
 pub(crate) fn group_link(group: &str) -> Markup {
     html! { a href=(Route::Group.of_group(group)) { (text::name(group)) } }
+}
+
+pub(crate) fn queue_link(group: &str) -> Markup {
+    html! { a href=(Route::Queue.of_group(group)) { (text::name(group)) } }
+}
+
+pub(crate) fn broker_link(id: i32) -> Markup {
+    html! { a href=(Route::Broker.address().with("broker", id)) { (id) } }
+}
+
+/// Hands on, through the steps of a change, where the user was.
+pub(crate) fn way_back(visit: &Visit) -> Markup {
+    visit.back().map(|back| hidden("back", &back.to_string())).unwrap_or_default()
+}
+
+/// Makes a form send the parameters of an address.
+pub(crate) fn hidden_all(address: &Address) -> Markup {
+    html! { @for (name, value) in address.parameters() { (hidden(name, value)) } }
 }
 
 pub(crate) fn hidden(name: &str, value: &str) -> Markup {
@@ -149,6 +206,11 @@ pub(crate) fn field(visit: &Visit, name: &str, label: &str, example: &str) -> Ma
             input name=(name) value=(visit.text(name)) placeholder=(example) autocomplete="off" spellcheck="false";
         }
     }
+}
+
+/// A text area that keeps what was sent. A parser drops its first line break, so it gets one to drop.
+pub(crate) fn text_area(visit: &Visit, name: &str, label: &str, rows: u8) -> Markup {
+    html! { label { (label) textarea name=(name) rows=(rows) spellcheck="false" { "\n" (visit.text(name)) } } }
 }
 
 /// A choice that keeps what was sent.
@@ -200,13 +262,6 @@ pub(crate) fn pager(
                 @if let Some(address) = on.1 { a href=(address) { (on.0) " →" } }
             }
         }
-    }
-}
-
-/// An item of a list of findings: how bad it is, what it is, and what to do.
-pub(crate) fn finding(badge: Markup, what: &str, advice: &str) -> Markup {
-    html! {
-        li { (badge) div { p { (text::sentence(what)) } @if !advice.is_empty() { p.quiet { (text::sentence(advice)) } } } }
     }
 }
 

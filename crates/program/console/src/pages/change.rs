@@ -2,7 +2,9 @@
 //!
 //! Only the confirmation changes anything. It makes the plan again, so it trusts nothing that the preview has worked out.
 
+mod backups;
 mod groups;
+mod letters;
 mod records;
 mod rights;
 mod topics;
@@ -14,6 +16,7 @@ use maud::{Markup, html};
 use super::Changed;
 use crate::command::Command;
 use crate::html::{Page, text, widgets};
+use crate::notice::Notice;
 use crate::problem::Problem;
 use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
@@ -33,10 +36,18 @@ struct Plan<'a> {
     effect: Markup,
     confirmation: Confirmation,
     command: Command,
-    /// Where its result can be seen.
-    next: Address,
+    /// The notice afterwards.
+    done: String,
+    next: Next,
     /// Does nothing until it is awaited.
     apply: BoxFuture<'a, Result<(), Problem>>,
+}
+
+enum Next {
+    /// The user returns to where they were. The result can be seen here.
+    Back(Address),
+    /// That page may be gone, so they go here.
+    Away(Address),
 }
 
 enum Confirmation {
@@ -58,7 +69,7 @@ pub(super) async fn show(visit: &Visit, action: Action) -> Page {
 }
 
 pub(super) async fn confirm(visit: &Visit, action: Action) -> Result<Changed, Problem> {
-    let (plan, title) = (plan(visit, action).await?, title(action));
+    let plan = plan(visit, action).await?;
     let again = preview(visit, action, &plan);
     let applied = match &plan.confirmation {
         Confirmation::Name(name) if !is_typed(name, visit.text("confirmation")) => {
@@ -66,19 +77,19 @@ pub(super) async fn confirm(visit: &Visit, action: Action) -> Result<Changed, Pr
         }
         _ => plan.apply.await,
     };
-    Ok(Changed::Shown(match applied {
-        Ok(()) => Page::new(
-            title,
-            html! {
-                h1 { (title) }
-                p.done role="status" { "The change is in effect." }
-                p { a href=(plan.next) { "See the result" } }
-                (widgets::same_as(&plan.command))
-            },
-        ),
-        Err(problem) => page(visit, action, html! { (widgets::problem(&problem)) (again) })
-            .failed(Some(&problem)),
-    }))
+    Ok(match (applied, plan.next) {
+        (Ok(()), Next::Back(result)) => Changed::back(visit, plan.done, result),
+        (Ok(()), Next::Away(list)) => Changed::Done(Notice { text: plan.done, link: None }, list),
+        (Err(problem), _) => {
+            let content = html! { (widgets::problem(&problem)) (again) };
+            Changed::Shown(page(visit, action, content).failed(Some(&problem)))
+        }
+    })
+}
+
+/// The preview and the confirmation, as a part of another page. That page's address has the action's fields.
+pub(super) async fn within(visit: &Visit, action: Action) -> Markup {
+    widgets::or_problem(plan(visit, action).await.map(|plan| preview(visit, action, &plan)))
 }
 
 /// A link to an action. `address` is the action's own, with what is given.
@@ -91,10 +102,6 @@ fn is_typed(name: &str, typed: &str) -> bool {
     [name, &text::shortened(name)].iter().any(|it| it.trim() == typed.trim())
 }
 
-fn title(action: Action) -> &'static str {
-    form(action).0
-}
-
 fn has_form(action: Action) -> bool {
     form(action).1.iter().any(|field| !matches!(field, Field::Given(_)))
 }
@@ -105,6 +112,10 @@ fn form(action: Action) -> (&'static str, &'static [Field]) {
         Action::AddPartitions => ("Add partitions", topics::GROW),
         Action::EmptyTopic => ("Empty a topic", topics::TOPIC),
         Action::DeleteTopic => ("Delete a topic", topics::TOPIC),
+        Action::RestoreTopic => ("Restore a topic", topics::RESTORE),
+        Action::SendBack => ("Send dead letters back", letters::CHOICE),
+        Action::Discard => ("Discard dead letters", letters::CHOICE),
+        Action::BackUp => ("Take a backup", &[]),
         Action::SendAgain => ("Send a record again", records::AGAIN),
         Action::DeleteGroup => ("Delete a group", groups::GROUP),
         Action::DeleteOffsets => ("Delete offsets", groups::OFFSETS),
@@ -127,6 +138,10 @@ async fn plan(visit: &Visit, action: Action) -> Result<Plan<'_>, Problem> {
         Action::AddPartitions => topics::add_partitions(visit).await,
         Action::EmptyTopic => topics::empty(visit).await,
         Action::DeleteTopic => topics::delete(visit).await,
+        Action::RestoreTopic => topics::restore(visit),
+        Action::SendBack => letters::send_back(visit).await,
+        Action::Discard => letters::discard(visit).await,
+        Action::BackUp => backups::take(visit),
         Action::SendAgain => records::send_again(visit).await,
         Action::DeleteGroup => groups::delete(visit).await,
         Action::DeleteOffsets => groups::delete_offsets(visit).await,
@@ -151,6 +166,7 @@ fn page(visit: &Visit, action: Action, below: Markup) -> Page {
         h1 { (title) }
         @if has_form(action) {
             form.inline action=(Route::Change(action).path()) {
+                (widgets::way_back(visit))
                 @for field in fields {
                     @match *field {
                         Field::Given(name) => (widgets::hidden(name, visit.text(name))),
@@ -171,10 +187,10 @@ fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Markup {
     html! {
         div.effect.bad[loses_data] { (plan.effect) }
         form.inline method="post" action=(Route::Change(action).path()) {
-            (widgets::hidden("token", &visit.token))
+            (widgets::hidden("token", &visit.token)) (widgets::way_back(visit))
             @for field in form(action).1 {
                 @let (Field::Given(name) | Field::Typed(name, ..) | Field::Chosen(name, ..)) = *field;
-                (widgets::hidden(name, visit.text(name)))
+                @for value in visit.address.all(name) { (widgets::hidden(name, value)) }
             }
             @match &plan.confirmation {
                 Confirmation::Button => {}
@@ -185,6 +201,7 @@ fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Markup {
                 Confirmation::Password => label { "New password" input type="password" name="password" autocomplete="new-password"; },
             }
             button.danger[loses_data] { "Confirm" }
+            @if let Some(back) = visit.back() { a.cancel href=(back) { "Cancel" } }
         }
         (widgets::same_as(&plan.command))
     }

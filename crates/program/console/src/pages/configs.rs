@@ -1,4 +1,4 @@
-//! A topic's configs, and the form that changes one.
+//! The configs of a topic, a queue or a broker, and the form that changes one.
 
 use maud::{Markup, html};
 use thalweg_notation::{amounts, units};
@@ -6,68 +6,83 @@ use thalweg_proto::admin::v1::config_change::{Change, Unset};
 use thalweg_proto::admin::v1::config_resource::Resource;
 use thalweg_proto::admin::v1::{self as proto, ConfigSource};
 
-use super::{Changed, topic};
+use super::{Changed, queue, topic};
 use crate::command::Command;
 use crate::html::widgets::Column::Text;
 use crate::html::widgets::{self, Tone, badge};
 use crate::html::{Page, text};
 use crate::problem::Problem;
-use crate::route::Route;
+use crate::route::{Address, Route};
 use crate::visit::Visit;
 
 /// How the documentation of such a config begins.
 const NO_EFFECT: &str = "No effect";
 
+/// Whose configs they are.
+#[derive(Clone, Copy)]
+pub(super) enum Owner<'a> {
+    Topic(&'a str),
+    Queue(&'a str),
+}
+
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let topic = visit.required("topic")?;
-    let mut configs = describe(visit, topic).await?;
-    configs.sort_by_key(|config| !is_own(config));
-    let row = |config: &proto::DescribedConfig| {
-        [
-            html! {
-                a href=(Route::Config.of_topic(topic).with("config", &config.name)) { (config.name) }
-                p.quiet { (config.documentation) }
-            },
-            value(&config.name, config.value.as_deref()),
-            source(config),
-            value(&config.name, default(config).as_deref()),
-        ]
-    };
-    let columns = [Text("Config"), Text("Value"), Text("Source"), Text("Default")];
-    let (idle, configs): (Vec<_>, Vec<_>) = configs
-        .iter()
+    let owner = Owner::Topic(topic);
+    let (idle, configs): (Vec<_>, Vec<_>) = describe(visit, owner.resource())
+        .await?
+        .into_iter()
         .partition(|config| !is_own(config) && config.documentation.starts_with(NO_EFFECT));
     let content = html! {
-        div.configs {
-            (widgets::table("Configs", columns, configs.into_iter().map(row)))
-            details {
-                summary { (idle.len()) " configs of Kafka's that have no effect here" }
-                (widgets::table("Without effect", columns, idle.into_iter().map(row)))
-            }
+        (table("Configs", Some(owner), configs))
+        details.more {
+            summary { (idle.len()) " configs of Kafka's that have no effect here" }
+            (table("Without effect", Some(owner), idle))
         }
     };
     Ok(topic::page(topic, Route::Configs, content))
 }
 
+/// The owner's own configs come first. Without an owner, nothing can be changed here.
+pub(super) fn table(
+    name: &str,
+    owner: Option<Owner<'_>>,
+    mut configs: Vec<proto::DescribedConfig>,
+) -> Markup {
+    configs.sort_by_key(|config| !is_own(config));
+    let row = |config: &proto::DescribedConfig| {
+        [
+            html! {
+                @match owner {
+                    Some(owner) => a href=(owner.form().with("config", &config.name)) { (text::dotted(&config.name)) },
+                    None => (text::dotted(&config.name)),
+                }
+                p.quiet { (config.documentation) }
+            },
+            value(&config.name, config.value.as_deref()),
+            source(config),
+            value(&config.name, default(config, owner.is_none()).as_deref()),
+        ]
+    };
+    let columns = [Text("Config"), Text("Value"), Text("Source"), Text("Default")];
+    html! { div.configs { (widgets::table(name, columns, configs.iter().map(row))) } }
+}
+
 pub(super) async fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
-    let (topic, name) = (visit.required("topic")?, visit.required("config")?);
-    let found = describe(visit, topic).await?.into_iter().find(|config| config.name == name);
-    let config = found.ok_or_else(|| Problem::not_found("topics have no such config"))?;
+    let (owner, name) = (Owner::of(visit)?, visit.required("config")?);
+    let found = describe(visit, owner.resource()).await?.into_iter().find(|it| it.name == name);
+    let config = found.ok_or_else(|| Problem::not_found("there is no such config"))?;
     let current = config.value.as_deref().unwrap_or_default();
-    let is_changed = !visit.text("changed").is_empty();
-    let command = if is_changed && !is_own(&config) {
-        Command::new("config unset topic").operand(topic).operand(name)
-    } else {
-        Command::new("config set topic").operand(topic).operand(format!("{name}={current}"))
+    let command = match owner {
+        Owner::Topic(topic) => Command::new("config set topic").operand(topic),
+        Owner::Queue(group) => Command::new("config set group").operand(group),
     };
     let content = html! {
         h2 { (name) }
         p { (config.documentation) }
-        @if is_changed { p.done role="status" { "The change is in effect." } }
         @if let Some(problem) = problem { (widgets::problem(problem)) }
-        (widgets::figures([("Value", value(name, config.value.as_deref())), ("Source", source(&config)), ("Default", value(name, default(&config).as_deref()))]))
-        form.inline method="post" action=(Route::Config.path()) {
-            (widgets::hidden("token", &visit.token)) (widgets::hidden("topic", topic)) (widgets::hidden("config", name))
+        (widgets::figures([("Value", value(name, config.value.as_deref())), ("Source", source(&config)), ("Default", value(name, default(&config, false).as_deref()))]))
+        form.inline method="post" action=(owner.form().route().path()) {
+            (widgets::hidden_all(&owner.form().with("config", name).with("token", &visit.token))) (widgets::way_back(visit))
             label {
                 "New value" (unit_hint(name))
                 input name="value" value=(if problem.is_some() { visit.text("value") } else { current }) autocomplete="off" spellcheck="false";
@@ -75,22 +90,28 @@ pub(super) async fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Pag
             button { "Set" }
             @if is_own(&config) { button.plain name="unset" value="yes" { "Use the default" } }
         }
-        (widgets::same_as(&command))
+        (widgets::same_as(&command.operand(format!("{name}={current}"))))
     };
-    Ok(topic::page(topic, Route::Configs, content).failed(problem))
+    let page = match owner {
+        Owner::Topic(topic) => topic::page(topic, Route::Configs, content),
+        Owner::Queue(group) => queue::page(group, content),
+    };
+    Ok(page.failed(problem))
 }
 
 pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
-    let (topic, name) = (visit.required("topic")?, visit.required("config")?);
-    Ok(match alter(visit, topic, name).await {
-        Ok(()) => {
-            Changed::See(Route::Config.of_topic(topic).with("config", name).with("changed", "yes"))
-        }
+    let (owner, name) = (Owner::of(visit)?, visit.required("config")?);
+    let result = match owner {
+        Owner::Topic(topic) => Route::Configs.of_topic(topic),
+        Owner::Queue(group) => Route::Queue.of_group(group),
+    };
+    Ok(match alter(visit, owner, name).await {
+        Ok(()) => Changed::back(visit, format!("The config {name} is changed."), result),
         Err(problem) => Changed::Shown(form(visit, Some(&problem)).await?),
     })
 }
 
-async fn alter(visit: &Visit, topic: &str, name: &str) -> Result<(), Problem> {
+async fn alter(visit: &Visit, owner: Owner<'_>, name: &str) -> Result<(), Problem> {
     let change = match visit.text("unset") {
         "" => Change::Set(
             units::without_unit(name, visit.text("value").trim()).map_err(Problem::input)?,
@@ -98,35 +119,58 @@ async fn alter(visit: &Visit, topic: &str, name: &str) -> Result<(), Problem> {
         _ => Change::Unset(Unset {}),
     };
     let changes = vec![proto::ConfigChange { name: name.to_owned(), change: Some(change) }];
-    let alterations = vec![proto::ConfigAlteration { resource: Some(resource(topic)), changes }];
+    let resource = Some(proto::ConfigResource { resource: Some(owner.resource()) });
+    let alterations = vec![proto::ConfigAlteration { resource, changes }];
     let request = proto::AlterConfigsRequest { alterations, validate_only: false };
     let altered = visit.gateway.admin().alter_configs(request).await.map_err(Problem::of_change)?;
     Problem::check_change(Problem::first(altered.into_inner().resources)?.error)
 }
 
-async fn describe(visit: &Visit, topic: &str) -> Result<Vec<proto::DescribedConfig>, Problem> {
-    let request = proto::DescribeConfigsRequest { resources: vec![resource(topic)] };
-    let described = Problem::first(
-        visit.gateway.admin().describe_configs(request).await?.into_inner().resources,
-    )?;
+pub(super) async fn describe(
+    visit: &Visit,
+    resource: Resource,
+) -> Result<Vec<proto::DescribedConfig>, Problem> {
+    let resources = vec![proto::ConfigResource { resource: Some(resource) }];
+    let described =
+        visit.gateway.admin().describe_configs(proto::DescribeConfigsRequest { resources }).await?;
+    let described = Problem::first(described.into_inner().resources)?;
     Problem::check(described.error)?;
     Ok(described.configs)
 }
 
-fn resource(topic: &str) -> proto::ConfigResource {
-    proto::ConfigResource { resource: Some(Resource::Topic(topic.to_owned())) }
+impl<'a> Owner<'a> {
+    fn of(visit: &'a Visit) -> Result<Self, Problem> {
+        match visit.address.route() {
+            Route::QueueConfig => visit.required("group").map(Self::Queue),
+            _ => visit.required("topic").map(Self::Topic),
+        }
+    }
+
+    pub(super) fn resource(self) -> Resource {
+        match self {
+            Self::Topic(topic) => Resource::Topic(topic.to_owned()),
+            Self::Queue(group) => Resource::Group(group.to_owned()),
+        }
+    }
+
+    fn form(self) -> Address {
+        match self {
+            Self::Topic(topic) => Route::Config.of_topic(topic),
+            Self::Queue(group) => Route::QueueConfig.of_group(group),
+        }
+    }
 }
 
 fn is_own(config: &proto::DescribedConfig) -> bool {
-    config.source() == ConfigSource::Topic
+    matches!(config.source(), ConfigSource::Topic | ConfigSource::Group)
 }
 
-/// What applies if the topic sets nothing, in the config's own unit.
-fn default(config: &proto::DescribedConfig) -> Option<String> {
-    if !is_own(config) {
+/// What applies if the owner sets nothing, in the config's own unit.
+fn default(config: &proto::DescribedConfig, is_of_broker: bool) -> Option<String> {
+    if !is_own(config) && !is_of_broker {
         return config.value.clone();
     }
-    let next = config.values.iter().find(|value| value.source() != ConfigSource::Topic)?;
+    let next = config.values.iter().find(|value| value.source() != config.source())?;
     let unit_ms = match next.name.rsplit('.').next() {
         Some("hours") => 3_600_000,
         Some("minutes") => 60_000,
@@ -139,6 +183,7 @@ fn default(config: &proto::DescribedConfig) -> Option<String> {
 fn source(config: &proto::DescribedConfig) -> Markup {
     match config.source() {
         ConfigSource::Topic => badge(Tone::Good, "this topic"),
+        ConfigSource::Group => badge(Tone::Good, "this queue"),
         ConfigSource::Broker => badge(Tone::Neutral, "broker"),
         ConfigSource::AllBrokers => badge(Tone::Neutral, "all brokers"),
         ConfigSource::Settings => badge(Tone::Neutral, "settings"),

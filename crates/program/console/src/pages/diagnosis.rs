@@ -9,7 +9,7 @@ use thalweg_proto::admin::v1::{self as proto, DiagnosisKind};
 use super::group;
 use crate::command::Command;
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
-use crate::html::{Page, text};
+use crate::html::{Page, findings, text};
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
@@ -67,7 +67,7 @@ async fn diagnose(visit: &Visit, id: &str, seconds: u32) -> Result<Markup, Probl
             DiagnosisKind::WatchLonger | DiagnosisKind::IdleMember => badge(Tone::Neutral, "Note"),
             _ => badge(Tone::Warning, "Cause"),
         };
-        widgets::finding(badge, &diagnosis.finding, &diagnosis.advice)
+        findings::plain(badge, &diagnosis.finding, &diagnosis.advice)
     };
     Ok(html! {
         ul.findings aria-label="Diagnosis" { @for diagnosis in diagnosed.diagnoses.iter().take(PAGE_ROWS) { (item(diagnosis)) } }

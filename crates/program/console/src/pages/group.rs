@@ -1,39 +1,54 @@
-//! One group: its members, and its lag in each partition.
+//! One group: whether it catches up, its members, and its lag in each partition.
 
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
 use thalweg_notation::names;
 use thalweg_proto::admin::v1::{self as proto, GroupState};
+use thalweg_types::access::Operation;
 
-use super::change;
+use super::{change, groups};
+use crate::html::chart::{Unit, chart};
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::route::{Action, Route};
+use crate::survey::{Subject, trend};
 use crate::visit::Visit;
 
 const TABS: [(Route, &str); 3] =
     [(Route::Group, "Lag"), (Route::Diagnosis, "Diagnose"), (Route::Reset, "Reset offsets")];
 
+/// A group that is no further behind only waits for its next commit.
+const CURRENT_LAG_MS_MAX: i64 = 10_000;
+
+/// A group that would need longer is said not to catch up.
+const FORECAST_S_MAX: f64 = 7.0 * 86_400.0;
+
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let id = visit.required("group")?;
-    let mut lag = lag(visit, id).await?;
-    lag.partitions.sort_by_key(|partition| Reverse(partition.lag_records));
+    let lag = lag(visit, id).await?;
+    visit.shared.survey.report(visit.now_ms()).await;
+    let history = visit.shared.survey.history(Subject::Group(id)).await;
+    let (outlook, forecast) = outlook(&lag, trend(&history));
     let figures = [
         ("State", state(lag.state())),
         ("Members", cell(lag.members.len())),
         ("Lag", cell(text::counted(lag.lag_records, "record"))),
-        ("Behind by", text::age(lag.lag_ms)),
+        ("Behind by", widgets::behind_by(lag.lag_ms)),
+        ("Catches up", outlook),
     ];
-    let actions = [(Action::DeleteOffsets, "Delete offsets"), (Action::DeleteGroup, "Delete")];
     let content = html! {
-        p { @for (action, label) in actions { (change::link(&action.address().with("group", id), label)) } }
+        p {
+            @if lag.r#type() == proto::GroupType::Share { (change::link(&Route::Queue.of_group(id), "Jobs and dead letters")) }
+            (deletions(visit, id))
+        }
         div #group data-live {
             (widgets::figures(figures))
-            @if !lag.dead_letter_topic.is_empty() {
-                p { "Records that are rejected or run out of delivery attempts go to " a href=(Route::Records.of_topic(&lag.dead_letter_topic)) { "its dead letters" } "." }
+            div.charts {
+                (chart(("Lag", Unit::Count("record")), &history, 0, forecast))
+                (chart(("Members", Unit::Count("member")), &history, 1, None))
             }
             section { h2 { "Members" } (members(visit, &lag.members)?) }
             section { h2 { "Partitions" } (partitions(visit, &lag)?) }
@@ -42,11 +57,41 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(page(id, Route::Group, content).live())
 }
 
+pub(super) fn keeps_up(lag: &proto::GroupLag) -> bool {
+    lag.lag_records == 0 || lag.lag_ms.is_some_and(|ms| ms <= CURRENT_LAG_MS_MAX)
+}
+
+/// Whether and when the group catches up, and the change of its lag each second if that is worth drawing.
+fn outlook(lag: &proto::GroupLag, trend: Option<f64>) -> (Markup, Option<f64>) {
+    if keeps_up(lag) && lag.partitions.iter().all(|it| it.error.is_none()) {
+        return (cell("it keeps up"), None);
+    }
+    let Some(slope) = trend else { return (html! { span.quiet { "not known yet" } }, None) };
+    let seconds = lag.lag_records as f64 / -slope;
+    let text = if (0.0..FORECAST_S_MAX).contains(&seconds) {
+        html! { "in about " (text::age(Some(seconds.ceil() as i64 * 1000))) }
+    } else if slope >= 0.1 {
+        html! { (widgets::alarming(Tone::Warning, "no")) small.quiet { " loses " (text::record_rate(slope)) } }
+    } else {
+        html! { (widgets::alarming(Tone::Warning, "no")) small.quiet { " its lag stays" } }
+    };
+    (text, Some(slope))
+}
+
+pub(super) fn deletions(visit: &Visit, id: &str) -> Markup {
+    let actions = [(Action::DeleteOffsets, "Delete offsets"), (Action::DeleteGroup, "Delete")];
+    html! {
+        @if visit.may(Operation::Delete.on_group(id)) {
+            @for (action, label) in actions { (change::link(&action.address().with("group", id), label)) }
+        }
+    }
+}
+
+/// With the partition that is furthest behind first.
 pub(super) async fn lag(visit: &Visit, id: &str) -> Result<proto::GroupLag, Problem> {
-    let request = proto::GroupLagRequest { group_ids: vec![id.to_owned()], records_only: false };
-    let mut lag =
-        Problem::first(visit.gateway.admin().group_lag(request).await?.into_inner().groups)?;
+    let mut lag = Problem::first(groups::lags(visit, vec![id.to_owned()]).await?)?;
     Problem::check(lag.error.take())?;
+    lag.partitions.sort_by_key(|partition| Reverse(partition.lag_records));
     Ok(lag)
 }
 
@@ -68,7 +113,7 @@ pub(super) fn state(state: GroupState) -> Markup {
     badge(tone, names::group_state(state))
 }
 
-fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Markup, Problem> {
+pub(super) fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Markup, Problem> {
     if members.is_empty() {
         let advice = html! { p { "Start a consumer of this group. It continues at the committed offsets." } };
         return Ok(widgets::empty("Nobody is reading.", advice));
@@ -85,7 +130,7 @@ fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Markup, Proble
             text::name(&member.client_host),
             cell(member.partition_count),
             cell(text::counted(member.lag_records, "record")),
-            text::age(member.lag_ms),
+            widgets::behind_by(member.lag_ms),
         ]
     };
     let columns = [
@@ -99,7 +144,7 @@ fn members(visit: &Visit, members: &[proto::MemberLag]) -> Result<Markup, Proble
     Ok(html! { (widgets::table("Members", columns, slice.items.iter().map(row))) (slice.links) })
 }
 
-fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
+pub(super) fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
     if lag.partitions.is_empty() {
         let advice =
             html! { p { "Partitions appear when a member gets them or commits an offset." } };
@@ -129,7 +174,7 @@ fn partitions(visit: &Visit, lag: &proto::GroupLag) -> Result<Markup, Problem> {
                     div { a href=(Route::Transactions.path()) { (text::number(partition.held_records)) " behind an open transaction" } }
                 }
             },
-            text::age(partition.lag_ms),
+            widgets::behind_by(partition.lag_ms),
         ]
     };
     let columns = [

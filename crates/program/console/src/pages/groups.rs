@@ -22,7 +22,7 @@ const GROUPS_MAX: usize = 100_000;
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let listing = Listing::of(visit);
     let (listed, links) = if listing.is_plain() {
-        let listed = list(visit, PAGE_ROWS as u32, visit.text("after")).await?;
+        let listed = list(visit, &[], PAGE_ROWS as u32, visit.text("after")).await?;
         let links = widgets::continuation(visit, &listed.next_page_token);
         (listed, links)
     } else {
@@ -37,7 +37,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             },
         ),
         (true, false) => widgets::empty("No group name contains that text.", html! {}),
-        (false, _) => table(visit, &listing, &listed.groups).await,
+        (false, _) => table(visit, Some(&listing), &listed.groups).await,
     };
     let content = html! {
         h1 { "Groups" }
@@ -47,13 +47,15 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Groups", content).live())
 }
 
-async fn list(
+/// Without `types`, groups of all types.
+pub(super) async fn list(
     visit: &Visit,
+    types: &[proto::GroupType],
     page_size: u32,
     after: &str,
 ) -> Result<proto::ListGroupsResponse, Problem> {
-    let request =
-        proto::ListGroupsRequest { page_size, page_token: after.to_owned(), ..Default::default() };
+    let (types, page_token) = (types.iter().map(|it| (*it).into()).collect(), after.to_owned());
+    let request = proto::ListGroupsRequest { types, page_size, page_token, ..Default::default() };
     Ok(visit.gateway.admin().list_groups(request).await?.into_inner())
 }
 
@@ -62,9 +64,9 @@ async fn arranged(
     visit: &Visit,
     listing: &Listing<'_>,
 ) -> Result<(proto::ListGroupsResponse, Markup), Problem> {
-    let mut listed = list(visit, GROUPS_PER_CALL, "").await?;
+    let mut listed = list(visit, &[], GROUPS_PER_CALL, "").await?;
     while !listed.next_page_token.is_empty() && listed.groups.len() < GROUPS_MAX {
-        let next = list(visit, GROUPS_PER_CALL, &listed.next_page_token).await?;
+        let next = list(visit, &[], GROUPS_PER_CALL, &listed.next_page_token).await?;
         listed.groups.extend(next.groups);
         listed.unreached.extend(next.unreached);
         listed.next_page_token = next.next_page_token;
@@ -73,7 +75,7 @@ async fn arranged(
     let lags = report.snapshot.as_deref().and_then(|snapshot| snapshot.readers.as_ref());
     let figure = |group: &proto::GroupListing, column: &str| match column {
         "State" => Some(group.state.into()),
-        "Lag" => lags?.by_group.get(&group.group_id).map(|lag| *lag as f64),
+        "Lag" => lags?.by_group.get(&group.group_id).map(|it| it.lag_records as f64),
         _ => None,
     };
     listing.arrange(&mut listed.groups, |group| &group.group_id, figure);
@@ -86,24 +88,43 @@ async fn arranged(
     Ok((listed, links))
 }
 
-async fn table(visit: &Visit, listing: &Listing<'_>, groups: &[proto::GroupListing]) -> Markup {
-    let group_ids = groups.iter().map(|group| group.group_id.clone()).collect();
-    let lags = visit
-        .gateway
-        .admin()
-        .group_lag(proto::GroupLagRequest { group_ids, records_only: false })
-        .await;
-    let lags = lags.map(|lags| lags.into_inner().groups).map_err(Problem::from);
+/// In the same order.
+pub(super) async fn lags(
+    visit: &Visit,
+    group_ids: Vec<String>,
+) -> Result<Vec<proto::GroupLag>, Problem> {
+    if group_ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let request = proto::GroupLagRequest { group_ids, records_only: false };
+    Ok(visit.gateway.admin().group_lag(request).await?.into_inner().groups)
+}
+
+pub(super) fn link(group: &str, kind: proto::GroupType) -> Markup {
+    if kind == proto::GroupType::Share {
+        widgets::queue_link(group)
+    } else {
+        widgets::group_link(group)
+    }
+}
+
+/// With a `listing`, its headings sort it.
+pub(super) async fn table(
+    visit: &Visit,
+    listing: Option<&Listing<'_>>,
+    groups: &[proto::GroupListing],
+) -> Markup {
+    let lags = lags(visit, groups.iter().map(|group| group.group_id.clone()).collect()).await;
     let row = |(index, group): (usize, &proto::GroupListing)| {
         let lag =
             lags.as_ref().ok().and_then(|lags| lags.get(index)).filter(|lag| lag.error.is_none());
         [
-            widgets::group_link(&group.group_id),
+            link(&group.group_id, group.r#type()),
             group::state(group.state()),
             cell(names::group_type(group.r#type())),
             text::known(lag.map(|lag| lag.members.len().to_string())),
             text::known(lag.map(|lag| text::counted(lag.lag_records, "record"))),
-            text::age(lag.and_then(|lag| lag.lag_ms)),
+            widgets::behind_by(lag.and_then(|lag| lag.lag_ms)),
         ]
     };
     let columns = [
@@ -114,8 +135,8 @@ async fn table(visit: &Visit, listing: &Listing<'_>, groups: &[proto::GroupListi
         Number("Lag"),
         Number("Behind by"),
     ];
-    let heading = |column: &str, is_number| match column {
-        "Group" | "State" | "Lag" => listing.heading(column, is_number),
+    let heading = |column: &str, is_number| match (column, listing) {
+        ("Group" | "State" | "Lag", Some(listing)) => listing.heading(column, is_number),
         _ => cell(column),
     };
     html! {

@@ -41,25 +41,25 @@ pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
     let applied = visit.gateway.admin().reset_group_offsets(reset.request(false)).await;
     let applied =
         applied.map(|applied| applied.into_inner().partitions).map_err(Problem::of_change);
-    let problem = applied.as_ref().err().cloned();
-    let content = html! {
-        @match &applied {
-            Err(problem) => { (widgets::problem(problem)) (form(visit, reset.group)) }
-            Ok(partitions) => {
-                @if partitions.iter().all(|partition| partition.error.is_none()) { p.done role="status" { "The offsets are reset." } }
-                (effects(partitions, Problem::check_change))
-            }
+    let content = match &applied {
+        Ok(partitions) if partitions.iter().all(|partition| partition.error.is_none()) => {
+            let result = Route::Group.of_group(reset.group);
+            return Ok(Changed::back(visit, "The offsets are reset.", result));
         }
-        (widgets::same_as(&reset.command()))
+        Ok(partitions) => effects(partitions, Problem::check_change),
+        Err(problem) => html! { (widgets::problem(problem)) (form(visit, reset.group)) },
     };
-    Ok(Changed::Shown(group::page(reset.group, Route::Reset, content).failed(problem.as_ref())))
+    let content = html! { (content) (widgets::same_as(&reset.command())) };
+    Ok(Changed::Shown(
+        group::page(reset.group, Route::Reset, content).failed(applied.err().as_ref()),
+    ))
 }
 
 fn form(visit: &Visit, id: &str) -> Markup {
     html! {
         form.inline action=(Route::Reset.path()) {
-            (widgets::hidden("group", id))
-            (widgets::field(visit, "to", "To: earliest, latest, an offset, a time (UTC), or a shift", "earliest, 1h, 2026-01-31, -100"))
+            (widgets::hidden("group", id)) (widgets::way_back(visit))
+            (widgets::field(visit, "to", "To: earliest, latest, an offset, a time, or a shift", "earliest, 1h, 2026-01-31, -100"))
             (widgets::field(visit, "topic", "Topic", "all that it has read"))
             button { "Preview" }
         }
@@ -85,7 +85,7 @@ async fn preview(visit: &Visit) -> Result<Markup, Problem> {
         h2 { "Preview" }
         (effects(&partitions, Problem::check))
         form.inline method="post" action=(Route::Reset.path()) {
-            (widgets::hidden("token", &visit.token)) (widgets::hidden("group", reset.group))
+            (widgets::hidden("token", &visit.token)) (widgets::hidden("group", reset.group)) (widgets::way_back(visit))
             (widgets::hidden("topic", reset.topic.unwrap_or_default())) (widgets::hidden("to", &reset.position()))
             button.danger { "Reset " (text::counted(partitions.len(), "partition")) }
         }

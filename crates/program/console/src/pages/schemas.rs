@@ -4,13 +4,14 @@ use maud::{Markup, html};
 use thalweg_notation::amounts;
 use thalweg_proto::registry::v1::{ListSubjectsRequest, Subject};
 
-use super::subject;
+use super::{change, subject};
 use crate::command::Command;
 use crate::html::widgets::Column::{self, Number, Text};
 use crate::html::widgets::{self, Tone, cell};
 use crate::html::{Page, text};
 use crate::listing::Listing;
 use crate::problem::Problem;
+use crate::route::Route;
 use crate::visit::Visit;
 
 const COLUMNS: [Column; 5] =
@@ -39,6 +40,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let heading = |column: &str, is_number| listing.heading(column, is_number);
     let content = html! {
         h1 { "Schemas" }
+        p { (change::link(&Route::AddSchema.address(), "Add a schema")) }
         @if is_empty {
             (widgets::empty("There are no schemas yet.", html! {
                 p { "Give your serializers this address with " code { "/registry" } " appended, or add a schema:" }

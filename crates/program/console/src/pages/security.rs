@@ -7,7 +7,7 @@ use thalweg_types::access::{Operation, ResourceType};
 use super::change::link;
 use crate::command::Command;
 use crate::html::widgets::Column::Text;
-use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
+use crate::html::widgets::{self, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::route::{Action, Address, Route};
@@ -118,7 +118,7 @@ async fn rules(visit: &Visit) -> Result<Markup, Problem> {
 
 /// Principal, effect, operation, resource and host.
 pub(super) fn rule_cells(rule: &proto::Rule) -> [Markup; 5] {
-    let (operation, resource) = operation_and_resource(rule);
+    let (operation, resource) = operation_and_resource(rule.operation, rule.resource_type);
     let is_cluster = resource == ResourceType::Cluster.to_string();
     [
         text::name(&rule.principal),
@@ -137,7 +137,7 @@ pub(super) fn rule_cells(rule: &proto::Rule) -> [Markup; 5] {
 }
 
 fn removal(rule: &proto::Rule) -> Address {
-    let (operation, resource) = operation_and_resource(rule);
+    let (operation, resource) = operation_and_resource(rule.operation, rule.resource_type);
     Action::RemoveRule
         .address()
         .with("principal", &rule.principal)
@@ -150,8 +150,7 @@ fn removal(rule: &proto::Rule) -> Address {
 }
 
 /// A code that this build does not know is shown as it is.
-fn operation_and_resource(rule: &proto::Rule) -> (String, String) {
-    let (operation, resource) = (rule.operation, rule.resource_type);
+pub(super) fn operation_and_resource(operation: i32, resource: i32) -> (String, String) {
     let code = |code: i32| i8::try_from(code).unwrap_or_default();
     (
         Operation::from_code(code(operation))
@@ -221,11 +220,7 @@ pub(super) fn limit(name: &str, value: f64) -> String {
 }
 
 fn names(all: &[String]) -> Markup {
-    html! {
-        @for (index, name) in all.iter().take(PAGE_ROWS).enumerate() { @if index > 0 { ", " } (text::name(name)) }
-        @if all.len() > PAGE_ROWS { " and " (all.len() - PAGE_ROWS) " more" }
-        @if all.is_empty() { span.quiet { "none" } }
-    }
+    widgets::names(all.iter().map(|name| text::name(name)))
 }
 
 fn first_step(what: &str, command: Command) -> Markup {

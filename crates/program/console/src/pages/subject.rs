@@ -8,6 +8,7 @@ use similar::{ChangeTag, DiffOp, group_diff_ops};
 use thalweg_proto::registry::v1 as proto;
 use thalweg_schema::Format;
 
+use super::change;
 use crate::command::Command;
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, Tone, cell};
@@ -56,6 +57,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let rows = slice.items.iter().map(|it| row(it, shown.version));
     let content = html! {
         h1 { span.kind { "Subject " } (text::name(subject)) }
+        p { (change::link(&address(subject).at(Route::AddSchema), "Add a version")) }
         (widgets::figures([
             ("Version", cell(shown.version)),
             ("Id", cell(shown.id)),
@@ -65,10 +67,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         ]))
         @if let Some(other) = &other {
             h2 { "Changes from version " (other.version) " to version " (shown.version) }
-            (differences(&lines(other), &lines(&shown)))
+            (differences(&other.schema.clone().unwrap_or_default(), &schema))
         }
         h2 { "Version " (shown.version) @if shown.deleted { " " (widgets::badge(Tone::Neutral, "deleted")) } }
-        pre.lines aria-label="Schema" { (line(&indented(&schema))) }
+        pre.lines { (text::readable(&indented(&schema))) }
         (references(&schema, &shown.referenced_by))
         h2 { "Versions" }
         (widgets::table("Versions", [Text("Version"), Number("Id"), Text("Guid"), Text("Differences")], rows))
@@ -135,28 +137,28 @@ fn indented(schema: &proto::Schema) -> String {
 }
 
 /// What is compared. Two versions may differ only in what they refer to.
-fn lines(version: &proto::SubjectVersion) -> String {
-    let schema = version.schema.clone().unwrap_or_default();
+fn lines(schema: &proto::Schema) -> String {
     let references = schema
         .references
         .iter()
         .map(|it| format!("reference {}: version {} of {}\n", it.name, it.version, it.subject));
-    references.collect::<String>() + &indented(&schema)
+    references.collect::<String>() + &indented(schema)
 }
 
-fn differences(old: &str, new: &str) -> Markup {
-    let [old, new] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
+pub(super) fn differences(old: &proto::Schema, new: &proto::Schema) -> Markup {
+    let texts = [old, new].map(lines);
+    let [old, new] = texts.each_ref().map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let groups = group_diff_ops(edits(&old, &new), CONTEXT_LINES);
     html! {
         @if groups.is_empty() { p { "They are equal." } } @else {
-            pre.lines aria-label="Changes" {
+            pre.lines {
                 @for (index, group) in groups.iter().enumerate() {
                     @if index > 0 { span.quiet { "…\n" } }
                     @for change in group.iter().flat_map(|op| op.iter_changes(&old, &new)) {
                         @match change.tag() {
-                            ChangeTag::Equal => { "  " (line(change.value())) }
-                            ChangeTag::Delete => del.bad { "- " (line(change.value())) },
-                            ChangeTag::Insert => ins.good { "+ " (line(change.value())) },
+                            ChangeTag::Equal => { "  " (text::readable(change.value())) }
+                            ChangeTag::Delete => del.bad { "- " (text::readable(change.value())) },
+                            ChangeTag::Insert => ins.good { "+ " (text::readable(change.value())) },
                         }
                     }
                 }
@@ -171,8 +173,4 @@ fn edits(old: &[&str], new: &[&str]) -> Vec<DiffOp> {
     let deadline = Some(Instant::now() + DIFF_TIME_MAX);
     let Ok(()) = myers::diff_deadline(&mut edits, old, 0..old.len(), new, 0..new.len(), deadline);
     edits.into_inner().into_inner().into_ops()
-}
-
-fn line(text: &str) -> Markup {
-    text::in_order(&text::visible(text))
 }

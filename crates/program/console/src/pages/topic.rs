@@ -1,4 +1,4 @@
-//! One topic: its readers, and its partitions with their replicas.
+//! One topic: its last hour, its readers, and its partitions with their replicas.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -10,21 +10,29 @@ use thalweg_types::access::Operation;
 
 use super::change;
 use crate::command::Command;
+use crate::html::chart::{Unit, charts};
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::reading;
 use crate::route::{Action, Route};
-use crate::survey::Snapshot;
+use crate::survey::{Snapshot, Subject};
 use crate::visit::Visit;
 
 const TABS: [(Route, &str); 5] = [
     (Route::Records, "Records"),
-    (Route::Topic, "Partitions"),
+    (Route::Topic, "Overview"),
     (Route::Tail, "Tail"),
     (Route::Write, "Write"),
     (Route::Configs, "Configs"),
+];
+
+const LINES: [(&str, Unit); 4] = [
+    ("Records written", Unit::RecordRate),
+    ("Bytes written", Unit::ByteRate),
+    ("Bytes read", Unit::ByteRate),
+    ("Size on disk", Unit::Bytes),
 ];
 
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
@@ -32,31 +40,38 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let report = visit.shared.survey.report(visit.now_ms()).await;
     let snapshot = report.snapshot.as_deref();
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
-    let rates = traffic.and_then(|traffic| traffic.rates);
+    let history = visit.shared.survey.history(Subject::Topic(&topic.topic_id)).await;
     let reads = traffic.and_then(|traffic| traffic.read_rates);
     let figures = [
         ("Partitions", cell(text::number(topic.partitions.len() as i64))),
-        ("Size", text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes))),
-        ("Records written", text::known(rates.map(|rates| text::record_rate(rates.records)))),
-        ("Bytes written", text::known(rates.map(|rates| text::byte_rate(rates.bytes)))),
+        (
+            "Records",
+            text::known(traffic.and_then(|traffic| traffic.record_count).map(text::number)),
+        ),
         ("Records read", text::known(reads.map(|rates| text::record_rate(rates.records)))),
-        ("Bytes read", text::known(reads.map(|rates| text::byte_rate(rates.bytes)))),
+        (
+            "On disk",
+            text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
+        ),
     ];
     let archives = topic.partitions.iter().filter_map(|partition| partition.archive);
     let archived = archives.map(|archive| archive.size_bytes).reduce(u64::saturating_add);
     let archived = archived.map(|bytes| ("In the bucket", cell(amounts::bytes(bytes))));
     let partitions = partitions(visit, &topic, snapshot).await?;
     let actions = [
-        (Action::AddPartitions, "Add partitions"),
-        (Action::EmptyTopic, "Empty"),
-        (Action::DeleteTopic, "Delete"),
+        (Action::AddPartitions, "Add partitions", Operation::Alter),
+        (Action::EmptyTopic, "Empty", Operation::Delete),
+        (Action::DeleteTopic, "Delete", Operation::Delete),
     ];
+    let actions =
+        actions.into_iter().filter(|(.., needed)| visit.may(needed.on_topic(&topic.name)));
     let content = html! {
         @if !topic.internal {
-            p { @for (action, label) in actions { (change::link(&action.address().with("topic", &topic.name), label)) } }
+            p { @for (action, label, _) in actions { (change::link(&action.address().with("topic", &topic.name), label)) } }
         }
         div #topic data-live {
             (widgets::figures(figures.into_iter().chain(archived)))
+            (charts(&LINES, &history))
             section { h2 { "Read by" } (reader_table(visit, snapshot, &topic.name)) }
             section { h2 { "Partitions" } (partitions) }
         }
@@ -142,7 +157,10 @@ async fn partitions(
             replicas(partition),
             text::known(bounds.map(|bounds| bounds.start.to_string())),
             text::known(bounds.map(|bounds| bounds.end.to_string())),
-            text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
+            html! {
+                (text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)))
+                @if let Some(archive) = partition.archive { div.quiet.minor { (amounts::bytes(archive.size_bytes)) " in the bucket" } }
+            },
             text::known(
                 traffic
                     .and_then(|traffic| traffic.rates)

@@ -31,52 +31,40 @@ const COLUMNS: [Column; 9] = [
     Text("Read by"),
 ];
 
-/// The largest page of the server.
-const TOPICS_PER_CALL: u32 = 10_000;
-
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
-    // Links from release 0.2.0 filter by `prefix`.
-    let (listing, prefix) = (Listing::of(visit), visit.text("prefix").trim());
-    let is_plain = listing.is_plain() && prefix.is_empty();
+    let listing = Listing::of(visit);
+    let is_plain = listing.is_plain() && prefix(visit).is_empty();
     let report = visit.shared.survey.report(visit.now_ms()).await;
     let snapshot = report.snapshot.as_deref();
     let (topics, links) = if is_plain {
-        let listed = list(visit, false, PAGE_ROWS as u32, visit.text("after")).await?;
+        let listed = list(visit, PAGE_ROWS as u32, visit.text("after")).await?;
         (listed.topics, widgets::continuation(visit, &listed.next_page_token))
     } else {
-        let mut topics =
-            all(visit, prefix.starts_with('_') || listing.filter().starts_with('_')).await?;
-        topics.retain(|topic| topic.name.starts_with(prefix));
-        listing.arrange(
-            &mut topics,
-            |topic| &topic.name,
-            |topic, column| figure(topic, column, snapshot),
-        );
-        let slice = widgets::slice(visit, "skip", &topics)?;
-        (slice.items.to_vec(), slice.links)
-    };
-    let rows = topics.iter().map(|topic| row(visit, topic, snapshot));
-    let heading = |column: &str, is_number| match column {
-        "Read by" => cell(column),
-        _ => listing.heading(column, is_number),
+        snapshot
+            .map(|snapshot| arranged(visit, &listing, snapshot))
+            .transpose()?
+            .unwrap_or_default()
     };
     let content = html! {
         h1 { "Topics" }
-        p { (change::link(&Action::CreateTopic.address(), "Create a topic")) }
+        p {
+            (change::link(&Action::CreateTopic.address(), "Create a topic"))
+            (change::link(&Route::DeletedTopics.address(), "Deleted topics"))
+        }
         (listing.form("start with _ for internal topics"))
         div #topics data-live {
+            @if let Some(failure) = report.failure.as_ref().filter(|_| !is_plain) { (widgets::problem(failure)) }
             @if !topics.is_empty() {
-                (widgets::table_with_headings("Topics", COLUMNS, rows, heading))
-                @if !snapshot.is_some_and(Snapshot::has_all_groups) {
-                    p.quiet { "Some groups may be missing here. " a href=(Route::Groups.path()) { "See all groups" } "." }
-                }
+                (table(visit, Some(&listing), &topics, snapshot))
             } @else if is_plain {
                 (widgets::empty("There is no topic that you can see.", html! {
                     p { "Create one, and it appears here:" }
                     (Command::new("topic create").operand("orders").option("--partitions", 3))
                 }))
-            } @else {
+            } @else if snapshot.is_some() {
                 (widgets::empty("No topic name contains that text.", html! {}))
+            } @else {
+                p.quiet role="status" { "Examining the cluster…" }
             }
             (links)
         }
@@ -84,39 +72,74 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new("Topics", content).live())
 }
 
-async fn list(
+/// Links from release 0.2.0 filter by it.
+fn prefix(visit: &Visit) -> &str {
+    visit.text("prefix").trim()
+}
+
+pub(super) async fn list(
     visit: &Visit,
-    include_internal: bool,
     page_size: u32,
     after: &str,
 ) -> Result<proto::ListTopicsResponse, Problem> {
-    let request =
-        proto::ListTopicsRequest { include_internal, page_size, page_token: after.to_owned() };
+    let request = proto::ListTopicsRequest {
+        include_internal: false,
+        page_size,
+        page_token: after.to_owned(),
+    };
     Ok(visit.gateway.admin().list_topics(request).await?.into_inner())
 }
 
-async fn all(visit: &Visit, include_internal: bool) -> Result<Vec<proto::TopicListing>, Problem> {
-    let mut listed = list(visit, include_internal, TOPICS_PER_CALL, "").await?;
-    while !listed.next_page_token.is_empty() {
-        let next = list(visit, include_internal, TOPICS_PER_CALL, &listed.next_page_token).await?;
-        listed.topics.extend(next.topics);
-        listed.next_page_token = next.next_page_token;
-    }
-    Ok(listed.topics)
+/// One page of the filtered and sorted topics, and the links to its neighbours. It stops looking when the page is full.
+fn arranged(
+    visit: &Visit,
+    listing: &Listing<'_>,
+    snapshot: &Snapshot,
+) -> Result<(Vec<proto::TopicListing>, Markup), Problem> {
+    let (prefix, filter) = (prefix(visit), listing.filter());
+    let with_internal = prefix.starts_with('_') || filter.starts_with('_');
+    let order = snapshot.orders.by(visit.text("sort"), &snapshot.traffic);
+    let at = |index| &order[if listing.is_reversed() { order.len() - 1 - index } else { index }];
+    let named = (0..order.len())
+        .map(at)
+        .filter(|(name, lower)| lower.contains(filter) && name.starts_with(prefix));
+    let listed = named.filter_map(|(name, _)| {
+        let topic =
+            snapshot.traffic.topics.get(name).filter(|it| with_internal || !it.is_internal)?;
+        visit.may(Operation::Describe.on_topic(name)).then(|| proto::TopicListing {
+            name: name.clone(),
+            partition_count: topic.partitions.len() as u32,
+            replication_factor: topic.replica_count as u32,
+            ..Default::default()
+        })
+    });
+    let skip = visit.number("skip")?.unwrap_or(0);
+    let mut rest = listed.skip(skip);
+    let topics = rest.by_ref().take(PAGE_ROWS).collect();
+    let from = |start: usize| visit.address.clone().with("skip", start);
+    let previous = (skip > 0).then(|| from(skip.saturating_sub(PAGE_ROWS)));
+    let next = rest.next().map(|_| from(skip + PAGE_ROWS));
+    Ok((topics, widgets::pager(("Previous", previous), "", ("Next", next))))
 }
 
-fn figure(topic: &proto::TopicListing, column: &str, snapshot: Option<&Snapshot>) -> Option<f64> {
-    let traffic = || snapshot?.traffic.topics.get(&topic.name);
-    Some(match column {
-        "Partitions" => topic.partition_count.into(),
-        "Replicas" => topic.replication_factor.into(),
-        "Records" => traffic()?.record_count? as f64,
-        "Size" => traffic()?.size_bytes? as f64,
-        "Record rate" => traffic()?.rates?.records,
-        "Byte rate" => traffic()?.rates?.bytes,
-        "Read rate" => traffic()?.read_rates?.bytes,
-        _ => return None,
-    })
+/// With a `listing`, its headings sort it.
+pub(super) fn table(
+    visit: &Visit,
+    listing: Option<&Listing<'_>>,
+    topics: &[proto::TopicListing],
+    snapshot: Option<&Snapshot>,
+) -> Markup {
+    let rows = topics.iter().map(|topic| row(visit, topic, snapshot));
+    let heading = |column: &str, is_number| match listing.filter(|_| column != "Read by") {
+        Some(listing) => listing.heading(column, is_number),
+        None => cell(column),
+    };
+    html! {
+        (widgets::table_with_headings("Topics", COLUMNS, rows, heading))
+        @if !snapshot.is_some_and(Snapshot::has_all_groups) {
+            p.quiet { "Some groups may be missing here. " a href=(Route::Groups.path()) { "See all groups" } "." }
+        }
+    }
 }
 
 fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 9] {
@@ -127,25 +150,30 @@ fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) 
     let first_tab = if may_read { Route::Records } else { Route::Topic };
     [
         html! {
-            a href=(first_tab.of_topic(&topic.name)) { (text::name(&topic.name)) }
-            @match traffic {
-                Some(traffic) if traffic.without_leader > 0 => { " " (badge(Tone::Bad, "no leader")) }
-                Some(traffic) if traffic.under_replicated > 0 => { " " (badge(Tone::Warning, "out of sync")) }
-                _ => {}
-            }
+            a href=(first_tab.of_topic(&topic.name)) { (text::dotted(&topic.name)) }
+            @if traffic.is_some_and(|it| it.without_leader > 0) { " " (badge(Tone::Bad, "no leader")) }
         },
         cell(text::number(topic.partition_count.into())),
-        cell(topic.replication_factor),
+        match (traffic.map_or(0, |it| it.replicas_out_of_sync), topic.replication_factor as usize) {
+            (0, all) => cell(all),
+            (missing, all) => widgets::alarming(
+                Tone::Warning,
+                format!("{} of {all}", all.saturating_sub(missing)),
+            ),
+        },
         text::known(traffic.and_then(|traffic| traffic.record_count).map(text::number)),
-        text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
+        html! {
+            (text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)))
+            @if let Some(bytes) = traffic.and_then(|it| it.archived_bytes) { div.quiet.minor { (amounts::bytes(bytes)) " in the bucket" } }
+        },
         text::known(rates.map(|rates| text::record_rate(rates.records))),
         text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
         text::known(traffic.and_then(|it| it.read_rates).map(|rates| text::byte_rate(rates.bytes))),
         html! {
             @for (group, lag) in readers.iter().take(READERS_MAX) {
-                div { (widgets::group_link(group)) span.quiet { ", " (text::counted(*lag, "record")) " behind" } }
+                div.minor { (widgets::group_link(group)) span.quiet { ", " span.amount { (text::number(*lag)) " behind" } } }
             }
-            @if readers.len() > READERS_MAX { div.quiet { "and " (readers.len() - READERS_MAX) " more" } }
+            @if readers.len() > READERS_MAX { div.quiet.minor { "and " (readers.len() - READERS_MAX) " more" } }
             @if readers.is_empty() { (text::known(None::<String>)) }
         },
     ]

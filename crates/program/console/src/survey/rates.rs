@@ -20,8 +20,9 @@ pub(crate) struct Traffic {
     at: Instant,
     pub(crate) topics: HashMap<String, TopicTraffic>,
     /// Of the partitions that each broker leads.
-    pub(crate) brokers: HashMap<i32, Rates>,
-    /// Without internal topics.
+    brokers: HashMap<i32, Rates>,
+    /// These two leave out the internal topics.
+    pub(crate) topic_count: usize,
     pub(crate) total: Option<Rates>,
     /// Of all replicas. Unknown if a broker does not respond.
     pub(crate) stored_bytes: Option<u64>,
@@ -31,18 +32,22 @@ pub(crate) struct Traffic {
 
 #[derive(Debug)]
 pub(crate) struct TopicTraffic {
-    id: String,
+    pub(super) id: String,
     pub(crate) is_internal: bool,
     pub(crate) partitions: Vec<PartitionTraffic>,
+    pub(crate) replica_count: usize,
     /// Of the leaders' replicas.
     pub(crate) size_bytes: Option<u64>,
+    /// In the bucket. `None` unless the topic is tiered.
+    pub(crate) archived_bytes: Option<u64>,
     pub(crate) rates: Option<Rates>,
     /// What all consumers together fetch.
     pub(crate) read_rates: Option<Rates>,
     /// Offsets between the logs' starts and ends, so also the markers of transactions and what compaction has removed.
     pub(crate) record_count: Option<i64>,
     pub(crate) without_leader: usize,
-    pub(crate) under_replicated: usize,
+    /// In the partition that has most.
+    pub(crate) replicas_out_of_sync: usize,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -71,6 +76,7 @@ impl Traffic {
             at,
             topics: HashMap::new(),
             brokers: HashMap::new(),
+            topic_count: 0,
             total: previous.map(|_| Rates::default()),
             stored_bytes,
             counters: responding.map(|broker| (broker.node_id, broker.topics.clone())).collect(),
@@ -143,6 +149,11 @@ impl Traffic {
         }
     }
 
+    /// Of the partitions that it leads. Unknown in the first round.
+    pub(crate) fn of_broker(&self, id: i32) -> Option<Rates> {
+        self.total.map(|_| self.brokers.get(&id).copied().unwrap_or_default())
+    }
+
     pub(crate) fn partition(&self, topic: &str, partition: i32) -> Option<&PartitionTraffic> {
         self.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)
     }
@@ -156,6 +167,7 @@ impl Traffic {
         }
         let rates = partitions.iter().filter_map(|partition| partition.rates).reduce(Add::add);
         if !topic.internal {
+            self.topic_count += 1;
             self.total = self.total.map(|total| total + rates.unwrap_or_default());
         }
         let described = || topic.partitions.iter();
@@ -166,14 +178,19 @@ impl Traffic {
                 .iter()
                 .filter_map(|partition| partition.size_bytes)
                 .reduce(Add::add),
+            archived_bytes: described()
+                .filter_map(|it| Some(it.archive?.size_bytes))
+                .reduce(Add::add),
+            replica_count: described().next().map_or(0, |partition| partition.replicas.len()),
             rates,
             record_count: None,
             read_rates: None,
             partitions,
             without_leader: described().filter(|partition| partition.leader < 0).count(),
-            under_replicated: described()
-                .filter(|it| it.in_sync_replicas.len() < it.replicas.len())
-                .count(),
+            replicas_out_of_sync: described()
+                .map(|it| it.replicas.len().saturating_sub(it.in_sync_replicas.len()))
+                .max()
+                .unwrap_or(0),
         };
         self.topics.insert(topic.name.clone(), summed);
     }

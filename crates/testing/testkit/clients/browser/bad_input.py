@@ -37,7 +37,7 @@ def names_stay_text(person: Visitor) -> None:
     for offset, name in enumerate(NAMES):
         shown = name.replace("\u202e", "\\u{202e}").replace("\x1b", "\\u{1b}")
         person.open(f"/topic/search?topic=-names&key={quote(name)}")
-        person.follow(f"Partition 0, offset {offset}")
+        person.follow(f"0 / {offset}")
         person.check()
         person.follow("Groups")
         person.follow(shown)
@@ -80,7 +80,7 @@ def a_record_is_read_copied_and_sent_again(person: Visitor) -> None:
     person.run("thalweg produce kinds --input json", "\n".join(lines).encode())
     person.open("/topic/records?topic=kinds&where=key==42 %26%26 value.name=='Ada'")
     assert (person.listed("Key"), person.listed()) == (["42 64-bit integer"], ['{"id":7,"name":"Ada"} MessagePack'])
-    person.follow("Partition 0, offset 0")
+    person.follow("0 / 0")
     person.sees('"name": "Ada"', "MessagePack, 14 B")
     assert person.download("Download the value") == packed
     person.follow("Raw")
@@ -89,6 +89,7 @@ def a_record_is_read_copied_and_sent_again(person: Visitor) -> None:
     person.submit("Preview", {"To the topic": "kinds.copy"})
     person.run(person.command())
     person.submit("Confirm", {})
+    person.sees("0000  82 a2 69 64")
     person.follow("See the result")
     assert person.listed() == ['{"id":7,"name":"Ada"} MessagePack'] * 2 and person.listed("Key") == ["42 64-bit integer"] * 2
 
@@ -96,12 +97,12 @@ def a_record_is_read_copied_and_sent_again(person: Visitor) -> None:
     person.open("/topic/records?topic=kinds")
     places = [word.bounding_box() for word in person.row("Records", "=rtl").locator("bdi").all()]
     assert len(places) == 3 and places == sorted(places, key=lambda box: box["x"] if box else 0), "the members keep their order"
-    saved = person.download("Download as JSON lines")
+    saved = person.download("Raw JSON lines")
     assert not re.search(rb'[,;"]=', saved)
     person.run("thalweg topic create kinds.saved --partitions 1; thalweg produce kinds.saved --input json", saved)
     assert len({person.run(f"thalweg consume {topic} --format '%T%k%s' | cksum") for topic in ("kinds", "kinds.saved")}) == 1
     person.resize(NARROW)
-    person.follow("Partition 0, offset 1")
+    person.follow("0 / 1")
     person.page.get_by_role("button", name="Copy the value").press("Enter")
     person.sees("Copied")
     person.follow("Edit and send")
@@ -211,7 +212,7 @@ def long_lists_come_in_pages(person: Visitor) -> None:
     person.open("/topics?prefix=w")
     stays_small(person)
     person.follow(name)
-    person.follow("Partitions")
+    person.follow("Overview")
     person.follow("Next →")
     person.sees(f"51 to 100 of {count:,}")
     stays_small(person)
@@ -235,7 +236,7 @@ def other_sites_get_nothing(person: Visitor) -> None:
     assert http.get(address + "?topic=odd", headers={"Host": "site.example"}).status == 403
     assert person.open("/topic/record?topic=odd&partition=0&offset=3") == 404
     written = http.post(address, form=form | {"token": token})
-    assert "The record is written." in written.text()
+    assert "The record is written" in written.text()
     assert re.match("default-src 'none'", written.headers["content-security-policy"])
 
 

@@ -25,13 +25,11 @@ def preview(person: Visitor, link: str, fields: dict[str, str], choices: dict[st
 
 
 def confirm(person: Visitor, name: str = "") -> str:
-    """Returns the command, and goes to the result."""
+    """Returns the command."""
     person.check()
     command = person.command()
     person.submit("Confirm", {"To confirm": name} if name else {})
-    person.sees("The change is in effect.")
-    assert person.command() == command
-    person.follow("See the result")
+    expect(person.page.locator("main > .done")).to_be_visible()
     return command
 
 
@@ -47,6 +45,10 @@ def a_topic_lives_and_dies(person: Visitor) -> None:
     person.sees("gets 2 partitions, each with 1 replica")
     assert "orders" not in person.run("thalweg topic list")
     commands = [confirm(person)]
+    person.notice("The topic orders is created.")
+    assert person.page.url.endswith("/topics"), "it returns to where the user was"
+    person.follow("See the result")
+    expect(person.page.locator("main > .done")).to_have_count(0)
     preview(person, "Add partitions", {"Partitions": "3"})
     commands.append(confirm(person))
     exported = person.run("thalweg export --only topics")
@@ -56,7 +58,7 @@ def a_topic_lives_and_dies(person: Visitor) -> None:
     person.sees("up to 1,200 records")
     for width in (NARROW, WIDE):
         person.resize(width)
-        person.check("empty")
+        person.check()
     person.submit("Confirm", {"To confirm": "order"})
     person.sees("Nothing was changed")
     assert person.run("thalweg consume orders | wc -l") == "1200\n"
@@ -64,7 +66,7 @@ def a_topic_lives_and_dies(person: Visitor) -> None:
     assert person.run("thalweg consume orders") == ""
     person.run("thalweg group reset readers --topic orders --to latest")
     person.follow("Delete")
-    person.sees("thalweg topic restore")
+    person.sees("you can restore all of it")
     deleting = confirm(person, "orders")
     person.sees("There is no topic")
     person.run("\n".join(commands))
@@ -104,7 +106,6 @@ def a_group_loses_its_offsets(person: Visitor) -> None:
     command = confirm(person, group)
     person.run(command.replace("--partition 0", "--partition 1"))
     assert person.run(offsets) == "eu.Orders,0,0\neu.Orders,1,0\n"
-    person.follow(group)
     person.follow("Delete")
     command = confirm(person, group)
     expect(person.page.get_by_role("rowheader")).to_have_text(["audit-billing", "other"])
@@ -150,7 +151,7 @@ def a_user_is_added(person: Visitor) -> None:
     follow_in_row(person, "Users", "bob", "Password")
     person.page.get_by_label("New password").fill(PASSWORD)
     person.submit("Confirm", {})
-    person.sees("The change is in effect.")
+    person.notice("The change is in effect.")
     assert "bob's" not in person.page.content() and "bob" not in person.page.url
     person.run("thalweg acl allow bob read --topic us.orders; thalweg acl allow bob create,delete --topic bob. --prefix")
     person.submit("Log out", {})
@@ -163,6 +164,7 @@ def few_rights_allow_few_changes(person: Visitor) -> None:
     person.sees("lacks Create")
     person.submit("Preview", {"Name": "bob.test"})
     confirm(person)
+    person.follow("See the result")
     person.follow("Delete")
     confirm(person, "bob.test")
     for path in (

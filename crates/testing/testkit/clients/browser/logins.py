@@ -1,5 +1,7 @@
 """The console of a secured server: it asks for a login, and then shows and does only what the rules allow that user."""
 
+import re
+import time
 from pathlib import Path
 
 from playwright.sync_api import expect
@@ -41,15 +43,23 @@ def the_rules_decide(person: Visitor) -> None:
     person.follow("Topics")
     expect(person.row("Topics", "orders")).to_contain_text(" B")
     assert not any(hidden in person.page.content() for hidden in ("salaries", "payroll"))
-    for path in ("/", "/topic?topic=salaries", "/topic?topic=missing", "/topic/tail?topic=salaries", "/group?group=payroll"):
+    person.follow("Home")
+    expect(person.row("Topics", "orders")).to_be_visible()
+    assert not any(hidden in person.page.content() for hidden in ("salaries", "payroll", "Brokers", "/audit", "/backups"))
+    person.check()
+    person.open("/topics?sort=Size")
+    expect(person.page.get_by_role("rowheader")).to_have_text(["orders"])
+    for path in ("/broker?broker=1", "/backups", "/backups/now", "/audit", "/queue?group=payroll"):
+        assert person.open(path) == 403, path
+    for path in ("/topic?topic=salaries", "/topic?topic=missing", "/topic/tail?topic=salaries", "/group?group=payroll"):
         assert person.open(path) == 403, path
     person.run("thalweg topic create notes; echo private | thalweg produce notes; thalweg acl allow alice describe --topic notes")
     for page in ("records", "download", "record", "record/bytes", "write", "send-again"):
         assert person.open(f"/topic/{page}?topic=notes&partition=0&offset=0&to=orders&preview=yes") == 403, page
     assert person.open("/clients") == 403
     person.open("/topic/records?topic=orders&contains=FIRST")
-    assert b'"first"' in person.download("Download as JSON lines")
-    person.follow("Partition 0, offset 0")
+    assert b'"first"' in person.download("Raw JSON lines")
+    person.follow("0 / 0")
     person.follow("Send again")
     person.submit("Confirm", {})
     person.sees("lacks Write")
@@ -58,7 +68,8 @@ def the_rules_decide(person: Visitor) -> None:
     person.sees("thalweg acl allow User:alice Write --topic orders")
     person.run("thalweg acl allow alice write --topic orders")
     person.submit("Write the record", {})
-    person.sees("The record is written.", "by alice")
+    person.follow("See the result")
+    person.sees("by alice")
 
 
 def an_open_page_loses_its_rights(person: Visitor) -> None:
@@ -70,6 +81,16 @@ def an_open_page_loses_its_rights(person: Visitor) -> None:
     person.run("thalweg user passwd alice", b"another password")
     person.follow("Topics")
     expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
+
+
+def added_acls(person: Visitor) -> list[str]:
+    """The topics of dave's ACLs, from all pages of the audit log."""
+    person.open("/audit?contains=dave")
+    seen = re.findall(r"\bt\d+", person.page.get_by_role("main").inner_text())
+    while person.page.get_by_role("link", name="Older →").count():
+        person.follow("Older →")
+        seen += re.findall(r"\bt\d+", person.page.get_by_role("main").inner_text())
+    return seen
 
 
 def an_administrator_sees_all(person: Visitor) -> None:
@@ -84,7 +105,18 @@ def an_administrator_sees_all(person: Visitor) -> None:
     expect(person.row("Quotas", "alice")).to_contain_text("write 10.00 MB/s")
     for width in (NARROW, WIDE):
         person.resize(width)
-        person.check("security")
+        person.check()
+    person.follow("Audit")
+    person.page.get_by_label("Kind").select_option("refused")
+    person.submit("Show", {"Contains": "SALARIES"})
+    expect(person.row("Events", "User:alice").first).to_contain_text("on topic salaries")
+    person.check()
+    person.run("for number in $(seq 60); do echo --topic=t$number; done | xargs thalweg acl allow dave read")
+    while len(seen := added_acls(person)) < 60:
+        time.sleep(0.5)
+    assert seen == [f"t{number}" for number in range(60, 0, -1)], seen
+    person.submit("Show", {"Until": "1h"})
+    person.sees("There is no such event.")
     person.submit("Log out", {})
     person.follow("Topics")
     expect(person.page.get_by_role("heading", level=1)).to_have_text("Log in")
@@ -111,7 +143,7 @@ def a_certificate_needs_no_login(person: Visitor) -> None:
     holder.open("/topic/write?topic=orders")
     expect(holder.page.get_by_role("banner")).to_contain_text("CN=alice")
     holder.submit("Write the record", {"Value": "by certificate"})
-    holder.sees("The record is written.")
+    holder.notice("The record is written")
     assert holder.open("/topic?topic=salaries") == 403
     holder.check()
 

@@ -55,9 +55,9 @@ def find_records(person: Visitor) -> None:
     assert len(times) == 50 and times == sorted(times, reverse=True)
     person.submit("Show", {"Where": 'value.order % 100 == 17 && headers.source == "shop"'})
     assert sorted(person.listed("Key")) == ["order-117", "order-17", "order-217"]
-    person.check("search")
+    person.check()
     assert person.run(person.command()).count("Zürich") == 3
-    saved = person.download("Download as JSON lines").splitlines()
+    saved = person.download("Raw JSON lines").splitlines()
     assert sorted(json.loads(line)["key"] for line in saved) == ["order-117", "order-17", "order-217"]
     person.submit("Show", {"Where": "value.ordr == 17"})
     person.sees("No such key: ordr")
@@ -65,9 +65,9 @@ def find_records(person: Visitor) -> None:
     expect(person.page.get_by_role("alert")).to_contain_text("not valid CEL at column 7")
     person.submit("Show", {"Where": "", "Contains": "ZÜRICH", "Key": "order-17"})
     assert person.listed("Key") == ["order-17"]
-    person.page.get_by_role("link", name=re.compile("^Partition [0-9]")).press("Enter")
+    person.page.get_by_role("link", name=re.compile("^[0-9] . [0-9]")).press("Enter")
     person.sees('"city": "Zürich"', "4 fields", "source", "shop")
-    person.check("record")
+    person.check()
     assert json.loads(person.run(person.command()))["key"] == "order-17"
 
     person.follow("Records")
@@ -86,7 +86,10 @@ def write_and_watch(person: Visitor, width: int) -> None:
     person.follow("Write")
     person.check()
     person.submit("Write the record", {"Key": f"note-{width}", "Value": "it's two\nlines", "Headers": "by=hand"})
-    person.sees("The record is written.", "it's two")
+    person.notice("The record is written")
+    person.follow("See the result")
+    person.sees("it's two")
+    person.follow("Edit and send")
     again = person.command()
     person.follow("Tail")
     person.sees("Waiting for records")
@@ -108,11 +111,13 @@ def change_a_config(person: Visitor) -> None:
     person.submit("Set", {"New value": "soon"})
     expect(person.page.get_by_role("alert")).to_contain_text("retention.ms")
     person.submit("Set", {"New value": "3d"})
-    person.sees("The change is in effect.", "259200000")
+    person.notice("The config retention.ms is changed.")
+    person.follow("retention.ms")
+    person.sees("259200000")
     person.check()
     setting = person.command()
     person.submit("Use the default", {})
-    person.sees("thalweg config unset topic orders retention.ms")
+    expect(person.page.get_by_role("main")).not_to_contain_text("259200000")
     person.run(setting)
     person.follow("Configs")
     own = person.row("Configs", "this topic").filter(has=person.page.get_by_text("this topic", exact=True))
@@ -126,7 +131,7 @@ def explain_a_backlog(person: Visitor) -> None:
     person.check()
     person.follow("shipping")
     expect(person.row("Members", "127.0.0.1")).to_be_visible()
-    person.check("group")
+    person.check()
     person.follow("Reset offsets")
     person.submit("Preview", {"To": "earliest", "Topic": "orders"})
     expect(person.page.get_by_role("alert")).to_contain_text("member")
@@ -136,14 +141,14 @@ def explain_a_backlog(person: Visitor) -> None:
     person.follow("Diagnose")
     person.submit("Diagnose", {"Seconds": "1"})
     expect(person.page.get_by_role("list", name="Diagnosis")).to_contain_text("no members")
-    person.check("diagnosis")
+    person.check()
     person.follow("Reset offsets")
     person.submit("Preview", {"To": "-5"})
     person.sees("Read again15 records", "Skipped0 records", "reads 5 records again")
-    person.check("reset")
+    person.check()
     assert committed(person) == [20, 20, 20], "a preview changes nothing"
     person.submit("Reset 3 partitions", {})
-    person.sees("The offsets are reset.")
+    person.notice("The offsets are reset.")
     assert committed(person) == [15, 15, 15]
     person.follow("Reset offsets")
     person.submit("Preview", {"To": "20"})
@@ -167,17 +172,23 @@ def look_around(person: Visitor) -> None:
     reader = person.start("bash", "-c", "while thalweg consume orders; do sleep 1; done")
     expect(person.row("Topics", "orders").locator("[data-heading='Read rate']")).to_contain_text("kB/s")
     reader.kill()
-    expect(person.row("Topics", "orders")).to_contain_text(re.compile(r"kB.*records/s.*billing, \d+ records behind"))
-    person.check("topics")
+    expect(person.row("Topics", "orders")).to_contain_text(re.compile(r"kB.*records/s.*billing, \d+ behind"))
+    person.check()
     person.follow("Clients")
     expect(person.row("Clients", "librdkafka").first).to_contain_text(re.compile(r"ANONYMOUS.*rdkafka.*127\.0\.0\.1:.*Kafka"))
     person.follow("Connected")
-    person.check("clients")
+    person.check()
     person.submit("Filter", {"Name": "nobody"})
     person.sees("No such client")
     person.follow("Cluster")
     expect(person.row("Brokers", "records/s")).to_have_count(3)
-    person.check("cluster")
+    expect(person.row("Groups that are behind", "billing")).to_be_visible()
+    person.check()
+    person.follow(person.page.get_by_role("table", name="Brokers").get_by_role("rowheader").first.inner_text())
+    expect(person.row("Largest topics", "orders")).to_contain_text("B")
+    expect(person.figure("Stored")).to_contain_text("B")
+    person.check()
+    person.follow("Cluster")
 
 
 def watch_a_move(person: Visitor) -> None:
@@ -198,8 +209,27 @@ def abort_a_transaction(person: Visitor) -> None:
     person.sees("checkout-1 has written to 1 partition")
     assert person.command() == "thalweg txn abort checkout-1 --accept-data-loss"
     person.submit("Confirm", {"To confirm": "checkout-1"})
-    person.sees("The change is in effect.")
+    person.notice("The transaction is aborted.")
     assert "checkout-1" not in person.run("thalweg txn list --state ongoing")
+
+
+def read_the_first_screen(person: Visitor) -> None:
+    verdict, findings = person.page.locator("#findings > summary"), person.page.get_by_role("listitem")
+    expect(verdict).to_contain_text(re.compile(r"^Something is wrong\. Broker \d+ is offline"))
+    expect(person.figure("Brokers").filter(has=person.page.get_by_role("img", name="bad"))).to_have_text("2 of 3")
+    expect(findings).to_have_count(0)
+    expect(person.page.get_by_role("table", name="Brokers")).to_be_in_viewport()
+    verdict.press("Enter")
+    findings.first.get_by_role("button", name="Copy").first.press("Enter")
+    person.check(audit=True)
+    expect(findings.filter(has_text="no leader").get_by_role("link").first).to_have_attribute("href", "/topic?topic=payments")
+    with person.page.expect_navigation():
+        findings.first.get_by_role("link").press("Enter")
+    expect(person.figure("State")).to_have_text("down")
+    expect(findings.first).to_contain_text("is offline")
+    person.follow("Topics")
+    person.page.get_by_label("Name contains").press("Control+V")
+    expect(person.page.get_by_label("Name contains")).to_have_value("thalweg cluster replace-broker ID")
 
 
 def lose_a_broker(person: Visitor) -> None:
@@ -212,15 +242,14 @@ def lose_a_broker(person: Visitor) -> None:
         expect(person.page.get_by_role("img", name=re.compile("out of sync"))).to_have_count(3)
         for width in (NARROW, WIDE):
             person.resize(width)
-            person.check("topic")
+            person.check()
         assert person.open("/topic?topic=payments") == 200
         expect(person.row("Partitions", "no leader")).to_have_count(2)
         person.follow("Records")
         person.sees("has no leader")
         person.follow("Cluster")
         expect(person.row("Brokers", "down")).to_have_count(1)
-        expect(person.page.get_by_role("listitem").first).to_contain_text(re.compile("Error|Warning"))
-        person.check("trouble")
+        read_the_first_screen(person)
     finally:
         os.kill(pid, signal.SIGCONT)
 

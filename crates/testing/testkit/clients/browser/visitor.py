@@ -8,15 +8,14 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from playwright.sync_api import Locator, Page, expect, sync_playwright
 
-WIDE, NARROW = 2000, 400
-# The content is centred, so a picture of the wide page leaves out its margins.
-PICTURE_WIDTH = 1400
-PICTURE_HEIGHT_MAX = 1300
-NARROW_PICTURES = ("cluster",)
+WIDE, NARROW = 1400, 400
 PATIENCE_MS = 60_000
+# It is always five and a half hours ahead of UTC.
+ZONE = "Asia/Kolkata"
 
 # Returns a line for each thing that is wrong with the page.
 FAULTS = """() => {
@@ -29,12 +28,19 @@ FAULTS = """() => {
     if (box.right > innerWidth + 1 && !element.closest("thead")) faults.push(`too wide: ${element.outerHTML.slice(0, 120)}`);
   }
   for (const field of all("input:not([type=hidden]), select, textarea")) {
-    if (!field.labels.length) faults.push(`no label: ${field.name}`);
+    if (!field.labels.length && !field.ariaLabel) faults.push(`no label: ${field.name}`);
   }
   for (const link of all("a")) {
     if (link.origin !== location.origin) faults.push(`leads elsewhere: ${link.href}`);
   }
   return faults.slice(0, 5);
+}"""
+
+
+# The same for what axe-core finds, by all of its default rules.
+VIOLATIONS = """async () => {
+  const { violations } = await axe.run({ resultTypes: ["violations"], preload: false });
+  return violations.map(({ id, nodes }) => `${id}: ${nodes[0].html.slice(0, 200)} ${nodes[0].failureSummary}`);
 }"""
 
 
@@ -44,6 +50,7 @@ class Visitor:
         self.arguments = arguments
         self.processes = processes
         self.complaints: list[str] = []
+        self.audited: set[str] = set()
         page.context.set_default_timeout(PATIENCE_MS)
         page.on("pageerror", lambda error: self.complaints.append(str(error)))
         page.on("dialog", lambda dialog: self.complaints.append(f"a script ran: {dialog.message}"))
@@ -85,7 +92,7 @@ class Visitor:
 
     def resize(self, width: int) -> None:
         """A narrow screen is also a dark one, so that both schemes are seen."""
-        self.page.set_viewport_size({"width": width, "height": 400})
+        self.page.set_viewport_size({"width": width, "height": 800})
         self.page.emulate_media(color_scheme="dark" if width == NARROW else "light")
 
     def open(self, path: str) -> int:
@@ -103,7 +110,7 @@ class Visitor:
         for label, text in fields.items():
             self.page.locator("main form").get_by_label(re.compile(rf"^{label}\b")).fill(text)
         with self.page.expect_navigation():
-            self.page.get_by_role("button", name=button).press("Enter")
+            self.page.get_by_role("button", name=button, exact=True).press("Enter")
 
     def sees(self, *texts: str) -> None:
         for text in texts:
@@ -117,33 +124,43 @@ class Visitor:
         expect(self.page.locator("a[data-follow]")).to_have_count(0)
         return self.page.locator(f".records [data-heading='{column}']").all_inner_texts()
 
+    def notice(self, text: str) -> None:
+        """The line that tells of a change."""
+        expect(self.page.locator("main > .done")).to_contain_text(text)
+
+    def figure(self, name: str) -> Locator:
+        """A key figure, or the latest value of a chart."""
+        named = self.page.locator(".figures > div, figcaption").filter(has=self.page.get_by_text(name, exact=True))
+        return named.first.locator("> :last-child")
+
     def download(self, link: str) -> bytes:
         with self.page.expect_download() as download:
-            self.page.get_by_role("link", name=link).press("Enter")
+            self.page.get_by_role("link", name=link, exact=True).press("Enter")
         return Path(download.value.path()).read_bytes()
 
     def command(self) -> str:
         """The first command that the page shows."""
         return self.page.locator(".command").first.inner_text()
 
-    def check(self, picture: str = "") -> None:
-        """Fails if the page is malformed at its width. Takes a picture if it is given a name."""
+    def faults(self, audit: bool) -> list[str]:
+        """What is wrong with the page at its width. An audit takes a second, so unasked it is done once for each path."""
         faults = self.complaints + self.page.evaluate(FAULTS)
+        path = urlsplit(self.page.url).path
+        if not faults and (audit or path not in self.audited):
+            self.audited.add(path)
+            self.page.evaluate(Path(os.environ["THALWEG_AXE"]).read_text() + ";0")
+            faults += self.page.evaluate(VIOLATIONS)
+        return faults
+
+    def check(self, audit: bool = False) -> None:
+        faults = self.faults(audit)
         assert not faults, f"{self.page.url}: {faults}"
-        width, height = self.page.evaluate("[innerWidth, document.body.offsetHeight]")
-        if picture and (width == WIDE or picture in NARROW_PICTURES):
-            shown = min(width, PICTURE_WIDTH)
-            self.page.screenshot(
-                path=Path(self.arguments.pictures) / f"{picture}{'-narrow' if width == NARROW else ''}.png",
-                full_page=True,
-                clip={"x": (width - shown) / 2, "y": 0, "width": shown, "height": min(height, PICTURE_HEIGHT_MAX)},
-            )
 
 
 @contextmanager
 def visit(*more_options: str) -> Iterator[Visitor]:
     parser = argparse.ArgumentParser()
-    for option in ("--program", "--pictures", "--console", "--grpc", *more_options):
+    for option in ("--program", "--console", "--grpc", *more_options):
         parser.add_argument(option, required=True)
     arguments = parser.parse_args()
     expect.set_options(timeout=PATIENCE_MS)
@@ -151,7 +168,7 @@ def visit(*more_options: str) -> Iterator[Visitor]:
         # The browser can reach nothing but this machine.
         flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=flags)
-        visitor = Visitor(browser.new_context(ignore_https_errors=True).new_page(), arguments, processes)
+        visitor = Visitor(browser.new_context(ignore_https_errors=True, timezone_id=ZONE).new_page(), arguments, processes)
         visitor.resize(WIDE)
         yield visitor
         visitor.check()

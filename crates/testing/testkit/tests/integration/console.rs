@@ -1,6 +1,8 @@
 //! The console in a real browser. The steps are in `clients/browser`; these tests start the servers for them.
 //!
-//! With `UPDATE_DOCS=1`, the pictures that the browser takes replace those in `docs/guides/console`.
+//! The ignored test `gallery` leaves a picture of every page in `target/tmp/console`. With `UPDATE_DOCS=1`, it replaces those of the manual.
+
+mod cost;
 
 use std::path::Path;
 use std::process::Command;
@@ -12,15 +14,13 @@ use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer
 use thalweg_testkit::{Cluster, Server, Shape, browser, finish_within};
 
 /// A visit has hundreds of steps, and each wait for a page has its own deadline. Their sum depends on what else the machine runs.
-const VISIT_TIME_MAX: Duration = Duration::from_secs(600);
+const VISIT_TIME_MAX: Duration = Duration::from_secs(1200);
+
+const FEW_PARTITIONS: [(&str, &str); 2] =
+    [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
 
 fn run(mut script: Command, program: &Command, arguments: &[String]) {
-    let scratch = tempfile::tempdir().expect("a temporary directory");
-    let pictures = match std::env::var_os("UPDATE_DOCS") {
-        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/console"),
-        None => scratch.path().to_owned(),
-    };
-    script.arg("--program").arg(program.get_program()).arg("--pictures").arg(pictures);
+    script.arg("--program").arg(program.get_program());
     print!("{}", finish_within(script.args(arguments), &[], VISIT_TIME_MAX).expect_success());
 }
 
@@ -28,20 +28,61 @@ fn run(mut script: Command, program: &Command, arguments: &[String]) {
 fn a_person_goes_through_every_page_of_a_cluster() {
     let test = "console::tour";
     let Some(script) = browser("tour.py", test) else { return };
-    let shape = Shape::new(1, 3, 1)
+    let Some(cluster) = Cluster::start(test, &three_brokers()) else { return };
+    run(script, &cluster.command(&[]), &cluster_arguments(&cluster));
+}
+
+#[test]
+#[ignore = "checks every page in four looks; `make soak` runs it"]
+fn gallery_of_a_shop_with_a_dead_broker() {
+    let test = "console::gallery";
+    let Some(mut script) = browser("gallery.py", test) else { return };
+    let bucket = tempfile::tempdir().expect("a temporary directory");
+    let shape = three_brokers().with("bucket.url", &bucket.path().display().to_string());
+    let Some(cluster) = Cluster::start(test, &shape) else { return };
+    let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
+    let manual = match std::env::var_os("UPDATE_DOCS") {
+        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/console"),
+        None => pictures.join("manual"),
+    };
+    script.arg("--pictures").arg(pictures).arg("--manual").arg(manual);
+    run(script, &cluster.command(&[]), &cluster_arguments(&cluster));
+}
+
+fn three_brokers() -> Shape {
+    Shape::new(1, 3, 1)
         .short_sessions()
         .coordinators(1)
         .direct()
         .with("broker.offsets_topic_partitions", "1")
-        .with("broker.transactions_topic_partitions", "1");
-    let Some(cluster) = Cluster::start(test, &shape) else { return };
-    let arguments = [
+        .with("broker.transactions_topic_partitions", "1")
+}
+
+fn cluster_arguments(cluster: &Cluster) -> [String; 4] {
+    [
         format!("--console=http://{}", cluster.http(Party::Gateway(1))),
         format!("--grpc={}", cluster.grpc(1)),
         format!("--kafka={}", cluster.bootstrap()),
         format!("--broker-pid={}", cluster.process_id(Party::Broker(3))),
-    ];
-    run(script, &cluster.command(&[]), &arguments);
+    ]
+}
+
+#[test]
+fn orders_are_found_jobs_sent_back_and_trends_read() {
+    on_one_server("console::data", "data.py");
+}
+
+#[test]
+fn schemas_are_added_and_compared_and_their_records_read_and_written() {
+    on_one_server("console::schemas", "schemas.py");
+}
+
+fn on_one_server(test: &str, script: &str) {
+    let Some(script) = browser(script, test) else { return };
+    let Some(server) = Server::start_with(test, &FEW_PARTITIONS) else { return };
+    let arguments =
+        [format!("--console=http://{}", server.http()), format!("--grpc={}", server.grpc())];
+    run(script, &server.command(&[]), &arguments);
 }
 
 #[test]
@@ -57,27 +98,13 @@ fn a_topic_of_5000_partitions_stays_within_bounds() {
 
 fn bad_input(test: &str, partition_count: u32) {
     let Some(script) = browser("bad_input.py", test) else { return };
-    let settings =
-        [("broker.offsets_topic_partitions", "1"), ("broker.transactions_topic_partitions", "1")];
-    let Some(server) = Server::start_with(test, &settings) else { return };
+    let Some(server) = Server::start_with(test, &FEW_PARTITIONS) else { return };
     let arguments = [
         format!("--console=http://{}", server.http()),
         format!("--grpc={}", server.grpc()),
         format!("--kafka={}", server.kafka()),
         format!("--partitions={partition_count}"),
     ];
-    run(script, &server.command(&[]), &arguments);
-}
-
-#[test]
-fn schemas_are_compared_and_their_records_read_and_written() {
-    let test = "console::schemas";
-    let Some(script) = browser("schemas.py", test) else { return };
-    let Some(server) = Server::start_with(test, &[("broker.offsets_topic_partitions", "1")]) else {
-        return;
-    };
-    let arguments =
-        [format!("--console=http://{}", server.http()), format!("--grpc={}", server.grpc())];
     run(script, &server.command(&[]), &arguments);
 }
 
@@ -111,11 +138,7 @@ fn the_daily_changes_are_made_by_button_and_by_their_commands() {
         return;
     };
     let password = files.write("admin.password", ADMIN_PASSWORD);
-    let settings = [
-        ("operations.protocol", "SASL_SSL"),
-        ("broker.offsets_topic_partitions", "1"),
-        ("broker.transactions_topic_partitions", "1"),
-    ];
+    let settings = [&FEW_PARTITIONS[..], &[("operations.protocol", "SASL_SSL")]].concat();
     let Some(secure) = SecureServer::start_with(test, files, &settings) else { return };
     run(script, &secure.server.command(&[]), &admin_arguments(&secure, &password));
 }

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
 
-use super::{Confirmation, Field, Plan, filled};
+use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
 use crate::pages::group;
@@ -25,7 +25,8 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
         effect: html! { (loss(id, committed(visit, id).await?.len())) p { "The group must have no members." } },
         confirmation: Confirmation::Name(id.to_owned()),
         command: Command::new("group delete").operand(id),
-        next: Route::Groups.address(),
+        done: "The group is deleted.".to_owned(),
+        next: Next::Away(Route::Groups.address()),
         apply: Box::pin(async move {
             let request = proto::DeleteGroupsRequest { group_ids: vec![id.to_owned()] };
             let deleted = visit.gateway.admin().delete_groups(request).await;
@@ -39,6 +40,7 @@ pub(super) async fn delete_offsets(visit: &Visit) -> Result<Plan<'_>, Problem> {
     let (id, topic) = (visit.required("group")?, filled(visit, "topic")?);
     let partition = visit.number::<i32>("partition")?;
     let mut lost = committed(visit, id).await?;
+    let had = lost.len();
     lost.retain(|it| it.topic == topic && partition.is_none_or(|wanted| wanted == it.partition));
     if lost.is_empty() {
         return Err(Problem::input("the group has no committed offset there"));
@@ -50,7 +52,11 @@ pub(super) async fn delete_offsets(visit: &Visit) -> Result<Plan<'_>, Problem> {
             .operand(id)
             .option("--topic", topic)
             .options("--partition", partition),
-        next: Route::Groups.address(),
+        done: "The offsets are deleted.".to_owned(),
+        next: match lost.len() < had {
+            true => Next::Back(Route::Group.of_group(id)),
+            false => Next::Away(Route::Groups.address()),
+        },
         apply: Box::pin(async move {
             let request = proto::DeleteGroupOffsetsRequest {
                 group_id: id.to_owned(),

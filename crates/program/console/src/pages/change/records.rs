@@ -3,7 +3,7 @@
 use maud::html;
 use thalweg_proto::producer::v1::Record;
 
-use super::{Confirmation, Field, Plan, filled};
+use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
 use crate::pages::records::write::produce;
@@ -42,7 +42,8 @@ pub(super) async fn send_again(visit: &Visit) -> Result<Plan<'_>, Problem> {
         },
         confirmation: Confirmation::Button,
         command: writing.option("--input", "json").after(reading),
-        next: Route::Records.of_topic(to),
+        done: format!("The record is written to {to}."),
+        next: Next::Back(Route::Records.of_topic(to)),
         apply: Box::pin(async move {
             let record =
                 Record { key: old.key, value: old.value, headers: old.headers, timestamp_ms: None };

@@ -7,7 +7,7 @@ use thalweg_proto::security::v1 as proto;
 use thalweg_types::access::{Operation, ResourceType};
 
 use super::Field::{Chosen, Given, Typed};
-use super::{Confirmation, Field, Plan, filled};
+use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
 use crate::pages::security;
@@ -228,8 +228,9 @@ fn of_security<'a>(
     command: Command,
     apply: impl Future<Output = Result<(), Problem>> + Send + 'a,
 ) -> Plan<'a> {
-    let next = Route::Security.address();
-    Plan { effect, confirmation: Confirmation::Button, command, next, apply: Box::pin(apply) }
+    let (done, next) =
+        ("The change is in effect.".to_owned(), Next::Back(Route::Security.address()));
+    Plan { effect, confirmation: Confirmation::Button, command, done, next, apply: Box::pin(apply) }
 }
 
 fn chosen<T: ToString, const N: usize>(

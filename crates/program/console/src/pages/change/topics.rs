@@ -1,4 +1,4 @@
-//! Creates, grows, empties and deletes a topic.
+//! Creates, grows, empties, deletes and restores a topic.
 
 use std::num::NonZeroU32;
 
@@ -8,7 +8,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
 use thalweg_types::access::Operation;
 
-use super::{Confirmation, Field, Plan, filled};
+use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::text;
 use crate::pages::topic;
@@ -20,6 +20,8 @@ use crate::visit::Visit;
 pub(super) const TOPIC: &[Field] = &[Field::Given("topic")];
 pub(super) const GROW: &[Field] =
     &[Field::Given("topic"), Field::Typed("partitions", "Partitions in all", "12")];
+pub(super) const RESTORE: &[Field] =
+    &[Field::Given("topic"), Field::Given("id"), Field::Typed("name", "Under the name", "")];
 pub(super) const CREATE: &[Field] = &[
     Field::Typed("name", "Name", "orders"),
     Field::Typed("partitions", "Partitions", "the default"),
@@ -61,7 +63,8 @@ pub(super) async fn create(visit: &Visit) -> Result<Plan<'_>, Problem> {
             .options("--partitions", partitions)
             .options("--replication-factor", replicas)
             .options("--config", configs),
-        next: Route::Topic.of_topic(name),
+        done: format!("The topic {name} is created."),
+        next: Next::Back(Route::Topic.of_topic(name)),
         apply: Box::pin(async move {
             let created = call(false).await.map_err(Problem::of_change)?;
             Problem::check_change(Problem::first(created.into_inner().topics)?.error)
@@ -89,7 +92,8 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
         command: Command::new("topic add-partitions")
             .operand(name)
             .option("--partitions", partition_count),
-        next: Route::Topic.of_topic(name),
+        done: format!("The topic {name} has {partition_count} partitions now."),
+        next: Next::Back(Route::Topic.of_topic(name)),
         apply: Box::pin(async move {
             let grown = call(false).await.map_err(Problem::of_change)?;
             Problem::check_change(Problem::first(grown.into_inner().topics)?.error)
@@ -103,7 +107,8 @@ pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {
         effect: html! { (loss(visit).await?) p { "This cannot be undone. The topic keeps its configs, and new records continue from its current offsets." } },
         confirmation: Confirmation::Name(name.to_owned()),
         command: Command::new("topic delete-records").operand(name).flag("--all"),
-        next: Route::Topic.of_topic(name),
+        done: format!("The topic {name} is emptied."),
+        next: Next::Back(Route::Topic.of_topic(name)),
         apply: Box::pin(async move {
             let (topic, records) = (name.to_owned(), Some(Records::All(true)));
             let request = proto::DeleteRecordsRequest { topic, partition: None, records };
@@ -120,17 +125,40 @@ pub(super) async fn delete(visit: &Visit) -> Result<Plan<'_>, Problem> {
         effect: html! {
             (loss(visit).await?)
             p { "The topic's configs and the offsets of its groups are deleted too." }
-            p { "Until the brokers erase it, " code { "thalweg topic restore" } " restores all of it." }
+            p { "Until the brokers erase it, you can restore all of it from the " a href=(Route::DeletedTopics.path()) { "deleted topics" } "." }
         },
         confirmation: Confirmation::Name(name.to_owned()),
         command: Command::new("topic delete").operand(name),
-        next: Route::Topics.address(),
+        done: format!("The topic {name} is deleted."),
+        next: Next::Away(Route::Topics.address()),
         apply: Box::pin(async move {
             let (names, topic_ids) = (vec![name.to_owned()], Vec::new());
             let request = proto::DeleteTopicsRequest { names, topic_ids, now: false };
             let deleted = visit.gateway.admin().delete_topics(request).await;
             let deleted = deleted.map_err(Problem::of_change)?.into_inner().topics;
             Problem::check_change(Problem::first(deleted)?.error)
+        }),
+    })
+}
+
+pub(super) fn restore(visit: &Visit) -> Result<Plan<'_>, Problem> {
+    let (old, id, name) = (visit.required("topic")?, visit.required("id")?, filled(visit, "name")?);
+    Ok(Plan {
+        effect: html! { p {
+            "The records and configs of " strong { (text::name(old)) } ", and the offsets of its groups, return as "
+            strong { (text::name(name)) } "."
+        } },
+        confirmation: Confirmation::Button,
+        command: Command::new("topic restore")
+            .operand(old)
+            .option("--id", id)
+            .options("--as", Some(name).filter(|name| *name != old)),
+        done: format!("The topic {name} is restored."),
+        next: Next::Back(Route::Topic.of_topic(name)),
+        apply: Box::pin(async move {
+            let [name, topic_id, new_name] = [old, id, name].map(str::to_owned);
+            let request = proto::RestoreTopicRequest { name, topic_id, new_name };
+            visit.gateway.admin().restore_topic(request).await.map(drop).map_err(Problem::of_change)
         }),
     })
 }

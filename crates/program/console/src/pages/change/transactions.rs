@@ -3,7 +3,7 @@
 use maud::html;
 use thalweg_proto::admin::v1 as proto;
 
-use super::{Confirmation, Field, Plan};
+use super::{Confirmation, Field, Next, Plan};
 use crate::command::Command;
 use crate::html::text;
 use crate::problem::Problem;
@@ -39,7 +39,8 @@ async fn abort_by_id<'a>(visit: &'a Visit, id: &'a str) -> Result<Plan<'a>, Prob
         } },
         confirmation: Confirmation::Name(id.to_owned()),
         command: Command::new("txn abort").operand(id).flag("--accept-data-loss"),
-        next: Route::Transactions.address(),
+        done: "The transaction is aborted.".to_owned(),
+        next: Next::Back(Route::Transactions.address()),
         apply: Box::pin(async move { call(false).await.map(drop).map_err(Problem::of_change) }),
     })
 }
@@ -71,7 +72,8 @@ async fn abort_hanging(
             .option("--partition", partition)
             .option("--producer", producer_id)
             .flag("--accept-data-loss"),
-        next: Route::Transactions.address(),
+        done: "The transaction is aborted.".to_owned(),
+        next: Next::Back(Route::Transactions.address()),
         apply: Box::pin(async move { call(false).await.map(drop).map_err(Problem::of_change) }),
     })
 }

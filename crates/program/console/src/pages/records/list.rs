@@ -11,22 +11,23 @@ use thalweg_proto::consumer::v1::{SearchOrder, SearchRequest};
 use tokio::time::Instant;
 
 use super::query::{self, Ranges};
+use super::table::Table;
 use crate::html::widgets::{self, PAGE_ROWS};
 use crate::html::{Page, text};
 use crate::pages::{change, topic};
 use crate::problem::Problem;
-use crate::reading::{self, Excerpt, LISTED};
+use crate::reading;
 use crate::route::{Address, Route};
 use crate::visit::Visit;
 
 const STEP_TIME: Duration = Duration::from_secs(1);
 
-/// What a link to the rest of a search carries, besides the form.
-const PROGRESS: [&str; 5] = ["rest", "room", "total", "failed", "undecided"];
+/// What a link to the rest of a search carries, besides the form, and the row that is open.
+const PROGRESS: [&str; 6] = ["rest", "room", "total", "failed", "undecided", "open"];
 
 /// What one request has found, and the counts of the whole search.
 struct Step {
-    records: Vec<Excerpt>,
+    rows: Vec<Markup>,
     left: Ranges,
     /// Rows that the page still has room for.
     room: usize,
@@ -38,13 +39,17 @@ struct Step {
 
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let topic = topic::describe(visit).await?;
-    let found = search(visit, &topic).await.map(|step| result(visit, &topic, &step));
+    let found = async {
+        let table = Table::of(&visit.address)?;
+        let step = search(visit, &topic, &table).await?;
+        Ok(result(visit, &topic, &table, &step))
+    };
+    let found = found.await;
     let problem = found.as_ref().err().cloned();
     let content = html! {
         form.inline.filter role="search" action=(Route::Records.path()) {
-            (widgets::hidden("topic", &topic.name))
             (query::filter_fields(visit))
-            (widgets::field(visit, "from", "From", "120, -10 or 15m"))
+            (widgets::field(visit, "from", "From", "120, -10, 1h"))
             (widgets::field(visit, "until", "Until", "now"))
             button { "Show" }
         }
@@ -53,14 +58,18 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(topic::page(&topic.name, Route::Records, content).failed(problem.as_ref()))
 }
 
-async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Step, Problem> {
+async fn search(
+    visit: &Visit,
+    topic: &TopicDescription,
+    table: &Table<'_>,
+) -> Result<Step, Problem> {
     let filter = query::filter(visit)?;
     let left = match query::rest(visit)? {
         Some(rest) => rest,
         None => query::ranges(visit, topic).await?,
     };
     let mut step = Step {
-        records: Vec::new(),
+        rows: Vec::new(),
         room: visit.number("room")?.unwrap_or(PAGE_ROWS).clamp(1, PAGE_ROWS),
         total_offsets: reading::offset_count(&left.open).max(visit.number("total")?.unwrap_or(0)),
         failed_partitions: visit.number::<u16>("failed")?.unwrap_or(0).into(),
@@ -80,7 +89,7 @@ async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Step, Problem
         };
         let found = reading::search(visit, request).await?;
         step.room = step.room.saturating_sub(found.records.len());
-        step.records.extend(found.records.into_iter().map(|found| Excerpt::of(found, LISTED)));
+        step.rows.extend(found.records.iter().map(|found| table.row(found)));
         step.undecided_records = step.undecided_records.saturating_add(found.undecided_records);
         step.undecided_reason = step.undecided_reason.max(found.undecided_reason);
         for mut range in found.remaining {
@@ -97,20 +106,25 @@ async fn search(visit: &Visit, topic: &TopicDescription) -> Result<Step, Problem
     Ok(step)
 }
 
-fn result(visit: &Visit, topic: &TopicDescription, step: &Step) -> Markup {
+fn result(visit: &Visit, topic: &TopicDescription, table: &Table<'_>, step: &Step) -> Markup {
     let first = PROGRESS.into_iter().fold(visit.address.clone(), Address::without);
     let is_onwards = query::order(visit) == SearchOrder::OldestFirst;
     let (this, other) = if is_onwards { ("Oldest", "newest") } else { ("Newest", "oldest") };
+    let command = query::command(visit);
+    let command = if is_onwards { command } else { command.flag("--newest-first") };
     html! {
         @if let Some(failure) = step.left.failures.first() { (widgets::problem(failure)) }
-        p {
-            span.quiet { (this) " first. " }
+        p.buttons {
+            span.quiet { (this) " first." }
             (change::link(&first.clone().with("order", other), &format!("Show {other} first")))
-            (change::link(&first.clone().at(Route::Download), "Download as JSON lines"))
+            span.quiet.apart { "Download all:" }
+            @for (format, label) in [("csv", "CSV"), ("jsonl", "JSON lines"), ("", "Raw JSON lines")] {
+                (change::link(&first.clone().at(Route::Download).with("format", format), label))
+            }
         }
-        (super::table("records", "Records", &topic.name, &step.records))
+        (table.with_rows("records", "Records", &step.rows))
         div #progress { (progress(visit, step)) (onwards(visit, topic, step, first)) }
-        (widgets::same_as(&query::command(visit).option("--output", "table")))
+        (widgets::same_as(&command.option("--output", "table")))
     }
 }
 
@@ -148,7 +162,7 @@ fn onwards(visit: &Visit, topic: &TopicDescription, step: &Step, first: Address)
             @if is_continued { a href=(first) { "← First page" } }
             @match query::with_rest(counts, &step.left.open) {
                 _ if step.left.open.is_empty() => {
-                    span.quiet { @if step.records.is_empty() && !is_continued { "There are no such records." } @else { "There are no more." } }
+                    span.quiet { @if step.rows.is_empty() && !is_continued { "There are no such records." } @else { "There are no more." } }
                 }
                 None => span.quiet { "There are more, in too many partitions for one list. Choose a partition or a shorter range." },
                 Some(rest) if step.room == 0 => a href=(rest) { (label) },

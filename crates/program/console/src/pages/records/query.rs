@@ -11,6 +11,7 @@ use thalweg_proto::admin::v1::TopicDescription;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::Offset;
 
+use super::table::Table;
 use crate::command::Command;
 use crate::html::widgets;
 use crate::problem::Problem;
@@ -32,11 +33,15 @@ pub(super) struct Ranges {
     pub(super) failures: Vec<Problem>,
 }
 
+/// With the topic and the chosen columns, which the form keeps.
 pub(super) fn filter_fields(visit: &Visit) -> Markup {
+    let kept = visit.address.route().of_topic(visit.text("topic"));
+    let columns = Table::of(&visit.address).map(|table| table.chosen().to_vec());
     html! {
+        (widgets::hidden_all(&kept.with_all("column", columns.unwrap_or_default())))
         (widgets::field(visit, "contains", "Contains", "text in key, value or header"))
         (widgets::field(visit, "where", "Where (CEL)", r#"value.total > 100 && key != "test""#))
-        (widgets::field(visit, "key", "Key", "as it is shown, or hex:00ff"))
+        (widgets::field(visit, "key", "Key", "or hex:00ff"))
         (widgets::field(visit, "partition", "Partition", "all"))
     }
 }
@@ -55,10 +60,8 @@ pub(super) fn filter(visit: &Visit) -> Result<Option<proto::RecordFilter>, Probl
 }
 
 pub(super) fn order(visit: &Visit) -> proto::SearchOrder {
-    let is_onwards = !matches!(
-        position(visit, "from"),
-        Ok(None | Some(StartAt::BeforeEnd(_) | StartAt::Latest))
-    );
+    let is_onwards =
+        !matches!(visit.position("from"), Ok(None | Some(StartAt::BeforeEnd(_) | StartAt::Latest)));
     match visit.text("order") {
         "oldest" => proto::SearchOrder::OldestFirst,
         "" if is_onwards => proto::SearchOrder::OldestFirst,
@@ -110,8 +113,8 @@ pub(super) fn likely_partitions(visit: &Visit, topic: &TopicDescription) -> Opti
 
 /// The ranges of a search at its beginning.
 pub(super) async fn ranges(visit: &Visit, topic: &TopicDescription) -> Result<Ranges, Problem> {
-    let from = position(visit, "from")?.filter(|from| *from != StartAt::Latest);
-    let until = position(visit, "until")?;
+    let from = visit.position("from")?.filter(|from| *from != StartAt::Latest);
+    let until = visit.position("until")?;
     let all = super::partitions(visit, topic)?;
     let partitions = likely_partitions(visit, topic).unwrap_or_else(|| all.collect());
     let logs = reading::bounds(&visit.gateway, &topic.name, partitions.iter().copied()).await?;
@@ -160,11 +163,6 @@ pub(super) fn with_rest(address: Address, ranges: &[proto::SearchRange]) -> Opti
     };
     let rest = ranges.iter().map(text).collect::<Vec<_>>().join("_");
     (rest.len() <= REST_BYTES_MAX).then(|| address.with("rest", rest))
-}
-
-fn position(visit: &Visit, name: &str) -> Result<Option<StartAt>, Problem> {
-    let text = Some(visit.text(name).trim()).filter(|text| !text.is_empty());
-    text.map(str::parse).transpose().map_err(Problem::input)
 }
 
 /// The offset of `position` within each log.

@@ -1,44 +1,44 @@
-//! One record: key, value and headers.
+//! One record: key, value and headers. The script shows the same below a row of a list.
 
 use maud::{Markup, html};
+use thalweg_queue_admin::Letter;
 
-use super::write::Draft;
+use super::draft::Draft;
+use super::table::Table;
 use crate::command::Command;
+use crate::field::{Part, Step};
 use crate::html::payload::{self, Payload};
-use crate::html::widgets::Column::Text;
+use crate::html::tree::Tree;
 use crate::html::{Page, text, widgets};
 use crate::pages::{change, topic};
 use crate::problem::Problem;
-use crate::reading::{self, Excerpt, SHOWN};
-use crate::route::{Action, Route};
+use crate::reading::{self, Excerpt};
+use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
 
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
-    let topic = visit.required("topic")?;
-    let record = Excerpt::of(reading::named_record(visit).await?, SHOWN);
+    let (topic, found) = (visit.required("topic")?, reading::named_record(visit).await?);
+    let record = Excerpt::of(&found);
     let Excerpt { partition, offset, .. } = record;
     let (own, is_raw) =
         (super::address_of(topic, partition, offset), !visit.text("raw").is_empty());
-    let part = |name: &str, payload: Option<&Payload>| -> Markup {
-        let part = name.to_lowercase();
+    let list = list(visit, topic).with("open", format!("{partition}/{offset}"));
+    let table = Table::of(&list)?;
+    let mut tree = Tree::new(table.marked());
+    let parts = [(Part::Key, &record.key), (Part::Value, &record.value)].map(|(part, payload)| {
+        let (block, name) = (payload::block(payload.as_ref(), part, &mut tree, is_raw), part.name());
         html! {
-            section {
-                h3 { (name) }
-                (payload::block(payload, is_raw))
+            div.part {
+                h3 { (text::capitalised(name)) }
                 @if let Some(payload) = payload {
-                    p {
-                        (payload::copy_button(payload, &format!("Copy the {part}")))
-                        (change::link(&own.clone().at(Route::Bytes).with("part", &part), &format!("Download the {part}")))
-                    }
+                    (payload::copy_button(payload, &format!("Copy the {name}")))
+                    (change::link(&own.clone().at(Route::Bytes).with("part", name), &format!("Download the {name}")))
                 }
             }
+            (block)
         }
-    };
-    let is_written = !visit.text("written").is_empty();
-    let headers = record
-        .headers
-        .iter()
-        .map(|(name, value)| [payload::line(Some(name)), payload::line(value.as_ref())]);
+    });
+    let is_editable = Draft::of(visit, &found).await.is_some();
     let reading = Command::new("consume")
         .operand(topic)
         .option("--partition", partition)
@@ -46,32 +46,58 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
         .option("--count", 1)
         .option("--output", "json");
     let content = html! {
-        @if is_written {
-            p.done role="status" { "The record is written." }
-            @if let Some(draft) = Draft::of(&record) { (widgets::same_as(&draft.command(topic))) }
-        }
-        h2 { "Partition " (partition) ", offset " (offset) }
-        p {
-            (text::time(record.timestamp_ms)) " · "
-            a href=(Route::Records.of_topic(topic).with("partition", partition).with("from", offset)) { "Records from here on" }
-        }
-        p {
-            @if is_raw { (change::link(&own, "Formatted")) } @else { (change::link(&own.clone().with("raw", "yes"), "Raw")) }
-            (change::link(&own.clone().at(Route::Change(Action::SendAgain)).with("to", topic).with("preview", "yes"), "Send again"))
-            @if Draft::of(&record).is_some_and(|draft| draft.fits_the_form()) { (change::link(&own.clone().at(Route::Write), "Edit and send")) }
-        }
-        (part("Key", record.key.as_ref()))
-        (part("Value", record.value.as_ref()))
-        @if record.header_count > 0 {
-            section {
-                h3 { "Headers" }
-                (widgets::table("Headers", [Text("Name"), Text("Value")], headers))
-                @if record.header_count > record.headers.len() {
-                    p.quiet { "And " (text::counted(record.header_count - record.headers.len(), "more header")) "." }
-                }
+        div.record {
+            h2 { "Partition " (partition) ", offset " (offset) " " small.quiet { (text::time(record.timestamp_ms)) } }
+            p {
+                @if is_editable { (change::link(&own.clone().at(Route::Write), "Edit and send")) }
+                (change::link(&own.clone().at(Route::Change(Action::SendAgain)).with("to", topic).with("preview", "yes"), "Send again"))
+                @if is_raw { (change::link(&own, "Formatted")) } @else { (change::link(&own.clone().with("raw", "yes"), "Raw")) }
+                (change::link(&Route::Records.of_topic(topic).with("partition", partition).with("from", offset), "Records from here on"))
+            }
+            @if let Some(letter) = found.record.as_ref().and_then(Letter::of) { (as_letter(&letter)) }
+            form.full[table.is_full()] action=(list.route().path()) {
+                (widgets::hidden_all(&list))
+                @for part in parts { (part) }
+                @if record.header_count > 0 { div.part { h3 { "Headers" } } (headers(&record, &mut tree)) }
             }
         }
         (widgets::same_as(&reading))
     };
     Ok(topic::page(topic, Route::Records, content))
+}
+
+/// The list that a field's button adds a column to: the one that the user comes from, if it is of this topic.
+fn list(visit: &Visit, topic: &str) -> Address {
+    let lists = [Route::Records, Route::Tail].map(|route| route.of_topic(topic));
+    let back = visit
+        .back()
+        .filter(|back| lists.iter().any(|it| back.is_within(it)) && Table::of(back).is_ok());
+    back.unwrap_or_else(|| Route::Records.of_topic(topic))
+}
+
+fn as_letter(letter: &Letter) -> Markup {
+    let origin = &letter.origin;
+    let job = super::address_of(&text::shortened(&origin.topic), origin.partition, origin.offset);
+    html! {
+        div.effect.bad {
+            p { "The queue " (widgets::queue_link(&letter.group)) " gave up " a href=(job) { (text::name(&origin.to_string())) } "." }
+            p { (text::name(&letter.cause)) }
+        }
+    }
+}
+
+fn headers(record: &Excerpt, tree: &mut Tree<'_>) -> Markup {
+    let entry = |(name, value): &(Payload, Option<Payload>)| {
+        let field =
+            name.whole_text().map(|name| Part::Headers.whole().then(Step::Member(name.to_owned())));
+        let content = html! { div { span.member { (payload::line(Some(name), "")) ": " } (payload::line(value.as_ref(), "")) } };
+        tree.entry(field.as_ref(), content)
+    };
+    let entries: Vec<_> = record.headers.iter().map(entry).collect();
+    html! {
+        div.json { @for entry in entries { (entry) } }
+        @if record.header_count > record.headers.len() {
+            p.quiet { "And " (text::counted(record.header_count - record.headers.len(), "more header")) "." }
+        }
+    }
 }

@@ -10,10 +10,11 @@ use thalweg_proto::consumer::v1::{
 use thalweg_types::access::Operation;
 
 use super::query;
+use super::table::Table;
 use crate::html::{Page, text, widgets};
 use crate::pages::topic;
 use crate::problem::Problem;
-use crate::reading::{self, Excerpt, LISTED};
+use crate::reading;
 use crate::route::Route;
 use crate::visit::Visit;
 
@@ -38,11 +39,11 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let topic = topic::describe(visit).await?;
     super::partitions(visit, &topic)?;
     visit.check(Operation::Read.on_topic(&topic.name))?;
+    let table = Table::of(&visit.address)?;
     // An empty range, so that a mistake in the filter shows before any record arrives.
     let problem = search(visit, vec![reading::range(&topic.name, 0, 0..0)]).await.err();
     let content = html! {
         form.inline.filter action=(Route::Tail.path()) {
-            (widgets::hidden("topic", &topic.name))
             (query::filter_fields(visit))
             button { "Follow" }
             button #pause .plain type="button" aria-pressed="false" { "Pause" }
@@ -51,7 +52,7 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
         @match &problem {
             Some(problem) => (widgets::problem(problem)),
             None => {
-                (super::table("tail", "New records, newest first", &topic.name, &[]))
+                (table.with_rows("tail", "New records, newest first", &[]))
                 (widgets::same_as(&query::command(visit).option("--from", "latest").flag("--follow")))
             }
         }
@@ -85,12 +86,12 @@ impl Tail {
 
     /// The rows for the records that have arrived since the last poll, newest first.
     pub(crate) async fn next(&mut self, visit: &Visit) -> Result<Markup, Problem> {
-        let topic = visit.required("topic")?;
+        let (topic, table) = (visit.required("topic")?, Table::of(&visit.address)?);
         if !std::mem::replace(&mut self.has_begun, true) {
             self.partitions = super::partitions(visit, &topic::describe(visit).await?)?;
             self.ends = vec![None; self.partitions.len()];
             self.arrived(visit, topic).await?;
-            return Ok(super::note(
+            return Ok(table.note(
                 html! { "Waiting for records written after " (text::time(visit.now_ms())) "." },
             ));
         }
@@ -110,8 +111,8 @@ impl Tail {
         let skipped = reading::offset_count(&found.remaining);
         let fate = if query::filter(visit)?.is_some() { " not searched." } else { " not shown." };
         Ok(html! {
-            @for record in found.records { (super::row(topic, &Excerpt::of(record, LISTED))) }
-            @if skipped > 0 { (super::note(html! { (text::counted(skipped, "record")) (fate) })) }
+            @for record in &found.records { (table.row(record)) }
+            @if skipped > 0 { (table.note(html! { (text::counted(skipped, "record")) (fate) })) }
         })
     }
 

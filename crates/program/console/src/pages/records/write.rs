@@ -2,42 +2,25 @@
 
 use axum::body::Bytes;
 use maud::html;
-use serde_json::json;
-use thalweg_notation::hidden::is_hidden;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::registry::v1::{EncodeJsonRequest, ListSubjectsRequest};
 
-use crate::command::Command;
-use crate::html::payload::Payload;
+use super::draft::Draft;
 use crate::html::{Page, widgets};
 use crate::pages::{Changed, topic};
 use crate::problem::Problem;
-use crate::reading::{self, Excerpt, SHOWN};
-use crate::route::Route;
+use crate::reading;
+use crate::route::{Address, Route};
 use crate::visit::Visit;
 
-/// The command separates key and value with the first of these that is in neither.
-const SEPARATORS: [char; 4] = ['=', ':', '|', ';'];
-
-/// A record of text.
-#[derive(Debug, Default)]
-pub(super) struct Draft {
-    partition: Option<i32>,
-    key: Option<String>,
-    value: Option<String>,
-    headers: Vec<(String, String)>,
-    /// The subjects that encode the key and the value. Empty for text.
-    subjects: [String; 2],
-}
-
-/// If the address names a record, the form begins as a copy of it. That record is text, so its copy takes no subject.
+/// If the address names a record, the form begins as a copy of it.
 pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     if visit.text("offset").is_empty() {
         return form(&with_subjects(visit).await?, None);
     }
-    let draft = Draft::of(&Excerpt::of(reading::named_record(visit).await?, SHOWN));
-    let Some(Draft { key, value, headers, .. }) = draft.filter(Draft::fits_the_form) else {
+    let draft = Draft::of(visit, &reading::named_record(visit).await?).await;
+    let Some(Draft { key, value, headers, subjects: [of_key, of_value], .. }) = draft else {
         return Err(Problem::input(
             "the form cannot hold this record exactly; send it again unchanged",
         ));
@@ -45,10 +28,13 @@ pub(in crate::pages) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let headers: Vec<_> = headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
     let filled = Route::Write
         .of_topic(visit.text("topic"))
+        .with_all("back", visit.back())
         .with("key", key.unwrap_or_default())
         .with("null", if value.is_none() { "yes" } else { "" })
         .with("value", value.unwrap_or_default())
-        .with("headers", headers.join("\n"));
+        .with("headers", headers.join("\n"))
+        .with("key_subject", of_key)
+        .with("value_subject", of_value);
     form(&Visit { address: filled, ..visit.clone() }, None)
 }
 
@@ -75,25 +61,24 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
     let example = || Draft {
         key: Some("KEY".into()),
         value: Some("VALUE".into()),
-        subjects: subjects(visit),
+        subjects: Draft::subjects(visit),
         ..Draft::default()
     };
-    let draft = problem.and_then(|_| Draft::of_form(visit).ok()).unwrap_or_else(example);
-    // A parser drops the first line break in a text area, so each gets one to drop.
+    let is_filled = ["key", "value", "null"].iter().any(|name| !visit.text(name).is_empty());
+    let draft = Draft::of_form(visit).ok().filter(|_| is_filled).unwrap_or_else(example);
+    // A copy returns to the list that it was taken from. Other records return to this form, for the next one.
+    let back = Address::parse(visit.text("back")).unwrap_or_else(|| Route::Write.of_topic(topic));
     let content = html! {
         @if let Some(problem) = problem { (widgets::problem(problem)) }
         form.stacked method="post" action=(Route::Write.path()) {
-            (widgets::hidden("token", &visit.token)) (widgets::hidden("topic", topic))
+            (widgets::hidden("token", &visit.token)) (widgets::hidden("topic", topic)) (widgets::hidden("back", &back.to_string()))
             (widgets::field(visit, "key", "Key", "none"))
-            label { "Value" textarea name="value" rows="6" spellcheck="false" { "\n" (visit.text("value")) } }
+            (widgets::text_area(visit, "value", "Value", 6))
             label.check {
                 input type="checkbox" name="null" value="yes" checked[!visit.text("null").is_empty()];
                 "Write a null value, which deletes the key from a compacted topic"
             }
-            label {
-                "Headers, one name=value per line"
-                textarea name="headers" rows="2" spellcheck="false" { "\n" (visit.text("headers")) }
-            }
+            (widgets::text_area(visit, "headers", "Headers, one name=value per line", 2))
             @if !visit.text("unlisted").is_empty() {
                 p { "The schema registry does not answer. If this topic has a schema, enter its subject." }
             }
@@ -107,16 +92,14 @@ fn form(visit: &Visit, problem: Option<&Problem>) -> Result<Page, Problem> {
     Ok(topic::page(topic, Route::Write, content).failed(problem))
 }
 
-fn subjects(visit: &Visit) -> [String; 2] {
-    ["key_subject", "value_subject"].map(|name| visit.text(name).trim().to_owned())
-}
-
 pub(in crate::pages) async fn change(visit: &Visit) -> Result<Changed, Problem> {
     let topic = visit.required("topic")?;
     Ok(match write(visit, topic).await {
-        Ok(written) => Changed::See(
-            super::address_of(topic, written.partition, written.base_offset).with("written", "yes"),
-        ),
+        Ok(proto::ProducedPartition { partition, base_offset: offset, .. }) => {
+            let text =
+                format!("The record is written to partition {partition}, at offset {offset}.");
+            Changed::back(visit, text, super::address_of(topic, partition, offset))
+        }
         Err(problem) => Changed::Shown(form(visit, Some(&problem))?),
     })
 }
@@ -161,82 +144,4 @@ pub(in crate::pages) async fn produce(
     let mut written = Problem::first(produced.into_inner().partitions)?;
     Problem::check_change(written.error.take())?;
     Ok(written)
-}
-
-impl Draft {
-    /// `None` unless the record is all text.
-    pub(super) fn of(record: &Excerpt) -> Option<Self> {
-        let text = |payload: &Payload| payload.whole_text().map(str::to_owned);
-        let nullable = |payload: &Option<Payload>| {
-            payload.as_ref().map_or(Some(None), |it| text(it).map(Some))
-        };
-        let headers =
-            record.headers.iter().map(|(name, value)| Some((text(name)?, text(value.as_ref()?)?)));
-        let draft = Self {
-            partition: Some(record.partition),
-            key: nullable(&record.key)?,
-            value: nullable(&record.value)?,
-            headers: headers.collect::<Option<_>>()?,
-            subjects: Default::default(),
-        };
-        (draft.headers.len() == record.header_count).then_some(draft)
-    }
-
-    /// Whether sending the form unchanged would write the same key, value and headers.
-    pub(super) fn fits_the_form(&self) -> bool {
-        let is_line = |text: &str| !text.contains(['\r', '\n']);
-        let fits = |(name, value): &(String, String)| {
-            is_line(name) && is_line(value) && !name.contains('=') && name.trim() == name
-        };
-        self.key.as_deref().is_none_or(|key| !key.is_empty() && is_line(key))
-            && self.value.as_deref().is_none_or(|value| !value.contains('\r'))
-            && self.headers.iter().all(fits)
-    }
-
-    fn of_form(visit: &Visit) -> Result<Self, Problem> {
-        // Browsers send every line break as CRLF.
-        let value = visit.text("value").replace("\r\n", "\n");
-        let is_null = !visit.text("null").is_empty();
-        if is_null && !value.is_empty() {
-            return Err(Problem::input("the record has a value, and is also marked as null"));
-        }
-        let header = |line: &str| match line.split_once('=') {
-            Some((name, value)) => Ok((name.trim().to_owned(), value.to_owned())),
-            None => Err(Problem::input(format!("the header {line:.40?} is not name=value"))),
-        };
-        let lines = visit.text("headers").lines().filter(|line| !line.trim().is_empty());
-        Ok(Self {
-            partition: visit.number("partition")?,
-            key: Some(visit.text("key").to_owned()).filter(|key| !key.is_empty()),
-            value: (!is_null).then_some(value),
-            headers: lines.map(header).collect::<Result<_, _>>()?,
-            subjects: subjects(visit),
-        })
-    }
-
-    /// A plain line where that says the same, or else JSON.
-    pub(super) fn command(&self, topic: &str) -> Command {
-        let command = Command::new("produce").operand(topic).options("--partition", self.partition);
-        let Self { key, value, headers, subjects, .. } = self;
-        let [of_key, of_value] = subjects.each_ref().map(|it| Some(it).filter(|it| !it.is_empty()));
-        let command = command.options("--encode-key=", of_key).options("--encode=", of_value);
-        let all = [key, value].into_iter().flatten().flat_map(|text| text.chars());
-        let separator =
-            SEPARATORS.into_iter().find(|separator| !all.clone().any(|it| it == *separator));
-        let is_plain = headers.is_empty() && !all.clone().any(is_hidden);
-        match (key, value, separator) {
-            (None, Some(value), _) if is_plain => command.reading(value.clone()),
-            (Some(key), Some(value), Some(separator)) if is_plain => command
-                .option("--key-separator", separator)
-                .reading(format!("{key}{separator}{value}")),
-            _ => {
-                let headers: Vec<_> = headers
-                    .iter()
-                    .map(|(key, value)| json!({ "key": key, "value": value }))
-                    .collect();
-                let line = json!({ "key": key, "value": value, "headers": headers });
-                command.option("--input", "json").reading(line.to_string())
-            }
-        }
-    }
 }

@@ -1,0 +1,158 @@
+//! One broker, and the list of all.
+
+use maud::{Markup, html};
+use thalweg_doctor::Severity;
+use thalweg_notation::amounts;
+use thalweg_proto::admin::v1::config_resource::Resource;
+use thalweg_proto::admin::v1::{self as proto, ConfigSource};
+use thalweg_types::access::Operation;
+
+use super::{cluster, configs};
+use crate::html::chart::{Unit, charts};
+use crate::html::widgets::Column::{Number, Text};
+use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
+use crate::html::{Page, findings, text};
+use crate::problem::Problem;
+use crate::survey::{Snapshot, Subject};
+use crate::visit::Visit;
+
+const LINES: [(&str, Unit); 4] = [
+    ("Records written, as leader", Unit::RecordRate),
+    ("Bytes written, as leader", Unit::ByteRate),
+    ("Stored", Unit::Bytes),
+    ("Free on its disk", Unit::Bytes),
+];
+
+pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
+    visit.check(Operation::Describe.on_cluster())?;
+    visit.required("broker")?;
+    let id = visit.number("broker")?.unwrap_or_default();
+    let report = visit.shared.survey.report(visit.now_ms()).await;
+    let history = visit.shared.survey.history(Subject::Broker(id)).await;
+    let heading = html! { h1 { span.kind { "Broker " } (id) } };
+    let Some(snapshot) = report.snapshot.as_deref() else {
+        let content = html! { (heading) div #broker data-live { p.quiet role="status" { "Examining the cluster…" } } };
+        return Ok(Page::new(format!("Broker {id}"), content).live());
+    };
+    let node =
+        snapshot.facts.cluster.nodes.iter().find(|it| it.node_id == id && it.role == "broker");
+    let node = node.ok_or_else(|| Problem::not_found(format!("there is no broker {id}")))?;
+    let storage = snapshot.facts.storage.brokers.iter().find(|it| it.node_id == id);
+    let figures = [
+        ("State", state(node, storage)),
+        ("Address", address(node)),
+        ("Leaders", cell(text::number(node.leader_count.into()))),
+        ("Replicas", replicas(node)),
+        ("Disk", disk(storage)),
+    ];
+    let rack = Some(&node.rack).filter(|rack| !rack.is_empty()).map(|it| ("Rack", text::name(it)));
+    let mut found = cluster::findings_for(visit, snapshot);
+    found.retain(|it| it.severity > Severity::Ok && findings::names_broker(it, id));
+    let content = html! {
+        (heading)
+        div #broker data-live {
+            @if let Some(failure) = &report.failure { (widgets::problem(failure)) }
+            (widgets::figures(figures.into_iter().chain(rack)))
+            @if !found.is_empty() { ul.findings { @for finding in found.iter().take(PAGE_ROWS) { (findings::of_doctor(finding)) } } }
+            (charts(&LINES, &history))
+            @if let Some(disk) = snapshot.disks.get(&id) { (largest(visit, &disk.largest)) }
+            @if let Some(storage) = storage.filter(|it| it.error.is_none()) {
+                p.quiet { "Version " (text::name(&storage.version)) ", with its logs in " code { (text::name(&storage.log_dir)) } }
+            }
+        }
+        @if !visit.is_update && !node.fenced && visit.may(Operation::DescribeConfigs.on_cluster()) {
+            section { h2 { "Configs that are set" } (widgets::or_problem(set_configs(visit, id).await)) }
+        }
+    };
+    Ok(Page::new(format!("Broker {id}"), content).live())
+}
+
+fn largest(visit: &Visit, topics: &[(String, (u64, usize))]) -> Markup {
+    let shown = topics.iter().filter(|(topic, _)| visit.may(Operation::Describe.on_topic(topic)));
+    let rows: Vec<_> = shown
+        .map(|(topic, (bytes, count))| {
+            [widgets::topic_link(topic), cell(count), cell(amounts::bytes(*bytes))]
+        })
+        .collect();
+    let columns = [Text("Topic"), Number("Replicas"), Number("Size")];
+    html! { @if !rows.is_empty() { section { h2 { "Its largest topics" } (widgets::table("Largest topics", columns, rows)) } } }
+}
+
+async fn set_configs(visit: &Visit, id: i32) -> Result<Markup, Problem> {
+    let mut all = configs::describe(visit, Resource::Broker(id)).await?;
+    all.retain(|config| config.source() != ConfigSource::Default);
+    Ok(if all.is_empty() {
+        html! { p { "None." } }
+    } else {
+        configs::table("Configs", None, all)
+    })
+}
+
+pub(super) fn table(snapshot: &Snapshot) -> Markup {
+    let facts = &snapshot.facts;
+    let row = |node: &proto::Node| {
+        let storage = facts.storage.brokers.iter().find(|broker| broker.node_id == node.node_id);
+        let rates = snapshot.traffic.of_broker(node.node_id).filter(|_| !node.fenced);
+        [
+            html! { (widgets::broker_link(node.node_id)) @if !node.rack.is_empty() { " in " (text::name(&node.rack)) } },
+            state(node, storage),
+            address(node),
+            disk(storage),
+            text::known(rates.map(|rates| text::record_rate(rates.records))),
+            text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
+            cell(text::number(node.leader_count.into())),
+            replicas(node),
+        ]
+    };
+    let columns = [
+        Text("Broker"),
+        Text("State"),
+        Text("Address"),
+        Text("Disk"),
+        Number("Record rate"),
+        Number("Byte rate"),
+        Number("Leaders"),
+        Number("Replicas"),
+    ];
+    widgets::table(
+        "Brokers",
+        columns,
+        facts.cluster.nodes.iter().filter(|node| node.role == "broker").map(row),
+    )
+}
+
+fn state(node: &proto::Node, storage: Option<&proto::BrokerStorage>) -> Markup {
+    match storage {
+        _ if node.shutting_down => badge(Tone::Warning, "shutting down"),
+        _ if node.fenced => badge(Tone::Bad, "down"),
+        _ if !node.degraded.is_empty() => badge(Tone::Bad, &node.degraded),
+        Some(storage) if storage.error.is_some() => badge(Tone::Bad, "not responding"),
+        Some(storage) if storage.failed => badge(Tone::Bad, "disk failed"),
+        _ if node.cordoned => badge(Tone::Neutral, "cordoned"),
+        _ => badge(Tone::Good, "up"),
+    }
+}
+
+fn disk(storage: Option<&proto::BrokerStorage>) -> Markup {
+    let Some((total, usable)) =
+        storage.and_then(|storage| storage.total_bytes.zip(storage.usable_bytes))
+    else {
+        return text::known(None::<String>);
+    };
+    html! {
+        meter max=(total) high=(total / 100 * 88) optimum="0" value=(total.saturating_sub(usable)) aria-label="Disk used" {}
+        " " span.amount { (amounts::bytes(usable)) " free" }
+    }
+}
+
+fn address(node: &proto::Node) -> Markup {
+    let kafka = node.endpoints.iter().find(|endpoint| endpoint.listener == "kafka");
+    text::known(kafka.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port)))
+}
+
+fn replicas(node: &proto::Node) -> Markup {
+    html! {
+        (text::number(node.replica_count.into()))
+        @if node.out_of_sync_count > 0 { " " (badge(Tone::Warning, &format!("{} out of sync", node.out_of_sync_count))) }
+    }
+}
