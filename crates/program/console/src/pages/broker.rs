@@ -13,6 +13,7 @@ use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, findings, text};
 use crate::problem::Problem;
+use crate::route::Route;
 use crate::survey::{Snapshot, Subject};
 use crate::visit::Visit;
 
@@ -55,7 +56,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             (widgets::figures(figures.into_iter().chain(rack)))
             @if !found.is_empty() { ul.findings { @for finding in found.iter().take(PAGE_ROWS) { (findings::of_doctor(finding)) } } }
             (charts(&LINES, &history))
-            @if let Some(disk) = snapshot.disks.get(&id) { (largest(visit, &disk.largest)) }
+            @if let Some(disk) = snapshot.disks.get(&id) { (largest(visit, snapshot, &disk.largest)) }
             @if let Some(storage) = storage.filter(|it| it.error.is_none()) {
                 p.quiet { "Version " (text::name(&storage.version)) ", with its logs in " code { (text::name(&storage.log_dir)) } }
             }
@@ -67,12 +68,14 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     Ok(Page::new(format!("Broker {id}"), content).live())
 }
 
-fn largest(visit: &Visit, topics: &[(String, (u64, usize))]) -> Markup {
+fn largest(visit: &Visit, snapshot: &Snapshot, topics: &[(String, (u64, usize))]) -> Markup {
+    let link = |topic: &str| match snapshot.traffic.topics.contains_key(topic) {
+        true => widgets::topic_link(topic),
+        false => html! { a href=(Route::DeletedTopics.path()) { "a deleted topic" } },
+    };
     let shown = topics.iter().filter(|(topic, _)| visit.may(Operation::Describe.on_topic(topic)));
     let rows: Vec<_> = shown
-        .map(|(topic, (bytes, count))| {
-            [widgets::topic_link(topic), cell(count), cell(amounts::bytes(*bytes))]
-        })
+        .map(|(topic, (bytes, count))| [link(topic), cell(count), cell(amounts::bytes(*bytes))])
         .collect();
     let columns = [Text("Topic"), Number("Replicas"), Number("Size")];
     html! { @if !rows.is_empty() { section { h2 { "Its largest topics" } (widgets::table("Largest topics", columns, rows)) } } }

@@ -98,21 +98,18 @@ fn arranged(
 ) -> Result<(Vec<proto::TopicListing>, Markup), Problem> {
     let (prefix, filter) = (prefix(visit), listing.filter());
     let with_internal = prefix.starts_with('_') || filter.starts_with('_');
-    let order = snapshot.orders.by(visit.text("sort"), &snapshot.traffic);
-    let at = |index| &order[if listing.is_reversed() { order.len() - 1 - index } else { index }];
-    let named = (0..order.len())
-        .map(at)
-        .filter(|(name, lower)| lower.contains(filter) && name.starts_with(prefix));
-    let listed = named.filter_map(|(name, _)| {
-        let topic =
-            snapshot.traffic.topics.get(name).filter(|it| with_internal || !it.is_internal)?;
-        visit.may(Operation::Describe.on_topic(name)).then(|| proto::TopicListing {
-            name: name.clone(),
-            partition_count: topic.partitions.len() as u32,
-            replication_factor: topic.replica_count as u32,
-            ..Default::default()
-        })
-    });
+    let order = snapshot.orders.by(visit.text("sort"), listing.is_reversed(), &snapshot.traffic);
+    let listed =
+        order.containing(filter).filter(|name| name.starts_with(prefix)).filter_map(|name| {
+            let topic =
+                snapshot.traffic.topics.get(name).filter(|it| with_internal || !it.is_internal)?;
+            visit.may(Operation::Describe.on_topic(name)).then(|| proto::TopicListing {
+                name: name.to_owned(),
+                partition_count: topic.partitions.len() as u32,
+                replication_factor: topic.replica_count as u32,
+                ..Default::default()
+            })
+        });
     let skip = visit.number("skip")?.unwrap_or(0);
     let mut rest = listed.skip(skip);
     let topics = rest.by_ref().take(PAGE_ROWS).collect();

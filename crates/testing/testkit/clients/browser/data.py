@@ -62,6 +62,18 @@ def find_large_orders_from_zurich(person: Visitor) -> None:
     assert person.open("/topic/records?topic=orders&column=total") == 400
 
 
+def add_a_column_without_the_script(person: Visitor) -> None:
+    browser = person.page.context.browser
+    assert browser is not None
+    plain = Visitor(browser.new_context(java_script_enabled=False).new_page(), person.arguments, person.processes)
+    plain.open("/topic/records?topic=orders&contains=Chur")
+    plain.follow(plain.listed("Partition / offset")[0].strip())
+    add_column(plain, "value.customer.city")
+    assert set(plain.listed("value.customer.city")) == {"Chur"}
+    expect(plain.page.get_by_role("button", name=re.compile("Copy|Open|Local"))).to_have_count(0)
+    plain.page.context.close()
+
+
 def copy_a_record(person: Visitor) -> None:
     person.open("/topic/records?topic=orders&column=value.note")
     person.page.locator("[data-heading=Key]").first.click()
@@ -208,6 +220,7 @@ def main() -> None:
         shop.write_orders(person, "orders", ORDERS, age_s=2 * HOUR_S)
         person.run("thalweg group reset billing --topic orders --to earliest")
         find_large_orders_from_zurich(person)
+        add_a_column_without_the_script(person)
         read_and_type_local_times(person)
         copy_a_record(person)
         send_failed_jobs_back(person)

@@ -57,6 +57,12 @@ def the_rules_decide(person: Visitor) -> None:
     for page in ("records", "download", "record", "record/bytes", "write", "send-again"):
         assert person.open(f"/topic/{page}?topic=notes&partition=0&offset=0&to=orders&preview=yes") == 403, page
     assert person.open("/clients") == 403
+    person.run("thalweg queue create mailers --topic orders; thalweg acl allow alice describe --group mailers")
+    person.open("/queue?group=mailers")
+    person.sees("Waiting", "lacks Describe")
+    expect(person.figure("Dead")).to_have_count(0)
+    for action in ("send-back", "discard"):
+        assert person.open(f"/queue/{action}?group=mailers") == 403, action
     person.open("/topic/records?topic=orders&contains=FIRST")
     assert b'"first"' in person.download("Raw JSON lines")
     person.follow("0 / 0")

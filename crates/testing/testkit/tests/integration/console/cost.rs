@@ -1,19 +1,21 @@
 //! What a page costs with 10,000 topics, beside the same page with 60.
 
-use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
+use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::admin::v1::{CreateTopicsRequest, NewTopic};
 use thalweg_testkit::cluster::get;
-use thalweg_testkit::{Operator as _, Server, finish_within, wait_until};
+use thalweg_testkit::{Operator as _, Server, finish, wait_until};
 
 use super::FEW_PARTITIONS;
 
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 10] = [
     "/",
     "/broker?broker=1",
     "/topics",
     "/topics?sort=Size",
     "/topics?name=topic-0",
+    "/topics?name=00042",
     "/topic?topic=topic-00001",
     "/topic/records?topic=topic-00001",
     "/groups",
@@ -50,19 +52,24 @@ fn load(server: &Server, path: &str) -> (Duration, usize) {
 
 fn server_with(topic_count: usize) -> Option<Server> {
     let server = Server::start_with("console::cost", &FEW_PARTITIONS)?;
-    let mut file = String::new();
-    for number in 0..topic_count {
-        writeln!(file, "[[topics]]\nname = \"topic-{number:05}\"\npartitions = 1")
-            .expect("it is text");
-    }
-    finish_within(
-        &mut server.command_of("apply /dev/stdin"),
-        file.as_bytes(),
-        Duration::from_secs(600),
-    )
-    .expect_success();
-    finish_within(&mut server.command_of("produce topic-00001"), b"one\n", Duration::from_secs(60))
-        .expect_success();
+    let topic = |number| NewTopic {
+        name: format!("topic-{number:05}"),
+        partition_count: 1,
+        ..Default::default()
+    };
+    let topics: Vec<_> = (0..topic_count).map(topic).collect();
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let mut admin =
+            AdminClient::new(thalweg_rpc::channel(&server.grpc().to_string()).expect("an address"));
+        for topics in topics.chunks(500).map(<[_]>::to_vec) {
+            let created =
+                admin.create_topics(CreateTopicsRequest { topics, validate_only: false }).await;
+            assert!(
+                created.expect("it answers").get_ref().topics.iter().all(|it| it.error.is_none())
+            );
+        }
+    });
+    finish(&mut server.command_of("produce topic-00001"), b"one\n").expect_success();
     server.ok("group reset readers --topic topic-00001 --to earliest");
     let last = format!("topic-{:05}", topic_count - 1);
     wait_until("the survey has seen every topic", || {
