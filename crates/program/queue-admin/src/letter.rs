@@ -11,6 +11,10 @@ use crate::Gateway;
 /// Of the headers that say where a letter's record is (KIP-1191).
 const PREFIX: &str = "__dlq.errors.";
 
+/// No topic or group has a longer name, so no broker writes one.
+const TOPIC_BYTES_MAX: usize = 249;
+const GROUP_BYTES_MAX: usize = i16::MAX as usize;
+
 #[derive(Debug, Clone)]
 pub struct Letter {
     pub group: String,
@@ -49,14 +53,14 @@ impl Letter {
             Some(String::from_utf8_lossy(found?.value.as_deref().unwrap_or_default()).into_owned())
         };
         let origin = Origin {
-            topic: header("topic")?,
+            topic: header("topic").filter(|name| name.len() <= TOPIC_BYTES_MAX)?,
             partition: header("partition")?.parse().ok()?,
             offset: header("offset")?.parse().ok()?,
         };
         let mut record = record.clone();
         record.headers.retain(|it| !it.key.starts_with(PREFIX));
         Some(Self {
-            group: header("group")?,
+            group: header("group").filter(|name| name.len() <= GROUP_BYTES_MAX)?,
             origin,
             deliveries: header("delivery.count").and_then(|count| count.parse().ok()),
             cause: header("message").unwrap_or_default(),
@@ -111,10 +115,15 @@ impl Choice {
     pub(crate) fn has(&self, letter: &Letter) -> bool {
         let time_ms = letter.record.timestamp_ms;
         (self.origins.is_empty() || self.origins.contains(&letter.origin))
-            && self.cause.as_ref().is_none_or(|cause| *cause == letter.cause)
+            && self.cause.as_ref().is_none_or(|cause| lines(cause).eq(lines(&letter.cause)))
             && self.since_ms.is_none_or(|since_ms| since_ms <= time_ms)
             && self.until_ms.is_none_or(|until_ms| time_ms < until_ms)
     }
+}
+
+/// Browsers and shells change line breaks, so causes are compared without them.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split(['\r', '\n']).filter(|line| !line.is_empty())
 }
 
 impl Origin {

@@ -31,7 +31,7 @@ pub trait Gateway: Sync {
 
     fn transport(&self) -> Self::Transport;
 
-    /// Fails unless the search gets further.
+    /// Fails if a partition keeps failing, because callers repeat the search until no range remains.
     fn search(
         &self,
         request: &SearchRequest,

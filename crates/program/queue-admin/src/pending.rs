@@ -28,9 +28,18 @@ pub struct Pending<'a, G> {
     sources: BTreeSet<String>,
     /// With the end of each partition.
     partitions: BTreeMap<i32, (Progress, i64)>,
-    /// The partitions and offsets of each record's pending letters. A new leader may have written a letter again.
-    seen: HashMap<Origin, Vec<(i32, i64)>>,
+    /// A new leader may have written a letter again, so a record's letters are dealt with together.
+    seen: HashMap<Origin, Seen>,
     left: u64,
+    /// A letter was finished since the positions were last taken.
+    has_changed: bool,
+}
+
+#[derive(Default)]
+struct Seen {
+    /// The partitions and offsets of the record's pending letters.
+    places: Vec<(i32, i64)>,
+    is_chosen: bool,
 }
 
 /// A count of pending letters, from which a later count can go on.
@@ -66,7 +75,17 @@ impl<'a, G: Gateway> Pending<'a, G> {
             partitions.entry(done.partition).and_modify(|(progress, _)| *progress = stored);
         }
         let (seen, left) = (HashMap::new(), choice.count_max.unwrap_or(u64::MAX));
-        Ok(Self { gateway, group, choice, topic, sources, partitions, seen, left })
+        Ok(Self {
+            gateway,
+            group,
+            choice,
+            topic,
+            sources,
+            partitions,
+            seen,
+            left,
+            has_changed: false,
+        })
     }
 
     /// The chosen letters of the next page, or `None` at the end. Other groups' letters, and records that are no letters, are passed over.
@@ -86,6 +105,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
         }
         let request = proto::SearchRequest {
             ranges,
+            order: proto::SearchOrder::OldestFirst.into(),
             max_records: LETTERS_PER_PAGE,
             isolation_level: IsolationLevel::ReadCommitted.into(),
             ..Default::default()
@@ -100,30 +120,47 @@ impl<'a, G: Gateway> Pending<'a, G> {
         Ok(Some(page.records.iter().filter_map(|found| self.admit(found)).collect()))
     }
 
-    /// Notes a letter as pending, and returns it if it is chosen and the first for its record.
+    /// Notes a letter as pending, and returns it if it is the first of its record that is chosen.
     fn admit(&mut self, found: &proto::FoundRecord) -> Option<Letter> {
         let letter = Letter::of(found.record.as_ref()?).filter(|it| it.group == self.group)?;
         let (progress, _) = self.partitions.get_mut(&found.partition)?;
         let offset = letter.record.offset;
-        let is_first = !self.seen.contains_key(&letter.origin);
-        let places = self.seen.entry(letter.origin.clone()).or_default();
-        if progress.is_done(offset) || (!is_first && places.is_empty()) {
+        // It says nothing about later letters: after a reset, its record can be given up once more.
+        if progress.is_done(offset) {
+            return None;
+        }
+        let seen = self.seen.entry(letter.origin.clone()).or_default();
+        if seen.is_chosen && seen.places.is_empty() {
             progress.finish(offset);
+            self.has_changed = true;
             return None;
         }
         progress.keep(offset);
-        places.push((found.partition, offset));
-        let is_chosen = is_first && self.left > 0 && self.choice.has(&letter);
-        self.left -= u64::from(is_chosen);
-        is_chosen.then_some(letter)
+        seen.places.push((found.partition, offset));
+        if seen.is_chosen || self.left == 0 || !self.choice.has(&letter) {
+            return None;
+        }
+        (seen.is_chosen, self.left) = (true, self.left - 1);
+        Some(letter)
     }
 
     /// After the next commit, this letter is pending no longer.
     pub(crate) fn finish(&mut self, letter: &Letter) {
-        let places = self.seen.get_mut(&letter.origin).map(std::mem::take).unwrap_or_default();
-        for (partition, offset) in places {
+        let Some(seen) = self.seen.get_mut(&letter.origin) else { return };
+        for (partition, offset) in std::mem::take(&mut seen.places) {
             self.partitions.entry(partition).and_modify(|(progress, _)| progress.finish(offset));
         }
+        self.has_changed = true;
+    }
+
+    pub(crate) fn has_changed(&self) -> bool {
+        self.has_changed
+    }
+
+    /// The records that the choice names, and of which no letter was chosen so far.
+    pub fn unmatched(&self) -> Vec<Origin> {
+        let is_unmatched = |origin: &&Origin| !self.seen.get(origin).is_some_and(|it| it.is_chosen);
+        self.choice.origins.iter().filter(is_unmatched).cloned().collect()
     }
 
     /// Whether the group reads the topic that the letter names.
@@ -132,6 +169,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
     }
 
     pub(crate) fn positions(&mut self) -> Result<Vec<proto::OffsetToCommit>, G::Error> {
+        self.has_changed = false;
         let position = |(&partition, (progress, _)): (&i32, &mut (Progress, i64))| {
             let (offset, metadata) = progress.settle()?;
             let topic = self.topic.clone();
@@ -155,13 +193,15 @@ impl<'a, G: Gateway> Pending<'a, G> {
     }
 
     /// Returns how many letters were chosen.
-    pub async fn discard(mut self) -> Result<u64, G::Error> {
+    pub async fn discard(&mut self) -> Result<u64, G::Error> {
         let mut count = 0;
         while let Some(letters) = self.next().await? {
             count += letters.len() as u64;
             letters.iter().for_each(|letter| self.finish(letter));
         }
-        self.commit().await?;
+        if self.has_changed {
+            self.commit().await?;
+        }
         Ok(count)
     }
 }

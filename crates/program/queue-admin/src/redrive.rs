@@ -12,7 +12,7 @@ use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 
 use crate::pending::progress_group;
-use crate::{Choice, Fault, Gateway, Letter, Pending, answer, check};
+use crate::{Choice, Fault, Gateway, Letter, Origin, Pending, answer, check};
 
 const LOOKUPS_IN_FLIGHT_MAX: usize = 4;
 
@@ -42,6 +42,8 @@ pub enum IfMissing {
 pub struct Sent {
     pub record_count: u64,
     pub topics: BTreeSet<String>,
+    /// See [`Pending::unmatched`].
+    pub unmatched: Vec<Origin>,
 }
 
 /// By topic, and by partition unless their keys choose it.
@@ -111,7 +113,7 @@ impl Redrive {
             }
             store(&mut writer, &mut pending, copies).await?;
         }
-        Ok(sent)
+        Ok(Sent { unmatched: pending.unmatched(), ..sent })
     }
 
     fn place_of(&self, letter: &Letter) -> (String, Option<i32>) {
@@ -156,7 +158,12 @@ async fn store<G: Gateway>(
     copies: Copies,
 ) -> Result<(), G::Error> {
     match writer {
-        Some(_) if copies.is_empty() => pending.commit().await,
+        // Another run may have marked letters meanwhile, and a commit outside a transaction would undo that.
+        Some(_) if !pending.has_changed() => Ok(()),
+        Some(writer) if copies.is_empty() => {
+            writer.init(BTreeSet::new()).await?;
+            pending.commit().await
+        }
         Some(writer) => writer.commit(copies, pending.positions()?).await,
         None => pending.positions().map(drop),
     }

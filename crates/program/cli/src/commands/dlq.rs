@@ -12,7 +12,7 @@ use thalweg_notation::hidden::escaped;
 use thalweg_notation::record_json::Written;
 use thalweg_proto::consumer::v1::{Decoded, Record, SearchRequest, SearchResponse};
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
-use thalweg_queue_admin::{Fault, Gateway, IfMissing, Letter, Pending, Redrive};
+use thalweg_queue_admin::{Fault, Gateway, IfMissing, Letter, Origin, Pending, Redrive};
 use thalweg_types::ErrorCode;
 
 use crate::arguments::OutputFormat;
@@ -58,7 +58,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Dlq) -> Result<(), Failu
         Dlq::Redrive(arguments) => redrive(&server, &arguments).await,
         Dlq::Discard(letters) => {
             let choice = letters.choice();
-            let count = Pending::open(&server, &letters.group, &choice).await?.discard().await?;
+            let mut pending = Pending::open(&server, &letters.group, &choice).await?;
+            let count = pending.discard().await?;
+            warn_of_unmatched(&pending.unmatched());
             Ok(writeln!(Stdout, "discarded {}", output::counted(count, "dead letter"))?)
         }
     }
@@ -184,6 +186,7 @@ async fn redrive(server: &Server, arguments: &arguments::Redrive) -> Result<(), 
     };
     let warn = |why| eprintln!("thalweg: {why}");
     let sent = redrive.run(server, &letters.group, &letters.choice(), warn).await?;
+    warn_of_unmatched(&sent.unmatched);
     let names = |names: Vec<String>| escaped(&names.join(", "), &[]);
     let to = match sent.topics.is_empty() {
         true => String::new(),
@@ -197,4 +200,10 @@ async fn redrive(server: &Server, arguments: &arguments::Redrive) -> Result<(), 
         writeln!(Stdout, "groups that would get them: {readers}")?;
     }
     Ok(())
+}
+
+fn warn_of_unmatched(origins: &[Origin]) {
+    for origin in origins {
+        eprintln!("thalweg: no pending dead letter was chosen for {origin}");
+    }
 }

@@ -41,7 +41,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             button { "Show" }
         }
         (widgets::or_problem(events))
-        (widgets::same_as(&Command::new("audit list").options("--kind", kind(visit))))
+        @if visit.text("contains").is_empty() && visit.text("until").is_empty() {
+            (widgets::same_as(&Command::new("audit list").options("--kind", kind(visit))))
+        }
     };
     Ok(Page::new("Audit log", content).failed(problem.as_ref()))
 }

@@ -21,6 +21,9 @@ use crate::problem::Problem;
 use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
 
+/// Of the form that confirms a change.
+const CONFIRMATION_ID: &str = "confirm";
+
 #[derive(Clone, Copy)]
 enum Field {
     /// Comes with the link that leads here.
@@ -186,7 +189,7 @@ fn preview(visit: &Visit, action: Action, plan: &Plan<'_>) -> Markup {
     let loses_data = matches!(plan.confirmation, Confirmation::Name(_));
     html! {
         div.effect.bad[loses_data] { (plan.effect) }
-        form.inline method="post" action=(Route::Change(action).path()) {
+        form.inline id=(CONFIRMATION_ID) method="post" action=(Route::Change(action).path()) {
             (widgets::hidden("token", &visit.token)) (widgets::way_back(visit))
             @for field in form(action).1 {
                 @let (Field::Given(name) | Field::Typed(name, ..) | Field::Chosen(name, ..)) = *field;

@@ -46,12 +46,12 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                 None => p.quiet role="status" { "Examining the cluster…" },
                 Some(snapshot) => {
                     @let behind = behind(visit, snapshot).await;
-                    @if report.failure.is_none() { (health(&findings_for(visit, snapshot), &behind)) }
+                    @if report.failure.is_none() { (health(&findings_for(visit, snapshot), behind.as_deref())) }
                     (summary(snapshot))
                     (charts(&LINES, &history))
                     @if !snapshot.has_all_groups() { p.quiet { "The lag leaves out some groups." } }
                     section { h2 { "Brokers" } (broker::table(snapshot)) }
-                    @if !behind.is_empty() { section { h2 { "Groups that are behind" } (behind_table(&behind)) } }
+                    @if let Some(behind) = behind.filter(|it| !it.is_empty()) { section { h2 { "Groups that are behind" } (behind_table(&behind)) } }
                     @if !snapshot.facts.moves.is_empty() { section { h2 { "Moves" } (moves::table(snapshot)) } }
                     section { h2 { "Controllers" } (controllers(&snapshot.facts.quorum)) }
                     p.quiet {
@@ -76,15 +76,15 @@ pub(super) fn findings_for<'a>(visit: &Visit, snapshot: &'a Snapshot) -> Vec<&'a
         .collect()
 }
 
-/// The furthest in time first. Without an answer there are none, and the findings tell why.
-async fn behind(visit: &Visit, snapshot: &Snapshot) -> Vec<proto::GroupLag> {
+/// The furthest in time first. `None` without an answer in time.
+async fn behind(visit: &Visit, snapshot: &Snapshot) -> Option<Vec<proto::GroupLag>> {
     let all = snapshot.readers.iter().flat_map(|readers| &readers.behind);
     let visible = all.filter(|group| visit.may(Operation::Describe.on_group(group)));
     let lags = groups::lags(visit, visible.take(GROUPS_TIMED_MAX).cloned().collect());
-    let mut lags = timeout(LAG_WAIT_MAX, lags).await.ok().and_then(Result::ok).unwrap_or_default();
+    let mut lags = timeout(LAG_WAIT_MAX, lags).await.ok()?.ok()?;
     lags.retain(|lag| !group::keeps_up(lag));
     lags.sort_by_key(|lag| Reverse(lag.lag_ms));
-    lags
+    Some(lags)
 }
 
 fn behind_table(lags: &[proto::GroupLag]) -> Markup {
@@ -101,9 +101,9 @@ fn behind_table(lags: &[proto::GroupLag]) -> Markup {
 }
 
 /// One line, which unfolds to the findings.
-fn health(all: &[&Finding], behind: &[proto::GroupLag]) -> Markup {
+fn health(all: &[&Finding], behind: Option<&[proto::GroupLag]>) -> Markup {
     let count = |severity| all.iter().filter(|finding| finding.severity == severity).count();
-    let late = behind.iter().filter(|lag| lag.lag_ms >= Some(LAG_MS_BAD)).count();
+    let late = behind.into_iter().flatten().filter(|lag| lag.lag_ms >= Some(LAG_MS_BAD)).count();
     let (notable, fine) = all.split_at(all.len() - count(Severity::Ok));
     let worst = notable.first().filter(|finding| finding.severity > Severity::Note);
     let (tone, verdict, reason) = match worst {
@@ -115,6 +115,11 @@ fn health(all: &[&Finding], behind: &[proto::GroupLag]) -> Markup {
             (Tone::Warning, "The cluster works.", html! { "Over an hour behind: " (groups) "." })
         }
         Some(it) => (Tone::Warning, "The cluster works.", text::sentence(&it.what)),
+        None if behind.is_none() => (
+            Tone::Neutral,
+            "The cluster works.",
+            html! { "How far groups are behind could not be read in time." },
+        ),
         None => (Tone::Good, "All is well.", html! {}),
     };
     let counts =

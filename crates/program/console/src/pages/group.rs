@@ -14,7 +14,7 @@ use crate::html::widgets::{self, Tone, badge, cell};
 use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::route::{Action, Route};
-use crate::survey::{Subject, trend};
+use crate::survey::{Point, Subject, trend};
 use crate::visit::Visit;
 
 const TABS: [(Route, &str); 3] =
@@ -29,8 +29,7 @@ const FORECAST_S_MAX: f64 = 7.0 * 86_400.0;
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let id = visit.required("group")?;
     let lag = lag(visit, id).await?;
-    visit.shared.survey.report(visit.now_ms()).await;
-    let history = visit.shared.survey.history(Subject::Group(id)).await;
+    let history = history(visit, id, Subject::Group(id)).await;
     let (outlook, forecast) = outlook(&lag, trend(&history));
     let figures = [
         ("State", state(lag.state())),
@@ -55,6 +54,17 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         }
     };
     Ok(page(id, Route::Group, content).live())
+}
+
+/// Empty if the group reads a topic that the visitor may not describe, because the history sums up all of its topics.
+pub(super) async fn history(visit: &Visit, group: &str, subject: Subject<'_>) -> Vec<Point> {
+    let report = visit.shared.survey.report(visit.now_ms()).await;
+    let reader = report.snapshot.as_ref().and_then(|it| it.readers.as_ref()?.by_group.get(group));
+    let may_see = |topic: &String| visit.may(Operation::Describe.on_topic(topic));
+    match reader.is_some_and(|it| it.topics.iter().all(may_see)) {
+        true => visit.shared.survey.history(subject).await,
+        false => Vec::new(),
+    }
 }
 
 pub(super) fn keeps_up(lag: &proto::GroupLag) -> bool {

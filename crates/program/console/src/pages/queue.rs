@@ -25,8 +25,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     if lag.r#type() != GroupType::Share {
         return Err(Problem::not_found("this group is not a queue"));
     }
-    visit.shared.survey.report(visit.now_ms()).await;
-    let history = visit.shared.survey.history(Subject::Queue(id)).await;
+    let history = group::history(visit, id, Subject::Queue(id)).await;
     let states = &STATES[..if may_see_letters(visit, &lag) { 4 } else { 3 }];
     let dying = Jobs::of(&lag.partitions).dying;
     let dying = (dying > 0)

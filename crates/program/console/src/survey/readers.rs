@@ -1,7 +1,7 @@
 //! Which groups read each topic, how far behind they are, and the jobs of queues.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const PAGES_PER_ROUND_MAX: usize = 5;
 const COUNTS_IN_FLIGHT_MAX: usize = 4;
 const COUNTING_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A count of dead letters starts anew after this time, because retention may have deleted some.
+/// A complete count of dead letters starts anew after this time, because retention may have deleted some.
 const TALLY_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Default)]
@@ -40,6 +40,7 @@ pub(crate) struct Readers {
 #[derive(Debug)]
 pub(crate) struct Reader {
     pub(crate) lag_records: i64,
+    pub(crate) topics: BTreeSet<String>,
     /// The lag leaves out no partition.
     pub(super) is_whole: bool,
     pub(super) member_count: usize,
@@ -78,6 +79,7 @@ impl Readers {
         let is_queue = group.r#type() == proto::GroupType::Share;
         let reader = Reader {
             lag_records: group.lag_records,
+            topics: group.partitions.iter().map(|it| it.topic.clone()).collect(),
             is_whole: group.error.is_none() && group.partitions.iter().all(|it| it.error.is_none()),
             member_count: group.members.len(),
             jobs: is_queue.then(|| Jobs::of(&group.partitions)),
@@ -98,7 +100,8 @@ impl Readers {
         let queues = self.by_group.iter_mut().filter(|(_, reader)| reader.has_dead_letters);
         let counting = queues.map(|(group, reader)| async move {
             let before = previous.and_then(|it| it.by_group.get(group)?.tally.clone());
-            let before = before.filter(|(_, began)| now - *began < TALLY_AGE_MAX);
+            let before =
+                before.filter(|(it, began)| it.count().is_none() || now - *began < TALLY_AGE_MAX);
             let (before, began) = before.unwrap_or_else(|| (Arc::default(), now));
             let counted = timeout_at(
                 now + COUNTING_TIME_MAX,

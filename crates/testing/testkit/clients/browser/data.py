@@ -15,7 +15,7 @@ from visitor import NARROW, WIDE, Visitor, visit
 
 ORDERS = range(1500)
 HOUR_S = 3600
-ODD_CAUSE = "<img src=x onerror=alert(1)>\n'$(echo x)'"
+ODD_CAUSE = "<img src=x onerror=alert(1)>\r\n'$(echo x)'"
 
 
 def path(person: Visitor) -> str:
@@ -79,11 +79,11 @@ def copy_a_record(person: Visitor) -> None:
     person.page.locator("[data-heading=Key]").first.click()
     person.follow("Edit and send")
     assert json.loads(person.page.locator("[name=value]").input_value()) == shop.order(ORDERS[-1])
-    person.submit("Write the record", {"Value": '{"note": "=1+2;@SUM(A1)"}'})
+    person.submit("Write the record", {"Value": '{"note": "=1+2;@SUM(1)"}'})
     person.notice("The record is written")
-    assert person.listed("value.note")[:2] == ["=1+2;@SUM(A1)", "none"]
+    assert person.listed("value.note")[:2] == ["=1+2;@SUM(1)", "none"]
     person.submit("Show", {"Where": "has(value.note)"})
-    assert [row["value.note"] for row in table_of(person.download("CSV"))] == ["'=1+2;'@SUM(A1)"]
+    assert [row["value.note"] for row in table_of(person.download("CSV"))] == ["'=1+2;'@SUM(1)"]
 
 
 def read_and_type_local_times(person: Visitor) -> None:
@@ -122,6 +122,7 @@ def send_failed_jobs_back(person: Visitor) -> None:
     choose(person, "Send back")
     person.sees("This writes 3 jobs to thumbnails", "also archiver")
     person.check(audit=True)
+    expect(person.page.locator("[name=count][form=confirm]")).to_have_value("3")
     shop.fail_jobs(person, "resizers", "thumbnails", ["disk full"])
     person.submit("Confirm", {})
     person.notice("Sent back 3 jobs.")
@@ -132,7 +133,7 @@ def send_failed_jobs_back(person: Visitor) -> None:
     choose(person, "Discard", 5)
     person.submit("Confirm", {"To confirm": "resizers"})
     person.notice("Discarded 1 dead letter.")
-    person.follow(ODD_CAUSE.replace("\n", "\\n"))
+    person.follow(ODD_CAUSE.replace("\r\n", "\\r\\n"))
     choose(person, "Send back")
     assert person.run(person.command()) == "wrote 1 record to thumbnails\n"
     assert path(person) == "/queue" and shop.letters(person, "resizers") == [0]

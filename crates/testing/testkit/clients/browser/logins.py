@@ -61,6 +61,9 @@ def the_rules_decide(person: Visitor) -> None:
     person.open("/queue?group=mailers")
     person.sees("Waiting", "lacks Describe")
     expect(person.figure("Dead")).to_have_count(0)
+    expect(person.figure("Waiting")).to_have_text("1 job")
+    person.run("thalweg group reset mailers --topic salaries --to earliest")
+    expect(person.figure("Waiting")).to_have_text("–")
     for action in ("send-back", "discard"):
         assert person.open(f"/queue/{action}?group=mailers") == 403, action
     person.open("/topic/records?topic=orders&contains=FIRST")

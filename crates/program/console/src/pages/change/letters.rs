@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
-use maud::html;
-use thalweg_queue_admin::{Choice, IfMissing, Pending, Redrive};
+use maud::{Markup, html};
+use thalweg_queue_admin::{Choice, IfMissing, Letter, Pending, Redrive};
 
 use super::Field::Given;
-use super::{Confirmation, Field, Next, Plan};
+use super::{CONFIRMATION_ID, Confirmation, Field, Next, Plan};
 use crate::command::Command;
 use crate::html::text;
 use crate::html::widgets::{self, PAGE_ROWS};
@@ -20,30 +20,41 @@ use crate::visit::Visit;
 pub(super) const CHOICE: &[Field] =
     &[Given("group"), Given("only"), Given("cause"), Given("since"), Given("until")];
 
+/// The letters that one request has found.
+struct Chosen {
+    /// It takes no more than `count`.
+    choice: Choice,
+    count: u64,
+    is_complete: bool,
+    /// Of their jobs.
+    topics: BTreeSet<String>,
+}
+
 pub(super) async fn send_back(visit: &Visit) -> Result<Plan<'_>, Problem> {
-    let (group, (choice, count, topics)) = (visit.required("group")?, chosen(visit).await?);
+    let (group, chosen) = (visit.required("group")?, Chosen::of(visit).await?);
     let report = visit.shared.survey.report(visit.now_ms()).await;
     let readers =
-        topics.iter().flat_map(|it| topic::readers(visit, report.snapshot.as_deref(), it));
+        chosen.topics.iter().flat_map(|it| topic::readers(visit, report.snapshot.as_deref(), it));
     let others: BTreeSet<_> = readers.map(|(name, _)| name).filter(|name| *name != group).collect();
-    let jobs = text::counted(count, "job");
+    let jobs = text::counted(chosen.count, "job");
     Ok(Plan {
         effect: html! {
-            p { "This writes " strong { (jobs) } " to " (widgets::names(topics.iter().map(|it| widgets::topic_link(it)))) " again, after any newer ones." }
+            (chosen.limit())
+            p { "This writes " strong { (jobs) } " to " (widgets::names(chosen.topics.iter().map(|it| widgets::topic_link(it)))) " again, after any newer ones." }
             p {
                 "Every reader there gets the copies"
                 @if !others.is_empty() { ", also " (widgets::names(others.iter().map(|it| widgets::group_link(it)))) } "."
             }
         },
         confirmation: Confirmation::Button,
-        command: command("dlq redrive", group, &choice),
+        command: chosen.command("dlq redrive", group),
         done: format!("Sent back {jobs}."),
         next: Next::Back(Route::Queue.of_group(group)),
         apply: Box::pin(async move {
             let redrive = Redrive { if_missing: IfMissing::Keep, ..Redrive::default() };
             let (mut kept, mut reason) = (0, String::new());
             let keep = |why| (kept, reason) = (kept + 1, why);
-            let sent = redrive.run(&visit.gateway, group, &choice, keep).await;
+            let sent = redrive.run(&visit.gateway, group, &chosen.choice, keep).await;
             let advice =
                 "Letters that were sent back have left the list, so it is safe to try again.";
             let sent = sent.map_err(|problem| Problem { advice, ..problem })?.record_count;
@@ -61,43 +72,51 @@ pub(super) async fn send_back(visit: &Visit) -> Result<Plan<'_>, Problem> {
 }
 
 pub(super) async fn discard(visit: &Visit) -> Result<Plan<'_>, Problem> {
-    let (group, (choice, count, _)) = (visit.required("group")?, chosen(visit).await?);
-    let letters = text::counted(count, "dead letter");
+    let (group, chosen) = (visit.required("group")?, Chosen::of(visit).await?);
+    let letters = text::counted(chosen.count, "dead letter");
     Ok(Plan {
         effect: html! {
+            (chosen.limit())
             p { "This discards " strong { (letters) } ". Their jobs are never done." }
             p { "They stay in the dead-letter topic until retention deletes them." }
         },
         confirmation: Confirmation::Name(group.to_owned()),
-        command: command("dlq discard", group, &choice),
+        command: chosen.command("dlq discard", group),
         done: format!("Discarded {letters}."),
         next: Next::Back(Route::Queue.of_group(group)),
         apply: Box::pin(async move {
-            Pending::open(&visit.gateway, group, &choice).await?.discard().await.map(drop)
+            Pending::open(&visit.gateway, group, &chosen.choice).await?.discard().await.map(drop)
         }),
     })
 }
 
-/// The choice, limited to the letters that one request finds; their number; and the topics of their jobs.
-async fn chosen(visit: &Visit) -> Result<(Choice, u64, BTreeSet<String>), Problem> {
-    let (choice, mut count, mut topics) = (letters::choice(visit)?, 0, BTreeSet::new());
-    let is_complete = letters::scan(visit, &choice, |letter| {
-        count += 1;
-        topics.extend((topics.len() <= PAGE_ROWS).then_some(letter.origin.topic));
-    })
-    .await?;
-    if count == 0 {
-        return Err(Problem::input("no such dead letter is pending any more"));
+impl Chosen {
+    async fn of(visit: &Visit) -> Result<Self, Problem> {
+        let (choice, mut count, mut topics) = (letters::choice(visit)?, 0, BTreeSet::new());
+        let take = |letter: Letter| {
+            count += 1;
+            topics.extend((topics.len() <= PAGE_ROWS).then_some(letter.origin.topic));
+        };
+        let is_complete = letters::scan(visit, &choice, take).await?;
+        if count == 0 {
+            return Err(Problem::input("no such dead letter is pending any more"));
+        }
+        Ok(Self { choice: Choice { count_max: Some(count), ..choice }, count, is_complete, topics })
     }
-    Ok((Choice { count_max: (!is_complete).then_some(count), ..choice }, count, topics))
-}
 
-fn command(name: &'static str, group: &str, choice: &Choice) -> Command {
-    Command::new(name)
-        .operand(group)
-        .options("--only", choice.origins.iter().map(|origin| origin.word()))
-        .options("--cause", &choice.cause)
-        .options("--since", choice.since_ms.map(|ms| format!("@{ms}")))
-        .options("--until", choice.until_ms.map(|ms| format!("@{ms}")))
-        .options("--count", choice.count_max)
+    /// A field for the confirmation's form, so that it never takes more letters than the preview has said.
+    fn limit(&self) -> Markup {
+        html! { input type="hidden" form=(CONFIRMATION_ID) name="count" value=(self.count); }
+    }
+
+    fn command(&self, name: &'static str, group: &str) -> Command {
+        let Choice { origins, cause, since_ms, until_ms, count_max } = &self.choice;
+        Command::new(name)
+            .operand(group)
+            .options("--only", origins.iter().map(|origin| origin.word()))
+            .options("--cause", cause)
+            .options("--since", since_ms.map(|ms| format!("@{ms}")))
+            .options("--until", until_ms.map(|ms| format!("@{ms}")))
+            .options("--count", count_max.filter(|_| !self.is_complete))
+    }
 }

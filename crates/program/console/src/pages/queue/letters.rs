@@ -38,15 +38,14 @@ pub(in crate::pages) fn choice(visit: &Visit) -> Result<Choice, Problem> {
     let origins = visit.address.all("only").map(str::parse::<Origin>);
     Ok(Choice {
         origins: origins.collect::<Result<_, _>>().map_err(Problem::input)?,
-        // Browsers send every line break as CRLF.
-        cause: Some(visit.text("cause").replace("\r\n", "\n")).filter(|cause| !cause.is_empty()),
+        cause: Some(visit.text("cause").to_owned()).filter(|cause| !cause.is_empty()),
         since_ms: visit.time_ms("since")?,
         until_ms: visit.time_ms("until")?,
-        count_max: Some(LETTERS_COUNTED_MAX),
+        count_max: Some(visit.number("count")?.unwrap_or(u64::MAX).min(LETTERS_COUNTED_MAX)),
     })
 }
 
-/// Hands each chosen letter to `take`, the oldest of each partition first. Returns false if there may be more.
+/// Hands each chosen letter to `take`, the oldest first. Returns false if there may be more.
 pub(in crate::pages) async fn scan(
     visit: &Visit,
     choice: &Choice,

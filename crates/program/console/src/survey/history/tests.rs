@@ -1,3 +1,5 @@
+//! The bounds of the history, and the trends that it gives.
+
 use super::*;
 
 /// A round every three seconds from `start_ms` on.

@@ -67,6 +67,26 @@ fn dead_letters_are_sent_back_and_discarded_in_any_order() {
     assert_eq!(pending(), [0, 3]);
     assert_eq!(server.json("queue list")[0]["dead"], 2);
     assert!(refusal(&server, "dlq discard jobs --only jobs:0").contains("TOPIC:PARTITION:OFFSET"));
+    let mistyped = finish(&mut server.command_of("dlq discard jobs --only job:0:3"), b"").stderr;
+    assert!(mistyped.contains("no pending dead letter was chosen for offset 3 of job-0"));
+
+    // The discarded record is given up once more, and a pending one for another cause.
+    for offset in [1, 3] {
+        let header = |(name, value)| format!("-H __dlq.errors.{name}={value}");
+        let offset = offset.to_string();
+        let parts = [
+            ("group", "jobs"),
+            ("topic", "jobs"),
+            ("partition", "0"),
+            ("offset", &offset),
+            ("message", "again"),
+        ];
+        let produce = format!("produce dlq.jobs --input json {}", parts.map(header).join(" "));
+        finish(&mut server.command_of(&produce), br#"{"value": null}"#).expect_success();
+    }
+    assert_eq!(pending(), [0, 3, 1]);
+    assert_eq!(server.json("dlq list jobs --cause again").len(), 2);
+    server.ok("dlq discard jobs --only jobs:0:1");
     assert_eq!(server.ok("dlq redrive jobs --since 1h"), "wrote 2 records to jobs\n");
     assert_eq!(server.ok("consume jobs --from 4"), "2\n0\n3\n");
     assert!(pending().is_empty());
