@@ -15,6 +15,10 @@ const LOOKED_AT_MAX: usize = 10_000;
 /// Tombstones written in one part. They fit into one append.
 const TOMBSTONES_MAX: usize = 1_000;
 
+/// The group `GROUP.dead-letters` records which dead letters of a share group are dealt with (ADR 44). It has no members, and may be idle
+/// for months. Without its offsets, those letters would be sent back again.
+const DEAD_LETTERS_SUFFIX: &str = ".dead-letters";
+
 /// The progress of the current round.
 #[derive(Debug, Default)]
 pub(super) struct Cleanup {
@@ -79,7 +83,10 @@ impl Groups {
             return (0, group.purge_share_partitions(step));
         }
         let group = self.groups.get(id);
-        let expiry = group.map_or(Expiry::SinceCommit, AnyGroup::expiry);
+        let expiry = match id.as_str().ends_with(DEAD_LETTERS_SUFFIX) {
+            true => Expiry::Never,
+            false => group.map_or(Expiry::SinceCommit, AnyGroup::expiry),
+        };
         let is_subscribed =
             |topic: &TopicName| group.is_some_and(|group| group.is_subscribed(topic));
         let scan = self.offsets.expire(step, id, expiry, expired_max, is_subscribed);

@@ -18,15 +18,18 @@ fn ask_commit(world: &mut World, commit: CommitOffsets) -> Vec<TopicErrors> {
     }
 }
 
-fn fetch(world: &mut World, topics: Option<Vec<TopicPartitions>>) -> FetchedOffsets {
-    let fetch = FetchOffsets {
+fn fetch_of(topics: Option<Vec<TopicPartitions>>) -> FetchOffsets {
+    FetchOffsets {
         group: GROUP.into(),
         member: None,
         member_epoch: MemberEpoch::NONE,
         topics,
         require_stable: false,
-    };
-    match world.ask(Request::FetchOffsets(fetch)) {
+    }
+}
+
+fn fetch(world: &mut World, topics: Option<Vec<TopicPartitions>>) -> FetchedOffsets {
+    match world.ask(Request::FetchOffsets(fetch_of(topics))) {
         Response::FetchOffsets(fetched) => fetched,
         other => panic!("{other:?}"),
     }
@@ -178,6 +181,21 @@ fn offsets_of_a_simple_group_expire_a_retention_after_their_commit() {
     assert_eq!((world.committed("t").0, world.committed("u").0), (-1, 43));
     world.reload();
     assert_eq!((world.committed("t").0, world.committed("u").0), (-1, 43));
+}
+
+#[test]
+fn the_progress_through_dead_letters_never_expires() {
+    let mut world = World::new(&[("t", 4)]);
+    let groups = ["workers.dead-letters", "workers"];
+    for group in groups {
+        ask_commit(&mut world, CommitOffsets { group: group.into(), ..commit("", -1, "t", 0, 42) });
+    }
+    world.pass(2 * WEEK_MS);
+    let has_offsets = groups.map(|group| {
+        let request = FetchOffsets { group: group.into(), ..fetch_of(None) };
+        matches!(world.ask(Request::FetchOffsets(request)), Response::FetchOffsets(it) if !it.topics.is_empty())
+    });
+    assert_eq!(has_offsets, [true, false]);
 }
 
 #[test]
