@@ -7,6 +7,7 @@ use thalweg_notation::hidden::escaped;
 use thalweg_proto::consumer::v1::{Record, SearchOrder, SearchRange, SearchRequest};
 
 use crate::Gateway;
+use crate::pending::ends;
 
 /// Of the headers that say where a letter's record is (KIP-1191).
 const PREFIX: &str = "__dlq.errors.";
@@ -87,6 +88,21 @@ impl Letter {
         &self,
         gateway: &G,
     ) -> Result<Option<Record>, G::Error> {
+        let missing =
+            |error: G::Error| if G::is_unknown_topic(&error) { Ok(None) } else { Err(error) };
+        let found = async {
+            if let Some(record) = self.look_up(gateway).await? {
+                return Ok(Some(record));
+            }
+            // A new leader may not show the record yet. It names its log's end only once it shows all that was committed.
+            let Origin { topic, partition, .. } = &self.origin;
+            ends(gateway, topic, vec![*partition]).await?;
+            self.look_up(gateway).await
+        };
+        found.await.or_else(missing)
+    }
+
+    async fn look_up<G: Gateway>(&self, gateway: &G) -> Result<Option<Record>, G::Error> {
         let Origin { topic, partition, offset } = self.origin.clone();
         let end_offset = Some(offset.saturating_add(1));
         let range = SearchRange { topic, partition, start_offset: offset, end_offset, error: None };
@@ -94,10 +110,7 @@ impl Letter {
         let order = SearchOrder::NewestFirst.into();
         let mut request = SearchRequest { ranges: vec![range], order, ..Default::default() };
         while !request.ranges.is_empty() {
-            let mut page = match gateway.search(&request).await {
-                Err(error) if G::is_unknown_topic(&error) => break,
-                page => page?,
-            };
+            let mut page = gateway.search(&request).await?;
             if let Some(found) = page.records.pop() {
                 return Ok(found.record);
             }

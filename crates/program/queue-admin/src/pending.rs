@@ -59,7 +59,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
         choice: &'a Choice,
     ) -> Result<Self, G::Error> {
         let (topic, sources) = topics_of(gateway, group).await?;
-        let ends = ends(gateway, &topic).await?;
+        let ends = ends(gateway, &topic, partitions_of(gateway, &topic).await?).await?;
         let place = |&partition: &i32| proto::PartitionRef { topic: topic.clone(), partition };
         let request = proto::CommittedOffsetsRequest {
             group_id: progress_group(group),
@@ -244,7 +244,7 @@ impl Tally {
     }
 }
 
-/// Also the transactional id of a redrive.
+/// Also the transactional id of a redrive. The coordinator knows this suffix, and never expires such a group's offsets.
 pub(crate) fn progress_group(group: &str) -> String {
     format!("{group}.dead-letters")
 }
@@ -269,16 +269,24 @@ async fn topics_of<G: Gateway>(
     Ok((lag.dead_letter_topic, lag.partitions.into_iter().map(|it| it.topic).collect()))
 }
 
-/// The last stable offset of each partition.
-async fn ends<G: Gateway>(gateway: &G, topic: &str) -> Result<BTreeMap<i32, i64>, G::Error> {
+async fn partitions_of<G: Gateway>(gateway: &G, topic: &str) -> Result<Vec<i32>, G::Error> {
     let request =
         admin::DescribeTopicsRequest { names: vec![topic.to_owned()], topic_ids: Vec::new() };
     let described = admin(gateway).describe_topics(request).await;
     let described = answer(gateway, described)?.topics.pop().unwrap_or_default();
     check(gateway, &format!("topic {topic}"), described.error)?;
-    let queries = described.partitions.into_iter().map(|it| proto::OffsetQuery {
+    Ok(described.partitions.iter().map(|it| it.partition).collect())
+}
+
+/// The last stable offset of each partition.
+pub(crate) async fn ends<G: Gateway>(
+    gateway: &G,
+    topic: &str,
+    partitions: Vec<i32>,
+) -> Result<BTreeMap<i32, i64>, G::Error> {
+    let queries = partitions.into_iter().map(|partition| proto::OffsetQuery {
         topic: topic.to_owned(),
-        partition: it.partition,
+        partition,
         spec: proto::OffsetSpec::Latest.into(),
         ..Default::default()
     });
