@@ -1,6 +1,6 @@
 //! The console in a real browser. The steps are in `clients/browser`; these tests start the servers for them.
 //!
-//! The ignored test `gallery` leaves a picture of every page in `target/tmp/console`. With `UPDATE_DOCS=1`, it replaces those of the manual.
+//! The ignored test `gallery` leaves pictures of the pages in `target/tmp/console`. With `UPDATE_DOCS=1`, it replaces those of the manual.
 
 mod cost;
 

@@ -55,9 +55,7 @@ pub(super) async fn send_back(visit: &Visit) -> Result<Plan<'_>, Problem> {
             let (mut kept, mut reason) = (0, String::new());
             let keep = |why| (kept, reason) = (kept + 1, why);
             let sent = redrive.run(&visit.gateway, group, &chosen.choice, keep).await;
-            let advice =
-                "Letters that were sent back have left the list, so it is safe to try again.";
-            let sent = sent.map_err(|problem| Problem { advice, ..problem })?.record_count;
+            let sent = sent.map_err(unfinished)?.record_count;
             if kept == 0 {
                 return Ok(());
             }
@@ -85,9 +83,16 @@ pub(super) async fn discard(visit: &Visit) -> Result<Plan<'_>, Problem> {
         done: format!("Discarded {letters}."),
         next: Next::Back(Route::Queue.of_group(group)),
         apply: Box::pin(async move {
-            Pending::open(&visit.gateway, group, &chosen.choice).await?.discard().await.map(drop)
+            let mut pending = Pending::open(&visit.gateway, group, &chosen.choice).await?;
+            pending.discard().await.map(drop).map_err(unfinished)
         }),
     })
+}
+
+/// A refusal keeps its own advice. After any other failure, the outcome is unknown.
+fn unfinished(problem: Problem) -> Problem {
+    let advice = "The change may have been applied to some letters. Those are no longer pending, so it is safe to try again.";
+    if problem.status.is_server_error() { Problem { advice, ..problem } } else { problem }
 }
 
 impl Chosen {

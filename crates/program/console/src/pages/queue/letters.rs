@@ -69,20 +69,19 @@ pub(super) async fn section(visit: &Visit, lag: &GroupLag) -> Result<Markup, Pro
         let advice = html! { p { "A job that is given up is dropped. Set " code { "errors.deadletterqueue.topic.name" } " to keep it." } };
         return Ok(widgets::empty("This queue keeps no dead letters.", advice));
     }
-    let list = match visit.text("do") {
-        "send-back" => {
-            html! { (change::within(visit, Action::SendBack).await) (widgets::or_problem(list(visit, false).await)) }
-        }
-        "discard" => {
-            html! { (change::within(visit, Action::Discard).await) (widgets::or_problem(list(visit, false).await)) }
-        }
-        _ => {
-            html! { (filter(visit, &lag.group_id)) (widgets::or_problem(list(visit, true).await)) }
-        }
+    let action = match visit.text("do") {
+        "send-back" => Some(Action::SendBack),
+        "discard" => Some(Action::Discard),
+        _ => None,
     };
+    let above = match action {
+        Some(action) => change::within(visit, action).await,
+        None => filter(visit, &lag.group_id),
+    };
+    let list = widgets::or_problem(list(visit, action.is_none()).await);
     let all = Route::Records.of_topic(&lag.dead_letter_topic);
     Ok(
-        html! { (list) p.quiet { "Those that were sent back or discarded are still in " a href=(all) { (text::name(&lag.dead_letter_topic)) } "." } },
+        html! { (above) (list) p.quiet { "Those that were sent back or discarded are still in " a href=(all) { (text::name(&lag.dead_letter_topic)) } "." } },
     )
 }
 
