@@ -188,6 +188,24 @@ groups:
         labels: { severity: critical }
         annotations: { summary: "{{ $value }} objects in the bucket are missing or damaged" }
 
+      - alert: ThalwegMirrorHalted
+        expr: max by (topic) (thalweg_mirror_halted_partitions) > 0
+        labels: { severity: critical }
+        annotations: { summary: "{{ $value }} partitions of {{ $labels.topic }} are no longer copied, so a group that moves can skip work" }
+
+      - alert: ThalwegMirrorProblems
+        expr: max(thalweg_mirror_problems) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "a mirror's copier reports {{ $value }} problems; see thalweg mirror status" }
+
+      # A new active controller knows only the stored recovery point, which can be ten minutes old.
+      - alert: ThalwegMirrorRecoveryPointOld
+        expr: min by (topic) (thalweg_mirror_recovery_point_age_seconds) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "the copy of {{ $labels.topic }} and its offsets is {{ $value | humanizeDuration }} old" }
+
       - alert: ThalwegTransactionBlocksReaders
         expr: thalweg_broker_oldest_open_transaction_seconds > 300
         for: 1m

@@ -1,4 +1,4 @@
-# docs/guides/kubernetes.md explains these values, and docs/guides/sizing.md how to size them.
+# docs/guides/kubernetes.md shows how to use the chart, and docs/guides/sizing.md how to size it.
 
 image:
   # Push a release's image, or that of `make image`, to a registry that your nodes can pull from.
@@ -14,11 +14,13 @@ security:
   # `accept` installs without a Secret: no TLS, no authentication, and every pod on the network can do anything.
   open: refuse
   # The user of the upgrade's Jobs and of `helm test`. Its password is the key USER.password of `passwordSecret`, or else of `secret`.
+  # It needs Describe, Alter and AlterConfigs on the cluster, and Describe on all topics.
   user: admin
   passwordSecret: ""
 
 tls:
-  # A Secret with tls.crt, tls.key and ca.crt, such as cert-manager's. Clients are then shown that certificate.
+  # A Secret with tls.crt, tls.key and ca.crt, such as cert-manager's. Clients are then shown that certificate, which must have
+  # the Service's full name.
   secret: ""
 
 # For tiered storage and backups.
@@ -36,7 +38,7 @@ bucket:
 # The replication factor of new topics and of the internal topics.
 replicationFactor: 3
 
-# Any setting of docs/reference/configuration.md, for all pods. For example: { broker.auto_create_topics: false }
+# Any setting of docs/reference/configuration.md, for all nodes; a change restarts them. For example: { broker.auto_create_topics: false }
 settings: {}
 
 clusterDomain: cluster.local
@@ -116,6 +118,21 @@ gateway:
   envFrom: []
   volumes: []
   volumeMounts: []
+
+# The copier of a mirror, which copies another cluster's topics into this one.
+mirror:
+  # The text of the file that docs/reference/mirror.md describes, as from `--set-file mirror.file=mirror.toml`. Empty: no copier.
+  file: ""
+  # A Secret whose keys become files beside it, such as the source's CA and password. After a change, restart the Deployment.
+  secret: ""
+  # The copier's user in a secured cluster, which you add yourself. Its password is the key USER.password of `secret`.
+  user: mirror
+  resources: { requests: { cpu: 250m, memory: 512Mi }, limits: { memory: 1Gi } }
+  nodeSelector: {}
+  tolerations: []
+  annotations: {}
+  labels: {}
+  priorityClassName: ""
 
 # `required` never puts two pods of one role on one node.
 antiAffinity: preferred

@@ -18,7 +18,7 @@ use crate::{Error, ErrorKind, Operation};
 
 mod address;
 mod backoff;
-mod call;
+pub(crate) mod call;
 mod connection;
 mod dial;
 mod driver;

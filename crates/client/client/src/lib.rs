@@ -25,6 +25,8 @@ mod listener;
 mod outgoing;
 mod producer;
 mod progress;
+#[doc(hidden)]
+pub mod raw;
 mod record;
 mod security;
 mod settings;

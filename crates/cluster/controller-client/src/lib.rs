@@ -8,6 +8,7 @@
 mod administration;
 mod heartbeat_log;
 mod hold;
+mod mirrors;
 mod observer;
 mod remote_logs;
 mod replicas;

@@ -6,6 +6,7 @@
 mod decode;
 mod encode;
 mod lineage;
+pub mod mirrors;
 mod remote_logs;
 mod security;
 mod security_change;

@@ -29,7 +29,7 @@ pub use offset_map::MapLimits;
 pub use plan::{
     Backlog, Cleanable, Occasion, Plan, Urgency, Wait, needs_roll, next_group, plan, plan_for,
 };
-pub use round::{Fate, Mapping, Round, Terms};
+pub use round::{Fate, Mapping, Round, Terms, stored_records};
 
 /// What a replica stores about its compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -17,6 +17,7 @@
 //! aborted ranges                                               aborts.rs    what a reader of committed records skips
 //! [segment][segment][active segment]                           segment.rs   where the files end
 //! leader epoch, end, chain                                     chain.rs     what an append continues
+//! another cluster's batch -> holes, or a refusal               mirror.rs    what a mirror topic stores
 //! clean end, marks                                             compaction.rs which records compaction removes
 //! ```
 //!
@@ -31,6 +32,7 @@ mod epochs;
 mod guards;
 mod index;
 mod marker;
+mod mirror;
 mod offsets;
 mod partition_log;
 mod producers;
@@ -48,6 +50,7 @@ pub use epochs::{EpochEnd, EpochEntry, EpochIndex, InvalidEpochs};
 pub use guards::{GUARDS_MAX, Guard, Guards};
 pub use index::{IndexEntry, TimeIndexEntry, entry_for, position_of, scan_start_for_timestamp};
 pub use marker::MarkerError;
+pub use mirror::{MirrorError, MirroredBatch, is_mirrored, unmarked};
 pub use offsets::LogOffsets;
 pub use partition_log::{LogStartError, PartitionLog, RecoveredLog};
 pub use producers::{

@@ -9,6 +9,7 @@ use crate::access::SecurityRefusal;
 use crate::config::InvalidConfig;
 use crate::decide::{ConfigTarget, LostDisk};
 use crate::features::RequiredLevel;
+use crate::mirror::MirrorState;
 use crate::record::NodeRole;
 
 /// The most holdouts that one error message lists.
@@ -211,6 +212,10 @@ pub enum Error {
     #[error("the backup has passwords, which only a cluster with TLS between its nodes may store")]
     RestoreOfPasswords,
 
+    // Mirrors
+    #[error("topic {topic}: {reason}")]
+    Mirror { topic: String, reason: MirrorRefusal },
+
     // Quorum
     #[error(
         "controller id {0} was removed from the quorum and cannot be reused: give the controller \
@@ -273,6 +278,29 @@ pub enum FeatureRefusal {
     NotSupportedByAll { level: i16, holdouts: Vec<Holdout> },
 }
 
+/// Why a mirror topic is not created or changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum MirrorRefusal {
+    #[error("it has no source")]
+    NotMirrored,
+    #[error("its mirror has changed meanwhile; `thalweg mirror status` shows how")]
+    Changed,
+    #[error("it is {0}, which does not allow this step")]
+    State(MirrorState),
+    #[error(
+        "some of its partitions have halted; `thalweg mirror status` shows the cause and the cure"
+    )]
+    Halted,
+    #[error("clients may write to it, so it is not replaced; run `thalweg mirror demote` first")]
+    TakesClients,
+    #[error("it is written back to another source; run `thalweg mirror finish` first")]
+    WritesBack,
+    #[error("the source is this cluster itself")]
+    OwnCluster,
+    #[error("it belongs to the system, and cannot be mirrored")]
+    Internal,
+}
+
 /// A node or voter that keeps a feature from changing its level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Holdout {
@@ -314,6 +342,8 @@ impl Error {
             Self::StaleRemoteLog { .. } | Self::BackupOvertaken(_) => {
                 ErrorCode::InvalidUpdateVersion
             }
+            Self::Mirror { reason: MirrorRefusal::Changed, .. } => ErrorCode::InvalidUpdateVersion,
+            Self::Mirror { .. } => ErrorCode::PolicyViolation,
             Self::InvalidRemoteLog(_) => ErrorCode::InvalidRequest,
             Self::NotRestored
             | Self::RestoreOfItself

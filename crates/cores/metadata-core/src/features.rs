@@ -33,6 +33,12 @@ pub const HAS_BUCKET: &str = "bucket";
 /// The consumer group protocol of KIP-848.
 pub const GROUP_VERSION: &str = "group.version";
 
+/// Mirror topics. A broker of release 0.3.0 would let clients write to them.
+pub const MIRROR_VERSION: &str = "mirror.version";
+
+pub(crate) const MIRROR_LEVEL: RequiredLevel =
+    RequiredLevel { feature: MIRROR_VERSION, level: 1, subject: "a mirror" };
+
 /// Users, ACLs, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
 ///
 /// Level 2 allows [`ALLOW_EVERYONE`], whose fact release 0.2.0 cannot read.
@@ -103,6 +109,13 @@ pub const FEATURES: &[Feature] = &[
         level_max: 1,
         level_default: 1,
         is_reversible: true,
+    },
+    Feature {
+        name: MIRROR_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
+        is_reversible: false,
     },
     Feature {
         name: REGISTRY_VERSION,
@@ -278,6 +291,7 @@ impl Record {
                 level: 1,
                 subject: "restoring deleted topics",
             }),
+            Self::MirrorChanged { .. } => Some(MIRROR_LEVEL),
             Self::ClusterCreated { .. }
             | Self::NodeIdAllocated { .. }
             | Self::NodeRegistered(_)

@@ -7,6 +7,7 @@ mod coordinators;
 mod defaults;
 mod features;
 mod lineage;
+mod mirrors;
 mod parts;
 mod remote_logs;
 mod security;
@@ -25,6 +26,7 @@ use thalweg_types::{
 use crate::features::SupportedFeatures;
 use crate::key::Key;
 use crate::lineage::Lineage;
+use crate::mirror::Mirror;
 use crate::record::{ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
 pub use defaults::Defaults;
@@ -61,6 +63,7 @@ pub struct Image {
     lineage: Arc<Lineage>,
     remote_logs: RemoteLogs,
     trash: Trash,
+    mirrors: Arc<BTreeMap<TopicId, Arc<Mirror>>>,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -169,6 +172,7 @@ impl Default for Image {
             lineage: Arc::default(),
             remote_logs: RemoteLogs::default(),
             trash: Trash::default(),
+            mirrors: Arc::default(),
         }
     }
 }
@@ -254,6 +258,7 @@ impl Image {
             Record::BackupChanged(it) => self.remote_logs.set_backup(it.name.number, Some(*it)),
             Record::BackupRemoved { number } => self.remote_logs.set_backup(*number, None),
             Record::RestorationChanged(it) => self.remote_logs.restoration = Some(*it),
+            Record::MirrorChanged { topic_id, mirror } => self.set_mirror(*topic_id, mirror),
             Record::VoterRetired { voter_id } => self.retire_voter(*voter_id),
             Record::ProducerIdsAllocated { next_producer_id } => {
                 self.next_producer_id = *next_producer_id;
@@ -294,6 +299,7 @@ impl Image {
         if let Some(topic) = Arc::make_mut(&mut self.topics).remove(&id) {
             self.free_name(id, &topic.name);
             self.trash.forget(id);
+            self.forget_mirror(id);
             Arc::make_mut(&mut self.configs).remove(&ConfigResource::Topic(id));
             self.remove_coordinators(&topic);
         }
@@ -361,6 +367,10 @@ impl Image {
                 self.remote_logs.backups.get(number).copied().map(Record::BackupChanged)
             }
             Key::Trash(topic_id) => self.trash.record_at(*topic_id),
+            Key::Mirror(topic_id) => self.mirror(*topic_id).map(|mirror| Record::MirrorChanged {
+                topic_id: *topic_id,
+                mirror: Mirror::clone(mirror),
+            }),
             Key::Restoration => self.restoration().map(Record::RestorationChanged),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
@@ -377,7 +387,8 @@ impl Image {
         match record {
             Record::TopicDeleted { topic_id } => self.keys_of_topic(*topic_id),
             Record::TopicTrashed { topic_id, .. } | Record::TopicRestored { topic_id, .. } => {
-                vec![Key::Topic(*topic_id), record.key()]
+                let mirror = self.mirror(*topic_id).map(|_| Key::Mirror(*topic_id));
+                [Key::Topic(*topic_id), record.key()].into_iter().chain(mirror).collect()
             }
             _ => vec![record.key()],
         }
@@ -404,6 +415,7 @@ impl Image {
             .chain(self.backups().map(|backup| Key::Backup(backup.name.number)))
             .chain([Key::Restoration])
             .chain(self.renamed_topics().keys().copied().map(Key::Trash))
+            .chain(self.mirrors.keys().copied().map(Key::Mirror))
             .collect()
     }
 
@@ -415,7 +427,8 @@ impl Image {
         let partitions = topic.into_iter().flat_map(|topic| topic.partition_keys());
         let coordinators = topic.into_iter().flat_map(|topic| self.coordinator_keys(topic));
         let trash = self.renamed_topics().contains_key(&topic_id).then_some(Key::Trash(topic_id));
-        let parts = partitions.chain(coordinators).chain(configs).chain(trash);
+        let mirror = self.mirror(topic_id).map(|_| Key::Mirror(topic_id));
+        let parts = partitions.chain(coordinators).chain(configs).chain(trash).chain(mirror);
         [Key::Topic(topic_id)].into_iter().chain(parts).collect()
     }
 

@@ -20,6 +20,7 @@
 //! 14 number[8]                    a backup
 //! 15                              the backup that the cluster was filled from
 //! 16 topic_id[16]                 that a topic is or was in the trash
+//! 17 topic_id[16]                 a topic's mirror
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
@@ -46,6 +47,7 @@ pub enum Key {
     Backup(u64),
     Restoration,
     Trash(TopicId),
+    Mirror(TopicId),
 }
 
 impl Key {
@@ -87,6 +89,10 @@ impl Key {
             Self::Restoration => bytes.push(15),
             Self::Trash(topic_id) => {
                 bytes.push(16);
+                bytes.extend(topic_id.0.as_bytes());
+            }
+            Self::Mirror(topic_id) => {
+                bytes.push(17);
                 bytes.extend(topic_id.0.as_bytes());
             }
             Self::Coordinator(id) => {

@@ -30,6 +30,7 @@
 //! | S5 | authorization | `access.rs`, `decide/security.rs` |
 //! | O2, O3 | tiered storage, backups, restores | `decide/remote_logs.rs`, `decide/backups.rs`, `decide/restore.rs` |
 //! | | deleted topics that can be restored | `image/trash.rs`, `decide/trash.rs` |
+//! | N3, N8 | mirror topics | `mirror.rs`, `decide/mirrors.rs` |
 //! | | the order of a rolling restart | `rolling.rs` |
 //! | | automatic balancing | `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
@@ -46,6 +47,7 @@ mod health;
 mod image;
 mod key;
 mod lineage;
+mod mirror;
 mod placement;
 mod record;
 mod rolling;
@@ -55,20 +57,21 @@ mod shared_map;
 
 pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
-    AlterConfigs, AlterPartition, AlteredResource, BackupChange, BalanceLimits, Balanced,
-    Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreatePartitions, CreateTopic,
-    CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean, FACTS_PER_REQUEST_MAX,
-    FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult, LogHolding, LostDisk,
-    OngoingReassignment, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX,
-    PRODUCER_ID_BLOCK_COUNT, PartitionReference, Pause, Policy, ProducerIdBlock, QuorumSupport,
-    Reassign, Recover, RecoveredPartition, Recovery, RegisterNode, Registered, RemoteLogProposal,
-    RemovedTopic, Restore, Stock, TopicReference,
+    AlterConfigs, AlterMirror, AlterPartition, AlteredResource, BackupChange, BalanceLimits,
+    Balanced, Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreateMirror,
+    CreatePartitions, CreateTopic, CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean,
+    FACTS_PER_REQUEST_MAX, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult,
+    LogHolding, LostDisk, MirrorChange, MirrorProgress, OngoingReassignment,
+    PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT,
+    PartitionReference, Pause, Policy, ProducerIdBlock, QuorumSupport, Reassign, Recover,
+    RecoveredPartition, Recovery, RegisterNode, Registered, RemoteLogProposal, RemovedTopic,
+    Restore, Stock, TopicReference,
 };
-pub use error::{Error, FeatureRefusal, Holdout};
+pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
     ARCHIVE_VERSION, COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL,
-    LINEAGE_LEVEL, REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION, SHARE_VERSION,
-    STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    LINEAGE_LEVEL, MIRROR_VERSION, REGISTRY_VERSION, RequiredLevel, SECURITY_VERSION,
+    SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
@@ -76,6 +79,9 @@ pub use image::{
 };
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
+pub use mirror::{
+    Halt, HaltCause, Mirror, MirrorSource, MirrorState, WAY_BACK_LEASE_MS, WayBackLeases,
+};
 pub use placement::{StayReason, Staying};
 pub use record::{
     ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record, Registration,

@@ -17,6 +17,7 @@ use crate::features::SupportedFeatures;
 use crate::image::{Defaults, Partition};
 use crate::key::Key;
 use crate::lineage::Lineage;
+use crate::mirror::Mirror;
 use crate::sender::Fingerprint;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,6 +137,11 @@ pub enum Record {
         number: u64,
     },
     RestorationChanged(Restoration),
+    /// The whole new state of a topic's mirror. It ends when the topic is deleted, also if the topic is restored later.
+    MirrorChanged {
+        topic_id: TopicId,
+        mirror: Mirror,
+    },
 }
 
 /// The backup that a cluster was filled from.
@@ -261,6 +267,7 @@ impl Record {
                 Key::Trash(*topic_id)
             }
             Self::RestorationChanged(_) => Key::Restoration,
+            Self::MirrorChanged { topic_id, .. } => Key::Mirror(*topic_id),
         }
     }
 

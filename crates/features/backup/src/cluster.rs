@@ -56,6 +56,8 @@ pub trait Cluster: Send + Sync + 'static {
 
     async fn high_watermark(&self, at: &TopicPartition) -> Result<Offset, Error>;
 
+    async fn last_stable_offset(&self, at: &TopicPartition) -> Result<Offset, Error>;
+
     /// The schemas, and the end of the log that they were read from.
     async fn schemas(&self) -> Result<(Schemas, Offset), Error>;
 
@@ -157,9 +159,11 @@ impl Cluster for Routed {
 
     /// A new leader refuses this until it knows how far its predecessors had committed (R3).
     async fn high_watermark(&self, at: &TopicPartition) -> Result<Offset, Error> {
-        let (latest, isolation) = (OffsetQuery::Latest, IsolationLevel::ReadUncommitted);
-        let listed = self.brokers.list_offset(at.topic.clone(), at.partition, latest, isolation);
-        Ok(listed.await?.ok_or(ErrorCode::OffsetNotAvailable)?.offset)
+        latest_offset(&*self.brokers, at, IsolationLevel::ReadUncommitted).await
+    }
+
+    async fn last_stable_offset(&self, at: &TopicPartition) -> Result<Offset, Error> {
+        latest_offset(&*self.brokers, at, IsolationLevel::ReadCommitted).await
     }
 
     async fn schemas(&self) -> Result<(Schemas, Offset), Error> {
@@ -202,4 +206,14 @@ pub(crate) async fn patiently<T, F: Future<Output = Result<T, Error>>>(
         sleep(RETRY_PAUSE).await;
     }
     Err(last)
+}
+
+async fn latest_offset(
+    brokers: &dyn BrokerPort,
+    at: &TopicPartition,
+    isolation: IsolationLevel,
+) -> Result<Offset, Error> {
+    let listed =
+        brokers.list_offset(at.topic.clone(), at.partition, OffsetQuery::Latest, isolation);
+    Ok(listed.await?.ok_or(ErrorCode::OffsetNotAvailable)?.offset)
 }

@@ -133,10 +133,14 @@ impl Backups {
     async fn read_targets(&self, end: Instant, gaps: &mut Vec<String>) -> Vec<Target> {
         let read = stream::iter(uploading(&self.image())).map(|(id, name)| async move {
             let found = patiently(end, || async {
-                if uploads(&self.image(), id.topic_id) {
-                    self.parts.cluster.high_watermark(&name).await
-                } else {
+                let image = self.image();
+                if !uploads(&image, id.topic_id) {
                     Ok(Offset::ZERO)
+                } else if image.mirror(id.topic_id).is_some_and(|it| it.state.admits_copier()) {
+                    // Uploads wait for open transactions, and no timeout here ends those of a mirror's source.
+                    self.parts.cluster.last_stable_offset(&name).await
+                } else {
+                    self.parts.cluster.high_watermark(&name).await
                 }
             });
             (found.await, id, name)

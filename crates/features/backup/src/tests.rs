@@ -365,6 +365,10 @@ impl Cluster for Arc<Nodes> {
         Ok(Offset(self.read("high_watermark", of)?.unwrap_or(0)))
     }
 
+    async fn last_stable_offset(&self, at: &TopicPartition) -> Result<Offset, RpcError> {
+        self.high_watermark(at).await
+    }
+
     async fn schemas(&self) -> Result<(Schemas, Offset), RpcError> {
         let schemas = self.reach("schemas")?.schemas.clone();
         Ok((schemas.clone(), Offset(schemas.len() as i64)))

@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use thalweg_env::fs::is_out_of_space;
 use thalweg_invariants::{FAILED_FLUSH, check};
 use thalweg_log_core::{
-    AppendDecision, EpochEnd, LogConfig, LogOffsets, Origin, PartitionLog, RollReason,
+    AppendDecision, EpochEnd, LogConfig, LogOffsets, MirroredBatch, Origin, PartitionLog,
+    RollReason,
 };
 use thalweg_record::{
     BatchHeader, Batches, ControlRecord, Produced, stamp, stamp_create_time, stamp_log_append_time,
@@ -332,15 +333,42 @@ impl Log {
         for batch in Batches::new(batches) {
             let (header, batch) = batch?;
             verify_crc(batch, &header)?;
-            state.prepare_for(&header);
-            let AppendDecision::Append { roll, .. } =
-                state.core.decide_append(&header, Origin::Replica, now)?
-            else {
-                unreachable!("the log's rules know duplicates from clients only");
-            };
-            self.append_decided(&mut state, BytesMut::from(batch), &header, roll, now)?;
+            self.append_placed(&mut state, BytesMut::from(batch), &header, now)?;
         }
         Ok(state.core.offsets().log_end())
+    }
+
+    /// Appends a batch of a mirror's source as the leader of `epoch`. It must begin at the log end. Otherwise as
+    /// [`Log::append_as_leader`].
+    pub fn append_mirrored(
+        &self,
+        MirroredBatch { mut bytes, header }: MirroredBatch,
+        epoch: LeaderEpoch,
+    ) -> Result<(), AppendError> {
+        self.shared.check_health().map_err(AppendError::Offline)?;
+        self.check_usable()?;
+        let now = self.shared.clock.now();
+        stamp(&mut bytes, header.base_offset, epoch);
+        let mut state = self.state.lock();
+        state.fills_backlog_cache = true;
+        self.append_placed(&mut state, bytes, &BatchHeader { leader_epoch: epoch, ..header }, now)
+    }
+
+    /// Appends a batch that has its offsets and its leader epoch already.
+    fn append_placed(
+        &self,
+        state: &mut State,
+        batch: BytesMut,
+        header: &BatchHeader,
+        now: Timestamp,
+    ) -> Result<(), AppendError> {
+        state.prepare_for(header);
+        let AppendDecision::Append { roll, .. } =
+            state.core.decide_append(header, Origin::Replica, now)?
+        else {
+            unreachable!("the log's rules know duplicates from clients only");
+        };
+        self.append_decided(state, batch, header, roll, now)
     }
 
     /// Updates the journal, the core and the tail in this order, so that a failed write leaves the log unchanged.

@@ -12,8 +12,8 @@ use values::Bootstrap;
 
 use crate::commands::{
     acl, apply, audit, backup, bucket, cluster, config, consume, dev, dlq, doctor, erase, export,
-    group, health, log, produce, profile, queue, quota, role, schema, security, services, topic,
-    txn, user,
+    group, health, log, mirror, produce, profile, queue, quota, role, schema, security, services,
+    topic, txn, user,
 };
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
@@ -96,6 +96,9 @@ pub(crate) enum Command {
     /// List, take and verify backups in the bucket.
     #[command(subcommand)]
     Backup(backup::arguments::Backup),
+    /// Copy topics from Kafka or another Thalweg with their offsets, promote them, and move back.
+    #[command(subcommand)]
+    Mirror(mirror::arguments::Mirror),
     /// Erase deleted data from the disks and the bucket now, and report where any remains.
     Erase(erase::arguments::Erase),
     /// Add, delete and list users, and change their passwords.

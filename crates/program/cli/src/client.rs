@@ -7,6 +7,7 @@ use std::time::Duration;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
@@ -130,6 +131,10 @@ impl Server {
 
     pub(crate) fn consumer(&self) -> ConsumerClient<Channel> {
         ConsumerClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn mirror(&self) -> MirrorClient<Channel> {
+        MirrorClient::new(self.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn registry(&self) -> RegistryClient<Channel> {

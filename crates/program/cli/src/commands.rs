@@ -17,6 +17,7 @@ pub(crate) mod export;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod log;
+pub(crate) mod mirror;
 pub(crate) mod produce;
 pub(crate) mod profile;
 pub(crate) mod queue;
@@ -69,6 +70,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Cluster(command) => client::run(cluster::run(&cli.bootstrap, command)),
         Command::Bucket(command) => client::run(bucket::run(&cli.bootstrap, command)),
         Command::Backup(command) => client::run(backup::run(&cli.bootstrap, command)),
+        Command::Mirror(command) => client::run(Box::pin(mirror::run(&cli.bootstrap, command))),
         Command::Erase(arguments) => client::run(erase::run(&cli.bootstrap, arguments)),
         Command::Group(command) => client::run(group::run(&cli.bootstrap, command)),
         Command::Queue(command) => client::run(queue::run(&cli.bootstrap, command)),

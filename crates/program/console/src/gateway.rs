@@ -10,6 +10,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::{SearchRequest, SearchResponse};
+use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::security::v1::security_client::SecurityClient;
@@ -65,6 +66,10 @@ impl Gateway {
 
     pub(crate) fn consumer(&self) -> ConsumerClient<Self> {
         ConsumerClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub(crate) fn mirror(&self) -> MirrorClient<Self> {
+        MirrorClient::new(self.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub(crate) fn producer(&self) -> ProducerClient<Self> {

@@ -14,6 +14,7 @@ mod group;
 mod groups;
 mod home;
 mod login;
+mod mirrors;
 mod queue;
 mod queues;
 mod records;
@@ -66,6 +67,7 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Cluster => home::show(visit).await,
         Route::Broker => broker::show(visit).await,
         Route::Backups => backups::show(visit).await,
+        Route::Mirrors => mirrors::show(visit).await,
         Route::DeletedTopics => deleted_topics::show(visit).await,
         Route::Topics => topics::show(visit).await,
         Route::Topic => topic::show(visit).await,

@@ -10,6 +10,7 @@ pub(crate) enum Route {
     Cluster,
     Broker,
     Backups,
+    Mirrors,
     Topics,
     DeletedTopics,
     Topic,
@@ -66,10 +67,11 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 52] = [
+const PATHS: [(Route, &str); 53] = [
     (Route::Cluster, "/"),
     (Route::Broker, "/broker"),
     (Route::Backups, "/backups"),
+    (Route::Mirrors, "/mirrors"),
     (Route::Topics, "/topics"),
     (Route::DeletedTopics, "/deleted-topics"),
     (Route::Topic, "/topic"),

@@ -37,6 +37,7 @@ pub fn is_owned(one: &proto::BlockingTransaction) -> bool {
 pub fn state_name(one: &proto::BlockingTransaction) -> &'static str {
     match one.owner() {
         Owner::None => "hanging",
+        Owner::Source => "mirrored",
         Owner::Coordinator | Owner::Unspecified => transaction_state(one.state()),
     }
 }

@@ -4,6 +4,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
+use thalweg_proto::mirror::v1::{DescribeMirrorsRequest, DescribeMirrorsResponse};
 use thalweg_proto::stubs::Transport;
 use tonic::Status;
 
@@ -25,6 +27,8 @@ pub struct Facts {
     pub blocking: Option<Result<proto::ListBlockingTransactionsResponse, String>>,
     /// Empty while no topic is tiered.
     pub bucket: Result<proto::DescribeBucketResponse, String>,
+    /// Empty until the cluster can have mirror topics.
+    pub mirrors: Result<DescribeMirrorsResponse, String>,
     /// Reassignments that were in progress in both samples.
     pub moves: Vec<Watched>,
     pub watched_for: Duration,
@@ -43,6 +47,7 @@ pub struct Watched {
 /// Asks the cluster, and changes nothing. If replicas are moving, it looks again after `watch`.
 pub async fn gather(
     admin: &mut AdminClient<impl Transport>,
+    mirror: &mut MirrorClient<impl Transport>,
     watch: Duration,
 ) -> Result<Facts, Status> {
     let first_moves = moves(admin).await?;
@@ -69,6 +74,7 @@ pub async fn gather(
     Ok(Facts {
         moves: moves.collect(),
         bucket: bucket(admin, &features).await,
+        mirrors: mirrors(mirror, &features).await,
         cluster,
         topics: topics(admin).await?,
         quorum: match quorum {
@@ -118,13 +124,30 @@ async fn bucket(
     admin: &mut AdminClient<impl Transport>,
     features: &[proto::FeatureDescription],
 ) -> Result<proto::DescribeBucketResponse, String> {
-    if !features.iter().any(|it| it.name == "archive.version" && it.level > 0) {
+    if !is_enabled(features, "archive.version") {
         return Ok(proto::DescribeBucketResponse::default());
     }
     match admin.describe_bucket(proto::DescribeBucketRequest {}).await {
         Ok(described) => Ok(described.into_inner()),
         Err(status) => Err(thalweg_rpc::Error::from(status).message),
     }
+}
+
+async fn mirrors(
+    mirror: &mut MirrorClient<impl Transport>,
+    features: &[proto::FeatureDescription],
+) -> Result<DescribeMirrorsResponse, String> {
+    if !is_enabled(features, "mirror.version") {
+        return Ok(DescribeMirrorsResponse::default());
+    }
+    match mirror.describe_mirrors(DescribeMirrorsRequest {}).await {
+        Ok(described) => Ok(described.into_inner()),
+        Err(status) => Err(thalweg_rpc::Error::from(status).message),
+    }
+}
+
+fn is_enabled(features: &[proto::FeatureDescription], name: &str) -> bool {
+    features.iter().any(|it| it.name == name && it.level > 0)
 }
 
 /// The current size of the replicas that a reassignment adds.

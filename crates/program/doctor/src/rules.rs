@@ -3,6 +3,7 @@
 mod balance;
 mod bucket;
 mod logs;
+mod mirrors;
 mod nodes;
 mod partitions;
 mod quorum;
@@ -22,6 +23,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     logs::judge(facts, &mut findings);
     transactions::judge(facts, &mut findings);
     bucket::judge(facts, &mut findings);
+    mirrors::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
     findings
 }

@@ -5,6 +5,7 @@ pub mod avro_json;
 pub mod hidden;
 mod key;
 mod last;
+pub mod mirror;
 pub mod names;
 mod position;
 pub mod record_json;

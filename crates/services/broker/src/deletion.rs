@@ -19,7 +19,7 @@ use crate::{Broker, TopicRef};
 /// The first offset to keep, and the result of looking up its partition. [`Offset::NONE`] deletes everything committed.
 pub(crate) type Wanted = (Offset, Result<Arc<Partition>, DeleteRecordsError>);
 
-/// The partition, unless its topic is reserved.
+/// The partition, unless its topic is reserved or mirrors another.
 pub(crate) fn find(
     broker: &Broker,
     topic: &str,
@@ -28,6 +28,8 @@ pub(crate) fn find(
     let partition = broker.partition(&TopicRef::Name(topic), index)?;
     if broker.is_reserved_topic(&partition.name().topic) {
         Err(DeleteRecordsError::InternalTopic(topic.to_owned()))
+    } else if partition.read_only().is_some() {
+        Err(DeleteRecordsError::Mirrored)
     } else {
         Ok(partition)
     }

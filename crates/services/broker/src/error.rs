@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use thalweg_kafka_cluster::{TRANSACTIONS_OFF, TRANSACTIONS_OFF_CODE};
-use thalweg_log_core::ProducerError;
+use thalweg_log_core::{MirrorError, ProducerError};
+use thalweg_metadata_core::Mirror;
 use thalweg_record::BatchError;
 use thalweg_replication_core::{AckFailure, AppendRefusal};
 use thalweg_rpc::{Error, RecordError};
@@ -98,6 +99,22 @@ pub enum TransactionError {
     Deposed { given: CoordinatorEpoch, current: CoordinatorEpoch },
 }
 
+/// The state of a mirror topic, or of its log, does not admit this append. Nothing was appended.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum MirrorAppendError {
+    #[error(
+        "the topic is a read-only mirror of cluster {}: write there, or run `thalweg mirror promote`",
+        .0.source.cluster_id
+    )]
+    ReadOnly(Arc<Mirror>),
+    #[error("the mirror topic is being promoted; retry")]
+    Promoting,
+    #[error("the topic does not mirror its source in epoch {epoch}")]
+    NotMirroring { epoch: u32 },
+    #[error(transparent)]
+    Log(#[from] MirrorError),
+}
+
 /// The append happened, but its acknowledgement will not come. Whether the records stay in the log is not known here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
@@ -145,6 +162,8 @@ pub enum AppendError {
     Condition(#[from] ConditionError),
     #[error(transparent)]
     Transaction(#[from] TransactionError),
+    #[error(transparent)]
+    Mirror(#[from] MirrorAppendError),
     #[error("the journal or write buffer is full: segment writes are not keeping up")]
     NoRoom,
     #[error(transparent)]
@@ -198,6 +217,8 @@ pub enum DeleteRecordsError {
     InternalTopic(String),
     #[error("cannot delete records: the topic's cleanup.policy does not contain delete")]
     CompactedOnly,
+    #[error("cannot delete records of a mirror topic: its log start follows that of its source")]
+    Mirrored,
     #[error(
         "nothing was deleted: a transaction is still open at offset {stable}, below {to}; \
          `thalweg txn list` shows it"
@@ -298,6 +319,19 @@ impl TransactionError {
     }
 }
 
+impl MirrorAppendError {
+    pub fn code(&self) -> ErrorCode {
+        match self {
+            // Every client retries this code, so a producer that moves during the promotion loses nothing.
+            Self::Promoting => ErrorCode::NotEnoughReplicas,
+            Self::NotMirroring { .. } | Self::Log(MirrorError::End { .. }) => {
+                ErrorCode::InvalidUpdateVersion
+            }
+            Self::ReadOnly(_) | Self::Log(_) => ErrorCode::PolicyViolation,
+        }
+    }
+}
+
 impl AckError {
     /// Always unknown: the records are in the local log, and may yet be committed by a later leader.
     pub fn outcome(self) -> Outcome {
@@ -329,6 +363,7 @@ impl AppendError {
             Self::CompressionNotCarried(_) => ErrorCode::UnsupportedCompressionType,
             Self::Condition(error) => error.code(),
             Self::Transaction(error) => error.code(),
+            Self::Mirror(error) => error.code(),
             Self::NoRoom => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }
@@ -399,7 +434,7 @@ impl DeleteRecordsError {
             Self::NotLeading(error) => error.code(),
             Self::NotCurrent(_) => ErrorCode::OffsetNotAvailable,
             Self::InternalTopic(_) => ErrorCode::InvalidTopicException,
-            Self::CompactedOnly => ErrorCode::PolicyViolation,
+            Self::CompactedOnly | Self::Mirrored => ErrorCode::PolicyViolation,
             Self::LeadershipLost(error) => error.code(),
             Self::Unstable { .. } | Self::TimedOut => ErrorCode::RequestTimedOut,
             Self::Unflushed(_) => ErrorCode::KafkaStorageError,

@@ -219,6 +219,7 @@ impl Reconciler {
                 Record::TopicCreated { topic_id, .. }
                 | Record::TopicTrashed { topic_id, .. }
                 | Record::TopicRestored { topic_id, .. }
+                | Record::MirrorChanged { topic_id, .. }
                 | Record::PartitionRegistered { topic_id, .. }
                 | Record::PartitionChanged { topic_id, .. }
                 | Record::ConfigSet { resource: ConfigResource::Topic(topic_id), .. }
@@ -416,6 +417,7 @@ impl Reconciler {
                 partition: &registration,
                 peers: &peers,
             };
+            partition.handle_mirror(image.mirror(topic.id));
             let remote_log = image.remote_log(id).copied().unwrap_or(RemoteLog::NONE);
             partition
                 .handle_tiering_policy(tiering_policy(config).map(|policy| (policy, remote_log)));
@@ -524,7 +526,12 @@ impl Reconciler {
     }
 
     fn topic_config(&self, image: &Image, topic: &Topic) -> TopicConfig {
-        TopicConfig::resolve(image, topic.id, Some(self.node_id), &self.settings)
+        let config = TopicConfig::resolve(image, topic.id, Some(self.node_id), &self.settings);
+        // N1: segments end elsewhere than at the source, so retention here would take records that its readers still have.
+        if image.mirror(topic.id).is_some_and(|mirror| !mirror.state.admits_clients()) {
+            return TopicConfig { retention_ms: None, retention_bytes: None, ..config };
+        }
+        config
     }
 }
 

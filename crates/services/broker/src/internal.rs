@@ -9,6 +9,7 @@ mod convert;
 mod drain;
 mod fetch;
 mod markers;
+mod mirrors;
 mod records;
 mod replicas;
 
@@ -24,6 +25,7 @@ use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
+use thalweg_proto::mirror::v1 as mirror;
 use thalweg_routes::wire;
 use thalweg_rpc::nodes::role_of;
 use thalweg_rpc::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, slices};
@@ -200,6 +202,20 @@ impl proto::broker_server::Broker for InternalCalls {
         request: Request<proto::DeleteRecordsRequest>,
     ) -> Result<Response<proto::DeleteRecordsResponse>, Status> {
         Ok(Response::new(records::delete(&self.broker, request.into_inner()).await?))
+    }
+
+    async fn describe_mirrored_logs(
+        &self,
+        request: Request<mirror::DescribeLogsRequest>,
+    ) -> Result<Response<mirror::DescribeLogsResponse>, Status> {
+        Ok(Response::new(mirrors::describe(&self.broker, request.get_ref())))
+    }
+
+    async fn append_mirrored(
+        &self,
+        request: Request<mirror::AppendRequest>,
+    ) -> Result<Response<mirror::AppendResponse>, Status> {
+        Ok(Response::new(mirrors::append(&self.broker, request.into_inner()).await))
     }
 
     async fn describe_configs(

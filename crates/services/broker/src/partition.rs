@@ -19,6 +19,7 @@ mod following;
 mod hub;
 mod leading;
 mod lines;
+mod mirror;
 mod reading;
 mod settle;
 mod tiered;
@@ -33,6 +34,7 @@ use arc_swap::ArcSwap;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use thalweg_log_core::{Chain, Guards, LogConfig, LogOffsets, TimestampLimits};
+use thalweg_metadata_core::Mirror;
 use thalweg_record::Produced;
 use thalweg_replication_core::{self as replication, Fitness, Replica, Role};
 use thalweg_storage::{Appended, Log, StorageError};
@@ -57,10 +59,12 @@ use leading::Link;
 pub(crate) use leading::{NextPush, OutOfSyncReplica, OwnedPush};
 use lines::Lines;
 pub(crate) use lines::{LineBudget, TransactionalBatch};
+pub(crate) use mirror::{CopierTerms, admit_copier};
 pub(crate) use reading::{View, holding_of};
 use tiered::Tiered;
 pub(crate) use tiered::{LeaderJob, RemoteCompaction, TieringPolicy, TieringView};
 pub(crate) use transactions::{LineStep, Offered, VerificationRequest};
+pub(crate) use trash::Abandoned;
 use waiters::{AckPosition, AckVerdict, AckWaiters, Reached};
 
 /// A partition replica on this broker.
@@ -132,6 +136,9 @@ struct PartitionInner {
     tiered: Option<Box<Tiered>>,
     /// A task looks after the remote log, or is about to.
     has_tiering_task: bool,
+    /// `None` if the topic has never had a source.
+    mirror: Option<Arc<Mirror>>,
+    postponed: mirror::Postponed,
 }
 
 /// An append that took place; its acknowledgement may still be on its way.
@@ -172,6 +179,8 @@ impl Partition {
             cut: None,
             tiered: None,
             has_tiering_task: false,
+            mirror: None,
+            postponed: mirror::Postponed::default(),
         };
         let (rules, inner) = (ArcSwap::from_pointee(rules), Mutex::new(inner));
         let cutting = Mutex::default();
@@ -300,6 +309,7 @@ impl Partition {
         self.enter(|entered| {
             let epoch = entered.inner.replica.admit_append(acks)?;
             entered.inner.begin_epoch(&self.log)?;
+            self.admit_client(&mut entered.inner, &produced.header, epoch)?;
             if let Some(condition) = condition {
                 self.admit(&entered.inner, condition, epoch, &produced.header)?;
             }

@@ -4,6 +4,7 @@ mod features;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod hold;
+mod mirrors;
 mod peers;
 mod quorum;
 mod recovery;
@@ -31,6 +32,7 @@ use thalweg_metadata_feed::codec::stock_from_proto;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_server::Controller;
+use thalweg_proto::mirror::v1 as mirror;
 use thalweg_raft::{ChangeError, Leadership, Quorum};
 use thalweg_rpc::Error as RpcError;
 use thalweg_rpc::nodes::node_of;
@@ -76,6 +78,7 @@ pub struct Server {
     stocks: recovery::Stocks,
     refused_topics: RefusedTopics,
     roll_calls: roll_call::RollCalls,
+    mirrors: mirrors::Reports,
     /// Held while a voter is added or a feature version changes, because each checks the other.
     compatibility: Arc<tokio::sync::Mutex<()>>,
     /// The id of the next session stream.
@@ -123,6 +126,7 @@ impl Server {
             stocks: recovery::Stocks::default(),
             refused_topics: RefusedTopics::default(),
             roll_calls: roll_call::RollCalls::default(),
+            mirrors: mirrors::Reports::default(),
             compatibility: Arc::default(),
             holds: Arc::default(),
             in_touch,
@@ -439,6 +443,34 @@ impl Controller for Server {
         }
         let topics = asked.into_iter().zip(results).map(translate::deleted).collect();
         Ok(Response::new(proto::DeleteTopicsResponse { topics, index: index.0 }))
+    }
+
+    async fn describe_mirrors(
+        &self,
+        _: Request<mirror::DescribeMirrorsRequest>,
+    ) -> Result<Response<mirror::DescribeMirrorsResponse>, Status> {
+        mirrors::describe(self).await.map(Response::new)
+    }
+
+    async fn create_mirrors(
+        &self,
+        request: Request<mirror::CreateMirrorsRequest>,
+    ) -> Result<Response<proto::CreateTopicsResponse>, Status> {
+        mirrors::create(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn alter_mirrors(
+        &self,
+        request: Request<mirror::AlterMirrorsRequest>,
+    ) -> Result<Response<proto::AlterMirrorsResponse>, Status> {
+        mirrors::alter(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn report_mirrors(
+        &self,
+        request: Request<mirror::ReportProgressRequest>,
+    ) -> Result<Response<mirror::ReportProgressResponse>, Status> {
+        mirrors::report(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn restore_topic(

@@ -23,11 +23,11 @@ mod unclean;
 use std::sync::Arc;
 
 use thalweg_proto::admin::v1 as proto;
-use thalweg_rpc::context_of;
-use tonic::{Request, Response, Status};
 
 use crate::shared::Shared;
 
+pub(crate) use backups::audited;
+pub(crate) use changes::CHANGE_TIME_MAX;
 pub(crate) use describe::count_partitions;
 
 /// Topics in one call.
@@ -38,21 +38,24 @@ pub(crate) struct AdminService(pub(crate) Arc<Shared>);
 
 /// Each row passes a method to its `async fn(&Shared, request, &CallContext)`. The method's permissions are in `rights/table.rs`.
 macro_rules! methods {
-    ($($method:ident($request:ident) -> $response:ident = $answer:path;)*) => {
+    (impl $service:path => $server:ident; $($method:ident($request:ident) -> $response:ident = $answer:path;)*) => {
         #[tonic::async_trait]
-        impl proto::admin_server::Admin for AdminService {
+        impl $service for $server {
             $(async fn $method(
                 &self,
-                request: Request<proto::$request>,
-            ) -> Result<Response<proto::$response>, Status> {
-                let context = context_of(&request);
-                Ok(Response::new($answer(&self.0, request.into_inner(), &context).await?))
+                request: tonic::Request<proto::$request>,
+            ) -> Result<tonic::Response<proto::$response>, tonic::Status> {
+                let context = thalweg_rpc::context_of(&request);
+                Ok(tonic::Response::new($answer(&self.0, request.into_inner(), &context).await?))
             })*
         }
     };
 }
 
+pub(crate) use methods;
+
 methods! {
+    impl proto::admin_server::Admin => AdminService;
     create_topics(CreateTopicsRequest) -> CreateTopicsResponse = changes::create_topics;
     delete_topics(DeleteTopicsRequest) -> DeleteTopicsResponse = changes::delete_topics;
     list_deleted_topics(ListDeletedTopicsRequest) -> ListDeletedTopicsResponse = trash::list;

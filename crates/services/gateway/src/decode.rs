@@ -1,7 +1,7 @@
 //! Decodes stored batches into the form that a reader asked for.
 //!
 //! Payloads of uncompressed batches are handed out as slices of the batch's own bytes. Those of compressed ones are slices of one
-//! buffer per batch. [`Hidden`] batches are left out in both forms, and the position moves past them.
+//! buffer per batch. [`Hidden`] batches are left out, unless markers are asked for, and the position moves past them.
 
 use bytes::{Bytes, BytesMut};
 use thalweg_proto::common::v1::Header;
@@ -25,6 +25,7 @@ const DECOMPRESS_INLINE_BYTES_MAX: usize = 64 * 1024;
 pub(crate) enum Form {
     Records,
     Batches,
+    BatchesAndMarkers,
 }
 
 /// The result of decoding some batches.
@@ -47,6 +48,7 @@ impl Form {
         match proto::FetchFormat::try_from(value) {
             Ok(proto::FetchFormat::Unspecified | proto::FetchFormat::Records) => Ok(Self::Records),
             Ok(proto::FetchFormat::Batches) => Ok(Self::Batches),
+            Ok(proto::FetchFormat::BatchesAndMarkers) => Ok(Self::BatchesAndMarkers),
             Err(_) => Err(Error::invalid_request(format!("invalid value {value} for format"))),
         }
     }
@@ -62,7 +64,10 @@ pub(crate) async fn decode(
     budget_bytes: usize,
 ) -> Result<Decoded, Error> {
     let result = match form {
-        Form::Batches => as_batches(batches, hidden),
+        Form::Batches => as_batches(batches, &|batch| hidden.covers(batch)),
+        Form::BatchesAndMarkers => {
+            as_batches(batches, &|batch| hidden.covers(batch) && !batch.attributes.is_control())
+        }
         Form::Records if is_heavy(&batches) => {
             let hidden = hidden.clone();
             let work = move || as_records(&batches, &hidden, from, budget_bytes);
@@ -91,14 +96,17 @@ fn is_heavy(batches: &[Bytes]) -> bool {
         && batches.iter().any(is_compressed)
 }
 
-fn as_batches(batches: Vec<Bytes>, hidden: &Hidden) -> Result<Decoded, BatchError> {
+fn as_batches(
+    batches: Vec<Bytes>,
+    is_hidden: &dyn Fn(&BatchHeader) -> bool,
+) -> Result<Decoded, BatchError> {
     let mut decoded = Decoded::default();
     let mut has_hidden = false;
     for bytes in batches.iter().filter(|bytes| !bytes.is_empty()) {
         for batch in Batches::new(bytes) {
             let (header, _) = batch?;
             decoded.next_offset = Some(header.next_offset());
-            if hidden.covers(&header) {
+            if is_hidden(&header) {
                 has_hidden = true;
             } else {
                 decoded.batches_end = decoded.next_offset;
@@ -106,18 +114,21 @@ fn as_batches(batches: Vec<Bytes>, hidden: &Hidden) -> Result<Decoded, BatchErro
             }
         }
     }
-    decoded.batches = if has_hidden { visible_runs(&batches, hidden)? } else { batches };
+    decoded.batches = if has_hidden { visible_runs(&batches, is_hidden)? } else { batches };
     Ok(decoded)
 }
 
 /// The slices between the hidden batches.
-fn visible_runs(batches: &[Bytes], hidden: &Hidden) -> Result<Vec<Bytes>, BatchError> {
+fn visible_runs(
+    batches: &[Bytes],
+    is_hidden: &dyn Fn(&BatchHeader) -> bool,
+) -> Result<Vec<Bytes>, BatchError> {
     let mut runs = Vec::new();
     for bytes in batches {
         let (mut start, mut end) = (0, 0);
         for batch in Batches::new(bytes) {
             let (header, batch) = batch?;
-            if hidden.covers(&header) {
+            if is_hidden(&header) {
                 runs.extend((start < end).then(|| bytes.slice(start..end)));
                 start = end + batch.len();
             }

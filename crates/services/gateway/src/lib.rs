@@ -38,6 +38,7 @@ pub mod fuzzing;
 mod groups;
 mod kafka;
 mod metrics;
+mod mirror;
 mod pace;
 mod producer;
 mod queue;

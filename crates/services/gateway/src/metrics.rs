@@ -1,6 +1,7 @@
 //! The gateway's metrics.
 
 pub(crate) mod group_lag;
+mod mirrors;
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use thalweg_telemetry::Registry;
 use tonic::Code;
 
 use group_lag::LagMetrics;
+use mirrors::MirrorMetrics;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Ended {
@@ -38,6 +40,7 @@ pub struct Metrics {
     pub(crate) fetched_bytes: Counter,
     pub(crate) searched_bytes: Counter,
     pub(crate) lag: LagMetrics,
+    pub(crate) mirrors: MirrorMetrics,
 }
 
 impl Metrics {
@@ -87,6 +90,7 @@ impl Metrics {
             );
             metrics.lag.register(registry);
         });
+        registry.register(|registry| metrics.mirrors.register(registry));
         metrics
     }
 }
@@ -106,6 +110,7 @@ impl Default for Metrics {
             fetched_bytes: Counter::default(),
             searched_bytes: Counter::default(),
             lag: LagMetrics::default(),
+            mirrors: MirrorMetrics::default(),
         }
     }
 }

@@ -12,6 +12,7 @@ use thalweg_login::Authenticator;
 use thalweg_metadata_core::Endpoint;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
+use thalweg_proto::mirror::v1::mirror_server::MirrorServer;
 use thalweg_proto::producer::v1::producer_server::ProducerServer;
 use thalweg_proto::queue::v1::queue_server::QueueServer;
 use thalweg_proto::registry::v1::registry_server::RegistryServer;
@@ -28,6 +29,7 @@ use tonic_health::server::HealthReporter;
 use crate::admin::AdminService;
 use crate::consumer::{ConsumerService, Sliced};
 use crate::groups::lag_monitor;
+use crate::mirror::{self, MirrorService};
 use crate::producer::ProducerService;
 use crate::queue::QueueService;
 use crate::registry::Registry;
@@ -118,6 +120,7 @@ impl Gateway {
         if !options.lag_interval.is_zero() {
             tokio::spawn(lag_monitor::run(Arc::clone(&shared), options.lag_interval));
         }
+        tokio::spawn(mirror::monitor::run(Arc::clone(&shared)));
         let routes = services(
             &shared,
             registry,
@@ -204,6 +207,12 @@ fn services(
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
+    let mirror = MirrorServer::new(MirrorService(Arc::clone(shared)))
+        .max_decoding_message_size(REQUEST_BYTES_MAX)
+        .accept_compressed(Gzip)
+        .accept_compressed(Zstd)
+        .send_compressed(Zstd)
+        .send_compressed(Gzip);
     // The Security service is not throttled, so that a quota can always be lifted.
     let meters = shared.authorizer.meters();
     Routes::new()
@@ -212,6 +221,7 @@ fn services(
         .with(guarded(throttled(queue, meters), &shared.authorizer))
         .with(guarded(throttled(registry, meters), &shared.authorizer))
         .with(guarded(throttled(admin, meters), &shared.authorizer))
+        .with(guarded(throttled(mirror, meters), &shared.authorizer))
         .with(guarded(security, &shared.authorizer))
 }
 

@@ -140,7 +140,9 @@ impl Changing {
 impl Flow {
     fn of(path: &str) -> Option<Self> {
         let (kind, is_stream) = match path {
-            "/thalweg.producer.v1.Producer/Produce" => (QuotaKind::ProducerBytes, false),
+            "/thalweg.producer.v1.Producer/Produce" | "/thalweg.mirror.v1.Mirror/Append" => {
+                (QuotaKind::ProducerBytes, false)
+            }
             "/thalweg.producer.v1.Producer/ProduceStream" => (QuotaKind::ProducerBytes, true),
             "/thalweg.consumer.v1.Consumer/Fetch"
             | "/thalweg.queue.v1.Queue/Take"

@@ -233,9 +233,12 @@ fn steps(
 
 fn mutants(seeds: u64, only: Option<&str>) -> ExitCode {
     let mut missed = 0_u8;
-    let simulated = Mutant::ALL
-        .iter()
-        .filter(|bug| !bug.is_of_storage() && !bug.is_of_queues() && !bug.is_of_tiered_storage());
+    let simulated = Mutant::ALL.iter().filter(|bug| {
+        !(bug.is_of_storage()
+            || bug.is_of_queues()
+            || bug.is_of_tiered_storage()
+            || bug.is_of_mirrors())
+    });
     for bug in simulated.filter(|bug| only.is_none_or(|only| only == bug.name())) {
         match seeds_to_find(*bug, seeds) {
             Some((count, violation)) => println!("{}: {count} seeds: {violation}", bug.name()),

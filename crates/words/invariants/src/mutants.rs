@@ -40,6 +40,11 @@ macro_rules! catalogue {
                 (Self::M70..=Self::M87).contains(&self)
             }
 
+            /// Whether it is a bug of mirrors, which have a simulated operator of their own.
+            pub fn is_of_mirrors(self) -> bool {
+                (Self::M88..=Self::M100).contains(&self)
+            }
+
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
             pub fn is_of_storage(self) -> bool {
                 matches!(self, Self::M36 | Self::M44)
@@ -145,6 +150,19 @@ catalogue! {
     M85 "A lost manifest or page is not rebuilt from the objects that it listed.",
     M86 "Adopting a source deletes in its folder.",
     M87 "A backup is listed as complete although it leads to a broken object.",
+    M88 "A mirrored batch keeps its producer id unmarked.",
+    M89 "A mirrored offset keeps the leader epoch of the other cluster.",
+    M90 "A round commits offsets before the records of all its topics have arrived.",
+    M91 "A mirror topic's log start moves past records that the source still has.",
+    M92 "A mirror topic's log start follows the source's only when records arrive.",
+    M93 "The copier goes on after a change of the source's leader without comparing the logs.",
+    M94 "A mirror topic goes on although the marker of its open transaction is gone.",
+    M95 "A compacted mirror topic goes on although the source may have erased tombstones that it lacks.",
+    M96 "A planned promotion does not wait for the source's ends to stand still.",
+    M97 "The way back repeats markers after a lost answer without reading the log's end.",
+    M98 "Two copiers write back to one topic.",
+    M99 "Clients may append to a draining topic.",
+    M100 "A copier that has just started moves a group's offsets back.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::model::{Call, Direction, Message, SERVERS};
+use crate::model::{Call, Direction, Message, NOBODY, SERVERS};
 use crate::{emit_refusal, emit_struct};
 
 /// `writeln!` into a `String`, which cannot fail.
@@ -25,6 +25,7 @@ pub(crate) fn messages(calls: &[Call]) -> String {
     }
     let calls: Vec<_> = calls.iter().filter(|call| call.key.is_some()).collect();
     api_key(&mut out, &calls);
+    let calls: Vec<_> = calls.into_iter().filter(|call| call.served_by != NOBODY).collect();
     any_message(&mut out, &calls, Direction::Request);
     any_message(&mut out, &calls, Direction::Response);
     throttle_time(&mut out, &calls);
@@ -113,13 +114,14 @@ fn api_key(out: &mut String, calls: &[&Call]) {
     line!(out, "\nimpl ApiKey {{");
     line!(out, "    /// Every call that clients may make, by number.");
     line!(out, "    pub const ALL: &[Self] = &[");
-    for call in calls.iter().filter(|call| call.served_by != "WindowStore") {
+    let served = || calls.iter().filter(|call| call.served_by != NOBODY);
+    for call in served().filter(|call| call.served_by != "WindowStore") {
         line!(out, "        Self::{},", call.name);
     }
     line!(out, "    ];");
     line!(out, "\n    pub fn from_code(code: i16) -> Option<Self> {{");
     line!(out, "        match code {{");
-    for call in calls {
+    for call in served() {
         line!(out, "            {} => Some(Self::{}),", call.key.unwrap_or_default(), call.name);
     }
     line!(out, "            _ => None,");
@@ -185,6 +187,7 @@ fn any_message(out: &mut String, calls: &[&Call], direction: Direction) {
             call.name
         );
     }
+    line!(out, "            _ => return Err(DecodeError::NotServed(key.name())),");
     line!(out, "        }})");
     line!(out, "    }}");
     line!(

@@ -4,6 +4,9 @@
 pub(crate) const SERVERS: [&str; 6] =
     ["Listener", "AnyNode", "Leader", "GroupCoordinator", "TransactionCoordinator", "WindowStore"];
 
+/// In place of a server, for a call that only the client knows.
+pub(crate) const NOBODY: &str = "Nobody";
+
 /// Versions `from..=to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Versions {

@@ -1,6 +1,8 @@
 //! Reads the notation of `schema/README.md`.
 
-use crate::model::{Call, Direction, Field, Kind, Message, SERVERS, Scalar, Struct, Versions};
+use crate::model::{
+    Call, Direction, Field, Kind, Message, NOBODY, SERVERS, Scalar, Struct, Versions,
+};
 
 /// Line number and what is wrong with it.
 pub(crate) type ParseError = String;
@@ -28,7 +30,9 @@ pub(crate) fn parse(text: &str) -> Result<Call, ParseError> {
     let first = parser.take()?;
     let (key, name, served_by) = match first.words.as_slice() {
         ["headers"] => (None, "Header".to_owned(), "Listener"),
-        ["api", key, name, "served_by", server] if SERVERS.contains(server) => {
+        ["api", key, name, "served_by", server]
+            if SERVERS.contains(server) || *server == NOBODY =>
+        {
             let key =
                 key.parse().map_err(|_| format!("{}: {key:?} is no api key", first.number))?;
             (Some(key), (*name).to_owned(), *server)

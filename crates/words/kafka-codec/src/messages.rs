@@ -37,6 +37,8 @@ pub enum ServedBy {
     TransactionCoordinator,
     /// The coordinator of a share group, for a broker.
     WindowStore,
+    /// Only Apache Kafka answers it. [`Request`] has no such call.
+    Nobody,
 }
 
 impl ServedBy {

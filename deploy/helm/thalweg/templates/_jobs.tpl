@@ -39,11 +39,8 @@ tolerations: {{ toJson $.Values.gateway.tolerations }}
     resources: { requests: { cpu: 10m, memory: 64Mi }, limits: { memory: 512Mi } }
     env:
       - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
-      - { name: THALWEG_BOOTSTRAP, value: "{{ if $security.secret }}https://{{ end }}{{ $.Release.Name }}.{{ include "thalweg.domain" $ }}:50051" }
+      {{- include "thalweg.clientEnvironment" (list $ $security.user "/run/thalweg/password") | nindent 6 }}
       {{- if $security.secret }}
-      - { name: THALWEG_CA, value: /run/thalweg/ca.pem }
-      - { name: THALWEG_USER, value: {{ quote $security.user }} }
-      - { name: THALWEG_PASSWORD_FILE, value: /run/thalweg/password }
     volumeMounts: [{ name: login, mountPath: /run/thalweg, readOnly: true }]
       {{- end }}
   {{- end }}

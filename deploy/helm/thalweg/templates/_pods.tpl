@@ -37,6 +37,18 @@ terminationMessagePolicy: FallbackToLogsOnError
       {{- end }}
 {{- end }}
 
+{{/* The variables by which the command line reaches the gateways: (list $ USER PASSWORD_FILE). The caller mounts ca.pem. */}}
+{{- define "thalweg.clientEnvironment" -}}
+{{- $ := first . -}}
+{{- $secret := $.Values.security.secret -}}
+- { name: THALWEG_BOOTSTRAP, value: "{{ if $secret }}https://{{ end }}{{ $.Release.Name }}.{{ include "thalweg.domain" $ }}:50051" }
+{{- if $secret }}
+- { name: THALWEG_CA, value: /run/thalweg/ca.pem }
+- { name: THALWEG_USER, value: {{ index . 1 | quote }} }
+- { name: THALWEG_PASSWORD_FILE, value: {{ last . }} }
+{{- end }}
+{{- end }}
+
 {{/* What a role's pod shares with the pod that checks its settings: (list $ ROLE RACK). */}}
 {{- define "thalweg.rolePodBasics" -}}
 {{- $ := first . -}}

@@ -30,7 +30,20 @@
 {{- if and $values.monitoring.serviceMonitor $values.security.secret (not $values.monitoring.loginSecret) -}}
   {{- fail "monitoring.serviceMonitor needs monitoring.loginSecret: secured gateways show their metrics only after a login" -}}
 {{- end -}}
-{{- $labels := merge (dict) (default (dict) $values.labels) (dig "labels" (dict) (default (dict) $values.jobs)) -}}
+{{- $mirror := default (dict) $values.mirror -}}
+{{- with $mirror.file -}}
+  {{- if and $values.security.secret (not $mirror.secret) -}}
+    {{- fail (printf "mirror.file needs mirror.secret, with the copier's password as the key %s.password" $mirror.user) -}}
+  {{- end -}}
+  {{- if and $mirror.secret (has $mirror.secret (list $values.security.secret $values.security.passwordSecret $values.tls.secret)) -}}
+    {{- fail "mirror.secret must be a Secret of its own, because the copier can read all its keys" -}}
+  {{- end -}}
+  {{- /* The program refuses these too, but by then they would be in a ConfigMap. */ -}}
+  {{- if regexMatch `\b(password|token|jaas.config)["']?\s*=|://[^/\s]*@|PRIVATE KEY` . -}}
+    {{- fail "mirror.file seems to hold a secret; put that into mirror.secret, and name its key as a file" -}}
+  {{- end -}}
+{{- end -}}
+{{- $labels := merge (dict) (default (dict) $values.labels) (dig "labels" (dict) (default (dict) $values.jobs)) (dig "labels" (dict) $mirror) -}}
 {{- range $role := list "controller" "broker" "coordinator" "gateway" -}}
   {{- $labels = merge $labels (dig "labels" (dict) (get $values $role)) -}}
   {{- range (get $values $role).volumes -}}

@@ -10,8 +10,10 @@ use thalweg_types::Outcome;
 use crate::{Error, ErrorKind, Operation};
 
 /// A request.
-pub(crate) trait Call: Message + Send + 'static {
+pub trait Call: Message + Send + 'static {
+    /// Its response.
     type Response: Message + Send + 'static;
+    /// Its number in the protocol.
     const KEY: ApiKey = Self::API_KEY.expect("every request has a key");
     /// The operation that errors of this call report.
     const OPERATION: Operation;
@@ -97,6 +99,7 @@ calls! {
     ShareGroupDescribeRequest => ShareGroupDescribeResponse, Admin, throttle_time_ms;
     UnregisterBrokerRequest => UnregisterBrokerResponse, Admin, throttle_time_ms;
     UpdateFeaturesRequest => UpdateFeaturesResponse, Admin, throttle_time_ms;
+    WriteTxnMarkersRequest => WriteTxnMarkersResponse, Admin;
 }
 
 /// A frame with the header of `R` and what `body` writes.

@@ -10,7 +10,7 @@ use thalweg_types::{
     LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName,
 };
 
-use super::{DecodeError, lineage_from_proto, remote_logs, security, uuid_from_proto};
+use super::{DecodeError, lineage_from_proto, mirrors, remote_logs, security, uuid_from_proto};
 
 pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     let fact = record.fact.ok_or(DecodeError::Missing { field: "fact" })?;
@@ -85,6 +85,10 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         Fact::RestorationChanged(fact) => {
             Record::RestorationChanged(remote_logs::restoration_from_proto(&fact)?)
         }
+        Fact::MirrorChanged(fact) => Record::MirrorChanged {
+            topic_id: topic_id(&fact.topic_id)?,
+            mirror: mirrors::link_from_proto(fact.link)?,
+        },
         Fact::VoterRetired(fact) => Record::VoterRetired { voter_id: fact.voter_id },
         Fact::FeatureSet(fact) => {
             let level = i16::try_from(fact.level).ok().filter(|level| *level >= 0);

@@ -140,6 +140,30 @@ fn one_of_each() -> Vec<Record> {
             is_adopted: false,
         }),
         Record::VoterRetired { voter_id: 3 },
+        Record::MirrorChanged {
+            topic_id,
+            mirror: thalweg_metadata_core::Mirror {
+                source: thalweg_metadata_core::MirrorSource {
+                    cluster_id: "kafka".into(),
+                    topic_id,
+                },
+                state: thalweg_metadata_core::MirrorState::Demoted,
+                epoch: 3,
+                writes_back: true,
+                is_forced: false,
+                since: thalweg_types::Timestamp(7),
+                current_at: thalweg_types::Timestamp(6),
+                recovery_point: Some(thalweg_types::Timestamp(5)),
+                halts: [(
+                    thalweg_metadata_core::HaltCause::Stale,
+                    thalweg_metadata_core::Halt {
+                        partitions: [thalweg_types::PartitionIndex(2)].into(),
+                        reason: "why".into(),
+                    },
+                )]
+                .into(),
+            },
+        },
         Record::TopicTrashed {
             topic_id,
             name: "old".parse().unwrap(),

@@ -112,7 +112,7 @@ impl Mapping {
             self.mapped.end = self.batch_end;
             return Ok(true);
         }
-        let records = read(batch)?;
+        let records = stored_records(batch)?;
         self.batch_end = self.batch_end.max(header.next_offset());
         for record in &records {
             let record = record?;
@@ -228,7 +228,7 @@ impl Round {
         if header.is_empty() || offsets.end <= self.log_start || is_aborted || is_replaced {
             return Ok(self.emptied(header));
         }
-        let records = read(batch)?;
+        let records = stored_records(batch)?;
         let survivors = self.survivors_in(&offsets);
         let horizon = self.tombstones.horizon_of(header);
         let (mut kept, mut has_tombstone) = (Vec::new(), false);
@@ -357,8 +357,8 @@ fn relative(offset: Offset, base: Offset) -> u32 {
     u32::try_from(offset.records_since(base).max(0)).unwrap_or(u32::MAX)
 }
 
-/// Without a limit on the compression ratio, which filtering can raise.
-fn read(batch: &[u8]) -> Result<Records<'_>, BatchError> {
+/// The records of a batch from a log. There is no limit on the compression ratio, which filtering can raise.
+pub fn stored_records(batch: &[u8]) -> Result<Records<'_>, BatchError> {
     let limits = DecompressLimits { ratio_max: usize::MAX, ..DecompressLimits::default() };
     thalweg_record::records(batch, &limits)
 }

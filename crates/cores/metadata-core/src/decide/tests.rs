@@ -21,6 +21,7 @@ mod coordinators;
 mod degraded;
 mod features;
 mod leaders;
+mod mirrors;
 mod moves;
 mod nodes;
 mod properties;

@@ -79,6 +79,7 @@ impl Image {
         self.free_name(id, &old);
         self.take_name(id, &name);
         self.trash.forget(id);
+        self.forget_mirror(id);
         Arc::make_mut(&mut self.trash.renamed).insert(id, name);
         true
     }

@@ -136,9 +136,11 @@ impl Log {
         let Some((_, segment)) = below else { return Ok(ReadSlice::default()) };
         let segment = Arc::clone(segment);
         let epochs = state.core.epochs().clone();
-        // A read that finds only holes continues in the next segments.
+        // A read that finds only holes continues in the next segments. A mirror topic has such segments without having cleaned them.
         let is_cleaned = from < state.core.compaction().marks.cleaned.end_offset;
-        let reachable_bytes = is_cleaned.then(|| state.core.size_bytes());
+        let may_be_holes = is_cleaned
+            || state.core.segment_holding(from).is_some_and(|it| it.max_timestamp.is_none());
+        let reachable_bytes = may_be_holes.then(|| state.core.size_bytes());
         drop(state);
         let written_bytes = segment.written_bytes();
         let left = usize::try_from(reachable_bytes.unwrap_or(written_bytes)).unwrap_or(usize::MAX);

@@ -13,6 +13,7 @@ mod files;
 pub(super) mod gateway;
 pub(super) mod kafka;
 mod loss;
+pub(super) mod mirrored;
 mod plan;
 mod read;
 mod rights;

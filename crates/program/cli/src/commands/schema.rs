@@ -1,7 +1,7 @@
 //! `thalweg schema`: list, show, add, check, delete, level, mode, normalize, skip-ids and import.
 
 pub(crate) mod arguments;
-mod import;
+pub(super) mod import;
 
 use std::io::Write as _;
 use std::path::Path;

@@ -15,7 +15,7 @@ pub(crate) const SCRIPT_PATH: &str = "/console.js";
 pub(crate) const ICON_PATH: &str = "/icon.svg";
 
 /// Each with the permission without which it would show nothing.
-const SECTIONS: [(Route, &str, Option<Right<'static>>); 11] = [
+const SECTIONS: [(Route, &str, Option<Right<'static>>); 12] = [
     (Route::Cluster, "Cluster", Some(Operation::Describe.on_cluster())),
     (Route::Cluster, "Home", None),
     (Route::Topics, "Topics", None),
@@ -25,6 +25,7 @@ const SECTIONS: [(Route, &str, Option<Right<'static>>); 11] = [
     (Route::Transactions, "Transactions", None),
     (Route::Clients, "Clients", Some(Operation::Describe.on_cluster())),
     (Route::Backups, "Backups", Some(Operation::Describe.on_cluster())),
+    (Route::Mirrors, "Mirrors", Some(Operation::Describe.on_cluster())),
     (Route::Security, "Security", None),
     (Route::Audit, "Audit", Some(Operation::Read.on_topic(AUDIT_TOPIC))),
 ];

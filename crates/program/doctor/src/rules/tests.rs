@@ -79,6 +79,7 @@ fn well() -> Facts {
         asked_for_ms: 60,
         blocking: Some(Ok(Default::default())),
         bucket: Ok(Default::default()),
+        mirrors: Ok(Default::default()),
         moves: Vec::new(),
         watched_for: Duration::from_secs(3),
     }
@@ -377,4 +378,38 @@ fn a_quick_build_is_noted_and_is_no_other_version() {
     facts.storage.brokers[1].version = "1.0.0+quick".to_owned();
     assert!(is_noted(&facts));
     assert_eq!(troubles(&facts), []);
+}
+
+#[test]
+fn a_mirror_topic_is_named_when_it_halts_drains_for_long_or_has_an_old_recovery_point() {
+    use thalweg_proto::mirror::v1::{
+        DescribeMirrorsResponse, Halt, HaltCause, Link, MirrorTopic, State,
+    };
+    const HOUR_AGO_MS: i64 = -3_600_000;
+    let found = |link: Link, problems: &[&str]| {
+        let topic =
+            MirrorTopic { name: "orders".to_owned(), link: Some(link), ..Default::default() };
+        let problems = problems.iter().map(ToString::to_string).collect();
+        let facts = Facts {
+            mirrors: Ok(DescribeMirrorsResponse { topics: vec![topic], problems }),
+            ..well()
+        };
+        let found = judge(&facts).into_iter().filter(|finding| finding.check == "mirrors");
+        Vec::from_iter(found.map(|it| (it.severity, it.topics.len())))
+    };
+    let link = |state: State, recovery_point_ms| Link {
+        state: state.into(),
+        since_ms: HOUR_AGO_MS,
+        recovery_point_ms,
+        ..Default::default()
+    };
+    let current = link(State::Mirroring, Some(9_000));
+    assert_eq!(found(current.clone(), &[]), [(Severity::Ok, 0)]);
+    assert_eq!(found(current.clone(), &["the source is unreachable"]), [(WARNING, 0)]);
+    let halt = Halt { cause: HaltCause::Stale.into(), partitions: vec![1], ..Default::default() };
+    assert_eq!(found(Link { halts: vec![halt], ..current }, &[]), [(ERROR, 1)]);
+    assert_eq!(found(link(State::Draining, Some(9_000)), &[]), [(WARNING, 1)]);
+    assert_eq!(found(link(State::Mirroring, Some(HOUR_AGO_MS)), &[]), [(WARNING, 1)]);
+    assert_eq!(found(link(State::Mirroring, None), &[]), [(WARNING, 1)]);
+    assert_eq!(found(link(State::Promoted, Some(HOUR_AGO_MS)), &[]), []);
 }

@@ -30,7 +30,9 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             TransactionOwner::Coordinator if is_late => {
                 overdue.entry(&one.transactional_id).or_default().push(one);
             }
-            TransactionOwner::Coordinator | TransactionOwner::Unspecified => {}
+            TransactionOwner::Coordinator
+            | TransactionOwner::Source
+            | TransactionOwner::Unspecified => {}
         }
     }
     found.extend(overdue.values().filter_map(|parts| late(parts)));

@@ -10,6 +10,7 @@ use super::*;
 use crate::admission::Admission;
 use crate::append;
 use crate::fixture::Fixture;
+use crate::partition::Abandoned;
 
 fn reconciler(fixture: &Fixture) -> Reconciler {
     let (log_dir, hosted) = (Arc::clone(&fixture.log_dir), Arc::clone(&fixture.events.hosted));
@@ -207,7 +208,7 @@ fn a_topic_in_the_trash_keeps_its_log_beside_a_namesake_and_loses_only_its_open_
     assert_eq!(partition.name().to_string(), "old-0");
     let restored = LeaderEpoch(state.leader_epoch.0 + 1);
     open(2, restored);
-    assert_eq!(partition.abort_transactions(restored).unwrap(), 1);
+    assert_eq!(partition.abort_transactions(Abandoned::Before(restored)).unwrap(), 1);
     let still_open = partition
         .log()
         .inspect(|core| core.producers().open_transactions().map(|(id, _)| id).collect::<Vec<_>>());

@@ -93,7 +93,7 @@ impl Partition {
         }
     }
 
-    fn has_already(&self, header: &BatchHeader, epoch: LeaderEpoch) -> bool {
+    pub(super) fn has_already(&self, header: &BatchHeader, epoch: LeaderEpoch) -> bool {
         if header.producer_id == ProducerId::NONE {
             return false;
         }

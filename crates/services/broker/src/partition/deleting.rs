@@ -40,7 +40,11 @@ impl Partition {
         if self.name().topic.is_internal() {
             return Err(DeleteRecordsError::InternalTopic(self.name().topic.to_string()));
         }
-        if self.is_compacted() && !self.log.config().cleanup_policy.delete {
+        // Only the copier gets here with a read-only topic, and it follows the source whatever the policy is.
+        if self.is_compacted()
+            && !self.log.config().cleanup_policy.delete
+            && self.read_only().is_none()
+        {
             return Err(DeleteRecordsError::CompactedOnly);
         }
         let (high_watermark, stable) = (view.offsets.high_watermark(), view.offsets.last_stable());

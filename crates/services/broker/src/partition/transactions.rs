@@ -163,6 +163,9 @@ impl Partition {
             entered.inner.guards.ended(&marker);
             let epoch = entered.inner.replica.admit_append(Acks::All)?;
             entered.inner.begin_epoch(&self.log)?;
+            if let Some(pending) = self.pass_over_marker(&mut entered.inner, &marker)? {
+                return Ok(pending);
+            }
             let appended = self.log.append_marker(&marker, epoch)?;
             entered.handle_local();
             entered.settle();
@@ -213,6 +216,7 @@ impl Partition {
         let header = checked.header();
         let epoch = inner.replica.admit_append(Acks::All)?;
         inner.begin_epoch(&self.log)?;
+        self.admit_client(inner, header, epoch)?;
         if let Some(condition) = condition {
             self.admit(inner, condition, epoch, header)?;
         }

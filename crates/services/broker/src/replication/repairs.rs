@@ -192,7 +192,7 @@ impl Repairs {
         let (log_dir, segment) = (Arc::clone(&self.log_dir), ranges[0].segment_base_offset);
         let repair = blocking(move || log_dir.begin_repair(&log, segment)).await?;
         let steps = RepairSteps(Arc::new(Mutex::new(Some(repair))));
-        let filled = self.fill(id, &steps, case).await;
+        let filled = self.fill(partition, &steps, case).await;
         steps.end(filled.is_ok()).await?;
         let dropped = filled?;
         self.note_rewritten(partition, ranges, &dropped);
@@ -211,11 +211,11 @@ impl Repairs {
     /// Fills every damaged range of the segment. Returns the offsets that were dropped instead.
     async fn fill(
         &self,
-        id: TopicIdPartition,
+        partition: &Partition,
         steps: &RepairSteps,
         case: &RepairCase,
     ) -> Result<Vec<Range<Offset>>, RepairError> {
-        let mut dropped = Vec::new();
+        let (id, mut dropped) = (partition.id(), Vec::new());
         while let Some(missing) = steps.run(Repair::next_missing).await? {
             match self.obtain(id, missing.start, Some(steps)).await {
                 Err(RepairError::Unavailable { lost_to, .. })
@@ -225,6 +225,8 @@ impl Repairs {
                     steps.run(move |repair| repair.give_up(end)).await?;
                     dropped.push(missing.start..end);
                 }
+                // A mirror topic has its source's gaps as holes, wherever its own cleaner stands.
+                Ok(_) if partition.mirror().is_some() && !case.may_drop(&missing) => {}
                 obtained => {
                     dropped.extend(obtained?.dropped_within(&missing, case.may_drop(&missing)))
                 }

@@ -164,7 +164,7 @@ pub(super) async fn adopt(
 }
 
 /// Records a change unless it surely changed nothing.
-pub(super) async fn audited<T: Send + 'static>(
+pub(crate) async fn audited<T: Send + 'static>(
     shared: &Shared,
     context: &CallContext,
     action: &'static str,

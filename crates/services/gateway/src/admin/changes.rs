@@ -17,7 +17,7 @@ use crate::shared::Shared;
 use crate::throttle::Changing;
 
 /// Longest time a change may take.
-pub(super) const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
+pub(crate) const CHANGE_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Timeout for describing the quorum. It is short because the rest of the response does not depend on the result.
 const QUESTION_TIME_MAX: Duration = Duration::from_secs(2);

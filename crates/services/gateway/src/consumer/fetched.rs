@@ -85,7 +85,7 @@ impl InHand {
                         (bytes, answer.records.last().map(|record| record.offset.saturating_add(1)))
                     })
                 }
-                Form::Batches => self.fill_batches(&mut answer).await,
+                Form::Batches | Form::BatchesAndMarkers => self.fill_batches(&mut answer).await,
             };
             match filled {
                 Ok(filled) => (bytes, records_end) = filled,
@@ -134,8 +134,7 @@ impl InHand {
     ) -> Result<(usize, Option<i64>), Error> {
         let batches = std::mem::take(&mut self.batches).into();
         let from = self.partition.wanted.offset;
-        let decoded =
-            decode::decode(Form::Batches, batches, &self.hidden, from, usize::MAX).await?;
+        let decoded = decode::decode(self.form, batches, &self.hidden, from, usize::MAX).await?;
         self.partition.wanted.offset = decoded.next_offset.unwrap_or(from);
         answer.batches = decoded.batches;
         Ok((decoded.bytes, decoded.batches_end.map(|end| end.0)))

@@ -25,6 +25,7 @@ const SERVICES: &[(&str, &[(&str, Row)])] = &[
     ("thalweg.queue.v1.Queue", QUEUE),
     ("thalweg.registry.v1.Registry", REGISTRY),
     ("thalweg.admin.v1.Admin", ADMIN),
+    ("thalweg.mirror.v1.Mirror", MIRROR),
     ("thalweg.security.v1.Security", SECURITY),
     ("grpc.reflection.v1.ServerReflection", REFLECTION),
     ("grpc.reflection.v1alpha.ServerReflection", REFLECTION),
@@ -120,6 +121,15 @@ const ADMIN: &[(&str, Row)] = &[
     ("VerifyBackups", ALTER_CLUSTER),
     ("RemoveFolder", ALTER_CLUSTER),
     ("EraseDeleted", ALTER_CLUSTER),
+];
+
+const MIRROR: &[(&str, Row)] = &[
+    ("DescribeMirrors", DESCRIBE_CLUSTER),
+    ("DescribeLogs", DESCRIBE_CLUSTER),
+    ("CreateMirrors", ALTER_CLUSTER),
+    ("AlterMirrors", ALTER_CLUSTER),
+    ("ReportProgress", ALTER_CLUSTER),
+    ("Append", ALTER_CLUSTER),
 ];
 
 const SECURITY: &[(&str, Row)] = &[

@@ -102,6 +102,10 @@ pub(crate) async fn find_hanging(
             );
             return Err(Error::new(ErrorCode::InvalidTxnState, message));
         }
+        Owner::Source => {
+            let message = format!("{at} mirrors another cluster: abort the transaction there");
+            return Err(Error::new(ErrorCode::PolicyViolation, message));
+        }
         Owner::Unspecified => "a coordinator or the partition's leader did not respond",
         Owner::None if serving_coordinators(shared, context).await? != before => {
             "the coordinators have changed"

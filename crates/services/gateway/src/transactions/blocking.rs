@@ -151,6 +151,11 @@ async fn without_owner(
 ) -> Vec<BlockingTransaction> {
     let names = unknown.iter().map(|one| (one.topic.as_str(), one.partition));
     let again = open(shared, places(names)).await;
+    let image = shared.feed.image();
+    let is_mirrored = |topic: &str| {
+        let mirror = image.topic(topic).and_then(|topic| image.mirror(topic.id));
+        mirror.is_some_and(|mirror| mirror.state.admits_copier())
+    };
     let identity = |one: &BlockingTransaction| {
         (one.topic.clone(), one.partition, one.producer_id, one.first_offset)
     };
@@ -159,6 +164,7 @@ async fn without_owner(
         let is_here =
             |at: &TopicPartition| at.topic.as_str() == one.topic && at.partition.0 == one.partition;
         let owner = match still_open.contains(&identity(&one)) {
+            true if is_mirrored(&one.topic) => Owner::Source,
             true if is_certain => Owner::None,
             false if !again.unreached.iter().any(|(at, _)| is_here(at)) => return None,
             _ => Owner::Unspecified,

@@ -47,6 +47,7 @@ PAGES = {
     "transactions": "/transactions",
     "clients": "/clients",
     "backups": "/backups",
+    "mirrors": "/mirrors",
     "security": "/security",
     "audit": "/audit",
     "login": "/login",

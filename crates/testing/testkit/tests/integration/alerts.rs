@@ -7,11 +7,12 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::Command;
 
+use serde_json::json;
 use thalweg_testkit::cluster::get;
 use thalweg_testkit::documents::{read, repository};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{Files, Issuer};
-use thalweg_testkit::{Cluster, Operator, Server, Shape, finish, promtool, wait_until};
+use thalweg_testkit::{Cluster, Grpcurl, Operator, Server, Shape, finish, promtool, wait_until};
 
 const RULES: &str = "deploy/observability/alerts.yaml";
 const CASES: [&str; 2] = [
@@ -94,7 +95,8 @@ fn a_standalone_server_exports_what_the_cases_feed_and_fires_nothing() {
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
     let Some(server) = Server::start_with(test, &settings) else { return };
     let scrape = || [("standalone", get(server.http(), "/metrics").expect("it answers"))].into();
-    let scrapes = scrape_in_use(&server, scrape);
+    let Some(grpcurl) = Grpcurl::find(server.grpc(), test) else { return };
+    let scrapes = scrape_in_use(&server, &grpcurl, scrape);
     assert_cases_are_real(&scrapes);
     assert_nothing_fires(promtool, &scrapes);
 }
@@ -116,7 +118,8 @@ fn a_cluster_exports_what_the_cases_feed_and_fires_nothing() {
         ("gateway", Party::Gateway(1)),
     ];
     let scrape = || jobs.map(|(job, party)| (job, cluster.metrics(party))).into();
-    let scrapes = scrape_in_use(&cluster, scrape);
+    let Some(grpcurl) = Grpcurl::find(cluster.grpc(1), test) else { return };
+    let scrapes = scrape_in_use(&cluster, &grpcurl, scrape);
     assert_cases_are_real(&scrapes);
     assert_nothing_fires(promtool, &scrapes);
 }
@@ -132,12 +135,18 @@ fn settings(files: &Files) -> Vec<(&'static str, String)> {
     settings
 }
 
-/// Scrapes once the series of a group, a compacted topic and a backup are there.
-fn scrape_in_use(operator: &impl Operator, scrape: impl Fn() -> Scrapes) -> Scrapes {
+/// Scrapes once the series of a group, a compacted topic, a backup and a mirror topic are there.
+fn scrape_in_use(
+    operator: &impl Operator,
+    grpcurl: &Grpcurl,
+    scrape: impl Fn() -> Scrapes,
+) -> Scrapes {
     operator.ok("topic create orders --config cleanup.policy=compact");
     finish(&mut operator.command_of("produce orders --key-separator ="), b"a=b\n").expect_success();
     operator.ok("topic create tiered --config remote.storage.enable=true");
     operator.ok("group reset billing --topic orders --to earliest");
+    let copy = json!({ "name": "copy", "partitionCount": 1, "source": { "clusterId": "other" } });
+    grpcurl.call("thalweg.mirror.v1.Mirror/CreateMirrors", &json!({ "topics": [copy] }));
     let mut scrapes = Scrapes::new();
     wait_until("the series of the group and the topic are exported", || {
         scrapes = scrape();
@@ -145,6 +154,7 @@ fn scrape_in_use(operator: &impl Operator, scrape: impl Fn() -> Scrapes) -> Scra
             "\nthalweg_gateway_group_lag_seconds{",
             "\nthalweg_backup_recovery_point_age_seconds ",
             "\nthalweg_broker_compaction_state{",
+            "\nthalweg_mirror_halted_partitions{",
         ]
         .iter()
         .all(|name| scrapes.values().any(|metrics| metrics.contains(name)))

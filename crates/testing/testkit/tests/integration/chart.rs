@@ -14,6 +14,7 @@ security: { secret: keys, user: ops, passwordSecret: logins }
 tls: { secret: from-cert-manager }
 broker: { count: 1, racks: [east, north, west] }
 bucket: { url: 's3://logs/prod', endpoint: 'https://s3.example.com', region: eu-1, secret: s3-keys }
+mirror: { file: 'topics = []', secret: source-login, user: copier }
 antiAffinity: required
 external: { type: LoadBalancer, host: kafka.example.com }
 monitoring: { serviceMonitor: true, prometheusRule: true, loginSecret: scraper }
@@ -111,6 +112,41 @@ fn only_brokers_get_the_bucket_and_its_keys() {
     assert!(with_identity.contains("serviceAccountName: \"own\""), "{with_identity}");
     assert!(settings(&with_identity).contains("CREDENTIALS=instance"));
     assert_eq!(settings(&render("brokers", &open("")).unwrap()), BTreeSet::new());
+}
+
+#[test]
+fn the_copier_gets_its_file_and_its_own_login_but_no_other_key() {
+    let Some(unasked) = run("template t", "security: { secret: keys }") else { return };
+    assert!(!unasked.expect_success().contains("t-mirror"));
+
+    let secured = render("mirror", EVERYTHING).unwrap();
+    for expected in [
+        "mirror.toml: \"topics = []\"",
+        "secret: { name: \"source-login\" }",
+        "THALWEG_BOOTSTRAP, value: \"https://t.default.svc.cluster.local:50051\"",
+        "THALWEG_USER, value: \"copier\"",
+        "THALWEG_PASSWORD_FILE, value: /run/mirror/copier.password",
+        "key: ca.crt, path: ca.pem",
+        "\"runAsNonRoot\":true",
+    ] {
+        assert!(secured.contains(expected), "no {expected} in {secured}");
+    }
+    for foreign in ["name: keys", "logins", "tls.key", "secretKeyRef"] {
+        assert!(!secured.contains(foreign), "{foreign} in {secured}");
+    }
+
+    let pod = |file: &str| {
+        let values = format!("{{ security: {{ open: accept }}, mirror: {{ file: '{file}' }} }}");
+        render("mirror", &values).unwrap().split_once("  template:").unwrap().1.to_owned()
+    };
+    let open = pod("topics = []");
+    assert!(!open.contains("secret:") && !open.contains("THALWEG_USER"), "{open}");
+    assert_ne!(open, pod("groups = []"), "a new file must replace the pod");
+
+    // Its example names a password's file, which must not be taken for a password.
+    let file = Value::from(script("docs/reference/mirror.md", "mirror-file"));
+    let values = format!("{{ security: {{ open: accept }}, mirror: {{ file: {file} }} }}");
+    assert!(render("mirror", &values).unwrap().contains(&format!("mirror.toml: {file}\n")));
 }
 
 #[test]
@@ -229,6 +265,11 @@ fn values_that_are_misspelt_or_impossible_are_refused() {
         ),
         ("external: { sourceRanges: [10.0.0.0/8] }", "need external.type=LoadBalancer"),
         ("monitoring: { serviceMonitor: true }", "needs monitoring.loginSecret"),
+        ("mirror: { file: a }", "needs mirror.secret"),
+        ("mirror: { file: a, secret: keys }", "a Secret of its own"),
+        ("mirror: { file: 'password = 1', secret: a }", "seems to hold a secret"),
+        ("mirror: { file: 'url = https://me:pw@registry', secret: a }", "seems to hold a secret"),
+        ("mirror: { password: a }", "password"),
     ] {
         let said = run("template t", &format!("security: {{ secret: keys }}\n{values}"))
             .unwrap()

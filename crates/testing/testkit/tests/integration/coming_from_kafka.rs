@@ -1,8 +1,9 @@
-//! The commands of `docs/guides/coming-from-kafka.md`, with MirrorMaker 2, Kafka Streams and Kafka Connect, while rules are enforced.
+//! The commands of `docs/guides/coming-from-kafka.md`, with Apache Kafka, Kafka Streams and Kafka Connect, while rules are enforced.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -11,9 +12,15 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
-use thalweg_testkit::{ApacheKafka, Client, Cluster, KafkaTools, Library, Operator, Shape, finish};
+use thalweg_testkit::{
+    ApacheKafka, Client, Cluster, KafkaTools, Library, Operator, Shape, finish, wait_until,
+};
+
+use crate::mirror::{WHOLE, file_of, status};
 
 const PAGE: &str = "docs/guides/coming-from-kafka.md";
+
+const MIRROR_PASSWORD: &str = "planted-mirror-password";
 
 /// A JVM with Kafka Connect can take a minute to start on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -97,81 +104,152 @@ impl Drop for Running {
 
 #[test]
 #[ignore = "needs scripts/install-kafka; part of make soak"]
-fn mirror_maker_moves_records_configs_and_offsets() {
-    let test = "coming_from_kafka::mirror_maker";
-    let Some(mut mirror_maker) = KafkaTools::mirror_maker(test) else { return };
-    let (Some(files), Some(kafka)) = (Files::new(test), source(test)) else { return };
-    let shape = Shape::new(1, 3, 1).coordinators(1).direct();
+fn a_mirror_moves_in_and_back_with_the_same_offsets() {
+    let test = "coming_from_kafka::mirror";
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let (Some(files), Some(kafka)) = (Files::new(test), source(test, &client)) else { return };
+    let shape = Shape::new(1, 3, 1).coordinators(1);
     let shape = files.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
+    // Clients do not log in, so they have only the rights that were copied from Kafka.
+    let shape = shape.with("gateway.kafka.protocol", "PLAINTEXT");
     let Some(cluster) = Cluster::start(test, &shape) else { return };
-    let Some(mut terminal) = Terminal::open(test, &files, cluster.grpc(1)) else { return };
-    terminal.variables.extend([("SOURCE", kafka.bootstrap()), ("TARGET", cluster.bootstrap())]);
+    let Some(terminal) = Terminal::open(test, &files, cluster.grpc(1)) else { return };
+    let file = file_of(PAGE, "mirror.toml").replace("kafka:9092", &kafka.login_bootstrap());
+    let (directory, file) = (terminal.shell.directory(), file.replace("_SSL", "_PLAINTEXT"));
+    fs::write(directory.join("mirror.toml"), file).unwrap();
+    fs::write(directory.join("mirror.password"), MIRROR_PASSWORD).unwrap();
+    let side = |address| Side { program: terminal.shell.program(), client: &client, address };
+    let (there, here) = (side(kafka.bootstrap()), side(cluster.gateway_bootstrap()));
+    let follow = |tag| terminal.run(&script(PAGE, tag));
+    let assert_same = |isolation| {
+        for topic in ["orders", "payments"] {
+            assert_eq!(here.records(topic, isolation), there.records(topic, isolation));
+        }
+    };
+    there.write(0..50);
+    assert_eq!(there.read_as_group(30), 0..30);
 
-    terminal.run(&script(PAGE, "prepare"));
-    let line = script(PAGE, "mirror");
-    let arguments = line.strip_prefix("connect-mirror-maker.sh ").expect("Kafka's script");
-    mirror_maker.args(arguments.split_whitespace());
-    let mut mirror = Running::start(mirror_maker, terminal.shell.directory());
-    mirror.wait_until("the group has caught up", || {
-        let lag = terminal.output("group lag billing --output json");
-        lag.replace(' ', "").matches("\"committed_offset\":50").count() == 2
+    let planned = follow("plan");
+    assert!(planned.contains("payments") && !planned.contains("will be refused"), "{planned}");
+    let mut copier = terminal.command_of(script(PAGE, "run").strip_prefix("thalweg ").unwrap());
+    let _copier = thalweg_testkit::Running::start(copier.current_dir(directory));
+    wait_until("there is no lag", || {
+        ["orders", "payments"].iter().all(|topic| status(&terminal, topic)["lag"] == 0)
     });
-    mirror.wait_until("the transactions are copied", || {
-        terminal.output("consume payments").contains("last")
-    });
-    let (log, checked) = (mirror.log(), terminal.run(&script(PAGE, "check")));
-    drop(mirror);
+    let checked = follow("check");
+    assert!(checked.contains("orders: equal; 50 ") && checked.contains("payments: equal; 6 "));
+    assert_same("read-uncommitted");
+    assert_same("read-committed");
+    assert_eq!(terminal.ok("consume payments"), "first\naborted\nlast\n");
+    assert_eq!(terminal.ok("consume payments --isolation read-committed"), "first\nlast\n");
+    let configs = |topic| terminal.json(&format!("topic describe {topic}"))[0]["configs"].take();
+    assert_eq!(configs("orders")["cleanup.policy"], "compact");
+    assert_eq!(configs("payments")["retention.ms"], "2592000000");
+    terminal.wait_in_sync("orders", 1, 3);
 
-    assert!(!log.contains("Could not") && !log.contains("AuthorizationException"), "{log}");
-    assert!(!checked.contains("one replica"), "{checked}");
-    assert_eq!(terminal.ok("consume payments"), "first\nlast\n");
-    for partition in 0..2 {
-        let copied = terminal.ok(&format!("consume orders --partition {partition}"));
-        assert_eq!(copied, (0..50).map(|number| format!("{number}\n")).collect::<String>());
-        let replicas = terminal.partition("orders", partition)["replicas"].take();
-        assert_eq!(replicas.as_array().unwrap().len(), 3);
-    }
-    let described = terminal.ok("topic describe orders");
-    for config in ["cleanup.policy=compact", "retention.ms=-1"] {
-        assert!(described.contains(config), "{described}");
+    assert_eq!(there.read_as_group(10), 30..40);
+    follow("sync");
+    assert_eq!(here.read_as_group(5), 40..45);
+
+    there.write(50..60);
+    follow("promote");
+    here.write(60..70);
+    assert_eq!(here.read_as_group(20), 45..65);
+    wait_until("Kafka has the new records", || {
+        there.records("orders", "read-committed").len() == 70
+    });
+
+    here.write(70..80);
+    follow("return");
+    assert_same("read-committed");
+    assert_eq!(there.records("payments", "read-committed").len(), 8);
+    assert_eq!(there.read_as_group(10), 65..75);
+
+    there.write(80..90);
+    follow("promote");
+    assert_same("read-committed");
+    follow("finish");
+    assert_eq!(status(&terminal, "orders")["state"], "promoted");
+    here.write(90..100);
+    assert_eq!(here.read_as_group(25), 75..100);
+}
+
+/// The applications, on either cluster.
+struct Side<'a> {
+    program: &'a Path,
+    client: &'a Client,
+    address: String,
+}
+
+impl Operator for Side<'_> {
+    fn command_of(&self, line: &str) -> Command {
+        let mut command = Command::new(self.program);
+        command.args(line.split_whitespace()).args(["--kafka", &self.address]);
+        command
     }
 }
 
-/// Apache Kafka with records and a group. From then on, clients have only the rights there that the page names.
-fn source(test: &str) -> Option<ApacheKafka> {
-    let (tools, client) = (KafkaTools::find(test)?, Client::find(Library::Librdkafka, test)?);
+impl Side<'_> {
+    /// A compressed batch of orders whose values are their offsets, and three transactions of payments.
+    fn write(&self, orders: Range<i64>) {
+        let records: String = orders.map(|number| format!("key-{number}:{number}\n")).collect();
+        let mut produce = self.command_of("produce orders -p 0 -K : -H from=shop -z zstd");
+        finish(&mut produce, records.as_bytes()).expect_success();
+        let steps = "send payments 0 first\ncommit\nsend payments 0 aborted\npoll\nabort\n\
+                     send payments 0 last\ncommit\n";
+        let mut payer = self.client.command(&self.address, "transact", &["payer", "idle"]);
+        finish(&mut payer, steps.as_bytes()).expect_success();
+    }
+
+    fn records(&self, topic: &str, isolation: &str) -> Vec<String> {
+        let records = self.ok(&format!("consume {topic} --isolation {isolation} {WHOLE}"));
+        records.lines().map(str::to_owned).collect()
+    }
+
+    /// The next orders that the group `billing` gets.
+    fn read_as_group(&self, count: usize) -> Range<i64> {
+        let read = self.ok(&format!("consume orders --group billing --count {count}"));
+        let numbers: Vec<i64> = read.lines().map(|line| line.parse().expect("a number")).collect();
+        let range = numbers[0]..numbers[count - 1] + 1;
+        assert_eq!(numbers, Vec::from_iter(range.clone()));
+        range
+    }
+}
+
+/// Apache Kafka with empty topics. The user `mirror` has only the rights there that `docs/reference/mirror.md` names.
+fn source(test: &str, client: &Client) -> Option<ApacheKafka> {
+    let tools = KafkaTools::find(test)?;
     let settings = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
-        ("allow.everyone.if.no.acl.found", "true"),
+        ("super.users", "User:ANONYMOUS"),
+        ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
+        (
+            "listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config",
+            "org.apache.kafka.common.security.scram.ScramLoginModule required;",
+        ),
+        ("log.retention.hours", "720"),
     ];
     let kafka = ApacheKafka::start(test, &settings)?;
     let address = kafka.bootstrap();
     // Thalweg refuses the last three configs.
-    let orders = "orders 2 cleanup.policy=compact retention.ms=-1 internal.segment.bytes=100000 \
+    let orders = "orders 2 cleanup.policy=compact internal.segment.bytes=100000 \
                   max.decompressed.message.bytes=9000000 unclean.leader.election.enable=true";
-    for topic in [orders, "payments 1"] {
+    for topic in [orders, "payments 1", "idle 1"] {
         client.run(&address, "create", &topic.split(' ').collect::<Vec<_>>()).expect_success();
     }
-    let records: String = (0..50).map(|number| format!("key-{number}={number}\n")).collect();
-    for partition in ["0", "1"] {
-        let mut kcat = thalweg_testkit::kcat(address.parse().expect("an address"), test)?;
-        kcat.args(["-P", "-t", "orders", "-K=", "-p", partition]);
-        finish(&mut kcat, records.as_bytes()).expect_success();
+    client.run(&address, "add-user", &["mirror", MIRROR_PASSWORD]).expect_success();
+    for (user, operations, resources) in [
+        ("mirror", "Read DescribeConfigs Write", "--topic *"),
+        ("mirror", "Describe DescribeConfigs Read", "--group *"),
+        ("mirror", "Describe DescribeConfigs Alter", "--cluster"),
+        ("ANONYMOUS", "All", "--topic * --group * --transactional-id *"),
+    ] {
+        let mut command = tools.command("AclCommand");
+        command.args(["--bootstrap-server", &address, "--add", "--allow-principal"]);
+        command.arg(format!("User:{user}")).args(resources.split(' '));
+        command.args(operations.split(' ').flat_map(|operation| ["--operation", operation]));
+        finish(&mut command, b"").expect_success();
     }
-    let steps = "send payments 0 first\ncommit\nsend payments 0 aborted\npoll\nabort\n\
-                 send payments 0 last\ncommit\n";
-    finish(&mut client.command(&address, "transact", &["payer", "payments"]), steps.as_bytes())
-        .expect_success();
-    let run = |class: &str, line: &str| {
-        let mut command = tools.command(class);
-        finish(command.args(["--bootstrap-server", &address]).args(line.split(' ')), b"")
-            .expect_success()
-    };
-    let reset = "--reset-offsets --group billing --topic orders --to-latest --execute";
-    run("consumer.group.ConsumerGroupCommand", reset);
-    let allow = "--add --allow-principal User:ANONYMOUS --operation";
-    run("AclCommand", &format!("{allow} Read --operation DescribeConfigs --topic *"));
-    run("AclCommand", &format!("{allow} Describe --group *"));
     Some(kafka)
 }
 

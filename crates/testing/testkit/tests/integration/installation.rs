@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use thalweg_testkit::documents::{Shell, repository, script};
+use thalweg_testkit::documents::{Shell, read, repository, script};
 
 const PAGE: &str = "docs/guides/install.md";
 
@@ -35,6 +35,7 @@ fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
         ("share/zsh/site-functions/_thalweg", "#compdef thalweg"),
         ("share/fish/vendor_completions.d/thalweg.fish", "complete -c thalweg"),
         ("lib/systemd/system/thalweg@.service", "ExecStart="),
+        ("lib/systemd/system/thalweg-mirror.service", "mirror run"),
     ] {
         let content = fs::read_to_string(shell.directory().join(".local").join(file)).unwrap();
         assert!(content.contains(text), "{file}");
@@ -56,6 +57,32 @@ fn the_cluster_of_processes_stores_and_returns_records() {
     let Some(shell) = Shell::open("a cluster of processes") else { return };
     let printed = shell.run(&script(PAGE, "cluster"), &[]);
     assert!(printed.contains("\n1000\n"), "{printed}");
+}
+
+#[test]
+fn the_command_of_the_copiers_unit_copies_and_exits_as_the_unit_expects() {
+    let Some(shell) = Shell::open("the copier's unit") else { return };
+    let unit = read("deploy/systemd/thalweg-mirror.service");
+    let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+    let copier = value("ExecStart=/usr/local/bin/").replace("/etc/thalweg/", "");
+    let trial = r#"
+        thalweg standalone --data-dir source --kafka-address 127.0.0.1:9093 \
+            --grpc-address 127.0.0.1:50052 --http-address 127.0.0.1:8081 &
+        until thalweg health --http-address 127.0.0.1:8081; do sleep 0.2; done
+        echo copied | thalweg produce orders --create-topic --bootstrap 127.0.0.1:50052
+        printf 'topics = ["orders"]\n[source]\nbootstrap = "127.0.0.1:9093"\n' >mirror.toml
+        $COPIER &
+        until thalweg consume orders --from earliest | grep copied; do sleep 0.2; done
+        kill $!
+        wait $!
+        echo 'adress = 1' >>mirror.toml
+        $COPIER || echo "invalid file: $?"
+    "#;
+
+    let printed = shell.run(&(script(PAGE, "standalone") + trial), &[("COPIER", copier.as_ref())]);
+
+    let refused = format!("invalid file: {}\n", value("RestartPreventExitStatus="));
+    assert!(printed.contains(&refused), "{printed}");
 }
 
 /// `THALWEG_INSTALL_TARGET_DIR` names a target directory that has the third-party crates already.
@@ -91,7 +118,11 @@ fn systemd_restarts_the_service_after_a_crash_but_not_with_invalid_settings() {
         kill -KILL "$(show MainPID)"
         until [ "$(show NRestarts)" = 1 ] && thalweg health; do sleep 1; done
         echo "after a crash: $(thalweg consume orders --from earliest)"
-        systemctl stop thalweg@standalone
+        printf 'topics = ["*"]\n[source]\nbootstrap = "127.0.0.1:1"\n' >/etc/thalweg/mirror.toml
+        systemctl start thalweg-mirror
+        until thalweg mirror status | grep problem; do sleep 1; done
+        echo "copier: $(systemctl is-active thalweg-mirror)"
+        systemctl stop thalweg-mirror thalweg@standalone
         echo "stop: $(show Result)"
         echo 'adress = 1' >>/etc/thalweg/standalone.toml
         systemctl start thalweg@standalone || true
@@ -106,6 +137,7 @@ fn systemd_restarts_the_service_after_a_crash_but_not_with_invalid_settings() {
     for line in [
         "owner: thalweg",
         "after a crash: kept",
+        "copier: active",
         "stop: success",
         "invalid settings: failed, 0 restarts",
     ] {

@@ -22,6 +22,7 @@ mod hostile;
 mod http_api;
 mod installation;
 mod likeness;
+mod mirror;
 mod offsets_topic;
 mod queues;
 mod recovery;

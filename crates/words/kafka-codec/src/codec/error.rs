@@ -19,6 +19,8 @@ pub enum DecodeError {
     TrailingBytes(usize),
     #[error("version {version} is outside the supported range {min} to {max}")]
     UnsupportedVersion { version: i16, min: i16, max: i16 },
+    #[error("no server of this project answers {0}")]
+    NotServed(&'static str),
 }
 
 impl DecodeError {

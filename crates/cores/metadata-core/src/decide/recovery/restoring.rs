@@ -35,14 +35,18 @@ impl Image {
         records
     }
 
-    /// Records that copy the source's configs, remote log states and backups. A topic that the source lacks keeps its configs.
+    /// Records that copy the source's configs, remote log states, backups and mirrors. A topic that the source lacks keeps its configs.
     pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
         let is_meant = |key: &Key| match key {
             Key::Config(ConfigResource::Topic(id), _) => source.stored_topic(*id).is_some(),
             key => {
                 matches!(
                     key,
-                    Key::Config(..) | Key::RemoteLog(_) | Key::Backup(_) | Key::Restoration
+                    Key::Config(..)
+                        | Key::RemoteLog(_)
+                        | Key::Backup(_)
+                        | Key::Restoration
+                        | Key::Mirror(_)
                 )
             }
         };

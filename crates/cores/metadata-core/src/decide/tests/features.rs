@@ -30,6 +30,7 @@ impl Cluster {
         cluster.commit(
             &[
                 crate::ARCHIVE_VERSION,
+                crate::MIRROR_VERSION,
                 crate::REGISTRY_VERSION,
                 SECURITY_VERSION,
                 SHARE_VERSION,

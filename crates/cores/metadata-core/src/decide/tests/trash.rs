@@ -31,7 +31,7 @@ impl Cluster {
     }
 
     /// Checks that a snapshot, and a store that is told only of the changed keys, both give the same image.
-    fn commit_and_store(&mut self, records: &[Record]) {
+    pub(super) fn commit_and_store(&mut self, records: &[Record]) {
         let stored = self.image.to_records().into_iter().map(|it| (it.key().to_bytes(), it));
         let mut store: BTreeMap<_, _> = stored.collect();
         let keys: Vec<_> = records.iter().flat_map(|it| self.image.keys_changed_by(it)).collect();

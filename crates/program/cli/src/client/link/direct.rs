@@ -24,10 +24,19 @@ pub(crate) fn builder(
     Bootstrap { files, login, .. }: &Bootstrap,
 ) -> Result<ClientBuilder, Failure> {
     let protocol = protocol(addresses, *files != ClientFiles::default(), login.is_some())?;
+    let builder = with_protocol(addresses, protocol, mechanism, files, login.as_ref())?;
+    Ok(if protocol == "SASL_PLAINTEXT" { builder.connector(connect_to_loopback) } else { builder })
+}
+
+/// For a user who has named the `security.protocol`, and so may send a login without TLS.
+pub(crate) fn with_protocol(
+    addresses: &str,
+    protocol: &str,
+    mechanism: Option<&str>,
+    files: &ClientFiles,
+    login: Option<&Login>,
+) -> Result<ClientBuilder, Failure> {
     let mut builder = Client::builder(addresses).set("security.protocol", protocol)?;
-    if protocol == "SASL_PLAINTEXT" {
-        builder = builder.connector(connect_to_loopback);
-    }
     if let Some(roots) = &files.roots {
         builder = builder.set("ssl.ca.location", text(roots)?)?;
     }

@@ -20,10 +20,14 @@ use crate::client::link::direct;
 /// A description has every config of the topic.
 const TOPICS_PER_CALL: usize = 200;
 
-struct Reader {
+pub(super) struct Reader {
     admin: Admin,
-    manifest: Manifest,
+    pub(super) manifest: Manifest,
     left_out: LeftOut,
+    /// False for a cluster without an authorizer.
+    pub(super) lists_acls: bool,
+    /// An ACL that denies is left out.
+    pub(super) lost_denial: Option<String>,
 }
 
 /// Also returns what is left out, each with its reason.
@@ -34,27 +38,34 @@ pub(in crate::commands) async fn manifest(
     sections: &[Section],
 ) -> Result<(Manifest, Vec<String>), Failure> {
     let client = direct::builder(addresses, mechanism, bootstrap)?.connect().await?;
-    let mut reader = Reader {
-        admin: client.admin(),
-        manifest: Manifest::default(),
-        left_out: LeftOut::default(),
-    };
-    // The cluster's configs are read before the topics, which inherit from them.
-    for section in sections {
-        match section {
-            Section::Configs => reader.cluster_configs().await?,
-            Section::Topics => reader.topics().await?,
-            Section::Groups => reader.groups().await?,
-            // Kafka has none.
-            Section::Roles | Section::Compatibility => {}
-            Section::Rules => reader.rules().await?,
-            Section::Quotas => reader.quotas().await?,
-        }
-    }
-    Ok((reader.manifest, Vec::from_iter(reader.left_out.0)))
+    let reader = Reader::read(client.admin(), sections).await?;
+    let left_out = reader.left_out();
+    Ok((reader.manifest, left_out))
 }
 
 impl Reader {
+    pub(super) async fn read(admin: Admin, sections: &[Section]) -> Result<Self, Failure> {
+        let (manifest, left_out) = Default::default();
+        let mut reader = Self { admin, manifest, left_out, lists_acls: true, lost_denial: None };
+        // The cluster's configs are read before the topics, which inherit from them.
+        for section in sections {
+            match section {
+                Section::Configs => reader.cluster_configs().await?,
+                Section::Topics => reader.topics().await?,
+                Section::Groups => reader.groups().await?,
+                // Kafka has none.
+                Section::Roles | Section::Compatibility => {}
+                Section::Rules => reader.rules().await?,
+                Section::Quotas => reader.quotas().await?,
+            }
+        }
+        Ok(reader)
+    }
+
+    pub(super) fn left_out(&self) -> Vec<String> {
+        self.left_out.0.iter().cloned().collect()
+    }
+
     async fn cluster_configs(&mut self) -> Result<(), Failure> {
         let all = self.admin.describe_configs(&[ConfigResource::AllBrokers]).await.all()?;
         let all = described(all.into_values().next().unwrap_or_default());
@@ -134,6 +145,7 @@ impl Reader {
         let acls = match self.admin.describe_acls(&AclFilter::default()).await {
             Err(error) if error.code == Some(ErrorCode::SecurityDisabled) => {
                 self.left_out.add("ACLs: the cluster does not enforce or list any".to_owned());
+                self.lists_acls = false;
                 Vec::new()
             }
             listed => listed?,
@@ -150,9 +162,13 @@ impl Reader {
                 Ok(rule) => drop(self.manifest.rules.insert(rule)),
                 Err(reason) => {
                     let Acl { permission, principal, operation, resource, name, .. } = acl;
-                    self.left_out.add(format!(
+                    let text = format!(
                         "{permission:?} {principal} {operation} on {resource} {name:?}: {reason}"
-                    ));
+                    );
+                    if permission == Permission::Deny {
+                        self.lost_denial = Some(text.clone());
+                    }
+                    self.left_out.add(text);
                 }
             }
         }

@@ -147,7 +147,7 @@ pub(crate) struct Setting<T: FromStr<Err: Error + Send + Sync> + Clone + Send + 
     pub(crate) output: Output,
 }
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
   thalweg schema import --from http://old-registry:8081
   thalweg schema import --from http://old-registry:8081 --finish
@@ -181,6 +181,10 @@ pub(crate) struct Import {
     /// be read.
     #[arg(long)]
     pub(crate) drop_metadata: bool,
+    /// Permanently delete each version here that has another id there. Records with its id can no
+    /// longer be decoded.
+    #[arg(long)]
+    pub(crate) accept_data_loss: bool,
 }
 
 fn format(text: &str) -> Result<Format, &'static str> {

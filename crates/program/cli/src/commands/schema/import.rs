@@ -8,8 +8,11 @@ mod compare;
 mod contents;
 mod foreign;
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 
+use serde_json::Value;
 use thalweg_notation::hidden;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::{Mode, check_subject};
@@ -24,12 +27,66 @@ use foreign::Foreign;
 /// Reports to the user what could not be imported.
 #[derive(Default)]
 struct Report {
-    /// The number of failures that would break a program that worked with the other registry.
-    failure_count: usize,
+    /// A mirror imports again and again, so it prints nothing.
+    is_quiet: bool,
+    /// What would break a program that worked with the other registry.
+    failures: Vec<String>,
+}
+
+/// The result of an import.
+pub(in crate::commands) struct Imported {
+    pub(in crate::commands) failures: Vec<String>,
+    /// The highest id, and one that can be looked up. `None` if there are no schemas.
+    ids: Option<(i32, i32)>,
+    version_count: usize,
+    added: usize,
+    mode: Mode,
 }
 
 pub(super) async fn run(server: &Server, arguments: Import) -> Result<(), Failure> {
-    let (foreign, mut report) = (&mut Foreign::new(&arguments)?, Report::default());
+    let Imported { failures, version_count, added, mode, .. } =
+        import(server, &arguments, false).await?;
+    let total = output::counted(version_count as u64, "version");
+    writeln!(Stdout, "{total} there, {added} copied now; this registry is {mode}")?;
+    match failures.len() {
+        0 => Ok(()),
+        count => Err(Failure::Incomplete(format!(
+            "{count} could not be copied; to go on without them, run `thalweg schema mode --set readwrite`"
+        ))),
+    }
+}
+
+/// Whether the other registry may have given out an id since `last`. This takes one or two requests, and an import some for each version.
+pub(in crate::commands) async fn has_new_ids(
+    arguments: &Import,
+    last: Option<&Imported>,
+) -> Result<bool, Failure> {
+    let foreign = &mut Foreign::new(arguments)?;
+    let Some((id_max, id)) = last.and_then(|last| last.ids) else {
+        let subjects = foreign.get::<Vec<String>>("/subjects?deleted=true&limit=1").await?;
+        return Ok(subjects.is_none_or(|subjects| !subjects.is_empty()));
+    };
+    let Some(found) = foreign.get::<Value>(&format!("/schemas/ids/{id}?fetchMaxId=true")).await?
+    else {
+        return Ok(true);
+    };
+    match found["maxId"].as_i64() {
+        Some(now) => Ok(now > id_max.into()),
+        None => Ok(foreign
+            .get::<Value>(&format!("/schemas/ids/{}", i64::from(id_max) + 1))
+            .await?
+            .is_some()),
+    }
+}
+
+/// With `is_quiet` it prints nothing, and does not compare the two registries' answers.
+pub(in crate::commands) async fn import(
+    server: &Server,
+    arguments: &Import,
+    is_quiet: bool,
+) -> Result<Imported, Failure> {
+    let (foreign, mut report) =
+        (&mut Foreign::new(arguments)?, Report { is_quiet, failures: Vec::new() });
     let contents = Contents::read(foreign).await.map_err(|failure| match failure {
         Failure::Incomplete(why) => Failure::Incomplete(format!("{why}; nothing was changed")),
         other => other,
@@ -51,8 +108,20 @@ pub(super) async fn run(server: &Server, arguments: Import) -> Result<(), Failur
         reserved = refusal(server.answer(server.registry().reserve_ids(request).await).map(drop))?;
     }
 
+    let conflicts = conflicts(server, &contents, arguments.accept_data_loss, &report).await?;
     let (mut copied, mut added) = (Vec::new(), 0);
     for version in &contents.versions {
+        if let Some(own) = conflicts
+            .iter()
+            .find(|own| (&own.subject, own.version) == (&version.subject, version.version))
+        {
+            let reason = format!(
+                "it has the id {} there, but {} here; `thalweg schema import --from URL --accept-data-loss` replaces the one here",
+                version.id, own.id
+            );
+            report.fail(&version.to_string(), &reason);
+            continue;
+        }
         let is_new = copy(server, version, arguments.drop_metadata).await;
         if let Some(is_new) = report.check(&version.to_string(), is_new)? {
             added += usize::from(is_new);
@@ -65,22 +134,57 @@ pub(super) async fn run(server: &Server, arguments: Import) -> Result<(), Failur
         report.fail(&format!("the ids up to {}", contents.id_max), &why);
     }
     copy_configs(server, &contents, &mut report).await?;
-    compare::run(server, foreign, &contents, &copied, &mut report).await?;
-
-    let is_finished = arguments.finish && report.failure_count == 0;
-    let failures_before_modes = report.failure_count;
-    copy_modes(server, &contents, is_finished, &mut report).await?;
-    let is_finished = is_finished && report.failure_count == failures_before_modes;
-    let mode = if is_finished { Mode::ReadWrite } else { Mode::ReadOnly };
-    set_mode(server, "", Some(mode), false).await?;
-    let total = output::counted(contents.versions.len() as u64, "version");
-    writeln!(Stdout, "{total} there, {added} copied now; this registry is {mode}")?;
-    match report.failure_count {
-        0 => Ok(()),
-        count => Err(Failure::Incomplete(format!(
-            "{count} could not be copied; to go on without them, run `thalweg schema mode --set readwrite`"
-        ))),
+    if !is_quiet {
+        compare::run(server, foreign, &contents, &copied, &mut report).await?;
     }
+
+    copy_modes(server, &contents, arguments.finish && report.failures.is_empty(), &mut report)
+        .await?;
+    let mode = if arguments.finish && report.failures.is_empty() {
+        Mode::ReadWrite
+    } else {
+        Mode::ReadOnly
+    };
+    set_mode(server, "", Some(mode), false).await?;
+    let ids = contents.versions.iter().map(|it| (contents.id_max, it.id)).max();
+    Ok(Imported {
+        failures: report.failures,
+        ids,
+        version_count: contents.versions.len(),
+        added,
+        mode,
+    })
+}
+
+/// The versions here that have another id there, as when both registries have taken schemas. With `deletes`, none is left.
+async fn conflicts(
+    server: &Server,
+    contents: &Contents,
+    deletes: bool,
+    report: &Report,
+) -> Result<Vec<proto::SubjectVersion>, Failure> {
+    let request = proto::ListVersionsRequest { include_deleted: true, ..Default::default() };
+    let mut own = server.answer(server.registry().list_versions(request).await)?.versions;
+    let ids =
+        BTreeMap::from_iter(contents.versions.iter().map(|it| ((&it.subject, it.version), it.id)));
+    own.retain(|it| ids.get(&(&it.subject, it.version)).is_some_and(|id| *id != it.id));
+    if !deletes {
+        return Ok(own);
+    }
+    // A schema refers only to older ones, and must go before them.
+    own.sort_by_key(|it| Reverse(it.id));
+    for proto::SubjectVersion { subject, version, id, deleted, .. } in own {
+        for permanent in [false, true].into_iter().skip(deleted.into()) {
+            let request =
+                proto::DeleteVersionsRequest { subject: subject.clone(), version, permanent };
+            server.answer(server.registry().delete_versions(request).await)?;
+        }
+        report.note(
+            &format!("version {version} of {subject}"),
+            &format!("the one with the id {id} is deleted"),
+        );
+    }
+    Ok(Vec::new())
 }
 
 /// Whether it was new.
@@ -179,7 +283,7 @@ async fn copy_modes(
     Ok(())
 }
 
-async fn set_mode(
+pub(in crate::commands) async fn set_mode(
     server: &Server,
     subject: &str,
     mode: Option<Mode>,
@@ -207,12 +311,14 @@ fn refusal<T>(result: Result<T, Failure>) -> Result<Result<T, String>, Failure> 
 
 impl Report {
     fn note(&self, what: &str, reason: &str) {
-        eprintln!("thalweg: {}", hidden::escaped(&format!("{what}: {reason}"), &[]));
+        if !self.is_quiet {
+            eprintln!("thalweg: {}", hidden::escaped(&format!("{what}: {reason}"), &[]));
+        }
     }
 
     fn fail(&mut self, what: &str, reason: &str) {
         self.note(what, reason);
-        self.failure_count += 1;
+        self.failures.push(format!("{what}: {reason}"));
     }
 
     /// `None` if it was refused.

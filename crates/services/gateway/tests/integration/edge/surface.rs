@@ -62,6 +62,7 @@ async fn reflection_lists_the_public_services_in_both_versions() {
         "grpc.reflection.v1alpha.ServerReflection",
         "thalweg.admin.v1.Admin",
         "thalweg.consumer.v1.Consumer",
+        "thalweg.mirror.v1.Mirror",
         "thalweg.producer.v1.Producer",
         "thalweg.queue.v1.Queue",
         "thalweg.registry.v1.Registry",

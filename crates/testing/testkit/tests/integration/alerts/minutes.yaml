@@ -420,6 +420,48 @@ tests:
           - exp_labels: { severity: critical, job: broker, instance: b1 }
             exp_annotations: { summary: "2 objects in the bucket are missing or damaged" }
 
+  - name: partitions of one mirror topic halt, and it is copied anew
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_mirror_halted_partitions{job="gateway",instance="g1",topic="orders"}', values: '0+0x2 2+0x2 0+0x1' }
+      - { series: 'thalweg_mirror_halted_partitions{job="gateway",instance="g2",topic="orders"}', values: '0+0x2 2+0x2 0+0x1' }
+      - { series: 'thalweg_mirror_halted_partitions{job="gateway",instance="g1",topic="prices"}', values: '0+0x7' }
+    alert_rule_test:
+      - { alertname: ThalwegMirrorHalted, eval_time: 2m, exp_alerts: [] }
+      - alertname: ThalwegMirrorHalted
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, topic: orders }
+            exp_annotations: { summary: "2 partitions of orders are no longer copied, so a group that moves can skip work" }
+      - { alertname: ThalwegMirrorHalted, eval_time: 6m, exp_alerts: [] }
+
+  - name: a copier has a problem that passes, and then two that last
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_mirror_problems{job="gateway",instance="g1"}', values: '1+0x3 0 2+0x6 0' }
+    alert_rule_test:
+      - { alertname: ThalwegMirrorProblems, eval_time: 9m, exp_alerts: [] }
+      - alertname: ThalwegMirrorProblems
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations: { summary: "a mirror's copier reports 2 problems; see thalweg mirror status" }
+      - { alertname: ThalwegMirrorProblems, eval_time: 12m, exp_alerts: [] }
+
+  - name: the copier of one topic stops, and one gateway hears no more of another
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_mirror_recovery_point_age_seconds{job="gateway",instance="g1",topic="orders"}', values: '0+60x25' }
+      - { series: 'thalweg_mirror_recovery_point_age_seconds{job="gateway",instance="g1",topic="prices"}', values: '5+0x25' }
+      - { series: 'thalweg_mirror_recovery_point_age_seconds{job="gateway",instance="g2",topic="prices"}', values: '0+60x25' }
+    alert_rule_test:
+      - { alertname: ThalwegMirrorRecoveryPointOld, eval_time: 20m, exp_alerts: [] }
+      - alertname: ThalwegMirrorRecoveryPointOld
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: orders }
+            exp_annotations: { summary: "the copy of orders and its offsets is 21m 0s old" }
+
   - name: a transactional id is evicted once
     interval: 1m
     input_series:

@@ -25,7 +25,7 @@ fn shape() -> Shape {
 /// Names as `package.Service/Method`.
 fn public_methods() -> BTreeSet<String> {
     let mut methods = BTreeSet::new();
-    for service in ["admin", "consumer", "producer", "queue", "registry", "security"] {
+    for service in ["admin", "consumer", "mirror", "producer", "queue", "registry", "security"] {
         let source = read(&format!("proto/thalweg/{service}/v1/{service}.proto"));
         let mut name = String::new();
         for line in source.lines().map(str::trim) {
@@ -180,6 +180,12 @@ fn use_it(cluster: &Cluster, grpcurl: &Grpcurl, client: &Client) {
     let offset = json!({ "topic": "seen", "partition": 0, "offset": 0 });
     call("thalweg.consumer.v1.Consumer/Commit", json!({ "groupId": "g", "offsets": [offset] }));
     call("thalweg.admin.v1.Admin/CompactTopic", json!({ "topic": "__consumer_offsets" }));
+    let copy = json!({ "name": "copy", "partitionCount": 1, "source": { "clusterId": "other" } });
+    call("thalweg.mirror.v1.Mirror/CreateMirrors", json!({ "topics": [copy] }));
+    let copy = &call("thalweg.mirror.v1.Mirror/DescribeMirrors", json!({}))["topics"][0];
+    let progress = json!({ "lag": 1, "timeLeftMs": 1 });
+    let report = json!({ "topicId": copy["topicId"], "epoch": 1, "progress": progress });
+    call("thalweg.mirror.v1.Mirror/ReportProgress", json!({ "copierId": 1, "topics": [report] }));
     client.produce(cluster.gateway_kafka(1), "seen", 0, "none", &sample(5));
     thalweg_testkit::Operator::ok(cluster, "config set topic seen remote.storage.enable=true");
 }
@@ -206,6 +212,7 @@ fn every_metric_is_described_and_what_is_described_exists() {
             && told.contains("\nthalweg_broker_compaction_last_round_seconds{")
             && told.contains("\nthalweg_edge_connections_unreachable_total{")
             && told.contains("\nthalweg_backup_recovery_point_age_seconds ")
+            && told.contains("\nthalweg_mirror_time_left_seconds{")
         {
             break told;
         }

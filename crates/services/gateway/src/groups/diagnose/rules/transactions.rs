@@ -43,6 +43,7 @@ fn name(holder: &BlockingTransaction) -> String {
         Owner::None => {
             format!("A transaction of producer {} that no coordinator knows", holder.producer_id)
         }
+        Owner::Source => "A transaction of the mirror's source".to_owned(),
         Owner::Unspecified => "A transaction".to_owned(),
     }
 }
@@ -61,6 +62,9 @@ fn remedy(holder: &BlockingTransaction) -> String {
             "End it with `thalweg txn abort --topic {} --partition {} --producer {}`.",
             holder.topic, holder.partition, holder.producer_id
         ),
+        (Owner::Source, _) => {
+            "It ends when its marker is copied; see `thalweg mirror status`.".to_owned()
+        }
         (Owner::Unspecified, _) => "Find it with `thalweg txn list --blocking`.".to_owned(),
     }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::consumer::v1 as consumer;
+use thalweg_proto::mirror::v1 as mirror;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_proto::queue::v1 as queue;
 use thalweg_proto::registry::v1 as registry;
@@ -51,6 +52,7 @@ pub(super) fn all() -> Vec<Call> {
         groups(),
         transactions(),
         cluster(),
+        mirrors(),
     ]
     .into_iter()
     .flatten()
@@ -342,4 +344,20 @@ fn cluster() -> Vec<Call> {
         call("Security", "Explain", &[describe], &of_another),
     ];
     others.into_iter().chain(rows.into_iter().flat_map(of_row)).collect()
+}
+
+fn mirrors() -> Vec<Call> {
+    let (describe, alter) = ([Describe.on_cluster()], [Alter.on_cluster()]);
+    let source = mirror::Source { cluster_id: "source".into(), ..Default::default() };
+    let topic =
+        with!(mirror::NewMirror { name: "copy".into(), partition_count: 1, source: Some(source) });
+    let create = mirror::CreateMirrorsRequest { topics: vec![topic] };
+    vec![
+        call("Mirror", "DescribeMirrors", &describe, &mirror::DescribeMirrorsRequest {}),
+        call("Mirror", "DescribeLogs", &describe, &mirror::DescribeLogsRequest::default()),
+        call("Mirror", "AlterMirrors", &alter, &mirror::AlterMirrorsRequest::default()),
+        call("Mirror", "ReportProgress", &alter, &mirror::ReportProgressRequest::default()),
+        call("Mirror", "Append", &alter, &mirror::AppendRequest::default()),
+        call("Mirror", "CreateMirrors", &[Alter.on_cluster(), Create.on_topic("copy")], &create),
+    ]
 }

@@ -1,0 +1,112 @@
+//! The decisions of a mirror's copier and of its commands, as a deterministic core. The crate `mirror` carries them out.
+//!
+//! | rule | what | where |
+//! |---|---|---|
+//! | | which topics and groups are meant, and how each topic stands | `selection.rs`, `survey.rs`, `configs.rs` |
+//! | N1, N4 | what to append, and when a compacted topic is stale | `follow.rs` |
+//! | N4 | whether two logs contradict each other | `entry.rs`, `compare.rs`, `last_values.rs` |
+//! | N6 | when a round is complete, and which offsets it commits | `round.rs` |
+//! | N7 | when a planned promotion loses nothing | `promotion.rs` |
+//! | N8 | the requests that give Kafka the same offsets | `way_back.rs` |
+//! | | lag and the time left | `pace.rs` |
+//!
+//! The servers' rules are in `metadata-core/src/mirror.rs` (N3) and `log-core/src/mirror.rs` (N2, N5).
+
+pub mod compare;
+pub mod configs;
+mod entry;
+pub mod follow;
+mod last_values;
+mod pace;
+pub mod promotion;
+pub mod round;
+mod selection;
+pub mod survey;
+#[cfg(test)]
+mod test_log;
+pub mod way_back;
+
+use std::fmt;
+
+use thalweg_metadata_core::HaltCause;
+use thalweg_record::BatchError;
+use thalweg_types::{Offset, TopicPartition};
+
+pub use entry::{Entry, entries};
+pub use last_values::LastValues;
+pub use pace::{Pace, Progress};
+pub use selection::{Patterns, Selection};
+
+/// Where a log begins and ends, as its readers see it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bounds {
+    pub start: Offset,
+    /// The last stable offset.
+    pub stable: Offset,
+    /// The high watermark.
+    pub end: Offset,
+}
+
+/// The way that records and offsets flow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Direction {
+    /// From the source to this cluster.
+    Forward,
+    /// From this cluster to the source (N8).
+    Back,
+}
+
+/// Why a partition must no longer be copied (N4).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Halt {
+    pub cause: HaltCause,
+    pub reason: String,
+}
+
+/// What a round or a command waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The source's end has moved within the last seconds.
+    Written(TopicPartition),
+    OpenTransaction {
+        at: TopicPartition,
+        first: Offset,
+    },
+    Behind {
+        at: TopicPartition,
+        lag: i64,
+    },
+    /// Anything else, in words.
+    Other(String),
+}
+
+impl Bounds {
+    pub fn is_empty(&self) -> bool {
+        self.start >= self.end
+    }
+}
+
+impl Halt {
+    pub fn diverged(reason: impl Into<String>) -> Self {
+        Self { cause: HaltCause::Diverged, reason: reason.into() }
+    }
+}
+
+impl From<BatchError> for Halt {
+    fn from(error: BatchError) -> Self {
+        Self { cause: HaltCause::Unreadable, reason: error.to_string() }
+    }
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Written(at) => write!(f, "{at} is still written at the source"),
+            Self::OpenTransaction { at, first } => {
+                write!(f, "{at} has a transaction open since offset {first}")
+            }
+            Self::Behind { at, lag } => write!(f, "{at} has a lag of {lag}"),
+            Self::Other(what) => f.write_str(what),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! The arguments of `thalweg mirror`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+use thalweg_types::TopicName;
+
+use crate::arguments::Output;
+use crate::arguments::values::Span;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Mirror {
+    /// Show what a mirror would copy and what stands in its way. Change nothing.
+    #[command(after_help = "Example:
+  thalweg mirror plan mirror.toml
+
+The file names the source and what to copy:
+
+  topics = [\"orders\", \"payments-*\"]
+
+  [source]
+  bootstrap = \"kafka-1:9092,kafka-2:9092\"
+
+Exit code: 0 if the mirror can run as it is, and 1 if not.")]
+    Plan {
+        #[command(flatten)]
+        file: File,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Run the copier until it is stopped. It copies records, offsets, configs, ACLs and schemas.
+    #[command(after_help = "Example:
+  thalweg mirror run mirror.toml
+
+It keeps no state, so it can be restarted at any time. A second copier does no
+harm.")]
+    Run {
+        #[command(flatten)]
+        file: File,
+        /// Format of the log on standard error.
+        #[arg(long, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
+        log_format: LogFormat,
+    },
+    /// Show each mirror topic's state, lag and recovery point, and what has gone wrong.
+    #[command(after_help = "Example:
+  thalweg mirror status")]
+    Status {
+        /// Only these topics.
+        #[arg(value_name = "TOPIC")]
+        topics: Vec<TopicName>,
+        #[command(flatten)]
+        output: Output,
+    },
+    /// Read both clusters' records, and name the first difference in each partition.
+    #[command(after_help = "Example:
+  thalweg mirror verify mirror.toml orders
+
+Of a compacted topic, it compares the records that both sides still have, and
+each key's last value. Exit code: 0 if they are equal, and 1 if not.")]
+    Verify {
+        #[command(flatten)]
+        file: File,
+        /// Only these topics.
+        #[arg(value_name = "TOPIC")]
+        topics: Vec<TopicName>,
+    },
+    /// Move the offsets of stopped groups, so that they go on here where they left off.
+    #[command(after_help = "Example:
+  thalweg mirror sync mirror.toml billing
+
+Stop the group, run this, and start the group on the other cluster. It waits
+until the group has no members, and until everything that it wrote is copied.")]
+    Sync {
+        #[command(flatten)]
+        file: File,
+        /// The groups to move.
+        #[arg(value_name = "GROUP", required = true)]
+        groups: Vec<String>,
+        /// Move them from this cluster to the source.
+        #[arg(long)]
+        back: bool,
+        #[command(flatten)]
+        timeout: Timeout,
+    },
+    /// Let clients write to mirror topics, once nothing more is written at the source.
+    #[command(after_help = "Examples:
+  thalweg mirror promote mirror.toml orders invoices --back
+  thalweg mirror promote mirror.toml --all --force --accept-data-loss
+
+Name together all topics that one transactional program writes. The command
+waits until the source's ends have stood still for 5 s, no transaction is open,
+and everything is copied. If it gives up, the topics go on mirroring.")]
+    Promote {
+        #[command(flatten)]
+        file: File,
+        #[command(flatten)]
+        topics: Topics,
+        /// Keep a way back: the copier writes new records to the source, at the same offsets.
+        #[arg(long, conflicts_with = "force")]
+        back: bool,
+        /// Promote at once, without asking the source. What is not copied yet is lost, and open
+        /// transactions are aborted.
+        #[arg(long)]
+        force: bool,
+        /// Confirm --force. Without it, the command only says what may be lost.
+        #[arg(long, requires = "force")]
+        accept_data_loss: bool,
+        #[command(flatten)]
+        timeout: Timeout,
+    },
+    /// Stop the writers of topics here, and make the topics mirrors of the file's source.
+    #[command(after_help = "Example:
+  thalweg mirror demote mirror.toml orders invoices
+
+With a way back, it waits until the source has all records, and sends the
+groups' offsets. A topic begins to follow once the source has all its records.")]
+    Demote {
+        #[command(flatten)]
+        file: File,
+        #[command(flatten)]
+        topics: Topics,
+        #[command(flatten)]
+        timeout: Timeout,
+    },
+    /// Give up the way back of promoted topics, and let this cluster's registry take new schemas.
+    #[command(after_help = "Example:
+  thalweg mirror finish mirror.toml --all")]
+    Finish {
+        #[command(flatten)]
+        file: File,
+        #[command(flatten)]
+        topics: Topics,
+    },
+    /// Delete mirror topics, and copy them again from the beginning.
+    #[command(after_help = "Example:
+  thalweg mirror recopy mirror.toml orders --accept-data-loss
+
+--all chooses the topics with halted partitions. `thalweg topic restore --as`
+brings the old records back for as long as deleted topics are kept.")]
+    Recopy {
+        #[command(flatten)]
+        file: File,
+        #[command(flatten)]
+        topics: Topics,
+        /// Lose the records that only this cluster has. Without it, the command only lists the
+        /// topics.
+        #[arg(long)]
+        accept_data_loss: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct File {
+    /// The mirror's TOML file, with the source and the topics.
+    #[arg(value_name = "FILE")]
+    pub(crate) path: PathBuf,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Topics {
+    /// Topics that the file selects.
+    #[arg(value_name = "TOPIC")]
+    pub(crate) names: Vec<TopicName>,
+    /// All topics of the file to which the command applies.
+    #[arg(long)]
+    pub(crate) all: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Timeout {
+    /// How long to wait. Units: ms, s, m, h, d.
+    #[arg(id = "timeout", long, value_name = "TIME", default_value = "90s")]
+    pub(crate) span: Span,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
+}

@@ -1,0 +1,180 @@
+//! The schemas, ACLs, quotas and groups' configs of a mirror, by the code of `schema import` and `apply`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use thalweg_client::Admin;
+use thalweg_mirror::{Error, Kafka};
+use thalweg_mirror_core::Patterns;
+use thalweg_mirror_core::survey::Registry;
+use thalweg_proto::registry::v1::{DescribeSettingsRequest, ReserveIdsRequest};
+use thalweg_registry_core::Mode;
+use thalweg_types::ErrorCode;
+use tokio::sync::Mutex;
+
+use super::file::{Acls, MirrorFile};
+use super::target::{error_of, limited};
+use crate::client::{Failure, Server};
+use crate::commands::apply::mirrored::Settings;
+use crate::commands::schema::arguments::Import;
+use crate::commands::schema::import::{self, Imported};
+
+/// An import makes some requests for each version. Without a limit, a silent connection would stop all rounds.
+const IMPORT_TIME_MAX: Duration = Duration::from_secs(900);
+
+/// After an import that had to leave something out.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(super) struct Setup {
+    server: Server,
+    /// `None` for a forced promotion.
+    source: Option<(Arc<Kafka>, Option<Server>)>,
+    pub(super) acls: Acls,
+    groups: Patterns,
+    pub(super) registry: Option<Import>,
+    imported: Mutex<Option<(Instant, Imported)>>,
+    /// What was left out and has been logged.
+    logged: parking_lot::Mutex<BTreeSet<String>>,
+}
+
+impl Setup {
+    pub(super) fn new(
+        server: Server,
+        source: Option<Arc<Kafka>>,
+        file: &MirrorFile,
+    ) -> Result<Self, Failure> {
+        let source = source.map(|source| Ok::<_, Failure>((source, file.grpc()?))).transpose()?;
+        let (groups, (imported, logged)) = (file.selection().groups, Default::default());
+        Ok(Self {
+            server,
+            source,
+            acls: file.acls,
+            groups,
+            registry: file.registry(),
+            imported,
+            logged,
+        })
+    }
+
+    pub(super) async fn rights(&self) -> Result<Settings, Failure> {
+        Settings::of_rights(self.source().await?).await
+    }
+
+    pub(super) async fn group_configs(&self) -> Result<Settings, Failure> {
+        Settings::of_groups(self.source().await?, &self.groups).await
+    }
+
+    async fn source(&self) -> Result<(Admin, Option<&Server>), Failure> {
+        let (source, grpc) = self.source.as_ref().expect("only a forced promotion has no source");
+        Ok((source.admin().await?, grpc.as_ref()))
+    }
+
+    async fn copy(&self, settings: Settings, removes: bool) -> Result<(), Failure> {
+        for reason in settings.left_out.iter().filter(|it| self.logged.lock().insert((*it).clone()))
+        {
+            tracing::warn!(reason, "left out");
+        }
+        settings.copy_to(&self.server, removes).await?;
+        settings.refusal.map_or(Ok(()), |why| Err(Failure::Incomplete(why)))
+    }
+
+    async fn is_open(&self) -> Result<bool, Failure> {
+        let described =
+            self.server.registry().describe_settings(DescribeSettingsRequest::default()).await;
+        Ok(self.server.answer(described)?.effective.unwrap_or_default().mode
+            == Mode::ReadWrite.to_string())
+    }
+
+    async fn import(
+        &self,
+        from: &Import,
+        registry: Registry,
+        is_thorough: bool,
+    ) -> Result<Vec<String>, Failure> {
+        let mut last = self.imported.lock().await;
+        let is_open = self.is_open().await?;
+        if registry == Registry::FollowsIfReadOnly && is_open {
+            return Ok(vec![
+                "no schema is copied, because this cluster's registry gives out ids by itself"
+                    .to_owned(),
+            ]);
+        }
+        let is_retry_due = last
+            .as_ref()
+            .is_none_or(|(at, it)| !it.failures.is_empty() && at.elapsed() >= RETRY_INTERVAL);
+        if is_thorough
+            || is_open
+            || is_retry_due
+            || import::has_new_ids(from, last.as_ref().map(|(_, it)| it)).await?
+        {
+            let arguments = Import { force: registry == Registry::FollowsAgain, ..from.clone() };
+            let imported = import::import(&self.server, &arguments, true).await.map_err(|failure| match failure {
+                failure if is_open && failure.to_string().contains("needs force") => Failure::Incomplete(
+                    "this cluster's registry has schemas of its own; run `thalweg schema import --force` once".to_owned(),
+                ),
+                other => other,
+            })?;
+            *last = Some((Instant::now(), imported));
+        }
+        Ok(last
+            .iter()
+            .flat_map(|(_, it)| &it.failures)
+            .map(|why| format!("a schema is not copied: {why}"))
+            .collect())
+    }
+}
+
+#[async_trait]
+impl thalweg_mirror::Setup for Setup {
+    async fn import_schemas(
+        &self,
+        registry: Registry,
+        is_thorough: bool,
+    ) -> Result<Vec<String>, Error> {
+        let Some(from) = self.registry.as_ref().filter(|_| registry != Registry::Open) else {
+            return Ok(Vec::new());
+        };
+        let imported = limited(IMPORT_TIME_MAX, self.import(from, registry, is_thorough)).await;
+        imported.map_err(|error| error.of("cannot import schemas"))
+    }
+
+    async fn open_registry(&self, skips_ids: bool) -> Result<(), Error> {
+        let open = async {
+            if self.registry.is_none() || self.is_open().await? {
+                return Ok(());
+            }
+            if skips_ids {
+                self.server.answer(
+                    self.server.registry().reserve_ids(ReserveIdsRequest { max_id: 0 }).await,
+                )?;
+            }
+            import::set_mode(&self.server, "", Some(Mode::ReadWrite), false).await
+        };
+        open.await.map_err(|failure| error_of(failure).of("cannot open the schema registry"))
+    }
+
+    async fn copy_rights(&self, is_first: bool) -> Result<(), Error> {
+        if self.acls == Acls::None || (self.acls == Acls::Once && !is_first) {
+            return Ok(());
+        }
+        let copy = async { self.copy(self.rights().await?, self.acls == Acls::Follow).await };
+        limited(IMPORT_TIME_MAX, copy).await.map_err(|error| {
+            let cure = match error.code {
+                Some(ErrorCode::ClusterAuthorizationFailed) => {
+                    "allow Describe and DescribeConfigs on the source's cluster, or set"
+                }
+                _ => "to go without them, set",
+            };
+            error.of("cannot copy ACLs and quotas").advising(format_args!("{cure} acls = \"none\""))
+        })
+    }
+
+    async fn copy_group_configs(&self) -> Result<(), Error> {
+        let copy = async { self.copy(self.group_configs().await?, false).await };
+        limited(IMPORT_TIME_MAX, copy)
+            .await
+            .map_err(|error| error.of("cannot copy the configs of groups"))
+    }
+}

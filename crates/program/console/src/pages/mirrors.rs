@@ -1,0 +1,73 @@
+//! The mirror topics: how far each has come, and what the doctor finds about them.
+
+use maud::{Markup, html};
+use thalweg_doctor::Severity;
+use thalweg_notation::mirror;
+use thalweg_proto::mirror::v1::{Link, MirrorTopic};
+use thalweg_types::access::Operation;
+
+use crate::command::Command;
+use crate::html::widgets::Column::{Number, Text};
+use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
+use crate::html::{Page, findings, text};
+use crate::problem::Problem;
+use crate::survey::Snapshot;
+use crate::visit::Visit;
+
+pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
+    visit.check(Operation::Describe.on_cluster())?;
+    let report = visit.shared.survey.report(visit.now_ms()).await;
+    let content = html! {
+        h1 { "Mirrors" }
+        div #mirrors data-live { @if let Some(snapshot) = &report.snapshot { (status(visit, snapshot)?) } }
+        (widgets::same_as(&Command::new("mirror status")))
+    };
+    Ok(Page::new("Mirrors", content).live())
+}
+
+fn status(visit: &Visit, snapshot: &Snapshot) -> Result<Markup, Problem> {
+    let found =
+        snapshot.findings.iter().filter(|it| it.check == "mirrors" && it.severity > Severity::Ok);
+    let found: Vec<_> = found.take(PAGE_ROWS).collect();
+    let topics = snapshot.facts.mirrors.iter().flat_map(|it| &it.topics);
+    let topics: Vec<_> = topics.filter_map(|topic| Some((topic, topic.link.as_ref()?))).collect();
+    let slice = widgets::slice(visit, "skip", &topics)?;
+    let columns = [
+        Text("Topic"),
+        Text("State"),
+        Number("Lag"),
+        Number("Time left"),
+        Number("Recovery point"),
+        Text("Source"),
+    ];
+    let first_step = html! {
+        p { "A mirror copies another cluster's topics with their offsets. This shows what it would do:" }
+        (Command::new("mirror plan").operand("mirror.toml"))
+    };
+    Ok(html! {
+        @if !found.is_empty() { ul.findings { @for finding in found { (findings::of_doctor(finding)) } } }
+        @if !topics.is_empty() {
+            (widgets::table("Mirror topics", columns, slice.items.iter().map(|(topic, link)| row(topic, link, snapshot.time_ms))))
+            (slice.links)
+        } @else if snapshot.facts.mirrors.is_ok() {
+            (widgets::empty("There are no mirror topics.", first_step))
+        }
+    })
+}
+
+fn row(topic: &MirrorTopic, link: &Link, now_ms: i64) -> [Markup; 6] {
+    let halted = mirror::halted(link);
+    [
+        widgets::topic_link(&topic.name),
+        html! {
+            (mirror::state(link))
+            @if halted > 0 { " " (badge(Tone::Bad, &format!("{halted} of {} halted", topic.partition_count))) }
+        },
+        text::known(
+            topic.progress.map(|it| text::number(i64::try_from(it.lag).unwrap_or(i64::MAX))),
+        ),
+        text::known(mirror::time_left(topic)),
+        text::known(mirror::recovery_point(link, now_ms)),
+        cell(text::name(link.source.as_ref().map_or("", |source| &source.cluster_id))),
+    ]
+}

@@ -1,0 +1,141 @@
+//! The source's groups and their offsets.
+
+use thalweg_client::admin::GroupType;
+use thalweg_client::raw::{self, Call, To};
+use thalweg_kafka_codec::messages::offset_commit::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use thalweg_kafka_codec::messages::{OffsetCommitRequest, OffsetFetchRequest};
+use thalweg_mirror_core::round::{Committed, Offsets};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
+
+use super::{Kafka, check, partition};
+use crate::{Commit, Error, Group, GroupOffsets};
+
+/// The last versions that ask about one group, and that name topics. The first of them that knows stable offsets is the same.
+const FETCH_VERSION_MAX: i16 = 7;
+const COMMIT_VERSION_MAX: i16 = 9;
+
+pub(super) async fn list(kafka: &Kafka) -> Result<Vec<Group>, Error> {
+    let listed = kafka.admin().await?.list_groups().await?;
+    let groups = listed.into_iter().map(|group| Group {
+        is_queue: group.group_type == GroupType::Share,
+        // Kafka before 2.6 tells no state.
+        has_members: !["", "empty", "dead"].contains(&group.state.to_ascii_lowercase().as_str()),
+        id: group.id,
+    });
+    Ok(groups.collect())
+}
+
+pub(super) async fn offsets(
+    kafka: &Kafka,
+    group: &Group,
+    must_be_stable: bool,
+) -> Result<GroupOffsets, Error> {
+    let mut found = GroupOffsets::default();
+    if group.is_queue {
+        let starts = match kafka.admin().await?.list_share_group_offsets(&group.id).await {
+            Err(error) if error.code == Some(ErrorCode::GroupIdNotFound) => return Ok(found),
+            starts => starts?,
+        };
+        let committed =
+            |offset| Committed { offset, leader_epoch: LeaderEpoch::NONE, metadata: String::new() };
+        found.offsets = starts.into_iter().map(|(at, it)| (at, committed(it.start))).collect();
+        return Ok(found);
+    }
+    let request = |version| OffsetFetchRequest {
+        group_id: group.id.as_str().into(),
+        topics: None,
+        require_stable: must_be_stable && version == FETCH_VERSION_MAX,
+        ..Default::default()
+    };
+    let response =
+        at_coordinator(kafka, group, FETCH_VERSION_MAX, request, |it| it.error_code).await?;
+    for topic in response.topics {
+        for it in topic.partitions {
+            let Some(at) = partition(&topic.name, it.partition_index) else { continue };
+            match check(it.error_code) {
+                Ok(()) if it.committed_offset < 0 => {}
+                Ok(()) => {
+                    let (offset, leader_epoch) =
+                        (Offset(it.committed_offset), LeaderEpoch(it.committed_leader_epoch));
+                    let metadata = it.metadata.as_deref().unwrap_or_default().to_owned();
+                    found.offsets.insert(at, Committed { offset, leader_epoch, metadata });
+                }
+                Err(error) if error.code == Some(ErrorCode::UnstableOffsetCommit) => {
+                    found.unstable.push(at)
+                }
+                Err(error) => return Err(error.of(at)),
+            }
+        }
+    }
+    Ok(found)
+}
+
+pub(super) async fn commit(
+    kafka: &Kafka,
+    group: &Group,
+    offsets: Offsets,
+) -> Result<Commit, Error> {
+    let committed = if group.is_queue {
+        let starts: Vec<_> = offsets.into_iter().map(|(at, it)| (at, it.offset)).collect();
+        kafka
+            .admin()
+            .await?
+            .alter_share_group_offsets(&group.id, &starts)
+            .await
+            .all()
+            .map(drop)
+            .map_err(Error::from)
+    } else {
+        let mut topics = Vec::<OffsetCommitRequestTopic>::new();
+        for (at, it) in offsets {
+            if topics.last().is_none_or(|last| *last.name != *at.topic.as_str()) {
+                topics.push(OffsetCommitRequestTopic {
+                    name: at.topic.as_str().into(),
+                    ..Default::default()
+                });
+            }
+            topics.last_mut().expect("it was just pushed").partitions.push(
+                OffsetCommitRequestPartition {
+                    partition_index: at.partition.0,
+                    committed_offset: it.offset.0,
+                    committed_leader_epoch: it.leader_epoch.0,
+                    committed_metadata: Some(it.metadata.as_str().into()),
+                },
+            );
+        }
+        let request = |_| OffsetCommitRequest {
+            group_id: group.id.as_str().into(),
+            topics,
+            ..Default::default()
+        };
+        let first_error = |response: &<OffsetCommitRequest as Call>::Response| {
+            let mut codes =
+                response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code);
+            codes.find(|code| *code != 0).unwrap_or(0)
+        };
+        at_coordinator(kafka, group, COMMIT_VERSION_MAX, request, first_error).await.map(drop)
+    };
+    Commit::of(committed)
+}
+
+/// `code` finds the response's error.
+async fn at_coordinator<R: Call>(
+    kafka: &Kafka,
+    group: &Group,
+    version_max: i16,
+    request: impl FnOnce(i16) -> R,
+    code: impl FnOnce(&R::Response) -> i16,
+) -> Result<R::Response, Error> {
+    let response = kafka.ask(To::Coordinator(&group.id), |coordinator| async move {
+        coordinator
+            .call_up_to(version_max, request(coordinator.version::<R>()?.min(version_max)))
+            .await
+    });
+    let checked = response.await.and_then(|response| check(code(&response)).map(|()| response));
+    if checked.is_err() {
+        raw::forget_coordinator(kafka.client().await?, &group.id);
+    }
+    checked
+}

@@ -1,0 +1,168 @@
+//! What must hold: always, when a group starts, and once the faults have ended and the copier has had its time.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_metadata_core::{HaltCause, Mirror, MirrorState};
+use thalweg_types::{Offset, PartitionIndex};
+
+use crate::log::Log;
+use crate::programs::{WORKER, position};
+use crate::world::{OUTPUT, Side, TABLE, TOPICS, World};
+
+#[derive(Default)]
+pub(crate) struct Judge {
+    pub(crate) verdict: Option<String>,
+    /// The topics whose two sides may contradict each other, because of a fault or of a loss that the operator has accepted.
+    pub(crate) damaged: BTreeSet<&'static str>,
+    /// The promoted topics that were written at the source since.
+    pub(crate) astray: BTreeSet<&'static str>,
+    pub(crate) has_compacted: bool,
+    /// How far each group has really come.
+    reached: BTreeMap<&'static str, Offset>,
+    /// By the worker's input offset, that of its last output before it.
+    outputs: BTreeMap<Offset, Offset>,
+}
+
+impl Judge {
+    pub(crate) fn fail(&mut self, what: String) {
+        self.verdict.get_or_insert(what);
+    }
+
+    pub(crate) fn reached(&mut self, group: &'static str, offset: Offset) {
+        self.reached.insert(group, offset);
+    }
+
+    pub(crate) fn worked(&mut self, input: Offset, output: Offset) {
+        self.outputs.insert(input, output);
+    }
+
+    /// N6 promises nothing once the groups' topics have lost records.
+    pub(crate) fn trusts_groups(&self) -> bool {
+        self.damaged.iter().all(|name| *name == TABLE)
+    }
+}
+
+impl World {
+    /// N6: whenever an offset arrives, the outputs of all work before it are there for good. So a forced promotion may come at any time.
+    pub(crate) fn judge_copied_offset(&mut self, side: Side, group: &str) {
+        let Some(committed) = position(self, side, group).filter(|_| self.judge.trusts_groups())
+        else {
+            return;
+        };
+        let (offset, stable) =
+            (committed.offset, self[side].topics.get(OUTPUT).map(|it| it.logs[0].bounds().stable));
+        let output = self.judge.outputs.range(..=offset).next_back().filter(|_| group == WORKER);
+        if let Some((_, output)) = output.filter(|(_, output)| Some(**output) >= stable) {
+            self.judge.fail(format!(
+                "N6: {side:?} has the input offset {offset}, but not its output {output}"
+            ));
+        }
+    }
+
+    /// N6: a group goes on exactly where it has stopped.
+    pub(crate) fn judge_start(&mut self, side: Side, group: &str) {
+        let (found, reached) =
+            (position(self, side, group), self.judge.reached.get(group).copied());
+        if found.as_ref().is_some_and(|it| it.leader_epoch > self[side].epoch()) {
+            self.judge.fail(format!("N6: {group} has a foreign leader epoch, so it reads nothing"));
+        } else if self.judge.trusts_groups() && found.as_ref().map(|it| it.offset) != reached {
+            self.judge.fail(format!(
+                "N6: {group} had reached {reached:?}, and starts at {found:?} in {side:?}"
+            ));
+        }
+    }
+
+    /// Holds after every step.
+    pub(crate) fn judge_always(&self) -> Result<(), String> {
+        self.judge.verdict.clone().map_or(Ok(()), Err)?;
+        for name in TOPICS.into_iter().filter(|name| !self.judge.damaged.contains(name)) {
+            let Some(mirror) = self.mirror(name) else { continue };
+            // The way back cannot tell a marker from a gap, so a long delay alone halts it.
+            let may_be_stale = name == TABLE && (self.judge.has_compacted || mirror.writes_back);
+            if let Some((cause, halt)) =
+                mirror.halts.iter().find(|(it, _)| **it != HaltCause::Stale || !may_be_stale)
+            {
+                return Err(format!(
+                    "N2, N3 or N8: without a fault, {name} has halted as {cause}: {}",
+                    halt.reason
+                ));
+            }
+            if self.logs(name).any(|(_, ours, theirs)| ours.bounds().start > theirs.bounds().start)
+            {
+                return Err(format!("N4: {name} has lost records that the source still has"));
+            }
+        }
+        Ok(())
+    }
+
+    /// N7 and N8: both sides have the same committed records, so the writers can change sides.
+    pub(crate) fn judge_equal(&self, name: &str) -> Result<(), String> {
+        let mirror = self.mirror(name).unwrap();
+        for (index, ours, theirs) in self.logs(name).filter(|(index, ..)| !mirror.is_halted(*index))
+        {
+            let from = theirs.bounds().start.max(ours.bounds().start);
+            let is_equal = match name {
+                TABLE => ours.last_values() == theirs.last_values(),
+                _ => {
+                    let (here, there) = (ours.uncommitted(from), theirs.uncommitted(from));
+                    ours.committed(from) == theirs.committed(from)
+                        && there.iter().all(|(at, it)| here.get(at) == Some(it))
+                }
+            };
+            let (ours, theirs) = (ours.bounds(), theirs.bounds());
+            if !is_equal || (ours.stable, ours.end) != (theirs.stable, theirs.end) {
+                return Err(format!(
+                    "N1: {name}-{index} differs and has not halted: {ours:?} here, {theirs:?} at the source"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Holds once nothing has been written, and nothing has failed, for a minute.
+    pub(crate) fn judge_settled(&self) -> Result<(), String> {
+        for name in TOPICS {
+            let is_reported = self.problems.iter().any(|problem| problem.contains(name));
+            match self.mirror(name).unwrap() {
+                mirror @ Mirror {
+                    state: MirrorState::Mirroring | MirrorState::Draining, ..
+                } => {
+                    self.judge_equal(name)?;
+                    let lags = |(index, ours, theirs): (_, &Log, &Log)| {
+                        !mirror.is_halted(index) && ours.bounds().start < theirs.bounds().start
+                    };
+                    if self.logs(name).any(lags) {
+                        return Err(format!("N1: {name} has records that the source has deleted"));
+                    }
+                }
+                Mirror { writes_back: true, .. } if !is_reported => self.judge_equal(name)?,
+                Mirror { state: MirrorState::Demoted, halts, .. }
+                    if halts.is_empty() && !is_reported =>
+                {
+                    return Err(format!("N4: {name} stays demoted in silence"));
+                }
+                Mirror { writes_back: false, state: MirrorState::Promoted, .. }
+                    if self.judge.astray.contains(name) && !is_reported =>
+                {
+                    return Err(format!(
+                        "N7: {name} was written at the source, and nobody says so"
+                    ));
+                }
+                _ => {}
+            }
+        }
+        match self.problems.iter().find(|it| !it.contains("before they were")) {
+            Some(problem) if self.judge.damaged.is_empty() => {
+                Err(format!("a problem without a cause: {problem}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn logs(&self, name: &str) -> impl Iterator<Item = (PartitionIndex, &Log, &Log)> {
+        let [ours, theirs] = [Side::Here, Side::Source].map(|side| &self[side].topics[name].logs);
+        (0..)
+            .zip(ours.iter().zip(theirs))
+            .map(|(index, (ours, theirs))| (PartitionIndex(index), ours, theirs))
+    }
+}

@@ -1,0 +1,74 @@
+//! The state of a mirror topic, the same in commands, findings and pages.
+
+use thalweg_proto::mirror::v1::{Halt, HaltCause, Link, MirrorTopic, State};
+
+use crate::amounts::{age, counted};
+
+/// Whether a copier has records to move, in either direction.
+pub fn is_copied(link: &Link) -> bool {
+    link.state() != State::Promoted || link.writes_back
+}
+
+pub fn state(link: &Link) -> &'static str {
+    match (link.state(), link.writes_back) {
+        (State::Unspecified, _) => "unknown",
+        (State::Mirroring, _) => "mirroring",
+        (State::Draining, _) => "draining",
+        (State::Promoted, true) => "writing-back",
+        (State::Promoted, false) if link.forced => "forced",
+        (State::Promoted, false) => "promoted",
+        (State::Demoted, true) => "returning",
+        (State::Demoted, false) => "demoted",
+    }
+}
+
+pub fn cause(halt: &Halt) -> &'static str {
+    match halt.cause() {
+        HaltCause::Unspecified => "unknown",
+        HaltCause::Diverged => "diverged",
+        HaltCause::Stale => "stale",
+        HaltCause::Unreadable => "unreadable",
+    }
+}
+
+/// `None` if no copier has measured it.
+pub fn time_left(topic: &MirrorTopic) -> Option<String> {
+    Some(match topic.progress?.time_left_ms {
+        Some(0) => "caught up".to_owned(),
+        Some(ms) => age(Some(i64::try_from(ms).unwrap_or(i64::MAX))),
+        None => "not gaining".to_owned(),
+    })
+}
+
+/// `None` if there is none yet, or if it no longer matters.
+pub fn recovery_point(link: &Link, now_ms: i64) -> Option<String> {
+    let point = link.recovery_point_ms.filter(|_| is_copied(link) || link.forced)?;
+    Some(format!("{} ago", age(Some((now_ms - point).max(0)))))
+}
+
+/// The number of halted partitions.
+pub fn halted(link: &Link) -> usize {
+    link.halts.iter().map(|halt| halt.partitions.len()).sum()
+}
+
+/// What has happened to a topic's partitions, and the cure.
+pub fn halt(topic: &str, link: &Link, halt: &Halt) -> (String, String) {
+    let count = counted(halt.partitions.len(), "partition");
+    let what = format!("topic {topic} has {count} halted as {} ({})", cause(halt), halt.reason);
+    let recopy = format!("`thalweg mirror recopy FILE {topic}` copies it anew");
+    let cure = match halt.cause() {
+        _ if link.writes_back => format!(
+            "the source cannot get the same offsets any more; `thalweg mirror finish FILE {topic}` gives up the way back"
+        ),
+        HaltCause::Stale => format!("raise delete.retention.ms at the source; then {recopy}"),
+        HaltCause::Unreadable => {
+            format!("delete the records up to that batch at the source; then {recopy}")
+        }
+        HaltCause::Diverged | HaltCause::Unspecified => {
+            format!(
+                "{recopy}; if nobody writes to it at the source any more, `thalweg mirror promote --force FILE {topic}` keeps it as it is"
+            )
+        }
+    };
+    (what, cure)
+}

@@ -1,0 +1,135 @@
+//! The Mirror service. Changes of state go to the controller, and appends to the leaders of their partitions.
+
+mod logs;
+pub(crate) mod monitor;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use thalweg_access::NamedTopic;
+use thalweg_metadata_core::Image;
+use thalweg_proto::mirror::v1 as proto;
+use thalweg_proto::mirror::v1::mirror_change::Change;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::access::Operation::{Delete, Describe};
+use tonic::Response;
+
+use crate::admin::{CHANGE_TIME_MAX, audited, methods};
+use crate::convert;
+use crate::shared::Shared;
+use crate::throttle::Changing;
+
+const CREATED_MAX: usize = 1_000;
+
+/// Topics or partitions in one call.
+const ITEMS_MAX: usize = 10_000;
+
+const PROBLEMS_MAX: usize = 100;
+
+/// Implements `thalweg.mirror.v1.Mirror`.
+pub(crate) struct MirrorService(pub(crate) Arc<Shared>);
+
+methods! {
+    impl proto::mirror_server::Mirror => MirrorService;
+    describe_mirrors(DescribeMirrorsRequest) -> DescribeMirrorsResponse = describe;
+    create_mirrors(CreateMirrorsRequest) -> CreateMirrorsResponse = create;
+    alter_mirrors(AlterMirrorsRequest) -> AlterMirrorsResponse = alter;
+    report_progress(ReportProgressRequest) -> ReportProgressResponse = report;
+    describe_logs(DescribeLogsRequest) -> DescribeLogsResponse = logs::describe;
+    append(AppendRequest) -> AppendResponse = logs::append;
+}
+
+async fn describe(
+    shared: &Shared,
+    _: proto::DescribeMirrorsRequest,
+    context: &CallContext,
+) -> Result<proto::DescribeMirrorsResponse, Error> {
+    // A controller of an earlier release lacks the call, and `doctor` asks every cluster.
+    if !shared.feed.with_image(has_mirrors) {
+        return Ok(proto::DescribeMirrorsResponse::default());
+    }
+    let mut found = shared.controller_for(context, CHANGE_TIME_MAX).describe_mirrors().await?;
+    let rights = shared.rights(context)?;
+    found.topics.retain(|topic| rights.allows(Describe.on_topic(&topic.name)));
+    Ok(found)
+}
+
+async fn create(
+    shared: &Shared,
+    request: proto::CreateMirrorsRequest,
+    context: &CallContext,
+) -> Result<proto::CreateMirrorsResponse, Error> {
+    convert::some_but_at_most("topics", request.topics.len(), CREATED_MAX)?;
+    let rights = shared.rights(context)?;
+    for topic in &request.topics {
+        rights.check_creation(&topic.name)?;
+        if !topic.replaces_topic_id.is_empty() {
+            rights.check(Delete.on_topic(&topic.name))?;
+        }
+    }
+    let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
+    let named = names.iter().map(|name| NamedTopic::Name(name));
+    let changing = Changing::begin(shared.authorizer.meters(), context, named)?;
+    let replaces = request.topics.iter().any(|topic| !topic.replaces_topic_id.is_empty());
+    let action = if replaces { "recopy-mirror" } else { "create-mirror" };
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let call = async move { Ok(Response::new(controller.create_mirrors(request).await?)) };
+    let answer = audited(shared, context, action, names.join(", "), call).await?;
+    shared.see(answer.index, context.deadline).await;
+    changing.finish();
+    let created = |(name, result)| proto::CreatedMirror { name, error: convert::detail(result) };
+    Ok(proto::CreateMirrorsResponse {
+        topics: names.into_iter().zip(answer.items).map(created).collect(),
+    })
+}
+
+async fn alter(
+    shared: &Shared,
+    request: proto::AlterMirrorsRequest,
+    context: &CallContext,
+) -> Result<proto::AlterMirrorsResponse, Error> {
+    convert::some_but_at_most("changes", request.changes.len(), ITEMS_MAX)?;
+    let detail = shared.feed.with_image(|image| in_words(image, &request.changes));
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let call = async move { Ok(Response::new(controller.alter_mirrors(request).await?)) };
+    let index = audited(shared, context, "alter-mirror", detail, call).await?;
+    shared.see(index, context.deadline).await;
+    Ok(proto::AlterMirrorsResponse {})
+}
+
+async fn report(
+    shared: &Shared,
+    request: proto::ReportProgressRequest,
+    context: &CallContext,
+) -> Result<proto::ReportProgressResponse, Error> {
+    if request.topics.len() > ITEMS_MAX || request.problems.len() > PROBLEMS_MAX {
+        let message =
+            format!("a report has at most {ITEMS_MAX} topics and {PROBLEMS_MAX} problems");
+        return Err(Error::invalid_request(message).not_applied());
+    }
+    shared.controller_for(context, CHANGE_TIME_MAX).report_mirrors(request).await
+}
+
+fn has_mirrors(image: &Image) -> bool {
+    image.feature_level(thalweg_metadata_core::MIRROR_VERSION) > 0
+}
+
+/// For the audit log, such as `force: orders, payments`.
+fn in_words(image: &Image, changes: &[proto::MirrorChange]) -> String {
+    let mut topics = BTreeMap::<String, Vec<String>>::new();
+    for asked in changes {
+        let what = match &asked.change {
+            Some(Change::Step(step)) => {
+                let step = proto::Step::try_from(*step).unwrap_or_default();
+                step.as_str_name().trim_start_matches("STEP_").to_lowercase().replace('_', " ")
+            }
+            Some(Change::Demote(source)) => format!("demote to cluster {}", source.cluster_id),
+            Some(Change::Halt(_)) => "halt".to_owned(),
+            None => continue,
+        };
+        let topic = asked.topic_id.parse().ok().and_then(|id| image.topic_by_id(id));
+        topics.entry(what).or_default().extend(topic.map(|topic| topic.name.to_string()));
+    }
+    let parts = topics.iter().map(|(what, names)| format!("{what}: {}", names.join(", ")));
+    parts.collect::<Vec<_>>().join("; ")
+}

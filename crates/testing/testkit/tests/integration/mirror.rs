@@ -1,0 +1,125 @@
+//! `thalweg mirror`. The source is a Thalweg, except in `faults`, `load`, `scale` and `speed`. `coming_from_kafka` follows the guide.
+
+#![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
+
+mod promotion;
+mod standby;
+mod tiered;
+mod wrong_sources;
+
+use std::fs;
+use std::ops::Range;
+use std::process::Command;
+
+use serde_json::Value;
+use tempfile::TempDir;
+use thalweg_testkit::documents::{blocks, read};
+use thalweg_testkit::{Operator, Running, Server, finish, wait_until};
+
+/// The cluster that gets the mirror topics. Its commands run in the folder of `mirror.toml`.
+struct Target {
+    server: Server,
+    folder: TempDir,
+}
+
+impl Target {
+    /// Its file selects all topics of `source`.
+    fn start(test: &str, source: &Server, settings: &[(&str, &str)]) -> Option<Self> {
+        let (server, folder) = (Server::start_with(test, settings)?, TempDir::new().unwrap());
+        let target = Self { server, folder };
+        target.write("mirror.toml", file_for(source.kafka()));
+        Some(target)
+    }
+
+    fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.folder.path().join(name), content).unwrap();
+    }
+
+    fn copier(&self) -> Running {
+        Running::start(&mut self.command_of("mirror run mirror.toml"))
+    }
+}
+
+impl Operator for Target {
+    fn command_of(&self, line: &str) -> Command {
+        let mut command = self.server.command_of(line);
+        command.current_dir(self.folder.path());
+        command
+    }
+}
+
+/// A file that ends within `[source]`.
+fn file_for(source: impl std::fmt::Display) -> String {
+    format!("topics = [\"*\"]\n[source]\nbootstrap = \"{source}\"\n")
+}
+
+/// The content that a page gives for the file `name`.
+pub(crate) fn file_of(page: &str, name: &str) -> String {
+    let mut blocks = blocks(&read(page)).into_iter();
+    blocks.find(|block| block.file.as_deref() == Some(name)).expect("the page has it").text
+}
+
+fn lines(numbers: Range<i64>) -> String {
+    numbers.map(|number| format!("{number}\n")).collect()
+}
+
+fn produce(cluster: &impl Operator, topic: &str, numbers: Range<i64>) {
+    let mut command = cluster.command_of(&format!("produce {topic} --create-topic"));
+    finish(&mut command, lines(numbers).as_bytes()).expect_success();
+}
+
+/// The arguments of `consume` that print all that a record has.
+pub(crate) const WHOLE: &str = r"--format %p:%o:%T:%k:%h:%s\n";
+
+/// Compares the records and their offsets in both isolation levels.
+#[track_caller]
+fn assert_same(one: &impl Operator, other: &impl Operator, topic: &str) {
+    for isolation in ["read-committed", "read-uncommitted"] {
+        let line = format!("consume {topic} --isolation {isolation} {WHOLE}");
+        let records = one.ok(&line);
+        assert!(!records.is_empty(), "{topic} is empty");
+        assert_eq!(records, other.ok(&line), "{line}");
+    }
+}
+
+/// What `mirror status` says of a topic, or null.
+pub(crate) fn status(cluster: &impl Operator, topic: &str) -> Value {
+    let all = cluster.json("mirror status");
+    let mut topics = all[0]["topics"].as_array().unwrap().iter();
+    topics.find(|it| it["topic"] == topic).cloned().unwrap_or_default()
+}
+
+/// Waits until partition 0 of a mirror topic ends at `end`.
+#[track_caller]
+fn wait_copied(cluster: &impl Operator, topic: &str, end: i64) {
+    wait_until(&format!("{topic} is copied up to {end}"), || {
+        !status(cluster, topic).is_null() && cluster.end_offset(topic, 0) == end
+    });
+}
+
+/// Waits until `mirror status` says `text`, and returns all that it says.
+#[track_caller]
+fn wait_for_status(cluster: &impl Operator, text: &str) -> String {
+    let mut said = String::new();
+    wait_until(&format!("the status says {text:?}"), || {
+        said = cluster.ok("mirror status");
+        said.contains(text)
+    });
+    said
+}
+
+#[track_caller]
+fn assert_says(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in:\n{text}");
+    }
+}
+
+/// The command must fail, and say all `parts`. Its input is one line.
+#[track_caller]
+fn assert_refused(cluster: &impl Operator, line: &str, parts: &[&str]) {
+    let finished = finish(&mut cluster.command_of(line), b"refused\n");
+    let text = String::from_utf8_lossy(&finished.stdout) + finished.stderr.as_str();
+    assert!(matches!(finished.status.code(), Some(1 | 2)), "{line}: {}: {text}", finished.status);
+    assert_says(&text, parts);
+}

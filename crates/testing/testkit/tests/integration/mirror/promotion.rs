@@ -1,0 +1,103 @@
+//! A mirror topic has one writer, and a planned promotion loses nothing or does not happen.
+
+use std::process::Stdio;
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use thalweg_testkit::{Client, Library, Operator, Running, Server, finish, sample, wait_until};
+
+use super::{
+    Target, assert_refused, assert_same, assert_says, lines, produce, status, wait_copied,
+};
+
+const PROMOTE: &str = "mirror promote mirror.toml orders";
+
+#[test]
+fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
+    let test = "mirror: writers";
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    produce(&source, "orders", 0..10);
+    let _copiers = [here.copier(), here.copier()];
+    wait_copied(&here, "orders", 10);
+
+    let cause = ["POLICY_VIOLATION", "read-only mirror of cluster", "thalweg mirror promote"];
+    assert_refused(&here, "produce orders", &cause);
+    assert_refused(&here, &format!("produce orders --kafka {}", here.server.kafka()), &cause);
+    let mut producer = client.command(here.server.kafka(), "produce", &["orders", "0", "none"]);
+    let record = sample(1)[0].to_line();
+    assert_says(&finish(&mut producer, record.as_bytes()).expect_failure(), &cause[..1]);
+    assert_refused(&here, "topic delete-records orders --all", &["follows that of its source"]);
+    let unconfirmed = ["may be lost", "nothing was promoted; add --accept-data-loss"];
+    assert_refused(&here, &format!("{PROMOTE} --force"), &unconfirmed);
+
+    let mut member = source.command_of("consume orders --group billing");
+    let _member = Running::start(member.stdout(Stdio::null()));
+    wait_until("the coordinator has loaded, and the group has a member", || {
+        let listed = finish(&mut source.command_of("group list"), b"");
+        listed.status.success() && listed.expect_success().contains("stable")
+    });
+    let running = ["group billing still has members at the source"];
+    assert_refused(&here, "mirror sync mirror.toml billing --timeout 1ms", &running);
+
+    let mut end = 10;
+    thread::scope(|scope| {
+        let parts = ["orders-0 is still written at the source", "nothing was promoted"];
+        let (here, line) = (&here, format!("{PROMOTE} --timeout 4s"));
+        let promotion = scope.spawn(move || assert_refused(here, &line, &parts));
+        while !promotion.is_finished() {
+            produce(&source, "orders", end..end + 10);
+            end += 10;
+            thread::sleep(Duration::from_millis(100));
+        }
+    });
+    assert_eq!(status(&here, "orders")["state"], "mirroring");
+    wait_copied(&here, "orders", end);
+    assert_eq!(here.ok("consume orders"), lines(0..end));
+    assert_same(&source, &here, "orders");
+}
+
+#[test]
+fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
+    let test = "mirror: interrupted";
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    produce(&source, "orders", 0..3);
+    let copier = here.copier();
+    wait_copied(&here, "orders", 3);
+    // Without a copier, these records keep every promotion waiting.
+    drop(copier);
+    produce(&source, "orders", 3..5);
+    let state = || status(&here, "orders")["state"].take();
+    let interrupt = |signal| {
+        let mut promotion = Running::start(here.command_of(PROMOTE).stderr(Stdio::piped()));
+        wait_until("the topic drains", || state() == "draining");
+        kill_process(Pid::from_child(&promotion.0), signal).unwrap();
+        let said = std::io::read_to_string(promotion.0.stderr.take().unwrap()).unwrap();
+        assert!(!promotion.0.wait().unwrap().success());
+        said
+    };
+
+    let behind = ["orders-0 has a lag of 2", "mirror run", "nothing was promoted"];
+    assert_refused(&here, &format!("{PROMOTE} --timeout 1ms"), &behind);
+    assert_says(&interrupt(Signal::INT), &["interrupted; nothing was promoted"]);
+    assert_eq!(state(), "mirroring");
+    interrupt(Signal::KILL);
+    assert_eq!(state(), "draining");
+    assert_eq!(here.ok("consume orders"), lines(0..3));
+
+    // A producer that has moved already retries until the topic is promoted.
+    let _copier = here.copier();
+    thread::scope(|scope| {
+        scope.spawn(|| produce(&here, "orders", 5..7));
+        assert_eq!(here.ok(PROMOTE), "promoted: orders\n");
+    });
+    assert_eq!(here.ok(PROMOTE), "promoted: orders\n");
+    assert_refused(&here, &format!("{PROMOTE} --back"), &["promoted already, without a way back"]);
+    let recopy = "mirror recopy mirror.toml orders --accept-data-loss";
+    assert_refused(&here, recopy, &["is promoted", "mirror demote"]);
+    assert_eq!(state(), "promoted");
+    assert_eq!(here.ok("consume orders"), lines(0..7));
+}

@@ -1,0 +1,196 @@
+//! The commands of `docs/guides/standby.md`, from its first to its last.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use thalweg_testkit::documents::{Shell, script};
+use thalweg_testkit::history::Clock;
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
+use thalweg_testkit::{Client, Library, Operator, Program, Running, finish, wait_until};
+
+use super::{
+    assert_refused, assert_same, assert_says, file_of, lines, produce, status, wait_copied,
+    wait_for_status,
+};
+
+const PAGE: &str = "docs/guides/standby.md";
+
+const MIRROR_PASSWORD: &str = "planted-mirror-password";
+
+/// A secured cluster, as its admin reaches it.
+struct Site(SecureServer);
+
+/// A reader's terminal, with the page's profiles and files.
+struct Terminal(Shell);
+
+impl Site {
+    fn start(test: &str) -> Option<Self> {
+        // The client with transactions does not log in.
+        let open = ("broker.kafka.listeners", "open=PLAINTEXT://127.0.0.1:0");
+        let settings = [open, ("operations.protocol", "SASL_SSL")];
+        let site = Self(SecureServer::start_with(test, Files::new(test)?, &settings)?);
+        let password = site.0.files.write("mirror.password", MIRROR_PASSWORD);
+        site.ok(&format!("user add mirror --new-password-file {password}"));
+        Some(site)
+    }
+}
+
+impl Operator for Site {
+    fn command_of(&self, line: &str) -> Command {
+        self.0.command(ADMIN, ADMIN_PASSWORD, &Vec::from_iter(line.split_whitespace()))
+    }
+}
+
+impl Terminal {
+    fn open(test: &str, sites: [(&str, &Site); 2]) -> Option<Self> {
+        let (shell, mut profiles, mut roots) = (Shell::open(test)?, String::new(), String::new());
+        let write = |name: &str, text: &str| fs::write(shell.directory().join(name), text).unwrap();
+        for (name, Site(SecureServer { server, files })) in sites {
+            profiles += &format!(
+                "[{name}]\nbootstrap = \"https://{}\"\nca = \"../ca.pem\"\n\
+                 user = \"{ADMIN}\"\npassword_file = \"../admin.password\"\n",
+                server.grpc()
+            );
+            roots += &fs::read_to_string(files.path("ca.pem")).unwrap();
+            let file = file_of(PAGE, "from-east.toml")
+                .replace("east:9092", &server.kafka().to_string())
+                .replace("east:50051", &server.grpc().to_string())
+                .replace("east:8080", &server.http().to_string());
+            write(&format!("from-{name}.toml"), &file);
+        }
+        fs::create_dir(shell.directory().join("thalweg")).unwrap();
+        write("thalweg/profiles.toml", &profiles);
+        write("ca.pem", &roots);
+        write("admin.password", ADMIN_PASSWORD);
+        write("mirror.password", MIRROR_PASSWORD);
+        Some(Self(shell))
+    }
+
+    /// The variable that leads to the profiles.
+    fn profiles(&self) -> (&str, &OsStr) {
+        ("XDG_CONFIG_HOME", self.0.directory().as_os_str())
+    }
+
+    fn run(&self, script: &str) -> String {
+        self.0.run(script, &[self.profiles()])
+    }
+
+    /// Follows a block whose last line starts a copier.
+    fn start_copier(&self, tag: &str) -> Running {
+        let block = format!("\n{}", script(PAGE, tag));
+        let (before, last) = block.rsplit_once("\nthalweg ").unwrap();
+        self.run(before);
+        let mut copier = Command::new(self.0.program());
+        copier.args(last.split_whitespace()).current_dir(self.0.directory());
+        Running::start(copier.envs([self.profiles()]))
+    }
+}
+
+/// Adds a schema with one field, and returns its id.
+fn add_schema(cluster: &Site, field: &str) -> i64 {
+    let fields = [json!({ "name": field, "type": "long", "default": 0 })];
+    let schema = json!({ "type": "record", "name": "Order", "fields": fields }).to_string();
+    let mut command = cluster.command_of("schema add orders-value - --type avro");
+    finish(&mut command, schema.as_bytes()).expect_success();
+    schemas(cluster).last().unwrap()["id"].as_i64().unwrap()
+}
+
+fn schemas(cluster: &Site) -> Vec<Value> {
+    cluster.json("schema list orders-value")
+}
+
+/// The next record of the group `billing`, which then commits it.
+fn next_of_group(cluster: &Site) -> String {
+    cluster.ok("consume orders --group billing --count 1")
+}
+
+#[test]
+fn a_standby_takes_over_as_planned_and_after_a_disaster() {
+    let test = "mirror: standby";
+    let Some(client) = Client::find(Library::Librdkafka, test) else { return };
+    let (Some(east), Some(mut west)) = (Site::start(test), Site::start(test)) else { return };
+    let Some(terminal) = Terminal::open(test, [("east", &east), ("west", &west)]) else { return };
+    east.ok("acl allow mirror read,describe-configs --topic *");
+    east.ok("acl allow mirror describe,describe-configs --group * --cluster");
+    east.ok("acl allow ANONYMOUS all --topic * --group payer --transactional-id payer");
+    east.ok("acl allow Role:shop produce --topic orders");
+    east.ok("role add shop alice");
+    west.ok("acl allow mallory produce --topic orders");
+    add_schema(&east, "first");
+    produce(&east, "orders", 0..5);
+    produce(&east, "payments", 0..5);
+    assert_eq!(next_of_group(&east), "0\n");
+
+    let copier = terminal.start_copier("set-up");
+    wait_copied(&west, "orders", 5);
+    wait_copied(&west, "payments", 5);
+    for line in ["acl list", "role list"] {
+        assert_eq!(west.ok(line), east.ok(line));
+    }
+    west.ok("acl explain alice produce --topic orders");
+
+    // The switch must bring along what no round has seen yet.
+    add_schema(&east, "second");
+    produce(&east, "orders", 5..8);
+    assert_eq!(next_of_group(&east), "1\n");
+    terminal.run(&script(PAGE, "switch"));
+    drop(copier);
+    assert_same(&east, &west, "orders");
+    assert_eq!(schemas(&west), schemas(&east));
+    assert_refused(&east, "produce orders", &["POLICY_VIOLATION"]);
+    assert_eq!(next_of_group(&west), "2\n");
+
+    add_schema(&west, "third");
+    produce(&west, "orders", 8..10);
+    let copier = terminal.start_copier("reverse");
+    wait_until("east has a recovery point", || {
+        status(&east, "orders")["recovery_point_ms"].is_i64()
+    });
+    assert_same(&west, &east, "orders");
+    assert_eq!(schemas(&east), schemas(&west));
+
+    let mut command =
+        client.command(west.0.server.listener("open"), "transact", &["payer", "payments"]);
+    let mut payer = Program::start("payer", &mut command, Clock::new());
+    payer.say("send orders 0 open");
+    assert_eq!(payer.ask("poll").1, "polled");
+    wait_copied(&east, "orders", 11);
+    drop((payer, copier));
+    produce(&west, "orders", 100..110);
+    let lost_id = add_schema(&west, "lost");
+    west.0.server.kill();
+
+    assert_says(&terminal.run(&script(PAGE, "disaster")), &["orders: its recovery point is"]);
+    assert_eq!(next_of_group(&east), "3\n");
+    assert!(add_schema(&east, "fourth") > lost_id);
+    produce(&east, "orders", 10..12);
+    // The abort marker has offset 11. Had the transaction stayed open, no later record would be read.
+    assert_eq!(east.ok("consume orders --isolation read-committed"), lines(0..12));
+    assert_eq!(east.ok(r"consume orders --from 10 --format %o:%s,"), "10:open,12:10,13:11,");
+
+    west.0.server.restart();
+    west.end_offset("orders", 0);
+    west.ok("txn abort payer --accept-data-loss");
+    produce(&east, "payments", 5..7);
+    let _copier = terminal.start_copier("return");
+    wait_copied(&west, "payments", 7);
+    wait_for_status(&west, "mirror recopy");
+    assert!(west.ok("consume orders").ends_with(&lines(100..110)));
+    terminal.run(&script(PAGE, "recopy"));
+    wait_copied(&west, "orders", 14);
+    for topic in ["orders", "payments"] {
+        assert_same(&east, &west, topic);
+    }
+
+    wait_for_status(&west, "schema import --from URL --accept-data-loss");
+    let refusal = terminal.run("! thalweg --profile west mirror promote from-east.toml --all 2>&1");
+    assert_says(&refusal, &["version 4 of orders-value", "nothing was promoted"]);
+    assert_eq!(schemas(&west).last().unwrap()["id"], lost_id);
+    // The shell would replace a loopback address in a script.
+    let registry = east.0.server.http().to_string();
+    let import = script(PAGE, "schemas").replace("east:8080", "$REGISTRY");
+    terminal.0.run(&import, &[terminal.profiles(), ("REGISTRY", registry.as_ref())]);
+    assert_eq!(schemas(&west), schemas(&east));
+}
