@@ -2,6 +2,7 @@
 //!
 //! A project of its own, on ports of its own, with volumes that go when the value is dropped.
 
+use std::ffi::OsStr;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::Command;
@@ -65,13 +66,13 @@ impl Containers {
         begun.elapsed()
     }
 
-    /// Starts with a flag such as `THALWEG_SECURE`, as `make up SECURE=1` does. Later starts remember it.
+    /// Starts with a variable such as `THALWEG_SECURE=1`, as `make up SECURE=1` does.
     ///
     /// # Panics
     /// When it does not come up.
-    pub fn up_with(&self, flag: &str) {
+    pub fn up_with(&self, name: &str, value: impl AsRef<OsStr>) {
         let mut command = self.script("cluster");
-        finish_within(command.arg("up").env(flag, "1"), b"", SCRIPT_PATIENCE).expect_success();
+        finish_within(command.arg("up").env(name, value), b"", SCRIPT_PATIENCE).expect_success();
     }
 
     /// A file that the start of a secured project has made.

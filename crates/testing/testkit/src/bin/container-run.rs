@@ -10,6 +10,7 @@
 //!   compose       the same cluster, started by Compose alone
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   bucket        `make up BUCKET=1`: every other volume is lost, and the cluster is restored
+//!   mirror        `THALWEG_MIRROR=FOLDER make up`: the copier fills a topic, which is then promoted
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
 //!   figures       how long it takes; not among those that are run without a word
 //!   roll          the same load during `scripts/rolling-restart` alone; not among them either
@@ -30,8 +31,10 @@ use thalweg_testkit::containers::Containers;
 use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
-const LANES: [&[&str]; 2] =
-    [&["load", "secure"], &["misfortunes", "clients", "quick-start", "compose", "bucket"]];
+const LANES: [&[&str]; 2] = [
+    &["load", "secure", "mirror"],
+    &["misfortunes", "clients", "quick-start", "compose", "bucket"],
+];
 
 fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
@@ -99,6 +102,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "bucket" => {
             container_run::bucket(&containers());
+            true
+        }
+        "mirror" => {
+            container_run::mirror(&containers());
             true
         }
         "load" => {

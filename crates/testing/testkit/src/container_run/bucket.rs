@@ -10,7 +10,7 @@ use crate::process::finish;
 /// When kcat is missing, a command fails, or a record does not come back.
 pub fn bucket(containers: &Containers) {
     let ok = |line: &str| containers.thalweg(&Vec::from_iter(line.split(' '))).expect_success();
-    containers.up_with("THALWEG_BUCKET");
+    containers.up_with("THALWEG_BUCKET", "1");
     ok("bucket check");
     ok("topic create orders --config remote.storage.enable=true --config local.retention.bytes=0");
     let records: String = (0..1_000).map(|number| format!("record {number}\n")).collect();

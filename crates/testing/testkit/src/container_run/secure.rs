@@ -13,7 +13,7 @@ const TEST: &str = "secured containers";
 /// # Panics
 /// When a client is missing, a user is refused, or a stranger is served.
 pub fn secure(containers: &Containers) {
-    containers.up_with("THALWEG_SECURE");
+    containers.up_with("THALWEG_SECURE", "1");
     admin(containers, "topic create orders --replication-factor 3", "").expect_success();
     let password = fs::read_to_string(containers.secret("admin.password")).expect("a password");
     write_as(containers, "admin", password.trim()).expect_success();
