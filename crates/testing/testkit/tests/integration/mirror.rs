@@ -2,7 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
 
+mod faults;
+mod kafka_source;
+mod load;
 mod promotion;
+mod scale;
+mod speed;
 mod standby;
 mod tiered;
 mod wrong_sources;

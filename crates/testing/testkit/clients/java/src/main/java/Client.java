@@ -14,6 +14,7 @@ import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -48,6 +49,7 @@ public class Client {
                 args.length > 4 ? Integer.parseInt(args[4]) : FETCH_BYTES);
             case "count-words" -> new WordCount().run(bootstrap, args[0], args[1], args[2], args.length > 3 ? args[3] : null);
             case "offsets" -> offsets(bootstrap, partition(args), Long.parseLong(args[2]));
+            case "inspect" -> new Inspector(bootstrap).run();
             case "logins" -> Logins.run(args[0]);
             case "open" -> open(bootstrap);
             case "group" -> new GroupMember(bootstrap, args[1], args[2]).run(args[0]);
@@ -117,12 +119,16 @@ public class Client {
                 }
                 for (var record : consumer.poll(Duration.ofSeconds(1))) {
                     if (left-- > 0) {
-                        System.out.println(String.join("\t", "" + record.offset(), "" + record.timestamp(),
-                            toHex(record.key()), toHex(record.value()), headers(record.headers())));
+                        print(record);
                     }
                 }
             }
         }
+    }
+
+    static void print(ConsumerRecord<byte[], byte[]> record) {
+        System.out.println(String.join("\t", "" + record.offset(), "" + record.timestamp(),
+            toHex(record.key()), toHex(record.value()), headers(record.headers())));
     }
 
     static void offsets(String bootstrap, TopicPartition partition, long timestamp) {
@@ -137,11 +143,7 @@ public class Client {
     static void administer(Admin admin, String verb, String[] args) throws Exception {
         switch (verb) {
             case "create" -> {
-                var configs = new TreeMap<String, String>();
-                for (String config : Arrays.copyOfRange(args, 2, args.length)) {
-                    String[] parts = config.split("=", 2);
-                    configs.put(parts[0], parts[1]);
-                }
+                var configs = configs(Arrays.copyOfRange(args, 2, args.length));
                 var topic = new NewTopic(args[0], java.util.Optional.of(Integer.parseInt(args[1])), java.util.Optional.empty());
                 admin.createTopics(List.of(topic.configs(configs))).all().get();
                 System.out.println("created");
@@ -179,6 +181,15 @@ public class Client {
 
     static TopicPartition partition(String[] args) {
         return new TopicPartition(args[0], Integer.parseInt(args[1]));
+    }
+
+    static Map<String, String> configs(String[] pairs) {
+        var configs = new TreeMap<String, String>();
+        for (String pair : pairs) {
+            String[] parts = pair.split("=", 2);
+            configs.put(parts[0], parts[1]);
+        }
+        return configs;
     }
 
     static List<Header> headers(String text) {
