@@ -188,12 +188,15 @@ fn documents_name_only_commands_and_flags_that_exist() {
         for line in pieces.filter_map(|piece| piece.strip_prefix("thalweg ")) {
             let mut command = &root;
             // What follows `--` belongs to another program.
-            for word in line.split_whitespace().take_while(|word| *word != "--") {
+            let mut words = line.split_whitespace().take_while(|word| *word != "--");
+            while let Some(word) = words.next() {
                 if let Some(flag) = word.strip_prefix("--") {
-                    assert!(
-                        command.get_arguments().any(|known| known.get_long() == Some(flag)),
-                        "{line}"
-                    );
+                    let known = command.get_arguments().find(|it| it.get_long() == Some(flag));
+                    let known = known.unwrap_or_else(|| panic!("{line}"));
+                    // The value of a flag that stands before a subcommand is none itself.
+                    if command.has_subcommands() && known.get_action().takes_values() {
+                        words.next();
+                    }
                 } else if command.has_subcommands() && word.starts_with(char::is_lowercase) {
                     command = command.find_subcommand(word).unwrap_or_else(|| panic!("{line}"));
                 }
