@@ -1,6 +1,6 @@
 //! The copier and MirrorMaker 2 copy the same compressed backlog by turns. The test prints their rates and their memory.
 //!
-//! Each rate is that of the backlog's second half, so MirrorMaker's JVM is warm.
+//! Each rate is that of the backlog's second half. The first half is all the time that MirrorMaker's JVM has to warm up.
 
 use std::fs;
 use std::hash::{BuildHasher as _, RandomState};
