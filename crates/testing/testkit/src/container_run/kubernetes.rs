@@ -65,7 +65,7 @@ registry subjects/numbers-value/versions --json '{"schema": "\"long\""}'
 /// Its name, what comes before the guide's block of that name, and what after. A step that begins with `!` has no block.
 type Step = (&'static str, &'static str, &'static str);
 
-const STEPS: [Step; 8] = [
+const STEPS: [Step; 9] = [
     ("restart", "", "settled"),
     (
         "upgrade",
@@ -105,6 +105,21 @@ const STEPS: [Step; 8] = [
         r#"shown() { openssl s_client -connect 10.88.0.1:30092 </dev/null 2>/dev/null | openssl x509 -noout -serial; }
            soon '[ "$(for _ in $(seq 8); do shown; done | sort -u)" = "$(openssl x509 -noout -serial <deploy/secrets/default-thalweg/server.pem)" ]'
            kubectl get $pods; thalweg doctor"#,
+    ),
+    (
+        "copier",
+        r#"trap 'kill $(jobs -p)' EXIT
+           at_source() { env -u THALWEG_CA -u THALWEG_USER -u THALWEG_PASSWORD_FILE THALWEG_BOOTSTRAP=127.0.0.1:29051 thalweg "$@"; }
+           thalweg standalone --data-dir source --kafka-address 10.88.0.1:29092 --grpc-address 127.0.0.1:29051 \
+               --http-address 127.0.0.1:29080 2>source.log &
+           soon 'at_source topic create moved'
+           seq 1000 | at_source produce moved
+           printf 'topics = ["moved"]\nacls = "none"\n[source]\nbootstrap = "10.88.0.1:29092"\n' >mirror.toml
+           openssl rand -hex 16 >mirror.password
+           thalweg role add admin User:mirror"#,
+        r#"soon '[ "$(thalweg consume moved --from earliest)" = "$(seq 1000)" ]'
+           kubectl exec deployment/thalweg-mirror -- thalweg mirror promote /run/mirror/mirror.toml --all
+           echo 1001 | thalweg produce moved"#,
     ),
 ];
 

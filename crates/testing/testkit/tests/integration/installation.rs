@@ -85,9 +85,10 @@ fn the_command_of_the_copiers_unit_copies_and_exits_as_the_unit_expects() {
     assert!(printed.contains(&refused), "{printed}");
 }
 
+/// It compiles as `make run` does, because optimising takes three times as long and does not depend on where the sources come from.
 /// `THALWEG_INSTALL_TARGET_DIR` names a target directory that has the third-party crates already.
 #[test]
-#[ignore = "compiles the last commit, optimised; part of make soak"]
+#[ignore = "compiles the last commit; part of make soak"]
 fn cargo_installs_a_program_that_serves() {
     let Some(shell) = Shell::open("cargo install") else { return };
     let shell = shell.with_patience(Duration::from_secs(2 * 3600));
@@ -96,6 +97,7 @@ fn cargo_installs_a_program_that_serves() {
         unset RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR
         [ -z "${THALWEG_INSTALL_TARGET_DIR:-}" ] || export CARGO_TARGET_DIR="$THALWEG_INSTALL_TARGET_DIR"
         export CARGO_INSTALL_ROOT="$PWD" PATH="$PWD/bin:$PATH"
+        cargo() { command cargo "$@" --profile demo; }
     "#;
 
     let commands = [prepare, &script(PAGE, "cargo"), &script(PAGE, "standalone")].concat();
