@@ -1,7 +1,10 @@
 //! The list of commands, and the arguments that several of them share.
 
 use clap::error::ContextKind;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{
+    ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum,
+};
 use clap_complete::Shell;
 
 pub(crate) mod connection;
@@ -184,6 +187,7 @@ impl Cli {
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let to = match &cli.command {
             Command::Doctor(doctor) if !doctor.is_local() => doctor.to.as_ref(),
+            Command::Profile(_) => return Ok(cli),
             // These must not fail on a client's settings, nor ask for a password.
             Command::Standalone(_)
             | Command::Dev(_)
@@ -196,12 +200,27 @@ impl Cli {
             | Command::Health(_)
             | Command::Security(_)
             | Command::Log(_)
-            | Command::Profile(_)
-            | Command::Completions { .. } => return Ok(cli),
+            | Command::Completions { .. } => {
+                warn_of_connection_flags(&matches);
+                return Ok(cli);
+            }
             _ => None,
         };
         cli.bootstrap = cli.connection.resolve(&cli.bootstrap, to, &matches, Prompt::Allowed)?;
         Ok(cli)
+    }
+}
+
+/// Variables do not count, because they are often exported for other commands.
+fn warn_of_connection_flags(matches: &ArgMatches) {
+    for flag in Cli::command().get_arguments().filter(|flag| flag.is_global_set()) {
+        if matches.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine)
+            && let Some(name) = flag.get_long()
+        {
+            eprintln!(
+                "thalweg: --{name} has no effect, because this command does not use a client's connection"
+            );
+        }
     }
 }
 

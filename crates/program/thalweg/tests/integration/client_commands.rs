@@ -472,6 +472,17 @@ fn the_build_profile_of_the_scripts_is_not_a_connection_profile() {
 }
 
 #[test]
+fn a_command_without_a_connection_warns_of_its_flags_but_not_of_its_variables() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+    command.args(["--profile", "west", "completions", "bash"]).env("THALWEG_USER", "alice");
+    let output = command.output().expect("the binary");
+    assert!(output.status.success());
+    let warning =
+        "--profile has no effect, because this command does not use a client's connection";
+    assert_eq!(errors(&output).trim_end(), format!("thalweg: {warning}"));
+}
+
+#[test]
 fn completions_and_help_need_no_server() {
     let printed = |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments).output().unwrap();
