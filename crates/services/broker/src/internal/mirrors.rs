@@ -52,10 +52,12 @@ async fn append_one(broker: &Broker, asked: &proto::LogAppend) -> Result<proto::
     let mut last = None;
     for batch in Batches::new(&asked.batches) {
         let batch = batch.and_then(|(header, bytes)| MirroredBatch::new(&header, bytes));
-        let batch = batch.map_err(AppendError::from)?;
+        let refusal = move |error| Refusal::of_batch(error, terms.expected_end);
+        let batch = batch.map_err(AppendError::from).map_err(refusal)?;
         let (bytes, next) = (batch.bytes.len(), batch.header.next_offset());
         let permit = broker.admission.enter().await?;
-        let pending = partition.append_mirrored(batch, terms, broker.clock.now())?;
+        let pending =
+            partition.append_mirrored(batch, terms, broker.clock.now()).map_err(refusal)?;
         drop(permit);
         broker.metrics.count_append(&partition, Ok(&pending), bytes);
         (terms.expected_end, last) = (next, Some(pending));
@@ -111,6 +113,16 @@ fn encode(result: Result<proto::Log, Refusal>) -> proto::Log {
     })
 }
 
+impl Refusal {
+    /// An operator must delete an unreadable batch at the source, and so must be told where it is.
+    fn of_batch(error: AppendError, log_end: Offset) -> Self {
+        let AppendError::Batch(cause) = &error else { return error.into() };
+        let message = format!("at offset {log_end}: {cause}");
+        let refused = Error::new(ProduceError::from(error).code(), message);
+        Self(refused.outcome_unknown(), Some(HaltCause::Unreadable))
+    }
+}
+
 impl From<FetchError> for Refusal {
     fn from(error: FetchError) -> Self {
         Self(Error::new(error.code(), error.to_string()), None)
@@ -127,7 +139,6 @@ impl From<ProduceError> for Refusal {
 impl From<AppendError> for Refusal {
     fn from(error: AppendError) -> Self {
         let cause = match &error {
-            AppendError::Batch(_) => Some(HaltCause::Unreadable),
             AppendError::Mirror(MirrorAppendError::Log(error)) => match error {
                 MirrorError::End { .. } => None,
                 MirrorError::Overlap { .. } => Some(HaltCause::Diverged),

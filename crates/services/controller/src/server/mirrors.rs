@@ -182,13 +182,19 @@ impl Board {
             link.recovery_point_ms =
                 link.recovery_point_ms.max(times.recovery_point.map(|it| it.0));
         }
-        let progress = reported.and_then(|it| it.progress);
+        let recent = reported.and_then(|it| it.progress);
+        let recent = recent.filter(|(at, _)| now.ms_since(*at) < REPORT_KEPT_MS);
+        // The copier measures only the partitions that go on, but a topic with a halted one never catches up.
+        let progress = recent.map(|(_, it)| mirror::Progress {
+            time_left_ms: it.time_left_ms.filter(|_| mirror.halts.is_empty()),
+            ..it
+        });
         mirror::MirrorTopic {
             name: topic.name.to_string(),
             topic_id: topic.id.to_string(),
             partition_count: topic.partition_count().unsigned_abs(),
             link: Some(link),
-            progress: progress.filter(|(at, _)| now.ms_since(*at) < REPORT_KEPT_MS).map(|it| it.1),
+            progress,
         }
     }
 }

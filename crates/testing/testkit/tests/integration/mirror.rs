@@ -1,8 +1,9 @@
-//! `thalweg mirror`. The source is a Thalweg, except in `faults`, `load`, `scale` and `speed`. `coming_from_kafka` follows the guide.
+//! `thalweg mirror`. The source is a Thalweg, except in the tests of `make soak`. `coming_from_kafka` follows the guide.
 
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
 
 mod faults;
+mod halts;
 mod kafka_source;
 mod load;
 mod promotion;

@@ -101,3 +101,18 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
     assert_eq!(state(), "promoted");
     assert_eq!(here.ok("consume orders"), lines(0..7));
 }
+
+#[test]
+fn a_queue_goes_on_at_its_oldest_unfinished_record() {
+    let test = "mirror: queue";
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    source.ok("queue create workers --topic orders");
+    produce(&source, "orders", 0..5);
+    assert_eq!(source.ok("consume orders --queue workers --count 2"), lines(0..2));
+
+    let _copier = here.copier();
+    wait_copied(&here, "orders", 5);
+    here.ok(PROMOTE);
+    assert_eq!(here.ok("consume orders --queue workers --count 3"), lines(2..5));
+}

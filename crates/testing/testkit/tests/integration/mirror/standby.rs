@@ -117,6 +117,7 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
     east.ok("acl allow ANONYMOUS all --topic * --group payer --transactional-id payer");
     east.ok("acl allow Role:shop produce --topic orders");
     east.ok("role add shop alice");
+    east.ok("quota set --for-user alice producer_byte_rate=10MB");
     west.ok("acl allow mallory produce --topic orders");
     add_schema(&east, "first");
     produce(&east, "orders", 0..5);
@@ -126,7 +127,7 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
     let copier = terminal.start_copier("set-up");
     wait_copied(&west, "orders", 5);
     wait_copied(&west, "payments", 5);
-    for line in ["acl list", "role list"] {
+    for line in ["acl list", "role list", "quota list"] {
         assert_eq!(west.ok(line), east.ok(line));
     }
     west.ok("acl explain alice produce --topic orders");
