@@ -62,12 +62,18 @@ impl Backups {
         let (mut files, mut listed) = (BTreeMap::new(), BTreeSet::new());
         let (mut entries, mut broken) = (BTreeMap::new(), BTreeSet::new());
         let (mut folders, mut later) = (BTreeSet::new(), None::<Later>);
-        for (index, remote_log) in Vec::from_iter(facts.iter().enumerate().rev()) {
+        let (mut unread, mut skipped) = (Vec::from_iter(0..facts.len()), BTreeSet::new());
+        while let Some(index) = unread.pop() {
+            let remote_log = &facts[index];
             let Some(manifest) = remote_log.manifest else { continue };
-            if index > 0
+            // Damage to a manifest that is skipped goes unnoticed, so it must be possible to rebuild it. For the objects that a restored
+            // cluster has in another folder, that takes a readable manifest before it in its own folder.
+            let before = facts[..index].last().and_then(|it| it.manifest);
+            if before.is_some_and(|it| it.cluster == manifest.cluster)
                 && files.contains_key(&(manifest, Kind::Manifest))
                 && later.as_ref().is_some_and(|later| later.implies(remote_log, &facts[0]))
                 && !is_marked(manifest)
+                && skipped.insert(index)
             {
                 continue;
             }
@@ -88,6 +94,9 @@ impl Backups {
                     .iter()
                     .filter(|it| it.start < it.end || index + 1 == facts.len()),
             );
+            if !object_list.broken.is_empty() {
+                unread.extend(skipped.get(&(index + 1)));
+            }
             later = object_list.broken.is_empty().then(|| Later::new(*remote_log, &object_list));
             entries.extend(object_list.manifest.entries.into_iter().map(|it| (it.object, it)));
         }
