@@ -208,14 +208,14 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<mirror::DescribeLogsRequest>,
     ) -> Result<Response<mirror::DescribeLogsResponse>, Status> {
-        Ok(Response::new(mirrors::describe(&self.broker, request.get_ref())))
+        Ok(Response::new(mirrors::describe(&self.broker, request.get_ref())?))
     }
 
     async fn append_mirrored(
         &self,
         request: Request<mirror::AppendRequest>,
     ) -> Result<Response<mirror::AppendResponse>, Status> {
-        Ok(Response::new(mirrors::append(&self.broker, request.into_inner()).await))
+        Ok(Response::new(mirrors::append(&self.broker, request.into_inner()).await?))
     }
 
     async fn describe_configs(

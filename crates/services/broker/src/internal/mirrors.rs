@@ -24,22 +24,37 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The answer has the log start that was reached, and the copier asks again if that is too low.
 const DELETION_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// As many as a gateway takes in one call.
+const LOGS_MAX: usize = 10_000;
+
 struct Refusal(Error, Option<HaltCause>);
 
 pub(super) fn describe(
     broker: &Broker,
     request: &proto::DescribeLogsRequest,
-) -> proto::DescribeLogsResponse {
+) -> Result<proto::DescribeLogsResponse, Error> {
+    check_count(request.logs.len())?;
     let describe = |id| describe_one(&*find(broker, Some(id))?);
-    proto::DescribeLogsResponse { logs: request.logs.iter().map(describe).map(encode).collect() }
+    Ok(proto::DescribeLogsResponse {
+        logs: request.logs.iter().map(describe).map(encode).collect(),
+    })
 }
 
 pub(super) async fn append(
     broker: &Broker,
     request: proto::AppendRequest,
-) -> proto::AppendResponse {
+) -> Result<proto::AppendResponse, Error> {
+    check_count(request.logs.len())?;
     let appended = join_all(request.logs.iter().map(|asked| append_one(broker, asked))).await;
-    proto::AppendResponse { logs: appended.into_iter().map(encode).collect() }
+    Ok(proto::AppendResponse { logs: appended.into_iter().map(encode).collect() })
+}
+
+fn check_count(count: usize) -> Result<(), Error> {
+    if count > LOGS_MAX {
+        let message = format!("too many items in the request: {count}, the limit is {LOGS_MAX}");
+        return Err(Error::invalid_request(message).not_applied());
+    }
+    Ok(())
 }
 
 async fn append_one(broker: &Broker, asked: &proto::LogAppend) -> Result<proto::Log, Refusal> {

@@ -57,6 +57,7 @@ pub(super) async fn create(
     server: &Server,
     request: mirror::CreateMirrorsRequest,
 ) -> Result<proto::CreateTopicsResponse, Status> {
+    translate::check_count(request.topics.len())?;
     let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
     let topics = request.topics.into_iter().map(|topic| new_mirror(topic, server.new_topic_id()));
     let topics = topics.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
@@ -76,6 +77,7 @@ pub(super) async fn alter(
     server: &Server,
     request: mirror::AlterMirrorsRequest,
 ) -> Result<proto::AlterMirrorsResponse, Status> {
+    translate::check_count(request.changes.len())?;
     let changes = request.changes.into_iter().map(change_from_proto);
     let (changes, now) =
         (changes.collect::<Result<Vec<_>, _>>().map_err(invalid)?, server.clock.now());
@@ -93,6 +95,7 @@ pub(super) async fn report(
     server: &Server,
     request: mirror::ReportProgressRequest,
 ) -> Result<mirror::ReportProgressResponse, Status> {
+    translate::check_count(request.topics.len().max(request.problems.len()))?;
     // The times only grow, so one from a clock that is ahead would stay.
     let now = server.clock.now();
     let times = request.topics.iter().map(|topic| {

@@ -32,7 +32,12 @@ struct Raw;
 
 #[tokio::test]
 async fn empty_items_are_answered_within_bounded_memory() {
-    let some = ["Produce records.records.headers", "Search ranges", "CreateTopics topics"];
+    let some = [
+        "Produce records.records.headers",
+        "Search ranges",
+        "CreateTopics topics",
+        "AppendMirrored logs",
+    ];
     let cases: Vec<_> = cases().into_iter().filter(|it| some.contains(&&*it.name())).collect();
     assert!(cases.len() >= some.len());
     send_all("empty items", &cases).await;
