@@ -267,9 +267,10 @@ impl Broker {
     pub(crate) fn candidate(&self, id: TopicIdPartition) -> Option<Candidate> {
         let (node, broker_epoch) = self.session?;
         let part = self.parts.get(&id).filter(|part| part.replica.fitness() != Fitness::Suspect)?;
-        let last = part.log.disk.batches().last();
+        let durable_end = part.log.core.offsets().durable_end();
+        let last = part.log.disk.batches().take_while(|it| it.base() < durable_end).last();
         let last_epoch = last.map_or(LeaderEpoch::NONE, |last| last.header.leader_epoch);
-        Some(Candidate { node, broker_epoch, last_epoch, durable_end: part.log.end() })
+        Some(Candidate { node, broker_epoch, last_epoch, durable_end })
     }
 
     fn identity(&self) -> Option<Identity> {

@@ -61,6 +61,8 @@ struct Truth {
     unclean: Option<LeaderEpoch>,
     /// Nobody has led since: who was elected may be elected again before it begins.
     is_unclean_due: bool,
+    /// What the leader of that election had on its disk when it began. It may lose the rest until it has recovered (R14).
+    elected_durable_end: Offset,
     /// The newest that is committed: whoever begins an older one is behind, and will learn it.
     newest: LeaderEpoch,
     /// In sync or eligible, as committed.
@@ -75,6 +77,7 @@ impl Default for Truth {
             leaders: BTreeMap::new(),
             unclean: None,
             is_unclean_due: false,
+            elected_durable_end: Offset::ZERO,
             newest: LeaderEpoch::NONE,
             candidates: Vec::new(),
         }
@@ -94,14 +97,16 @@ impl Oracle {
     pub(crate) fn leader_begins(
         &mut self,
         id: TopicIdPartition,
-        epoch: LeaderEpoch,
+        (epoch, is_recovering): (LeaderEpoch, bool),
         who: (Host, u64),
         log: &Log,
     ) {
         let truth = self.truths.entry(id).or_default();
         let known = *truth.leaders.entry(epoch).or_insert(who);
         if truth.is_unclean_due && truth.unclean <= Some(epoch) {
-            truth.is_unclean_due = false;
+            (truth.is_unclean_due, truth.elected_durable_end) = (false, log.disk.durable_end());
+            self.replace_truth(id, log);
+        } else if is_recovering && truth.newest == epoch && log.end() >= truth.elected_durable_end {
             self.replace_truth(id, log);
         }
         let truth = &self.truths[&id];

@@ -74,7 +74,12 @@ impl Broker {
                 if part.log.core.begin_leader_epoch(epoch).is_err() {
                     env.oracle.violated("I7", || format!("{id}: {host} begins {epoch} too late"));
                 }
-                env.oracle.leader_begins(id, epoch, (host, self.life), &part.log);
+                env.oracle.leader_begins(
+                    id,
+                    (epoch, is_recovering(part)),
+                    (host, self.life),
+                    &part.log,
+                );
                 env.oracle.check_producers(id, host, &part.log);
                 env.oracle.check_compacted(id, host, &part.log);
             }
@@ -346,8 +351,11 @@ fn rebase_marks(env: &mut Env, id: TopicIdPartition, part: &mut Part, epoch: Lea
     let Some(marks) = log.marks().rebased(epoch, log.core.epochs(), log.end()) else { return };
     log.change_compaction(|state| state.marks = marks);
     env.stats.compaction.rebases += 1;
-    let is_recovering = part.replica.as_leader().is_some_and(|it| it.partition().recovering);
-    env.oracle.rebased(id, epoch, is_recovering, log);
+    env.oracle.rebased(id, epoch, is_recovering(part), &part.log);
+}
+
+fn is_recovering(part: &Part) -> bool {
+    part.replica.as_leader().is_some_and(|it| it.partition().recovering)
 }
 
 /// The batches for a cursor; `None` when one of them is damaged.

@@ -8,7 +8,7 @@ use thalweg_sim::{Totals, run_compacted_seed};
 const SEEDS: u64 = 80;
 
 /// Seeds that failed once.
-const REGRESSIONS: [u64; 3] = [2_713, 2_931, 1_798_614_276_118];
+const REGRESSIONS: [u64; 4] = [2_713, 2_931, 1_798_614_276_118, 1_798_738_498_504];
 
 #[test]
 fn replicas_that_clean_at_different_times_agree() {
