@@ -39,6 +39,8 @@ pub(crate) struct Sim {
     pub(crate) plan: Plan,
     pub(crate) is_healed: bool,
     healed_at: Time,
+    /// For how long after that a broker was still degraded.
+    probation: Time,
     /// The audit found everything as it should be.
     pub(crate) is_over: bool,
     /// By partition: how much of the checker's view unclean elections gave up.
@@ -84,6 +86,7 @@ impl Sim {
             plan,
             is_healed: false,
             healed_at: 0,
+            probation: 0,
             is_over: false,
             given_up: 0,
             cast: None,
@@ -123,7 +126,7 @@ impl Sim {
 
     /// To the end, or to the first violation.
     pub(crate) fn run(&mut self) {
-        let until = self.plan.faults_until + audit::RECOVERY + 20 * SECOND;
+        let until = self.plan.faults_until + audit::PROBATION_MAX + audit::RECOVERY + 20 * SECOND;
         while !self.is_over && self.violation().is_none() {
             let Some(event) = self.env.next(until) else { break };
             self.handle(event);

@@ -10,9 +10,13 @@ use crate::disk::Batch;
 use crate::env::Event;
 use crate::message::{Admin, CONTROLLERS};
 use crate::network::{MS, SECOND, Time};
+use crate::quorum::SESSION_MS;
 
 /// How long a healed cluster may take until all is well again.
 pub(super) const RECOVERY: Time = 60 * SECOND;
+
+/// A broker that has relapsed often stays degraded for so much longer, and out of the ISRs (R21).
+pub(super) const PROBATION_MAX: Time = 64 * SESSION_MS * MS;
 
 impl Sim {
     pub(super) fn heal(&mut self) {
@@ -58,6 +62,10 @@ impl Sim {
         }
         self.clients.is_stopping = since > 5 * SECOND;
         self.check_metadata();
+        if self.quorum.image.live_brokers().any(|node| node.degraded.is_some()) {
+            self.probation = since.min(PROBATION_MAX);
+        }
+        let is_late = since > self.probation + RECOVERY;
         let untransacted = self.untransacted();
         match self.unwell().or_else(|| self.uncoordinated()).or(untransacted) {
             None if self.clients.is_stopping && self.clients.is_idle() => {
@@ -67,8 +75,8 @@ impl Sim {
                 self.env.history.drained();
                 self.is_over = true;
             }
-            Some(what) if since > RECOVERY => self.env.oracle.violated("V1-V9", || what),
-            None if since > RECOVERY => {
+            Some(what) if is_late => self.env.oracle.violated("V1-V9", || what),
+            None if is_late => {
                 self.env.oracle.violated("V3", || "producers are not answered".to_owned());
             }
             _ => self.env.after(SECOND, Event::Audit),

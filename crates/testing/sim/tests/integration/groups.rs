@@ -7,7 +7,7 @@ use thalweg_invariants::Mutant;
 use thalweg_sim::{Crash, Totals, run_coordinated_seed, run_crash, seeds_to_find};
 
 /// Seeds with groups that failed once.
-const REGRESSIONS: &[u64] = &[1168, 2_700_022, 1_798_614_275_013];
+const REGRESSIONS: &[u64] = &[1168, 2_700_022, 1_798_614_275_013, 1_798_738_498_154];
 
 /// Of the steps of a run, one in so many is where the coordinator fails. `make soak` tries them all.
 const STRIDE: usize = 5;
