@@ -33,7 +33,8 @@ fn a_page_costs_no_more_with_10000_topics_than_with_60() {
         let [(few, few_bytes), (many, many_bytes)] = [0, 1].map(|side| {
             let mut loads: Vec<_> = rounds.iter().map(|round| round[side]).collect();
             loads.sort();
-            loads[ROUNDS / 2]
+            // On a busy machine, most loads wait for a core.
+            loads[ROUNDS / 10]
         });
         println!(
             "{path}: {few:.1?} and {few_bytes} bytes with 60; {many:.1?} and {many_bytes} bytes with 10,000"
