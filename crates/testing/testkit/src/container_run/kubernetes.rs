@@ -43,7 +43,7 @@ unset THALWEG_BOOTSTRAP THALWEG_CA THALWEG_USER THALWEG_PASSWORD_FILE
 trap 'kill $(jobs -p)' EXIT
 eval "$(helm get notes thalweg | grep '^  ')" >first-record
 grep -x hello first-record
-refused 'log in' 'env -u THALWEG_USER -u THALWEG_PASSWORD_FILE thalweg topic list'
+refused 'requires authentication' 'env -u THALWEG_USER -u THALWEG_PASSWORD_FILE thalweg topic list'
 helm template racks deploy/helm/thalweg --set 'security.secret=a,tls.secret=b,broker.racks={a,b,c},broker.count=1,antiAffinity=required' \
     --set external.type=LoadBalancer,external.host=kafka.example.com | kubectl apply --dry-run=server --warnings-as-errors --filename -
 "#;
