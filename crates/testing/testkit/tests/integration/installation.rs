@@ -85,7 +85,7 @@ fn the_command_of_the_copiers_unit_copies_and_exits_as_the_unit_expects() {
     assert!(printed.contains(&refused), "{printed}");
 }
 
-/// It compiles as `make run` does, because optimising takes three times as long and does not depend on where the sources come from.
+/// It compiles as `make run` does, because optimising is slow and does not depend on where the sources come from.
 /// `THALWEG_INSTALL_TARGET_DIR` names a target directory that has the third-party crates already.
 #[test]
 #[ignore = "compiles the last commit; part of make soak"]
