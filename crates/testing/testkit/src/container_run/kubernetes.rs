@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::documents::{repository, script};
 use crate::load::crowd::Target;
 use crate::process::finish_within;
+use crate::rate::Rate;
 
 pub use figures::kubernetes_figures;
 pub use racks::kubernetes_racks;
@@ -151,7 +152,8 @@ fn take_under_load(client: Client, up: Duration, steps: &[Step]) -> Report {
             drop(run(&format!("{before}\n{block}\n{after}")))
         })
     });
-    under_load(&target, up, steps)
+    // These steps test the chart. The Compose cluster is restarted and scaled under the full load.
+    under_load(&target, Rate::Tenth, up, steps)
 }
 
 fn prepare() {
