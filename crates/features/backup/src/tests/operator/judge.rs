@@ -11,8 +11,7 @@ pub(super) struct Judge {
     excused: BTreeSet<String>,
     /// The clusters whose garbage collection may delete what another one needs, because they were cloned or a hold on them was forced open.
     unguarded: BTreeSet<String>,
-    /// Of those, the ones that the test has broken, and the ones that it has cloned.
-    damaged: BTreeSet<String>,
+    /// Of those, the ones that the test has cloned.
     cloned: BTreeSet<String>,
     /// The objects that garbage collection has deleted. An older disk may still reference them.
     collected: BTreeSet<String>,
@@ -33,7 +32,6 @@ impl Judge {
 
     pub(super) fn note_broken(&mut self, path: &str) {
         self.excused.insert(path.to_owned());
-        self.damaged.insert(path.to_owned());
         self.restored.clear();
     }
 
@@ -42,6 +40,7 @@ impl Judge {
     }
 
     /// A list that is rebuilt may take a clone's objects, if they have the same offsets and sizes. The guide names that limit.
+    /// The list may have been broken by the test, or deleted by the clone's garbage collection.
     fn same(&self, read: &Values, expected: &Values) -> Result<(), String> {
         let offsets = |values: &Values| Vec::from_iter(values.keys().copied());
         let (found, wanted) = (offsets(read), offsets(expected));
@@ -49,7 +48,7 @@ impl Judge {
             (path.ends_with(".manifest") || path.ends_with(".page"))
                 && self.cloned.contains(folder(path))
         };
-        if read == expected || found == wanted && self.damaged.iter().any(is_cloned_list) {
+        if read == expected || found == wanted && self.excused.iter().any(is_cloned_list) {
             Ok(())
         } else {
             Err(format!("other records at {found:?} than {wanted:?}"))
