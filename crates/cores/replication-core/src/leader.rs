@@ -199,7 +199,8 @@ impl Leader {
     pub(crate) fn next_push(&self, node: NodeId) -> Option<PushCursor> {
         let follower = self.followers.iter().find(|follower| follower.node == node)?;
         let stream = follower.reported()?.stream?;
-        let LogEnds { log_start, high_watermark, log_end, .. } = self.ends;
+        let LogEnds { high_watermark, log_end, .. } = self.ends;
+        let log_start = self.log_start_for_followers();
         let is_urgent = stream.pushed_to < log_end || stream.sent_log_start < log_start;
         let is_due = is_urgent || stream.sent_high_watermark < high_watermark;
         let partition = self.partition();
@@ -213,6 +214,12 @@ impl Leader {
             marks: stream.marks,
             may_wait: !is_urgent && partition.isr.len() > partition.min_isr as usize,
         })
+    }
+
+    /// Followers refuse a log start above the high watermark. A leader from an unclean election can have one, because its high watermark
+    /// begins at its durable end.
+    fn log_start_for_followers(&self) -> Offset {
+        self.ends.log_start.min(self.ends.high_watermark)
     }
 
     /// All followers, in the order of the assignment.

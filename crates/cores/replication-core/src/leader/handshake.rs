@@ -23,6 +23,8 @@ pub enum HandshakeRefusal {
     UnknownLeaderEpoch { given: LeaderEpoch, current: LeaderEpoch },
     #[error("this broker does not lead the partition")]
     NotLeader,
+    #[error("this broker leads after an unclean election, and its log is not durable yet")]
+    Recovering,
     #[error("broker {node} has no replica of the partition")]
     NotAssigned { node: NodeId },
     #[error(
@@ -59,7 +61,7 @@ impl HandshakeRefusal {
         match self {
             Self::FencedLeaderEpoch { .. } => ErrorCode::FencedLeaderEpoch,
             Self::UnknownLeaderEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
-            Self::NotLeader => ErrorCode::NotLeaderOrFollower,
+            Self::NotLeader | Self::Recovering => ErrorCode::NotLeaderOrFollower,
             Self::NotAssigned { .. } => ErrorCode::ReplicaNotAvailable,
             Self::ForeignIdentity { .. } => ErrorCode::ClusterAuthorizationFailed,
             Self::StaleBrokerEpoch { .. } => ErrorCode::StaleBrokerEpoch,
@@ -80,6 +82,10 @@ impl Leader {
     ) -> Verdict {
         if let Err(refusal) = self.check_caller(from, handshake) {
             return Verdict::Refused(refusal);
+        }
+        // R14: with a record of this epoch, a follower would halt (G-HW) if a crash then took older records from this log.
+        if self.partition.recovering && !self.has_recovered() {
+            return Verdict::Refused(HandshakeRefusal::Recovering);
         }
         if let Some(verdict) = divergence(handshake, log).or_else(|| compaction(handshake, log)) {
             return verdict;
@@ -120,7 +126,7 @@ impl Leader {
             marks,
             pushed_to: handshake.log_end,
             sent_high_watermark: self.ends.high_watermark,
-            sent_log_start: self.ends.log_start,
+            sent_log_start: self.log_start_for_followers(),
             reached_end: handshake.log_end >= leader_end,
         };
         if let Some(follower) = self.followers.iter_mut().find(|f| f.node == handshake.node) {

@@ -131,7 +131,7 @@ impl Leader {
 
     /// Whether the leader from an unclean election is durable up to its epoch's start, while the registration still says that it is
     /// recovering.
-    fn has_recovered(&self) -> bool {
+    pub(super) fn has_recovered(&self) -> bool {
         self.partition.recovering && self.own_durable_end() >= self.epoch_start_offset
     }
 

@@ -2,7 +2,8 @@
 
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_replication_core::{
-    Action, AlterOutcome, Fitness, Handshake, OutOfSync, Proposal, Report,
+    Action, AlterOutcome, Fitness, Handshake, HandshakeRefusal, OutOfSync, Proposal, Report,
+    Verdict,
 };
 use thalweg_types::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
@@ -266,9 +267,11 @@ fn the_leader_of_an_unclean_election_says_that_it_has_recovered_before_anybody_j
     bench.partition.recovering = true;
     bench.partition.unclean_epoch = Some(EPOCH);
     assert!(proposal_in(&bench.metadata()).is_none(), "its own log is not flushed yet");
+    let handshake = bench.handshake(2, 10);
+    assert_eq!(bench.ask(&handshake), Verdict::Refused(HandshakeRefusal::Recovering));
+    let told = bench.flush();
     bench.connect(2, 10);
     assert!(proposed(&mut bench).is_none());
-    let told = bench.flush();
     let proposal = proposal_in(&told).unwrap();
     assert_eq!((members(proposal), proposal.recovering), (nodes(&[1]), false));
     let attempt = proposal.attempt;
@@ -277,6 +280,22 @@ fn the_leader_of_an_unclean_election_says_that_it_has_recovered_before_anybody_j
     committed.recovering = false;
     let told = bench.outcome(attempt, &AlterOutcome::Committed(committed));
     assert_eq!(members(proposal_in(&told).unwrap()), nodes(&[1, 2]));
+}
+
+/// R14: the elected replica had followed the log start, but flushed nothing.
+#[test]
+fn the_leader_of_an_unclean_election_pushes_no_log_start_above_its_high_watermark() {
+    let mut bench = Bench::new();
+    (bench.ends.log_start, bench.ends.high_watermark) = (Offset(6), Offset(8));
+    bench.ends.flushed_end = Offset::ZERO;
+    bench.partition.isr = nodes(&[1]);
+    bench.partition.recovering = true;
+    bench.metadata();
+    bench.flush();
+    bench.connect(2, 8);
+
+    let push = bench.replica.next_push(NodeId(2)).unwrap();
+    assert_eq!((push.log_start, push.high_watermark), (Offset::ZERO, Offset::ZERO));
 }
 
 /// R19: the controller learns who has flushed everything committed.
