@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_types::{LeaderEpoch, Offset};
+use thalweg_types::{LeaderEpoch, Offset, ProducerId};
 
 use crate::disk::Batch;
 use crate::log::Log;
@@ -14,8 +14,8 @@ use crate::log::Log;
 pub(super) struct History {
     /// By the epoch of their leader, in offset order.
     appended: BTreeMap<LeaderEpoch, Vec<Batch>>,
-    /// Every offset at which a batch was appended, by its first value.
-    attempts: BTreeMap<u64, Vec<Offset>>,
+    /// Every offset at which a batch was appended, by its producer and its first value.
+    attempts: BTreeMap<(ProducerId, u64), Vec<Offset>>,
     /// The unfinished copies that began to lead, by that epoch. The records that one lacked are lost to all logs copied from it.
     bases: BTreeMap<LeaderEpoch, Vec<Batch>>,
 }
@@ -23,16 +23,22 @@ pub(super) struct History {
 impl History {
     pub(super) fn append(&mut self, batch: Batch) {
         self.appended.entry(batch.header.leader_epoch).or_default().push(batch);
-        self.attempts.entry(batch.value).or_default().push(batch.base());
+        self.attempts
+            .entry((batch.header.producer_id, batch.value))
+            .or_default()
+            .push(batch.base());
     }
 
     /// Whether an earlier append of this batch lies below the log start, or was a hole in an unfinished copy that was elected.
+    /// A later batch of its producer counts too: it can overtake this one, because an unknown producer may start anywhere (R16).
     pub(super) fn is_forgotten(&self, batch: &Batch, log: &Log) -> bool {
         let base = self.bases.get(&log.marks().rebased_in).map_or(&[][..], Vec::as_slice);
         let is_gone = |at: &Offset| {
             *at < log.log_start() || from(base, *at).first().is_some_and(|it| it.header.is_hole())
         };
-        self.attempts.get(&batch.value).is_some_and(|offsets| offsets.iter().any(is_gone))
+        let producer = batch.header.producer_id;
+        let attempts = self.attempts.range((producer, batch.value)..=(producer, u64::MAX));
+        attempts.flat_map(|(_, offsets)| offsets).any(is_gone)
     }
 
     pub(super) fn rebase(&mut self, epoch: LeaderEpoch, log: &Log) {

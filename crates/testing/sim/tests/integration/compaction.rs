@@ -8,7 +8,16 @@ use thalweg_sim::{Totals, run_compacted_seed};
 const SEEDS: u64 = 80;
 
 /// Seeds that failed once.
-const REGRESSIONS: [u64; 4] = [2_713, 2_931, 1_798_614_276_118, 1_798_738_498_504];
+const REGRESSIONS: [u64; 8] = [
+    2_713,
+    2_931,
+    1_798_614_276_118,
+    1_798_738_498_504,
+    1_798_750_341_200,
+    1_798_750_341_540,
+    1_798_750_341_948,
+    1_798_750_342_285,
+];
 
 #[test]
 fn replicas_that_clean_at_different_times_agree() {
