@@ -78,7 +78,9 @@ impl World {
         for name in TOPICS.into_iter().filter(|name| !self.judge.damaged.contains(name)) {
             let Some(mirror) = self.mirror(name) else { continue };
             // The way back cannot tell a marker from a gap, so a long delay alone halts it.
-            let may_be_stale = name == TABLE && (self.judge.has_compacted || mirror.writes_back);
+            let may_be_stale = name == TABLE && (self.judge.has_compacted || mirror.writes_back)
+                // The records that the source deleted too early may have included a marker.
+                || self.logs(name).any(|(_, ours, theirs)| ours.bounds().end < theirs.bounds().start);
             if let Some((cause, halt)) =
                 mirror.halts.iter().find(|(it, _)| **it != HaltCause::Stale || !may_be_stale)
             {

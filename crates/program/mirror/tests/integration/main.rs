@@ -21,6 +21,9 @@ mod world;
 
 use thalweg_invariants::{Mutant, Plant};
 
+/// Seeds that failed once.
+const REGRESSIONS: [u64; 1] = [1_798_750_341_018];
+
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
@@ -28,7 +31,7 @@ fn number(name: &str, default: u64) -> u64 {
 #[test]
 fn whatever_an_operator_does_the_rules_of_a_mirror_hold() {
     let first = number("THALWEG_OPERATOR_SEED", 0);
-    for seed in first..first + number("THALWEG_OPERATOR_SEEDS", 40) {
+    for seed in (first..first + number("THALWEG_OPERATOR_SEEDS", 40)).chain(REGRESSIONS) {
         operator::run(seed).unwrap_or_else(|what| panic!("{what}"));
     }
 }
