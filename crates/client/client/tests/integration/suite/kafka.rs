@@ -123,6 +123,9 @@ pub(super) async fn invalid_records_are_named(bootstrap: &str) {
     let producer = client.producer().set("linger.ms", "60000").unwrap().build().await.unwrap();
     let topic = Topic::new("keyed").unwrap();
     let send = async |key| producer.send(topic.encoded(key, Some(b"v"))).await.unwrap();
+    // A leader that has not opened its new partition yet answers NOT_LEADER_OR_FOLLOWER, after which a batch's outcome is unknown.
+    drop(send(Some(b"k")).await);
+    producer.flush().await.unwrap();
     let (good, keyless) = (send(Some(b"k")).await, send(None).await);
     assert_eq!(producer.flush().await.unwrap_err().code, Some(ErrorCode::InvalidRecord));
 
@@ -132,5 +135,5 @@ pub(super) async fn invalid_records_are_named(bootstrap: &str) {
     assert_eq!((good.kind, good.outcome), (ErrorKind::Dropped, Outcome::NotApplied), "{good}");
     let again = send(Some(b"k")).await;
     producer.flush().await.unwrap();
-    assert_eq!(again.await.unwrap().offset.map(|it| it.0), Some(0));
+    assert_eq!(again.await.unwrap().offset.map(|it| it.0), Some(1));
 }
