@@ -44,7 +44,11 @@ impl Judge {
 
 impl World {
     /// N6: whenever an offset arrives, the outputs of all work before it are there for good. So a forced promotion may come at any time.
+    /// It does not cover halted partitions.
     pub(crate) fn judge_copied_offset(&mut self, side: Side, group: &str) {
+        if self.mirror(OUTPUT).is_some_and(|mirror| mirror.is_halted(PartitionIndex(0))) {
+            return;
+        }
         let Some(committed) = position(self, side, group).filter(|_| self.judge.trusts_groups())
         else {
             return;
