@@ -23,7 +23,8 @@ pub fn failover(containers: &Containers) {
     containers.thalweg(&create).expect_success();
     let join = |name| vec![Member::join(&grpc, containers.grpc(), "orders", name, name)];
     let groups = ["consumer", "consumer+new", "consumer+static", "range"].map(join);
-    let producer = Trickle::start(&librdkafka, containers.kafka(), "orders", Rate::Full);
+    // At the full rate these containers can use up two cores, and the waits are then those of a backlog.
+    let producer = Trickle::start(&librdkafka, containers.kafka(), "orders", Rate::Tenth);
     let through = |what: &str, fault: &dyn Fn()| {
         let (producer, groups) = producer.through(PARTITIONS, &groups, fault);
         println!("{what}: the producer waited {producer:.2?}, the subscribers {groups:.2?}");
