@@ -190,7 +190,8 @@ fn on_apache_kafka() {
     runtime.block_on(Box::pin(admin::every_call("kafka", &bootstrap)));
     runtime.block_on(Box::pin(kafka::logins_are_renewed(&logins)));
     runtime.block_on(Box::pin(kafka::invalid_records_are_named(&bootstrap)));
-    runtime.block_on(Box::pin(fencing::every_case("kafka", kafka::user(&logins))));
+    // These cases expect certain outcomes. Kafka closes a connection whose short SASL session has expired, which makes an outcome unknown.
+    runtime.block_on(Box::pin(fencing::every_case("kafka", Client::builder(&bootstrap))));
     runtime.block_on(Box::pin(fencing::across_changes_of_the_protocol(&bootstrap)));
     // Each node in turn, so that every leader, both coordinators and the active controller are lost.
     under_load(&runtime, "kafka", kafka::user(&logins), &mut |run| {
