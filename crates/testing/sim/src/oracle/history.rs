@@ -37,7 +37,9 @@ impl History {
             *at < log.log_start() || from(base, *at).first().is_some_and(|it| it.header.is_hole())
         };
         let producer = batch.header.producer_id;
-        let attempts = self.attempts.range((producer, batch.value)..=(producer, u64::MAX));
+        // Producers without an id share one key, and have no sequence in which to start.
+        let last = if producer == ProducerId::NONE { batch.value } else { u64::MAX };
+        let attempts = self.attempts.range((producer, batch.value)..=(producer, last));
         attempts.flat_map(|(_, offsets)| offsets).any(is_gone)
     }
 
