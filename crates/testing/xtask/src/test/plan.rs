@@ -113,6 +113,12 @@ pub(super) fn build(
             give_budgets(package, &mut runs)?;
         }
     }
+    // With nothing in front of them, a low priority would only give their time to the machine's other work.
+    if runs.iter().all(|run| run.pace == Pace::Computes) {
+        for run in &mut runs {
+            run.pace = Pace::Mixed;
+        }
+    }
     // The longest first, so that none is left to run alone at the end.
     runs.sort_by_key(|run| (run.pace, Reverse(run.budget)));
     Ok(runs)
@@ -225,7 +231,7 @@ fn pace(package: &Package) -> Result<Pace, String> {
 
 /// Whether an argument of a test program does nothing but choose tests.
 fn only_selects(argument: &str) -> bool {
-    !argument.starts_with('-') || argument.ends_with("-ignored")
+    !argument.starts_with('-') || argument.ends_with("-ignored") || argument.starts_with("--skip=")
 }
 
 /// A run for each module at the top of a program, with those of its tests that the arguments choose.
