@@ -13,7 +13,7 @@ daemon=""
 skip() {
     [ -z "${2:-}" ] || tail -n 20 "$2" >&2 || true
     say "SKIPPED: no containers can be run here: $1"
-    exit 0
+    exit "${THALWEG_SKIPPED_STATUS:-0}"
 }
 
 # Also false when a daemon is there but hangs.
