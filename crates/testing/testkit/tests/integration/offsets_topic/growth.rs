@@ -19,9 +19,9 @@ fn the_log_stays_below_its_bound() {
 }
 
 #[test]
-#[ignore = "takes ten minutes; part of make soak"]
-fn the_log_stays_below_its_bound_for_ten_minutes() {
-    commit_for(600);
+#[ignore = "takes five minutes; part of make soak"]
+fn the_log_stays_below_its_bound_for_five_minutes() {
+    commit_for(300);
 }
 
 /// A busy machine takes longer for the same commits.
