@@ -168,6 +168,14 @@ impl Backups {
             )
             .into());
         }
+        // What a lost manifest or page costs can change after it was marked, as when the log's start moves. The leader goes by what it
+        // costs now. A loss that is found here has not been reported, so nobody has accepted it.
+        if !accepts_loss && left.iter().any(|it| it.kind != Kind::Records) {
+            let mut unmarked = self.list_objects(id, &remote_log).await?.broken;
+            unmarked.retain(|it| !left.contains(it));
+            left.extend(&unmarked);
+            self.set_marks(unmarked, true).await?;
+        }
         replicas.repair_manifest(id, left, accepts_loss).await?;
         repairable.iter().for_each(|broken| self.note_repaired(broken));
         Ok(())
