@@ -72,6 +72,12 @@ fn many_seeds_keep_every_invariant() {
     }
 }
 
+/// The node had another record at the offset when the call began, because an unclean election had replaced it.
+#[test]
+fn an_acceptance_counts_at_a_node_that_is_elected_during_the_call() {
+    assert_eq!(run_seed(1_798_778_557_608).violation, None);
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     for seed in 1..=5 {

@@ -16,6 +16,10 @@ impl Checker {
         }
     }
 
+    pub(crate) fn has_acquired(&self, member_id: ShareMemberId, record: &Written) -> bool {
+        self.known(record).is_some_and(|it| it.locks.iter().any(|lock| lock.member_id == member_id))
+    }
+
     /// An acknowledgement may take effect from now on.
     pub(crate) fn sent(&mut self, member_id: ShareMemberId, record: &Written, kind: &AckType) {
         let history = self.history(record);

@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use thalweg_record::{Batches, DecompressLimits, records};
 use thalweg_share::SharePartitionManager;
 use thalweg_share_core::{
-    AckType, Acquisition, Leaders, ShareAnswer, ShareCall, ShareError, ShareMemberId,
+    Ack, AckType, Acquisition, Leaders, ShareAnswer, ShareCall, ShareError, ShareMemberId,
 };
 use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
 
 use crate::checker::{Call, LoadId};
-use crate::log::Written;
+use crate::log::{Log, Written};
 use crate::world::{Sim, World, index};
 
 pub(super) struct Link<'a> {
@@ -28,6 +28,8 @@ struct Said {
     load_id: LoadId,
     writer: LoadId,
     acks: Vec<(Written, AckType)>,
+    /// The member's records at those offsets that only the rightful leader had. The node gets them if it is elected during the call.
+    acks_if_elected: Vec<(Written, AckType)>,
 }
 
 #[async_trait]
@@ -64,19 +66,28 @@ impl Link<'_> {
                 format_args!("to node {}: {acknowledgement:?}", self.node),
             );
             let partition = index(acknowledgement.at);
-            let mut acks = Vec::new();
-            for ack in &acknowledgement.acks {
-                let Some(logs) = world.logs_of(self.node) else { break };
-                let named = (ack.first.0..=ack.last.0).filter_map(|it| logs[partition].at(it));
-                acks.extend(named.map(|record| (*record, ack.kind.clone())));
+            let named = |logs: &[Log]| records_named(&acknowledgement.acks, &logs[partition]);
+            let acks = world.logs_of(self.node).map(named).unwrap_or_default();
+            let mut acks_if_elected = named(&world.logs);
+            acks_if_elected.retain(|(record, _)| {
+                world.checker.has_acquired(self.member_id, record)
+                    && acks.iter().all(|it| it.0.id != record.id)
+            });
+            for (record, kind) in acks.iter().chain(&acks_if_elected) {
+                world.checker.sent(self.member_id, record, kind);
             }
-            acks.iter().for_each(|(record, kind)| world.checker.sent(self.member_id, record, kind));
             acknowledgement
                 .session_end
                 .iter()
                 .for_each(|it| world.checker.session_ended(self.member_id, *it));
             let load_id = world.nodes[self.node].load_ids[partition];
-            Said { partition, load_id, writer: world.checker.writer(partition), acks }
+            Said {
+                partition,
+                load_id,
+                writer: world.checker.writer(partition),
+                acks,
+                acks_if_elected,
+            }
         });
         said.collect()
     }
@@ -100,13 +111,16 @@ impl Link<'_> {
             if result.is_ok() && *kind == AckType::Renew {
                 world.checker.renewed(*load_ids.end(), said.writer);
             }
-            match result {
-                Ok(()) => world.checker.acknowledged(call, &load_ids, record, kind),
-                Err(error) if error.code == ErrorCode::InvalidRecordState => {
-                    world.checker.refused(record, kind);
-                }
-                // The outcome is unknown.
-                Err(_) => {}
+            let may_mean_another = load_ids.start() != load_ids.end()
+                && said.acks_if_elected.iter().any(|it| it.0.offset == record.offset);
+            if result.is_ok() && !may_mean_another {
+                world.checker.acknowledged(call, &load_ids, record, kind);
+            }
+        }
+        // After any other error the outcome is unknown.
+        if result.as_ref().is_err_and(|error| error.code == ErrorCode::InvalidRecordState) {
+            for (record, kind) in said.acks.iter().chain(&said.acks_if_elected) {
+                world.checker.refused(record, kind);
             }
         }
     }
@@ -153,4 +167,11 @@ impl Link<'_> {
         }
         count
     }
+}
+
+fn records_named(acks: &[Ack], log: &Log) -> Vec<(Written, AckType)> {
+    let named = acks.iter().flat_map(|ack| {
+        (ack.first.0..=ack.last.0).filter_map(|it| Some((*log.at(it)?, ack.kind.clone())))
+    });
+    named.collect()
 }
