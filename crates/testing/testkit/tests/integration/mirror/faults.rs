@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rustix::process::Signal;
 use thalweg_kafka::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
 use thalweg_record::BatchBuilder;
+use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::members::{Member, What};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Client, Library, sample, wait_until};
@@ -136,9 +137,19 @@ fn copy_through_kills(scene: &mut Scene, librdkafka: Client, franz: Client) -> B
         }
     }
     assert_eq!(scene.halts(), [""; 0]);
-    let commits = reader.events().into_iter().filter_map(|event| match event.what {
-        What::Committed(offset) => Some((event.partition, offset)),
-        _ => None,
+    commits_at_source(scene, &reader)
+}
+
+/// Only Kafka knows them, because a coordinator that is killed may have stored a commit without answering it.
+fn commits_at_source(scene: &mut Scene, reader: &Member) -> BTreeMap<i32, i64> {
+    let (lines, events) = (scene.there.ask("commits"), reader.events());
+    let commits = lines.iter().filter_map(|line| {
+        let (partition, offset) = line.strip_prefix("readers codecs-")?.split_once(' ').unwrap();
+        let (partition, offset): (i32, i64) = (partition.parse().unwrap(), offset.parse().unwrap());
+        let was_read =
+            events.iter().any(|it| (it.partition, it.what) == (partition, What::Got(offset - 1)));
+        assert!(was_read, "{BROKEN_PROMISE}: a commit is beyond what was read: {line}");
+        Some((partition, offset))
     });
     commits.collect()
 }
