@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdout, Stdio};
 
+use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::{Client, RecordLine, Running};
 
 /// Records with their offsets.
@@ -83,11 +84,12 @@ impl Inspector {
     }
 }
 
-/// Names only the first difference, because the logs are long.
+/// Names only the first difference, because the logs are long. The test is not repeated after this failure.
 #[track_caller]
 pub(crate) fn assert_same<T: PartialEq + std::fmt::Debug>(what: &str, found: &[T], expected: &[T]) {
     let counts = (found.len(), expected.len());
     for index in 0..counts.0.max(counts.1) {
-        assert_eq!(found.get(index), expected.get(index), "{what}: item {index} of {counts:?}");
+        let (found, expected) = (found.get(index), expected.get(index));
+        assert_eq!(found, expected, "{BROKEN_PROMISE}: {what}: item {index} of {counts:?}");
     }
 }
