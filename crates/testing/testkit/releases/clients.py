@@ -1,12 +1,15 @@
-"""Clients of the running nodes: Kafka connections, kcat and the command line. In a secured archive they log in as the first user."""
+"""Clients of the running nodes: Kafka, HTTP, kcat and the command line. In a secured archive they log in as the first user."""
 
+import base64
 import hashlib
 import json
 import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
+from http.client import HTTPConnection
 from typing import Any, TypeVar
 
 from calls import GROUP, TRANSACTION, Metadata, Refused, Server
@@ -19,6 +22,14 @@ T = TypeVar("T")
 PASSING = {5, 6, 14, 15, 16, 51, 78}
 RECORD_END = b"\x1e\n"
 RECORD_FORM = r"%o|%T|%K|%k|%S|%s|%h"
+
+
+class CallRefused(Failure):
+    """The refusal of a call over HTTP, with Kafka's name for the error."""
+
+    def __init__(self, error: dict[str, Any], path: str) -> None:
+        super().__init__(f"{path}: {error}")
+        self.name = error.get("name")
 
 
 def again(attempt: Callable[[], T]) -> T:
@@ -121,6 +132,22 @@ class Clients:
 
     def records(self, topic: str, partition: int, isolation: str = "read_uncommitted", form: str = RECORD_FORM) -> list[bytes]:
         return self.records_by_partition(topic, isolation, form)[partition]
+
+    def post(self, path: str, request: dict[str, Any]) -> Any:
+        headers = {"Content-Type": "application/json"}
+        if self.admin:
+            headers["Authorization"] = "Basic " + base64.b64encode(f"{self.admin.user}:{self.admin.password}".encode()).decode()
+        with closing(HTTPConnection(self.nodes.http, timeout=PATIENCE_S)) as connection:
+            connection.request("POST", path, json.dumps(request), headers)
+            response = connection.getresponse()
+            answer = json.load(response)
+        if response.status != 200:
+            raise CallRefused(answer, path)
+        return answer
+
+    def call(self, service: str, method: str, **request: Any) -> Any:
+        """Makes a gRPC call as JSON."""
+        return self.post(f"/thalweg.{service.lower()}.v1.{service}/{method}", request)
 
     def thalweg(self, *arguments: str, given: str = "") -> str:
         connection = [f"--bootstrap={'https://' if self.roots else ''}{self.nodes.grpc}"]

@@ -1,14 +1,18 @@
 """Looks into the files of a new archive, to confirm that they hold what no client can see."""
 
+import re
 import struct
 from collections.abc import Iterator
 from pathlib import Path
 
-from wire import Failure
+from wire import CONTROL, DELETE_HORIZON, Failure
 
 # A batch's length, attributes and number of records.
 HEADER = struct.Struct(">8xi9xh34xi")
-CONTROL, DELETE_HORIZON = 0x20, 0x40
+# The fact BrokerDegraded, for any broker with a full disk.
+DEGRADED = re.compile(rb"\xda\x01\x04\x08.\x10\x01")
+# The end of the fact NodeRegistered: a fingerprint, and the same cause.
+REGISTERED_AS_DEGRADED = re.compile(rb"\x5a\x20.{32}\x60\x01", re.DOTALL)
 
 
 def batches(logs: Path, topic: str) -> Iterator[tuple[int, int]]:
@@ -30,13 +34,17 @@ def ended_with_aborts(logs: Path) -> int:
     )
 
 
+def degradations(metadata: Path) -> int:
+    return sum(len(DEGRADED.findall(file.read_bytes())) for file in metadata.glob("log/*"))
+
+
 def confirm(folder: Path, has_snapshot: bool, is_killed: bool) -> Iterator[str]:
     """A line for each directory. Fails if one lacks something."""
-    for directory in sorted([*folder.glob("*/logs"), *folder.glob("*/metadata")]):
+    for directory in sorted([*folder.glob("*/logs"), *folder.glob("*/metadata"), folder / "bucket"]):
         if directory.name == "logs":
             counts = {
                 f"holes in {topic}": sum(count == 0 for _, count in batches(directory, topic))
-                for topic in ("prices", "__consumer_offsets", "__transaction_state")
+                for topic in ("prices", "copy.mirroring", "__consumer_offsets", "__transaction_state")
             }
             for topic in ("prices", "__consumer_offsets"):
                 flags = (attributes & (CONTROL | DELETE_HORIZON) for attributes, _ in batches(directory, topic))
@@ -44,9 +52,16 @@ def confirm(folder: Path, has_snapshot: bool, is_killed: bool) -> Iterator[str]:
             counts["ended segments with .txnindex"] = ended_with_aborts(directory)
             if (directory / "clean-shutdown").exists() == is_killed:
                 raise Failure(f"{directory} did not end as planned")
+        elif directory.name == "bucket":
+            marks = {"claims": "claimed", "marks of broken records": "broken/**/*.records", "marks of broken backups": "broken/backups/*"}
+            counts = {name: len(list(directory.glob(f"*/{pattern}"))) for name, pattern in marks.items()}
         else:
             counts = {"snapshots": len(list(directory.glob("snapshots/*")))} if has_snapshot else {}
-        if directory.parent.name != "data":
+        if directory.parent.name.startswith("controller"):
+            counts["facts of a degraded broker"] = degradations(directory)
+            newest = max(directory.glob("snapshots/*")).read_bytes()
+            counts["degraded brokers in the snapshot"] = len(REGISTERED_AS_DEGRADED.findall(newest))
+        if directory.parent.name.startswith(("controller", "broker")):
             counts["node keys"] = len(list(directory.glob("node.key")))
         if not all(counts.values()):
             raise Failure(f"{directory} lacks something: {counts}")

@@ -1,12 +1,18 @@
-"""Fills a server with topics whose records are only in the bucket, a deleted topic, and a backup."""
+"""Fills a server with topics whose records are only in the bucket, a deleted topic, a backup, and broken objects."""
+
+import base64
+from pathlib import Path
 
 from calls import EARLIEST_LOCAL, LATEST
 from clients import until
 from fill import Filler
 from fill_compaction import THOUSAND_YEARS_MS
 from fill_transactions import librdkafka
+from state import DAMAGED
 
 TIERED, TIERED_TABLE = "tiered", "tiered-table"
+# So many small objects become one.
+MERGED_OBJECTS = 16
 
 
 def archives(filler: Filler) -> None:
@@ -48,3 +54,34 @@ def backup(filler: Filler) -> None:
     if not filler.clients.nodes.is_cluster:
         taken = filler.clients.thalweg_json("backup", "now")["backup"]
         filler.trial(f"restore-cluster {taken['cluster_id']} {taken['number']} {TIERED} by-hand", "offset 30 records 62 ")
+
+
+def objects(filler: Filler, topic: str) -> list[Path]:
+    """The objects with the topic's records, in the cluster's own folder."""
+    _, cluster, topics = filler.clients.metadata()
+    topic_id = base64.urlsafe_b64encode(bytes.fromhex(next(it.id for it in topics if it.name == topic))).decode().rstrip("=")
+    return list(filler.clients.nodes.folder.glob(f"bucket/{cluster}/topics/{topic_id}/0/*.records"))
+
+
+def merged(filler: Filler) -> None:
+    filler.create("merged", 1, retention_ms=-1, remote_storage_enable="true", local_retention_bytes=0)
+    for n in range(MERGED_OBJECTS + 1):
+        filler.clients.produce("merged", [f"small {n:02}"])
+        filler.clients.thalweg("backup", "now")
+    until("the objects are merged", lambda: any(it.read_bytes().count(b"small ") >= MERGED_OBJECTS for it in objects(filler, "merged")))
+    await_dropped(filler, "merged")
+
+
+def broken(filler: Filler) -> None:
+    """Damages records that no replica has, and the oldest backup. The backup that a trial restores lies between them."""
+    clients = filler.clients
+    filler.create(DAMAGED, 1, retention_ms=-1, remote_storage_enable="true", local_retention_bytes=0)
+    clients.produce(DAMAGED, ["intact"])
+    clients.thalweg("backup", "now")
+    await_dropped(filler, DAMAGED)
+    for file in objects(filler, DAMAGED):
+        file.write_bytes(file.read_bytes().replace(b"intact", b"broken"))
+    oldest = min(clients.nodes.folder.glob(f"bucket/{clients.metadata().cluster}/backups/*"))
+    oldest.write_bytes(oldest.read_bytes()[:-1])
+    clients.call("Admin", "VerifyBackups")
+    filler.trial("losses", str([f"{DAMAGED} 0 to 1"]))

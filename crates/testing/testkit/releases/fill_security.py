@@ -1,5 +1,6 @@
 """Fills a server with users, roles, rules, quotas and audit events."""
 
+import itertools
 import json
 
 import trials
@@ -10,8 +11,7 @@ from trials import AUDIT
 from wire import MECHANISMS
 
 AUDITED = {"login", "login-failed", "refused", "rehearsed", "change"}
-# More than `controller.snapshot_after_entries`.
-CHANGES_FOR_SNAPSHOT = 110
+SNAPSHOTS = "snapshots/*.snapshot"
 REFUSED_BY_RULES = "error 29"
 
 RULES = """
@@ -81,8 +81,16 @@ def rights(filler: Filler) -> None:
 
 def snapshot(filler: Filler) -> None:
     """Makes the controllers take a snapshot of all that is there, and changes some of it afterwards."""
-    for n in range(CHANGES_FOR_SNAPSHOT):
-        filler.alter("topic", "empty", max_message_bytes=100000 + n)
+    folders = list(filler.clients.nodes.folder.glob("*/metadata"))
+    earlier = {file for folder in folders for file in folder.glob(SNAPSHOTS)}
+    sizes = itertools.count(100000)
+
+    def change() -> bool:
+        filler.alter("topic", "empty", max_message_bytes=next(sizes))
+        return all(set(folder.glob(SNAPSHOTS)) - earlier for folder in folders)
+
+    # Further changes would bring the next snapshot closer, and that one would replace this one.
+    until("each controller has a new snapshot", change)
     thalweg = filler.clients.thalweg
     thalweg("user", "add", "grace", given="grace-secret")
     thalweg("role", "add", "analysts", "grace")

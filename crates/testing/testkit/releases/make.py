@@ -18,6 +18,8 @@ import files
 import fill
 import fill_bucket
 import fill_compaction
+import fill_mirrors
+import fill_mishaps
 import fill_queues
 import fill_schemas
 import fill_security
@@ -43,16 +45,21 @@ STEPS = (
     fill_transactions.ended,
     fill_compaction.prices,
     fill_queues.jobs,
+    fill_queues.dead_letters,
     fill_schemas.schemas,
+    fill_schemas.ids,
+    fill_mirrors.states,
+    fill_mirrors.halted,
     fill_bucket.archives,
+    fill_bucket.merged,
     fill_bucket.deleted,
     fill_bucket.backup,
+    fill_bucket.broken,
     fill_compaction.internal,
 )
 
 SETTINGS = """\
 [broker]
-default_replication_factor = {replicas}
 offsets_topic_partitions = 4
 transactions_topic_partitions = 2
 disk_reserve_bytes = 0
@@ -167,13 +174,21 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
         nodes.start()
         return Filler(Clients(nodes), planned)
 
+    if not has_snapshot:
+        fill_mishaps.restored(nodes)
     filler = start()
+    filler.trial("defaults", f"replicas {filler.replicas} leaders return true")
     if nodes.is_cluster:
         filler.trial("without-key broker-2", "refused")
-    for step in STEPS:
+    steps = list(STEPS)
+    if nodes.is_cluster:
+        # A full disk erases the deleted topics.
+        steps.remove(fill_bucket.deleted)
+        steps += [fill_mishaps.degraded, fill_bucket.deleted]
+    elif has_snapshot:
+        steps.append(fill_security.snapshot)
+    for step in steps:
         step(filler)
-    if has_snapshot:
-        fill_security.snapshot(filler)
     if is_killed:
         nodes.stop()
         filler = start()
@@ -195,7 +210,7 @@ def make(program: Path, archive: Path, release: str, folder: Path, copy: Path) -
     is_cluster, is_killed = name.startswith("cluster"), name.endswith("killed")
     # One archive has all its metadata in the log.
     has_snapshot = is_cluster or is_killed
-    settings = SETTINGS.format(replicas=3 if is_cluster else 1, snapshot_after=100 if has_snapshot else 5000)
+    settings = SETTINGS.format(snapshot_after=100 if has_snapshot else 5000)
     (folder / "thalweg.toml").write_text(settings + (CLUSTER if is_cluster else STANDALONE))
     make_secrets(program, folder / "secrets", is_cluster)
     with Nodes(program, folder, name, DEFAULT_PORT, future_clock() | FIRST_USER) as nodes:

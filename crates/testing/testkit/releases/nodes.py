@@ -20,6 +20,8 @@ PATIENCE_S = 60
 POLL_S = 0.05
 # Not in the settings file, where it would bring back an admin that a later build has lost.
 FIRST_USER = {"THALWEG__SECURITY__FIRST_USER": "file:secrets/first-user"}
+# A trial repeats its write after a change of leader, and would then find two records.
+LEADERS_STAY = {"THALWEG__CONTROLLER__BALANCE__INTERVAL_MS": "3600000"}
 
 
 def environment() -> dict[str, str]:
@@ -35,10 +37,10 @@ class Nodes:
             raise Failure("is of no known kind")
         self.program, self.folder, self.port = program, folder, port
         self.is_cluster, self.is_secured = name.startswith("cluster"), (folder / "secrets").exists()
-        self.variables = {**environment(), **(variables or {})}
+        self.variables = {**environment(), **LEADERS_STAY, **(variables or {})}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         # A cluster and a standalone server have no port in common, so they can run at the same time.
-        self.kafka, self.coordinator, self.grpc = map(self.address, (0, 12, 16) if self.is_cluster else (18, 18, 19))
+        self.kafka, self.coordinator, self.grpc, self.http = map(self.address, (0, 12, 16, 17) if self.is_cluster else (18, 18, 19, 20))
         for address in [value for flags in self.plan().values() for flag, value in flags.items() if flag.endswith("-address")]:
             with socket.socket() as probe:
                 if probe.connect_ex(("127.0.0.1", int(address.split(":")[1]))) == 0:
@@ -57,7 +59,7 @@ class Nodes:
         """The flags of each process, by its name. A name begins with the command."""
         at = self.address
         if not self.is_cluster:
-            return {"standalone": {"data-dir": "data", "kafka-address": self.kafka, "grpc-address": self.grpc, "http-address": at(20)}}
+            return {"standalone": {"data-dir": "data", "kafka-address": self.kafka, "grpc-address": self.grpc, "http-address": self.http}}
         plan = {}
         voters = ",".join(f"{n}@{address}" for n, address in CONTROLLERS.items())
         for n, address in CONTROLLERS.items():
@@ -69,7 +71,7 @@ class Nodes:
         plan["coordinator"] = {"kafka-address": self.coordinator, "internal-address": at(13), "http-address": at(14)}
         if self.is_secured:
             # The command line needs it, for roles and the audit log.
-            plan["gateway"] = {"kafka-address": at(15), "grpc-address": self.grpc, "http-address": at(17)}
+            plan["gateway"] = {"kafka-address": at(15), "grpc-address": self.grpc, "http-address": self.http}
         for name, flags in plan.items():
             if not name.startswith("controller"):
                 flags["controllers"] = ",".join(CONTROLLERS.values())
@@ -78,12 +80,12 @@ class Nodes:
     def named(self, *commands: str) -> list[str]:
         return [name for name in self.plan() if name.startswith(commands)]
 
-    def launch(self, name: str, changed_flags: Mapping[str, str] | None = None) -> None:
+    def launch(self, name: str, changed_flags: Mapping[str, str] | None = None, variables: Mapping[str, str] | None = None) -> None:
         flags = {**self.plan()[name], **(changed_flags or {})}
         command = [str(self.program), name.split("-")[0], "--config=thalweg.toml", *(f"--{flag}={value}" for flag, value in flags.items())]
         with (self.folder / f"{name}.log").open("ab") as log:
             self.running[name] = subprocess.Popen(
-                command, cwd=self.folder, env=self.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                command, cwd=self.folder, env={**self.variables, **(variables or {})}, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
     def is_ready(self, name: str) -> bool:

@@ -10,6 +10,8 @@ from wire import Failure
 
 # A kill leaves it open how many records this topic has. A `head` trial checks the acknowledged ones.
 UNDER_LOAD = "under-load"
+# The records of this topic are lost in the bucket. A `losses` trial checks that the server knows it.
+DAMAGED = "damaged"
 READERS = 4
 
 MECHANISMS = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
@@ -58,7 +60,7 @@ def logs(clients: Clients) -> Iterator[str]:
         for key, value in clients.server(brokers[node]).configs(4, str(node)):
             if (key, value) not in of_all:
                 yield f"config of broker {node}: {key}={value}"
-    read = {topic.name: topic.partitions for topic in topics if not topic.internal and topic.name != UNDER_LOAD}
+    read = {topic.name: topic.partitions for topic in topics if not topic.internal and topic.name not in (UNDER_LOAD, DAMAGED)}
     # A leader answers these only once it knows its high watermark, so they come before the reads.
     ranges = {
         (name, p.number): f"start {clients.offset(name, p.number, EARLIEST)} end {clients.offset(name, p.number, LATEST)}"

@@ -8,7 +8,8 @@ from collections.abc import Callable
 from functools import partial
 
 from calls import LATEST, Producer, Refused, Server
-from clients import Clients, summary, until
+from clients import CallRefused, Clients, summary, until
+from copier import MirrorTopic
 from nodes import FIRST_USER, Nodes
 from wire import Failure, Login, LoginRefused, batch
 
@@ -32,6 +33,8 @@ def answer(clients: Clients, question: str) -> str:
         return question + ANSWERED + TRIALS[kind](clients, *words)
     except Refused as refusal:
         return f"{question}{ANSWERED}error {refusal.code}"
+    except CallRefused as refusal:
+        return f"{question}{ANSWERED}error {refusal.name}"
     except LoginRefused:
         return f"{question}{ANSWERED}refused"
 
@@ -113,6 +116,70 @@ def subject(clients: Clients, name: str) -> str:
     return f"{found['level']} {found['mode']}"
 
 
+def register(clients: Clients, name: str, *fields: str) -> str:
+    """Registers a Protobuf message with these fields, each as NAME=NUMBER."""
+    text = 'syntax = "proto3"; message Pair { ' + "".join(f"int32 {field}; " for field in fields) + "}"
+    return f"id {clients.post(f'/registry/subjects/{name}/versions', {'schemaType': 'PROTOBUF', 'schema': text})['id']}"
+
+
+def write(clients: Clients, topic: str, value: str = "") -> str:
+    """Produces a record as a client. Its value is given in hex."""
+    made = batch(-1, -1, -1, [bytes.fromhex(value)], TIMESTAMP)
+    return f"offset {clients.at_leader(topic, 0, lambda leader: leader.produce(topic, 0, made))}"
+
+
+def link(clients: Clients, topic: str) -> str:
+    """Gives all that release 0.4.0 stores about a mirror topic."""
+    found = MirrorTopic(clients, topic).link
+    fields = ("state", "epoch", "writesBack", "forced", "sinceMs", "currentAtMs", "recoveryPointMs")
+    words = [f"{field}={found[field]}" for field in fields if found.get(field)]
+    words.append(f"source={found['source']['clusterId']}/{found['source'].get('topicId', '')}")
+    return " ".join(words + [f"{halt['cause']}={halt['partitions']} {halt['reason']!r}" for halt in found.get("halts", [])])
+
+
+def copy(clients: Clients, topic: str) -> str:
+    """Appends a record as the copier."""
+    return f"end {MirrorTopic(clients, topic).append(batch(-1, -1, -1, [b'copied by a later release'], TIMESTAMP))}"
+
+
+def write_back(clients: Clients, topic: str) -> str:
+    """Asks whether the copier may go on writing the topic to its source."""
+    return "allowed" if MirrorTopic(clients, topic).report(isWritingBack=True) else "refused"
+
+
+def step(clients: Clients, topic: str, name: str) -> str:
+    """Changes a mirror topic's state, and waits until no transaction is open there."""
+    MirrorTopic(clients, topic).alter(step=name)
+    end = partial(clients.offset, topic, 0, LATEST)
+    until(f"{topic} has no open transaction", lambda: end(read_committed=True) == end())
+    return str(MirrorTopic(clients, topic).link["state"])
+
+
+def redrive(clients: Clients, group: str, topic: str) -> str:
+    """Redrives all pending dead letters, and gives the records that this has added to the topic."""
+    before = len(clients.records(topic, 0))
+    clients.thalweg("dlq", "redrive", group)
+    return str([value.decode() for value in clients.records(topic, 0, form="%s")[before:]])
+
+
+def losses(clients: Clients) -> str:
+    """Verifies the backups without reading their records, so that only a mark in the bucket can tell of damage there."""
+    found = clients.call("Admin", "VerifyBackups", quick=True).get("losses", [])
+    return str([f"{loss['topic']} {loss.get('startOffset', 0)} to {loss['endOffset']}" for loss in found])
+
+
+def defaults(clients: Clients) -> str:
+    """Creates a topic without a number of replicas, and asks whether leadership returns to the preferred leaders."""
+
+    def replicas() -> int:
+        return sum(len(topic.partitions[0].replicas) for topic in clients.metadata().topics if topic.name == "by-default")
+
+    clients.call("Admin", "CreateTopics", topics=[{"name": "by-default", "partitionCount": 1}])
+    until("the new topic exists", lambda: replicas() > 0)
+    configs = {config["name"]: config["value"] for config in clients.thalweg_json("config", "describe", "broker", "--all")[0]["configs"]}
+    return f"replicas {replicas()} leaders return {configs['auto.leader.rebalance.enable']}"
+
+
 def restore_topic(clients: Clients, topic: str, group: str) -> str:
     """Restores a deleted topic. Gives the group's offset, and the records."""
     clients.thalweg("topic", "restore", topic)
@@ -163,5 +230,14 @@ TRIALS: dict[str, Callable[..., str]] = {
     "restart": restart,
     "prints": prints,
     "subject": subject,
+    "register": register,
+    "write": write,
+    "link": link,
+    "copy": copy,
+    "write-back": write_back,
+    "step": step,
+    "redrive": redrive,
+    "losses": losses,
+    "defaults": defaults,
     "restore-topic": restore_topic,
 }

@@ -17,6 +17,7 @@ T = TypeVar("T")
 # The fields of an answer, in their order.
 Row = tuple[Any, ...]
 
+TRANSACTIONAL, CONTROL, DELETE_HORIZON = 0x10, 0x20, 0x40
 NO_TAGS = b"\0"
 MECHANISMS = {"SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512"}
 
@@ -190,10 +191,19 @@ def crc32c(data: bytes) -> int:
 
 def batch(producer: int, epoch: int, sequence: int, values: list[bytes], at: int, transactional: bool = False) -> bytes:
     """An uncompressed batch of records without keys, all with the timestamp `at`."""
+    return pack(producer, epoch, sequence, [(None, value) for value in values], at, TRANSACTIONAL if transactional else 0)
+
+
+def marker(producer: int, commit: bool, at: int) -> bytes:
+    """The batch that ends a transaction of a producer with epoch 0."""
+    return pack(producer, 0, -1, [(struct.pack(">hh", 0, commit), struct.pack(">hi", 0, 0))], at, TRANSACTIONAL | CONTROL)
+
+
+def pack(producer: int, epoch: int, sequence: int, records: list[tuple[bytes | None, bytes]], at: int, attributes: int) -> bytes:
     body = b""
-    for n, value in enumerate(values):
-        record = b"\0" + zigzag(0) + zigzag(n) + zigzag(-1) + zigzag(len(value)) + value + zigzag(0)
+    for n, (key, value) in enumerate(records):
+        sized_key = zigzag(-1) if key is None else zigzag(len(key)) + key
+        record = b"\0" + zigzag(0) + zigzag(n) + sized_key + zigzag(len(value)) + value + zigzag(0)
         body += zigzag(len(record)) + record
-    attributes = 0x10 if transactional else 0
-    rest = struct.pack(">hiqqqhii", attributes, len(values) - 1, at, at, producer, epoch, sequence, len(values)) + body
+    rest = struct.pack(">hiqqqhii", attributes, len(records) - 1, at, at, producer, epoch, sequence, len(records)) + body
     return struct.pack(">qiibI", 0, len(rest) + 9, -1, 2, crc32c(rest)) + rest
