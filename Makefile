@@ -32,7 +32,7 @@ check: ## Check formatting, layers, lints and docs.
 	cargo fmt --all -- --check
 	cargo xtask layers
 	cargo xtask tidy
-	scripts/build-all
+	scripts/build-all --deny-warnings
 
 lint: ## Check what is not Rust: protobuf files, scripts, samples.
 	scripts/lint
@@ -56,10 +56,10 @@ doc: ## Build the API documentation, and check its links.
 soak: ## Run the slow tests, and the simulators for SECONDS=600. PARTS=name runs only some.
 	scripts/soak $(or $(SECONDS),600) $(PARTS)
 
-image: ## Build the container image thalweg:latest, with the release build. IMAGE=name or ARCHIVE=file takes a ready one.
+image: ## Build the container image thalweg:latest. IMAGE=name or ARCHIVE=file takes a ready one.
 	$(ready)THALWEG_RELEASE=1 scripts/cluster image
 
-up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and authentication, BUCKET=1 a bucket. RELEASE=1 runs the release build, IMAGE=name or ARCHIVE=file a ready one.
+up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS and authentication, BUCKET=1 a bucket. IMAGE=name or ARCHIVE=file runs a ready image.
 	$(ready)$(if $(RELEASE),THALWEG_RELEASE=$(RELEASE) )$(if $(SECURE),THALWEG_SECURE=$(SECURE) )$(if $(BUCKET),THALWEG_BUCKET=$(BUCKET) )scripts/cluster up
 
 down: ## Stop that cluster and keep its data.

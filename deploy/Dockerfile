@@ -1,7 +1,6 @@
 # The one image: every service and the command line in one binary, on a base without a shell.
 #
 #   docker build -f deploy/Dockerfile -t thalweg .
-#   docker build -f deploy/Dockerfile -t thalweg:quick --build-arg PROFILE=quick .      optimises only the path of records
 #
 # Three stages build the binary, so that third-party crates are compiled again only when a manifest changes, not with every line of our own.
 # scripts/test-dockerfile runs all stages without the compiler.
@@ -9,11 +8,11 @@
 # three stages and running the last one.
 
 ARG RUST_IMAGE=rust:1.95-slim-bookworm
-ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian12:nonroot
+ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian13:nonroot
 
 # ---- What runs, but for the binary -------------------------------------------------------------------------------------------------
 FROM ${RUNTIME_IMAGE} AS runtime
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Thalweg" \
       org.opencontainers.image.description="A durable, replicated, partitioned commit log that speaks Kafka's protocol and gRPC" \
@@ -62,9 +61,7 @@ WORKDIR /src
 RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make && rm -rf /var/lib/apt/lists/*
 COPY --from=manifests /skeleton .
 COPY .cargo .cargo
-ARG PROFILE=release
-ENV CARGO_PROFILE=${PROFILE}
-RUN cargo build --profile "$CARGO_PROFILE" --locked --package thalweg
+RUN cargo build --release --locked --package thalweg
 
 # ---- The binary --------------------------------------------------------------------------------------------------------------------
 FROM dependencies AS build
@@ -72,9 +69,9 @@ COPY Cargo.toml Cargo.lock ./
 COPY crates crates
 COPY proto proto
 # Cargo goes by times of change, and the sources may be older than the stand-ins just built.
-RUN rm -rf "target/$CARGO_PROFILE"/.fingerprint/thalweg-* \
-    && cargo build --profile "$CARGO_PROFILE" --locked --package thalweg \
-    && mkdir -p /out/data && strip -o /out/thalweg "target/$CARGO_PROFILE/thalweg"
+RUN rm -rf target/release/.fingerprint/thalweg-* \
+    && cargo build --release --locked --package thalweg \
+    && mkdir -p /out/data && strip -o /out/thalweg target/release/thalweg
 
 # ---- The image ---------------------------------------------------------------------------------------------------------------------
 FROM runtime

@@ -3,13 +3,12 @@
 #   make up           builds the image, starts everything, waits until it serves
 #   make up SECURE=1  the same with TLS and authentication (deploy/secure.yaml)
 #   make up BUCKET=1  the same with a bucket for tiered storage and backups (deploy/bucket.yaml)
-#   make up RELEASE=1 the same with the release build, which takes longer to compile than the quick one
 #   make up IMAGE=name, make up ARCHIVE=file
 #                     the same with a ready image, or with a release's .oci.tar or .tar.gz; compiles nothing
 #   make down         stops everything; keeps the data
 #
-# `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`. For the release build, set
-# THALWEG_IMAGE=thalweg:latest and THALWEG_IMAGE_PROFILE=release. For a ready image, name it in THALWEG_IMAGE and add --no-build.
+# `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`.
+# For a ready image, name it in THALWEG_IMAGE and add --no-build.
 #
 # scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
 # 9092, gRPC on 50051, the gateways' metrics and health on 8080. There is no authentication, so they are open to this machine only, unless
@@ -21,7 +20,7 @@
 # Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
 
 x-service: &service
-  image: ${THALWEG_IMAGE:-thalweg:quick}
+  image: ${THALWEG_IMAGE:-thalweg:latest}
   restart: unless-stopped
   # Longer than a service takes to hand over its work (operations.shutdown_timeout_ms).
   stop_grace_period: 40s
@@ -53,8 +52,6 @@ services:
     build:
       context: ..
       dockerfile: deploy/Dockerfile
-      args:
-        PROFILE: ${THALWEG_IMAGE_PROFILE:-quick}
     command: [controller, --node-id, "1"]
     environment: *voters
     volumes: [controller-1:/var/lib/thalweg]

@@ -7,7 +7,7 @@
 
 services:
   mirror:
-    image: ${THALWEG_IMAGE:-thalweg:quick}
+    image: ${THALWEG_IMAGE:-thalweg:latest}
     command: [mirror, run, /run/mirror/mirror.toml]
     restart: unless-stopped
     read_only: true

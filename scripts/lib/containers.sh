@@ -14,21 +14,7 @@ has_bucket() { [ "${THALWEG_BUCKET:-}" = 1 ] || docker volume inspect "${project
 is_observed() { [ "${THALWEG_OBSERVABILITY:-}" = 1 ]; }
 has_ready_image() { [ -n "${THALWEG_READY_IMAGE:-}${THALWEG_ARCHIVE:-}" ]; }
 
-# image_to_run: the one that THALWEG_IMAGE names, else the release build if it is wanted or is there already, else the quick build. So
-# a cluster that runs the release build never falls back to the quick one.
-image_to_run() {
-    if [ -n "${THALWEG_IMAGE:-}" ]; then
-        echo "$THALWEG_IMAGE"
-    elif [ "${THALWEG_RELEASE:-}" = 1 ] || has_ready_image || docker image inspect thalweg:latest >/dev/null 2>&1; then
-        echo thalweg:latest
-    else
-        echo thalweg:quick
-    fi
-}
-THALWEG_IMAGE="$(image_to_run)"
-# The Cargo profile that the image is built with goes by its tag.
-if [[ "$THALWEG_IMAGE" == *:quick ]]; then THALWEG_IMAGE_PROFILE=quick; else THALWEG_IMAGE_PROFILE=release; fi
-export THALWEG_IMAGE THALWEG_IMAGE_PROFILE
+has_image() { docker image inspect "$1" >/dev/null 2>&1; }
 
 say() { printf '%s: %s\n' "$(basename "$0")" "$*"; }
 
@@ -38,28 +24,28 @@ containers_of() {
         --format '{{.Label "com.docker.compose.container-number"}} {{.ID}}' | sort -n | cut -d ' ' -f 2
 }
 
-# The services that are scaled, and the volume whose labels say how far. It is empty, and kept as long as what the cluster has stored.
+# The services that are scaled, and the volume whose labels say how far, and on which image. It is empty, and kept as long as what the cluster has stored.
 scaled_services=(broker coordinator gateway)
 scale_volume="${project}_scale"
 
-# scale_of SERVICE: how many containers it was last given; nothing if that was never said.
-scale_of() { docker volume inspect --format "{{index .Labels \"$1\"}}" "$scale_volume" 2>/dev/null || true; }
+# remembered SERVICE | image: how many containers the service was last given, or the last image; nothing if that is not known.
+remembered() { docker volume inspect --format "{{index .Labels \"$1\"}}" "$scale_volume" 2>/dev/null || true; }
 
 # scales: arguments for compose by which every service has as many containers as it was last given.
 scales() {
     local service count
     for service in "${scaled_services[@]}"; do
-        count="$(scale_of "$service")"
+        count="$(remembered "$service")"
         [ -z "$count" ] || echo "--scale=$service=$count"
     done
 }
 
 # remember_scales: by the containers there are; a service that is down keeps its number.
 remember_scales() {
-    local service count labels=()
+    local service count labels=(--label "image=$THALWEG_IMAGE")
     for service in "${scaled_services[@]}"; do
         count="$(containers_of "$service" | wc -l)"
-        [ "$count" -gt 0 ] || count="$(scale_of "$service")"
+        [ "$count" -gt 0 ] || count="$(remembered "$service")"
         [ -z "$count" ] || labels+=(--label "$service=$count")
     done
     forget_scales
@@ -67,6 +53,42 @@ remember_scales() {
 }
 
 forget_scales() { docker volume rm "$scale_volume" >/dev/null 2>&1 || true; }
+
+# runs_quick_image: yes, no or perhaps. Release 0.4.0 ran its clusters on thalweg:quick, unless thalweg:latest existed.
+runs_quick_image() {
+    local images
+    has_image thalweg:quick || { echo no; return; }
+    images="$(for container in $(docker ps --all --quiet --filter "label=com.docker.compose.project=$project"); do
+        docker inspect --format '{{.Config.Image}}' "$container" || true
+    done)"
+    # With containers of both images, an upgrade has begun, and it must go on.
+    if grep -qx thalweg:latest <<<"$images"; then
+        echo no
+    elif grep -qx thalweg:quick <<<"$images"; then
+        echo yes
+    elif ! docker volume inspect "${project}_controller-1" >/dev/null 2>&1 || [ "$(remembered image)" = thalweg:latest ]; then
+        echo no
+    elif ! has_image thalweg:latest; then
+        echo yes
+    elif [[ "$(docker image inspect --format '{{index .Config.Labels "org.opencontainers.image.version"}}' thalweg:latest)" == 0.4.* ]]; then
+        echo no
+    else
+        echo perhaps
+    fi
+}
+
+# A cluster keeps its image until its user asks for another, so that no script upgrades it or mixes versions.
+on_quick_image=no
+[ -n "${THALWEG_IMAGE:-}" ] || [ "${THALWEG_RELEASE:-}" = 1 ] || has_ready_image || on_quick_image="$(runs_quick_image)"
+[ "$on_quick_image" != yes ] || THALWEG_IMAGE=thalweg:quick
+export THALWEG_IMAGE="${THALWEG_IMAGE:-thalweg:latest}"
+
+# Call this before creating containers. A wrong guess would upgrade or downgrade the stored data.
+require_known_image() {
+    [ "$on_quick_image" = perhaps ] || return 0
+    say "project $project may have run on thalweg:quick; set THALWEG_IMAGE=thalweg:quick to keep that, or THALWEG_RELEASE=1 to run thalweg:latest" >&2
+    exit 1
+}
 
 is_healthy() { [ "$(docker inspect --format '{{.State.Health.Status}}' "$1")" = healthy ]; }
 

@@ -4,3 +4,10 @@
 # The mirror that this machine gets its own packages from.
 # shellcheck disable=SC2016 # apt expands $(REPO_URI), not the shell.
 mirror() { apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' | grep -v security | sort -u | head -n 1; }
+
+# The same for security updates, or else Debian's own.
+# shellcheck disable=SC2016
+security_mirror() {
+    apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Label: Debian-Security' | sed -n 1p | grep . ||
+        echo http://deb.debian.org/debian-security
+}

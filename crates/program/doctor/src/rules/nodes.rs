@@ -16,7 +16,7 @@ use crate::limits::{
 /// As DescribeCluster names them. All other listeners speak the Kafka protocol.
 const GRPC_LISTENERS: [&str; 2] = ["internal", "public"];
 
-/// The end of the version of a program that was built with the profile `quick`.
+/// The end of the version of the partly optimised program that `make up` built in release 0.4.0.
 const QUICK: &str = "+quick";
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
@@ -229,8 +229,8 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     if versions.iter().any(|version| version.ends_with(QUICK)) {
         findings.push(Finding::note(
             "build",
-            "this cluster runs a quick build, in which only the path of records is optimised",
-            "for real work and for measurements, use the release build: `make up RELEASE=1`",
+            "a node runs the quick build of 0.4.0, in which only the path of records is optimised",
+            "upgrade it, because later versions are fully optimised; with Compose, `make image` and then `make up RELEASE=1` restart all nodes on the new version",
         ));
     }
     // The two builds of one version work together.
