@@ -1,4 +1,5 @@
-# Runs the gate on every change. For a tag that passes it, makes the files of a release and uploads them.
+# Runs the gate on every change. For a tag that passes it, makes the files of a release, tests them and uploads them.
+# Every night, tries new seeds and audits the third-party crates.
 name: CI
 
 on:
@@ -6,18 +7,22 @@ on:
     branches: ["**"]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.ref }}
+  group: ${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.ref_type != 'tag' }}
 
 jobs:
   gate:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,30 +30,96 @@ jobs:
           persist-credentials: false
       - name: Make room for the build
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-      - name: Prepare Debian
-        run: docker build --tag gate - <.github/gate.Dockerfile
-      # A job container would use the runner's Docker daemon, whose published ports it cannot reach. This one starts its own.
+      - id: last-release
+        uses: actions/cache/restore@v4
+        with:
+          path: ~/thalweg-cache/releases
+          key: last-release-${{ hashFiles('scripts/build-old-releases', '.github/gate.Dockerfile') }}
+      # The whole checkout is kept, because cargo goes by its files' times.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/thalweg-cache/registry
+            ~/thalweg-cache/thalweg-ci
+          key: gate-${{ hashFiles('.github/gate.Dockerfile') }}-${{ hashFiles('Cargo.*', 'scripts/install-test-clients', 'scripts/lib/rustc-with-lints') }}
+          restore-keys: gate-${{ hashFiles('.github/gate.Dockerfile') }}-
+      - name: Build the first and the last release, for the tests of upgrades
+        run: scripts/lib/in-debian scripts/build-old-releases 0.1.0 last
+      # It is saved now, so that a gate that fails does not lose it.
+      - if: steps.last-release.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v4
+        with:
+          path: ~/thalweg-cache/releases
+          key: ${{ steps.last-release.outputs.cache-primary-key }}
       - name: Run the gate
-        run: >
-          docker run --rm --init --privileged --cgroupns host
-          --volume "$PWD:/source" --workdir /source --volume /cache --env XDG_CACHE_HOME=/cache --volume /tmp
-          gate .ci/run
+        run: scripts/lib/in-debian .ci/run
+      - name: Keep the logs
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: gate-logs-${{ github.run_attempt }}
+          path: |
+            ~/thalweg-cache/thalweg-ci/checkout/target/*.log
+            ~/thalweg-cache/thalweg-ci/checkout/target/clients/*.log
+            ~/thalweg-cache/thalweg-ci/checkout/target/test/logs
+          retention-days: 14
 
-  # The build runs third-party code, so it gets no token that can write.
-  build:
-    if: github.ref_type == 'tag'
+  seeds:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - name: Install Rust
-        run: |
-          rustup toolchain install 1.95 --profile minimal --target aarch64-unknown-linux-gnu
-          rustup default 1.95
-      - name: Make the release
-        run: THALWEG_TAG="$GITHUB_REF_NAME" make release
+      - name: Make room for the build
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - run: scripts/lib/in-debian make soak PARTS=simulators
+      - name: Keep the logs
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: seeds-logs-${{ github.run_attempt }}
+          path: |
+            target/soak/**/*.log
+            target/test/logs
+          retention-days: 14
+
+  audit:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/cache@v4
+        with:
+          path: target/tools
+          key: audit-${{ hashFiles('scripts/audit', '.github/gate.Dockerfile') }}
+      - run: scripts/lib/in-debian make audit
+
+  # The build runs third-party code, so it gets no token that can write. It takes no cache, so no other run can change its files.
+  build:
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Make room for the build
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
+      - name: Make the release and test its files
+        run: scripts/lib/in-debian env THALWEG_TAG="$GITHUB_REF_NAME" make test-release
+      - name: Keep the logs
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: release-logs-${{ github.run_attempt }}
+          path: |
+            target/*.log
+          retention-days: 14
       - uses: actions/upload-artifact@v4
         with:
           name: release-files
