@@ -4,6 +4,7 @@
 //! A worker cannot know at which moment of its call something happened. Each rule therefore assumes the start or the end of the call,
 //! whichever favours the leader.
 
+mod acknowledgements;
 mod deliveries;
 mod storage;
 
@@ -13,6 +14,8 @@ use thalweg_share_core::{ShareConfig, ShareMemberId};
 use thalweg_types::{IsolationLevel, ShareStart, Uuid};
 
 use crate::log::{Log, Written};
+pub(crate) use acknowledgements::Replica;
+use acknowledgements::Unanswered;
 use storage::StoredSharePartition;
 
 /// Identifies one load or reset of a share-partition. A later one has a higher id.
@@ -34,6 +37,8 @@ pub(crate) struct Checker {
     partitions: Vec<Partition>,
     /// The id of the last reset that was asked for.
     next_reset: Option<LoadId>,
+    /// Oldest first. A member has one call at a time.
+    unanswered: Vec<Unanswered>,
 }
 
 /// What is known since the last reset.
@@ -117,7 +122,7 @@ impl Checker {
             stored: StoredSharePartition::default(),
         };
         let partitions = (0..partitions).map(partition).collect();
-        Self { violation: None, config, partitions, next_reset: None }
+        Self { violation: None, config, partitions, next_reset: None, unanswered: Vec::new() }
     }
 
     pub(crate) fn fail(&mut self, what: String) {

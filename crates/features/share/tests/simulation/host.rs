@@ -168,6 +168,8 @@ impl Host for NodeHost {
             self.sim.with(|world| {
                 world.note("load", format_args!("node {} has {load_id:?}", self.node));
                 world.nodes[self.node].load_ids[partition] = load_id;
+                let (checker, replica) = world.checker_at(self.node, partition);
+                checker.loaded(partition, replica);
             });
         }
         Ok(response)

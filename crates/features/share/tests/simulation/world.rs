@@ -16,7 +16,7 @@ use tokio::sync::{Notify, RwLock};
 use tokio::task;
 use tokio::time::Instant;
 
-use crate::checker::{Checker, LoadId};
+use crate::checker::{Checker, LoadId, Replica};
 use crate::coordinator::Coordinator;
 use crate::dice::Dice;
 use crate::log::{Log, Producer};
@@ -129,6 +129,18 @@ impl World {
         node.epoch.map(|_| node.stale_logs.as_deref().unwrap_or(&self.logs))
     }
 
+    /// The checker, and what it needs to know of a node's partition.
+    pub(crate) fn checker_at(
+        &mut self,
+        node: usize,
+        partition: usize,
+    ) -> (&mut Checker, Replica<'_>) {
+        let Node { epoch, stale_logs, load_ids } = &self.nodes[node];
+        let log = &stale_logs.as_deref().unwrap_or(&self.logs)[partition];
+        let leading = epoch.map(|epoch| (epoch, log));
+        (&mut self.checker, Replica { node, leading, load_id: load_ids[partition] })
+    }
+
     /// The clock moves only when all tasks wait, so a loop that never does would keep the run from ending.
     pub(crate) fn is_spinning(&mut self) -> bool {
         let ms = self.ms();
@@ -166,7 +178,7 @@ pub(crate) async fn pause(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;
 }
 
-fn config(dice: &mut Dice) -> ShareConfig {
+pub(crate) fn config(dice: &mut Dice) -> ShareConfig {
     let starts =
         [ShareStart::Earliest, ShareStart::Earliest, ShareStart::Latest, ShareStart::Ago(500)];
     ShareConfig {

@@ -16,12 +16,12 @@ impl Checker {
         }
     }
 
-    pub(crate) fn has_acquired(&self, member_id: ShareMemberId, record: &Written) -> bool {
+    pub(super) fn has_acquired(&self, member_id: ShareMemberId, record: &Written) -> bool {
         self.known(record).is_some_and(|it| it.locks.iter().any(|lock| lock.member_id == member_id))
     }
 
     /// An acknowledgement may take effect from now on.
-    pub(crate) fn sent(&mut self, member_id: ShareMemberId, record: &Written, kind: &AckType) {
+    pub(super) fn sent(&mut self, member_id: ShareMemberId, record: &Written, kind: &AckType) {
         let history = self.history(record);
         history.acceptances += u32::from(*kind == AckType::Accept);
         history.rejections += u32::from(matches!(kind, AckType::Reject { .. }));
@@ -31,13 +31,13 @@ impl Checker {
     }
 
     /// The acknowledgement was refused, so it has had no effect.
-    pub(crate) fn refused(&mut self, record: &Written, kind: &AckType) {
+    pub(super) fn refused(&mut self, record: &Written, kind: &AckType) {
         let history = self.history(record);
         history.acceptances -= u32::from(*kind == AckType::Accept);
         history.rejections -= u32::from(matches!(kind, AckType::Reject { .. }));
     }
 
-    pub(crate) fn session_ended(&mut self, member_id: ShareMemberId, session_end: SessionEnd) {
+    pub(super) fn session_ended(&mut self, member_id: ShareMemberId, session_end: SessionEnd) {
         if session_end == SessionEnd::Closed || !self.config.is_ordered {
             let histories = self.partitions.iter_mut().flat_map(|it| it.histories.values_mut());
             histories.for_each(|history| history.give_back(member_id));
@@ -45,7 +45,7 @@ impl Checker {
     }
 
     /// An acknowledgement has succeeded under one of `load_ids`.
-    pub(crate) fn acknowledged(
+    pub(super) fn acknowledged(
         &mut self,
         call: Call,
         load_ids: &RangeInclusive<LoadId>,
@@ -79,7 +79,7 @@ impl Checker {
     }
 
     /// A renewal must fail after a later load, whose lock would expire before the one that the worker now relies on.
-    pub(crate) fn renewed(&mut self, load_id: LoadId, writer_before: LoadId) {
+    pub(super) fn renewed(&mut self, load_id: LoadId, writer_before: LoadId) {
         if self.config.is_ordered && load_id < writer_before {
             self.fail(format!(
                 "Q3: {load_id:?} renews a lock that {writer_before:?} has taken over"

@@ -6,12 +6,11 @@ use async_trait::async_trait;
 use thalweg_record::{Batches, DecompressLimits, records};
 use thalweg_share::SharePartitionManager;
 use thalweg_share_core::{
-    Ack, AckType, Acquisition, Leaders, ShareAnswer, ShareCall, ShareError, ShareMemberId,
+    AckType, Acquisition, Leaders, ShareAnswer, ShareCall, ShareError, ShareMemberId,
 };
-use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
+use thalweg_types::{GroupId, TopicIdPartition};
 
-use crate::checker::{Call, LoadId};
-use crate::log::{Log, Written};
+use crate::checker::Call;
 use crate::world::{Sim, World, index};
 
 pub(super) struct Link<'a> {
@@ -21,27 +20,29 @@ pub(super) struct Link<'a> {
     pub(super) member_id: ShareMemberId,
 }
 
-/// One entry of acknowledgements, with the records that the node had at its offsets.
-struct Said {
-    partition: usize,
-    /// The load that the node had when the call began. `writer` is the one that the coordinator had.
-    load_id: LoadId,
-    writer: LoadId,
-    acks: Vec<(Written, AckType)>,
-    /// The member's records at those offsets that only the rightful leader had. The node gets them if it is elected during the call.
-    acks_if_elected: Vec<(Written, AckType)>,
+/// Ends a call for the checker, also if the worker cancels it.
+struct UnderWay<'a>(&'a Sim, ShareMemberId);
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        self.0.with(|world| world.checker.call_ended(self.1));
+    }
 }
 
 #[async_trait]
 impl Leaders for Link<'_> {
     async fn share(&self, call: ShareCall) -> ShareAnswer {
-        let (began, said) = self.sim.with(|world| (world.ms(), self.say(world, &call)));
+        let began = self.sim.with(|world| {
+            self.say(world, &call);
+            world.ms()
+        });
+        let _under_way = UnderWay(self.sim, self.member_id);
         let budget = call.acquire.as_ref().map(|acquire| acquire.budget);
         let answer = self.manager.share(call).await;
         self.sim.with(|world| {
             let call = Call { member_id: self.member_id, began, ended: world.ms() };
-            for (said, result) in said.iter().zip(&answer.ack_results) {
-                self.hear_result(world, call, said, result);
+            for result in &answer.ack_results {
+                hear_result(world, call, result);
             }
             let mut count = 0;
             for (at, acquisition) in &answer.acquisitions {
@@ -59,69 +60,11 @@ impl Leaders for Link<'_> {
 }
 
 impl Link<'_> {
-    fn say(&self, world: &mut World, call: &ShareCall) -> Vec<Said> {
-        let said = call.acknowledgements.iter().map(|acknowledgement| {
-            world.note(
-                "acknowledgement",
-                format_args!("to node {}: {acknowledgement:?}", self.node),
-            );
-            let partition = index(acknowledgement.at);
-            let named = |logs: &[Log]| records_named(&acknowledgement.acks, &logs[partition]);
-            let acks = world.logs_of(self.node).map(named).unwrap_or_default();
-            let mut acks_if_elected = named(&world.logs);
-            acks_if_elected.retain(|(record, _)| {
-                world.checker.has_acquired(self.member_id, record)
-                    && acks.iter().all(|it| it.0.id != record.id)
-            });
-            for (record, kind) in acks.iter().chain(&acks_if_elected) {
-                world.checker.sent(self.member_id, record, kind);
-            }
-            acknowledgement
-                .session_end
-                .iter()
-                .for_each(|it| world.checker.session_ended(self.member_id, *it));
-            let load_id = world.nodes[self.node].load_ids[partition];
-            Said {
-                partition,
-                load_id,
-                writer: world.checker.writer(partition),
-                acks,
-                acks_if_elected,
-            }
-        });
-        said.collect()
-    }
-
-    fn hear_result(
-        &self,
-        world: &mut World,
-        call: Call,
-        said: &Said,
-        result: &Result<(), ShareError>,
-    ) {
-        let load_ids = said.load_id..=world.nodes[self.node].load_ids[said.partition];
-        for (record, kind) in &said.acks {
-            let event = match (result, kind) {
-                (Err(_), _) => "refused acknowledgement",
-                (Ok(()), AckType::Accept) => "acceptance",
-                (Ok(()), AckType::Renew) => "renewal",
-                (Ok(()), _) => "release or rejection",
-            };
-            world.note(event, format_args!("{record:?} {call:?} {load_ids:?} {result:?}"));
-            if result.is_ok() && *kind == AckType::Renew {
-                world.checker.renewed(*load_ids.end(), said.writer);
-            }
-            let may_mean_another = load_ids.start() != load_ids.end()
-                && said.acks_if_elected.iter().any(|it| it.0.offset == record.offset);
-            if result.is_ok() && !may_mean_another {
-                world.checker.acknowledged(call, &load_ids, record, kind);
-            }
-        }
-        // After any other error the outcome is unknown.
-        if result.as_ref().is_err_and(|error| error.code == ErrorCode::InvalidRecordState) {
-            for (record, kind) in said.acks.iter().chain(&said.acks_if_elected) {
-                world.checker.refused(record, kind);
-            }
+    fn say(&self, world: &mut World, call: &ShareCall) {
+        for entry in &call.acknowledgements {
+            world.note("acknowledgement", format_args!("to node {}: {entry:?}", self.node));
+            let (checker, replica) = world.checker_at(self.node, index(entry.at));
+            checker.entry_sent(entry, replica);
         }
     }
 
@@ -169,9 +112,14 @@ impl Link<'_> {
     }
 }
 
-fn records_named(acks: &[Ack], log: &Log) -> Vec<(Written, AckType)> {
-    let named = acks.iter().flat_map(|ack| {
-        (ack.first.0..=ack.last.0).filter_map(|it| Some((*log.at(it)?, ack.kind.clone())))
-    });
-    named.collect()
+fn hear_result(world: &mut World, call: Call, result: &Result<(), ShareError>) {
+    for (record, kind) in world.checker.entry_answered(call, result) {
+        let event = match (result, kind) {
+            (Err(_), _) => "refused acknowledgement",
+            (Ok(()), AckType::Accept) => "acceptance",
+            (Ok(()), AckType::Renew) => "renewal",
+            (Ok(()), _) => "release or rejection",
+        };
+        world.note(event, format_args!("{record:?} {call:?} {result:?}"));
+    }
 }
