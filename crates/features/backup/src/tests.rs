@@ -35,7 +35,7 @@ use thalweg_types::{
 };
 
 use crate::{Backups, Cluster, Error, Group, GroupOffset, Parts, Schemas};
-use broker::Log;
+use broker::{Log, Rebuilt};
 
 const DAY_MS: u32 = 86_400_000;
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -62,6 +62,7 @@ struct Site {
 struct Disks {
     image: Arc<Image>,
     logs: BTreeMap<TopicId, Log>,
+    rebuilt: Vec<Rebuilt>,
 }
 
 struct Nodes {
@@ -76,6 +77,8 @@ struct State {
     offsets: BTreeMap<(Group, TopicPartition), i64>,
     high_watermarks: BTreeMap<String, i64>,
     logs: BTreeMap<TopicId, Log>,
+    /// The lists that were rebuilt for these logs, also before a restore.
+    rebuilt: Vec<Rebuilt>,
     schemas: Schemas,
     /// The calls that fail, by name.
     down: BTreeSet<&'static str>,
@@ -132,16 +135,16 @@ impl World {
         let first = [created, Record::NodeIdAllocated { dir_id, node_id }, broker];
         let image =
             Arc::new(Image::default().with(&Vec::from_iter(first.into_iter().chain(levels))));
-        self.start(Disks { image, logs: BTreeMap::new() }, &self.bucket)
+        self.start(Disks { image, logs: BTreeMap::new(), rebuilt: Vec::new() }, &self.bucket)
     }
 
     /// Its partitions get new leader epochs, as at any start.
-    fn start(&self, Disks { image, logs }: Disks, bucket: &Bucket) -> Site {
+    fn start(&self, Disks { image, logs, rebuilt }: Disks, bucket: &Bucket) -> Site {
         let (feed, publisher) = Feed::manual(Image::clone(&image));
         let random = SeededRandom::new(self.process_count.fetch_add(1, Ordering::Relaxed));
         let mut made = None;
         let backups = Arc::new_cyclic(|backups| {
-            let state = Mutex::new(State { logs, ..State::default() });
+            let state = Mutex::new(State { logs, rebuilt, ..State::default() });
             let nodes =
                 Nodes { publisher, state, backups: backups.clone(), names: Default::default() };
             Backups::new(Parts {
@@ -194,7 +197,8 @@ impl Site {
     }
 
     fn disks(&self) -> Disks {
-        Disks { image: self.image(), logs: self.state().logs.clone() }
+        let state = self.state();
+        Disks { image: self.image(), logs: state.logs.clone(), rebuilt: state.rebuilt.clone() }
     }
 
     fn create(&self, name: &str, is_tiered: bool) {

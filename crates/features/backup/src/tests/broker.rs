@@ -1,5 +1,7 @@
 //! What a site's only broker does with its partitions. It makes the calls that the real one makes, but when a test says so.
 
+use std::ops::Range;
+
 use thalweg_metadata_core::{
     AlterConfigs, ConfigAlteration, ConfigChange, ConfigTarget, RemoteLogProposal, TopicConfig,
 };
@@ -22,6 +24,22 @@ pub(super) type Values = BTreeMap<i64, String>;
 pub(super) struct Log {
     batches: BTreeMap<i64, Bytes>,
     pub(super) end: i64,
+}
+
+/// A manifest or page that was lost, and made again from the objects in its folder.
+#[derive(Clone)]
+pub(super) struct Rebuilt {
+    pub(super) folder: ClusterId,
+    /// Those of its remote log at that time.
+    pub(super) offsets: Range<i64>,
+}
+
+impl Rebuilt {
+    pub(super) fn among(broken: &[BrokenObject], remote_log: &RemoteLog) -> Vec<Self> {
+        let lists = broken.iter().filter(|it| !it.path().ends_with(".records"));
+        let offsets = remote_log.start.0..remote_log.end.0;
+        lists.map(|it| Self { folder: it.object.cluster, offsets: offsets.clone() }).collect()
+    }
 }
 
 impl Log {
@@ -107,15 +125,12 @@ impl Replicas for Nodes {
         let (remote_log, local, now) = (self.remote_log(id), Some(self.local(id)), Timestamp(0));
         let repair =
             ManifestRepair { id, remote_log, names, broken: &broken, accepts_loss, local, now };
-        self.propose(
-            id,
-            backups
-                .parts
-                .tiered_storage
-                .repair_manifest(repair)
-                .await
-                .map_err(|it| it.to_string())?,
-        );
+        let repaired = backups.parts.tiered_storage.repair_manifest(repair).await;
+        let next = repaired.map_err(|it| it.to_string())?;
+        if next.is_some() {
+            self.state.lock().rebuilt.extend(Rebuilt::among(&broken, &remote_log));
+        }
+        self.propose(id, next);
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! A tired operator: random sequences of what people do with several clusters on one bucket. `judge` says what must hold after each step.
 
+mod contents;
 mod judge;
 
 use thalweg_invariants::{Mutant, Plant};
@@ -26,13 +27,22 @@ struct Member {
     snapshot: Option<(Disks, Values)>,
 }
 
+/// What a backup must restore.
+struct Promise {
+    /// `None` if it has no topic.
+    values: Option<Values>,
+    remote_log: Option<(TopicIdPartition, RemoteLog)>,
+    rebuilt: Vec<Rebuilt>,
+}
+
 struct Operator {
     world: World,
     random: SeededRandom,
     members: Vec<Member>,
     cluster_ids: Vec<ClusterId>,
-    /// What each backup promises, by its cluster and id. `None` if it has no topic.
-    promises: BTreeMap<(ClusterId, String), Option<Values>>,
+    /// What each backup promises, by its cluster and id.
+    promises: BTreeMap<(ClusterId, String), Promise>,
+    written: contents::Written,
     /// The commands that the last refusal has advised.
     advice: Vec<String>,
     judge: judge::Judge,
@@ -85,6 +95,21 @@ impl Member {
     }
 }
 
+impl Promise {
+    /// The member whose `site` has just been restored from this backup. The restore has rebuilt the lists that the backup had lost.
+    async fn member(&self, site: Site, losses: &[proto::Loss]) -> Member {
+        let mut rebuilt = self.rebuilt.clone();
+        if let Some((id, remote_log)) = &self.remote_log {
+            let listed = site.backups.parts.tiered_storage.list_objects(*id, remote_log).await;
+            rebuilt.extend(Rebuilt::among(&listed.unwrap().broken, remote_log));
+        }
+        site.state().rebuilt = rebuilt;
+        let mut member = Member::new(site, self.values.clone().unwrap_or_default());
+        member.forget(losses);
+        member
+    }
+}
+
 impl Operator {
     async fn run(seed: u64) -> Result<(), String> {
         let world = World { sizes: Sizes { page_entries: 3, ..Sizes::default() }, ..World::new() };
@@ -97,6 +122,7 @@ impl Operator {
             members: vec![Member::new(site, values)],
             cluster_ids,
             promises: BTreeMap::new(),
+            written: contents::Written::default(),
             advice: Vec::new(),
             judge: judge::Judge::default(),
             story: Vec::new(),
@@ -252,7 +278,9 @@ impl Operator {
     async fn write(&mut self, at: usize) -> Result<(), Error> {
         let count = 1 + self.below(4) as i64;
         let Member { site, values, .. } = &mut self.members[at];
-        values.extend(site.append(TOPIC, site.nodes.log(site.partition_id(TOPIC)).end + count));
+        let appended = site.append(TOPIC, site.nodes.log(site.partition_id(TOPIC)).end + count);
+        self.written.note(site.id, &appended);
+        values.extend(appended);
         site.try_upload(TOPIC).await
     }
 
@@ -278,7 +306,11 @@ impl Operator {
         let values = || member.values.range(offsets).map(|(at, it)| (*at, it.clone())).collect();
         if let Some(newest) = image.backups().next_back() {
             let key = (member.site.id, crate::catalogue::id(newest.name));
-            self.promises.entry(key).or_insert_with(|| image.topic(TOPIC).map(|_| values()));
+            self.promises.entry(key).or_insert_with(|| Promise {
+                values: image.topic(TOPIC).map(|_| values()),
+                remote_log: member.tiered().zip(remote_log),
+                rebuilt: member.site.state().rebuilt.clone(),
+            });
         }
     }
 
@@ -335,15 +367,14 @@ impl Operator {
             Ok(restored) => restored,
             Err(error) => return Ok(Err(error)),
         };
-        let promised = self.promises[&(from, restored.backup.unwrap().id)].clone();
-        if promised.is_some() && site.image().topic(TOPIC).is_none() {
+        let promise = &self.promises[&(from, restored.backup.unwrap().id)];
+        if promise.values.is_some() && site.image().topic(TOPIC).is_none() {
             return Err("it says \"restored\", and the topic is not there".to_owned());
         }
         if into.is_none() {
             self.judge_holds(&new).await?;
             self.cluster_ids.push(new.id);
-            let mut member = Member::new(new, promised.unwrap_or_default());
-            member.forget(&restored.losses);
+            let member = promise.member(new, &restored.losses).await;
             self.admit(member);
         }
         Ok(Ok(()))

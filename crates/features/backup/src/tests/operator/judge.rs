@@ -11,8 +11,6 @@ pub(super) struct Judge {
     excused: BTreeSet<String>,
     /// The clusters whose garbage collection may delete what another one needs, because they were cloned or a hold on them was forced open.
     unguarded: BTreeSet<String>,
-    /// Of those, the ones that the test has cloned.
-    cloned: BTreeSet<String>,
     /// The objects that garbage collection has deleted. An older disk may still reference them.
     collected: BTreeSet<String>,
     /// Backups that have restored since anything was last broken or deleted.
@@ -26,7 +24,6 @@ fn folder(path: &str) -> &str {
 impl Judge {
     pub(super) fn note_clone(&mut self, cluster: ClusterId) {
         self.unguarded.insert(cluster.to_string());
-        self.cloned.insert(cluster.to_string());
         self.excused.extend(self.collected.iter().cloned());
     }
 
@@ -37,22 +34,6 @@ impl Judge {
 
     pub(super) fn has_broken_backups(&self) -> bool {
         self.excused.iter().any(|path| path.contains("/backups/"))
-    }
-
-    /// A list that is rebuilt may take a clone's objects, if they have the same offsets and sizes. The guide names that limit.
-    /// The list may have been broken by the test, or deleted by the clone's garbage collection.
-    fn same(&self, read: &Values, expected: &Values) -> Result<(), String> {
-        let offsets = |values: &Values| Vec::from_iter(values.keys().copied());
-        let (found, wanted) = (offsets(read), offsets(expected));
-        let is_cloned_list = |path: &String| {
-            (path.ends_with(".manifest") || path.ends_with(".page"))
-                && self.cloned.contains(folder(path))
-        };
-        if read == expected || found == wanted && self.excused.iter().any(is_cloned_list) {
-            Ok(())
-        } else {
-            Err(format!("other records at {found:?} than {wanted:?}"))
-        }
     }
 
     /// A lost manifest or page alone is no cause, unless it cannot be rebuilt from its own folder.
@@ -159,14 +140,13 @@ impl Operator {
                 (read, stuck) = site.consume(TOPIC).await;
             }
         }
-        let Some((offset, error)) = stuck else {
-            return self
-                .judge
-                .same(&read, values)
-                .map_err(|what| format!("member {at} reads {what}"));
+        let compare = |expected: &Values| {
+            let compared = self.written.compare(&read, expected, &site.state().rebuilt);
+            compared.map_err(|what| format!("member {at} reads {what}"))
         };
+        let Some((offset, error)) = stuck else { return compare(values) };
         let reached = Values::from_iter(values.range(..offset).map(|(at, it)| (*at, it.clone())));
-        self.judge.same(&read, &reached).map_err(|what| format!("member {at} reads {what}"))?;
+        compare(&reached)?;
         // A cluster whose folder was removed says that it has another bucket.
         if matches!(site.backups.check_claim().await, Err(Error::OtherBucket(_))) {
             let is_removed = self.judge.excused.contains(&format!("{}/claimed", site.id));
@@ -236,15 +216,13 @@ impl Operator {
             restored => restored
                 .map_err(|error| format!("backup {id} of {cluster} is complete, but {error}"))?,
         };
-        let mut member =
-            Member::new(site, self.promises[&(cluster, id.to_owned())].clone().unwrap_or_default());
-        member.forget(&restored.losses);
+        let member = self.promises[&(cluster, id.to_owned())].member(site, &restored.losses).await;
         let mut losses = restored.losses;
         if member.site.image().topic(TOPIC).is_some() {
             match member.site.consume(TOPIC).await {
                 (read, None) => self
-                    .judge
-                    .same(&read, &member.values)
+                    .written
+                    .compare(&read, &member.values, &member.site.state().rebuilt)
                     .map_err(|it| format!("backup {id} of {cluster} has {it}"))?,
                 (_, Some((_, error))) => {
                     losses.extend(member.site.status().await.losses);
