@@ -22,6 +22,9 @@ use thalweg_types::{
 
 use crate::frame;
 
+/// The largest file that is written or read. It exceeds the limit of a stream's frames, because it grows with logs times producers.
+pub(crate) const BYTES_MAX: u64 = 1 << 30;
+
 const VERSION: u8 = 3;
 /// In place of a snapshot's offset.
 const ALL_HERE: i64 = -2;
@@ -82,8 +85,15 @@ fn encode_as(kind: u8, logs: &[LogCheckpoint]) -> BytesMut {
     for log in logs {
         put_log(&mut payload, log);
     }
-    let mut bytes = BytesMut::new();
-    frame::encode(&mut bytes, kind, 0, 0, 0, &payload);
+    let header = frame::Header {
+        // A file that is too long for this field is above `BYTES_MAX`, and is never written.
+        payload_bytes: u32::try_from(payload.len()).unwrap_or(u32::MAX),
+        payload_crc: crc_fast::crc32_iscsi(&payload),
+        ..frame::Header::new(kind, 0, 0, 0, &[], 0)
+    };
+    let parts = [&header.to_bytes()[..], &payload[..], frame::padding(payload.len(), 0)];
+    let mut bytes = BytesMut::with_capacity(parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| bytes.put_slice(part));
     bytes
 }
 
@@ -102,7 +112,7 @@ pub(crate) fn decode_cut(bytes: &[u8]) -> Option<(LogCheckpoint, bool)> {
 }
 
 fn decode_as(kind: u8, bytes: &[u8]) -> Option<Vec<LogCheckpoint>> {
-    let header = frame::Header::parse(bytes).filter(|header| header.kind == kind)?;
+    let header = frame::Header::parse_unlimited(bytes).filter(|header| header.kind == kind)?;
     let payload = bytes.get(frame::HEADER_BYTES..)?.get(..header.payload_bytes as usize)?;
     if crc_fast::crc32_iscsi(payload) != header.payload_crc {
         return None;
@@ -279,6 +289,16 @@ mod tests {
         for logs in [vec![], vec![log(0)], vec![log(0), third, second]] {
             assert_eq!(decode(&encode(&logs)), Some(logs));
         }
+    }
+
+    #[test]
+    fn a_checkpoint_may_be_larger_than_the_frames_of_a_stream() {
+        let producers = ProducersAt::Checkpoint(vec![7; 5_600].into());
+        let busy = |partition| LogCheckpoint { producers: producers.clone(), ..log(partition) };
+        let logs: Vec<_> = (0..24_000).map(busy).collect();
+        let bytes = encode(&logs);
+        assert!(bytes.len() > frame::CONTENT_BYTES_MAX);
+        assert!(decode(&bytes) == Some(logs));
     }
 
     #[test]

@@ -184,6 +184,11 @@ impl Header {
 
     /// Reads a header; `None` for anything that is none, damaged or not. The content is not looked at.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
+        Self::parse_unlimited(bytes).filter(|header| header.content_bytes() <= CONTENT_BYTES_MAX)
+    }
+
+    /// Like [`Header::parse`] without [`CONTENT_BYTES_MAX`], for a frame that is in memory already.
+    pub(crate) fn parse_unlimited(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.first_chunk::<HEADER_BYTES>()?;
         let u32_at = |at: usize| {
             u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
@@ -201,8 +206,7 @@ impl Header {
             attachment_bytes: u32_at(36),
             payload_crc: u32_at(40),
         };
-        let plausible = header.content_bytes() <= CONTENT_BYTES_MAX;
-        (plausible && u32_at(44) == crc_fast::crc32_iscsi(&bytes[..44])).then_some(header)
+        (u32_at(44) == crc_fast::crc32_iscsi(&bytes[..44])).then_some(header)
     }
 
     /// Stream position after this frame.

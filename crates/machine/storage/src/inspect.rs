@@ -29,9 +29,6 @@ pub use verify::{Finding, Problem, Severity, Verified, verify_folder};
 /// Where a data directory of the server keeps its log dir.
 const LOGS_DIR: &str = "logs";
 
-/// The checkpoint of a dir with very many logs; larger is damage.
-const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
-
 /// What a path holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
@@ -110,7 +107,7 @@ impl DurableMarks {
     /// Reads a log dir's checkpoint. A missing or damaged one says nothing, as it does to the server.
     pub fn read(fs: &dyn Fs, log_dir: &Path) -> io::Result<Self> {
         let path = log_dir.join(layout::CHECKPOINT);
-        let bytes = fs::read_whole(fs, &path, CHECKPOINT_BYTES_MAX)?.unwrap_or_default();
+        let bytes = fs::read_whole(fs, &path, checkpoint::BYTES_MAX)?.unwrap_or_default();
         let logs = checkpoint::decode(&bytes);
         Ok(Self(logs.map(|logs| logs.into_iter().map(|log| (log.id, log)).collect())))
     }

@@ -50,8 +50,13 @@ impl Inner {
         let mut logs: Vec<_> = present.filter_map(|log| log.checkpoint()).collect();
         logs.extend(self.suspect_checkpoints.lock().values().cloned());
         let path = shared.path.join(layout::CHECKPOINT);
+        let bytes = checkpoint::encode(&logs);
+        if bytes.len() as u64 > checkpoint::BYTES_MAX {
+            // The next start would refuse to read it.
+            return Err(io::Error::other("this broker has too many partitions and producers"));
+        }
         // However far this gets on a full disk: old or new, what is there is whole and true.
-        let written = fs::replace_whole(&*shared.fs, &path, &checkpoint::encode(&logs));
+        let written = fs::replace_whole(&*shared.fs, &path, &bytes);
         if written.is_err() {
             shared.high_watermark_moved.fetch_or(has_moved, Ordering::AcqRel);
         }

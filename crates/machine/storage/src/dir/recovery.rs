@@ -39,9 +39,6 @@ use crate::tail::TailBudget;
 mod folder;
 mod suspects;
 
-/// The checkpoint of a dir with very many logs; larger is damage.
-const CHECKPOINT_BYTES_MAX: u64 = 1 << 30;
-
 /// Sets a log's jitter apart from others'.
 pub(super) fn jitter_seed(id: TopicIdPartition) -> u64 {
     let bytes = id.topic_id.0.as_bytes();
@@ -252,7 +249,7 @@ fn read_checkpoint(
     dir: &Path,
 ) -> io::Result<Option<HashMap<TopicIdPartition, LogCheckpoint>>> {
     let path = dir.join(layout::CHECKPOINT);
-    let Some(bytes) = fs::read_whole(fs, &path, CHECKPOINT_BYTES_MAX)? else { return Ok(None) };
+    let Some(bytes) = fs::read_whole(fs, &path, checkpoint::BYTES_MAX)? else { return Ok(None) };
     let logs = checkpoint::decode(&bytes);
     if logs.is_none() {
         tracing::warn!(path = %path.display(), "checkpoint file is damaged; scanning all logs");
