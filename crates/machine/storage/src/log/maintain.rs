@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use parking_lot::MutexGuard;
 use thalweg_env::fs::{check_present, is_out_of_space, remove_file_if_there};
 use thalweg_types::{Offset, Timestamp};
 
@@ -26,7 +27,7 @@ impl Log {
     pub fn apply_retention(&self, now: Timestamp) -> Result<Retained, StorageError> {
         self.usable()?;
         let verified_end = self.verify_expired(now);
-        let mut files = self.files.lock();
+        let mut files = self.usable_files()?;
         let mut done = Retained::default();
         {
             let mut state = self.state.lock();
@@ -98,8 +99,7 @@ impl Log {
 
     /// Ends the active segment, unless it is empty. Waits for the disk.
     pub fn roll(&self) -> Result<(), StorageError> {
-        let mut files = self.files.lock();
-        self.usable()?;
+        let mut files = self.usable_files()?;
         let ending = {
             let mut state = self.state.lock();
             state.core.request_roll();
@@ -218,6 +218,13 @@ impl Log {
         self.state.lock().tail.clear(&self.shared.tail_budget);
     }
 
+    /// Checks under the lock, because the log may be deleted while the caller waits for it. Its folder may then be another log's.
+    pub(super) fn usable_files(&self) -> Result<MutexGuard<'_, Files>, StorageError> {
+        let files = self.files.lock();
+        self.usable()?;
+        Ok(files)
+    }
+
     pub(super) fn usable(&self) -> Result<(), StorageError> {
         if self.is_deleted() {
             return Err(StorageError::Unknown(self.id));
@@ -231,5 +238,42 @@ pub(super) fn append_error(error: AppendError) -> StorageError {
         AppendError::Failed(failed) => StorageError::Failed(failed),
         // The core does not check this frame and it is small, so the only possible cause is a lack of room.
         _ => StorageError::Throttled,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::dir::tests::{Bench, append, batch, new_log};
+
+    #[test]
+    fn a_change_is_refused_if_its_log_is_deleted_while_it_waits() {
+        type Change = fn(&Log) -> Result<(), StorageError>;
+        let changes: [Change; 3] = [
+            |log| log.truncate(Offset::ZERO, true).map(drop),
+            |log| log.restart(Offset(9)),
+            |log| log.apply_retention(Timestamp(i64::MAX)).map(drop),
+        ];
+        for change in changes {
+            let dir = Bench::new(1).open();
+            let log = new_log(&dir, 0);
+            append(&log, batch(&[b"value"], 1_000_000, None)).unwrap();
+            let outcome = thread::scope(|scope| {
+                // This holds the deletion up after it has locked the files, and before it marks the log.
+                let state = log.state.lock();
+                scope.spawn(|| log.delete().map(drop).unwrap());
+                while !log.files.is_locked() {
+                    thread::yield_now();
+                }
+                let changing = scope.spawn(|| change(&log));
+                thread::sleep(Duration::from_millis(50));
+                drop(state);
+                changing.join().unwrap()
+            });
+            assert!(matches!(outcome, Err(StorageError::Unknown(_))), "{outcome:?}");
+        }
     }
 }

@@ -33,10 +33,9 @@ impl Log {
     /// place of the cut is damaged, [`StorageError::Throttled`] while the journal is full or others append, and
     /// [`StorageError::NoSpace`]. Waits for the disk, and holds up appends and reads of this log meanwhile.
     pub fn truncate(&self, to: Offset, unclean: bool) -> Result<Offset, StorageError> {
-        self.usable()?;
         let _cutting = self.begin_cut();
         let _hurry = self.shared.hurry();
-        let mut files = self.files.lock();
+        let mut files = self.usable_files()?;
         let planned = {
             let state = self.state.lock();
             let plan = state.core.plan_truncation(to, &files.snapshots, unclean)?;
@@ -81,10 +80,9 @@ impl Log {
     /// Like [`Log::restart`], at the end of a remote log. The log remembers `producers` as if it had their batches (P3).
     pub fn restart_with(&self, at: Offset, producers: ProducerStates) -> Result<(), StorageError> {
         check!(TRUNCATION, at >= Offset::ZERO, "a log beginning at {at}");
-        self.usable()?;
         let _cutting = self.begin_cut();
         let _hurry = self.shared.hurry();
-        let mut files = self.files.lock();
+        let mut files = self.usable_files()?;
         // First, so that no crash leaves the old clean end with the new log.
         self.store_compaction(&mut files, |state| state.restarted())?;
         self.begin_anew(&mut files, &mut self.state.lock(), at, producers)
