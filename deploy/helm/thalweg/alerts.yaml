@@ -59,6 +59,12 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} is not ready; see its /readyz" }
 
+      # The second half finds a panic before the first scrape, which is no increase.
+      - alert: ThalwegPanics
+        expr: increase(thalweg_panics_total[1h]) > 0 or (thalweg_panics_total > 0 unless thalweg_panics_total offset 1h)
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.job }} {{ $labels.instance }} has met a bug and survived it" }
+
       - alert: ThalwegNodesFenced
         expr: max(thalweg_cluster_nodes_fenced) > 0
         for: 10m

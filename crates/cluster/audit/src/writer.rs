@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use thalweg_controller_client::{ControllerClient, NewTopic};
 use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_record::BatchBuilder;
 use thalweg_routes::{BrokerPort, ProduceCall};
 use thalweg_rpc::Error;
@@ -68,7 +69,7 @@ impl Writer {
         mut write: impl FnMut(BytesMut) -> F + Send + 'static,
     ) -> Self {
         let (close, mut closed) = oneshot::channel();
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(essential("the writer of the audit log", async move {
             let mut is_open = true;
             while is_open {
                 tokio::select! {
@@ -87,7 +88,7 @@ impl Writer {
                     sleep(PAUSE).await;
                 }
             }
-        });
+        }));
         Self { close, task }
     }
 

@@ -22,6 +22,7 @@ use std::time::Duration;
 use thalweg_env::Clock;
 use thalweg_metadata_core::{Endpoint, HealthReport, NodeRole};
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_rpc::Error;
 use thalweg_types::{DirId, ErrorCode, IncarnationId, Moment};
 use tokio::sync::watch;
@@ -150,7 +151,11 @@ impl NodeSession {
         });
         let keeper =
             Keeper { calls, feed, options, shared: Arc::clone(&shared), standing: standing_sender };
-        Self { shared, standing, task: tokio::spawn(keeper.run()) }
+        Self {
+            shared,
+            standing,
+            task: tokio::spawn(essential("the session with the controller", keeper.run())),
+        }
     }
 
     /// Watches the state of this node's registration.

@@ -13,6 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use thalweg_metadata_core::{Image, Position, Record};
+use thalweg_panics::essential;
 use thalweg_rpc::LeaderChannel;
 use thalweg_types::{LogIndex, TopicId};
 use tokio::sync::{broadcast, watch};
@@ -103,7 +104,10 @@ impl Feed {
     /// Follows the controllers behind `channel`, from now until the last clone is dropped. Must be called within a tokio runtime.
     pub fn start(channel: impl Into<LeaderChannel>, options: FeedOptions) -> Self {
         let (feed, publisher) = Self::manual(Image::default());
-        let task = tokio::spawn(follow::run(channel.into(), options, publisher));
+        let task = tokio::spawn(essential(
+            "the metadata stream",
+            follow::run(channel.into(), options, publisher),
+        ));
         Self { _task: Some(Arc::new(Task(task))), ..feed }
     }
 

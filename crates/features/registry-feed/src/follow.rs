@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_metadata_core::SCHEMAS_TOPIC;
+use thalweg_panics::contained;
 use thalweg_record::{BatchError, Batches, DecompressLimits, records};
 use thalweg_registry_core::Entry;
 use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
@@ -63,7 +64,14 @@ impl RegistryFeed {
     async fn follow_leader(&self, epoch: LeaderEpoch) -> Infallible {
         let (mut is_loaded, mut pause) = (false, RETRY_PAUSE);
         loop {
-            let step = if is_loaded { self.read_on(epoch).await } else { self.load(epoch).await };
+            let step = async move {
+                if is_loaded { self.read_on(epoch).await } else { self.load(epoch).await }
+            };
+            // Every node reads the same schemas, so one that ended a node would end them all.
+            let step = contained(Box::pin(step)).await.unwrap_or_else(|panicked| {
+                is_loaded = false;
+                Err(panicked.into())
+            });
             let Err(error) = step else {
                 (is_loaded, pause) = (true, RETRY_PAUSE);
                 let end = self.copy().end;

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use thalweg_panics::critical;
 use thalweg_share_core::{
     Leaders, Outcomes, ShareAnswer, ShareCall, ShareConfig, ShareError, SharePartitionStatus,
 };
@@ -180,10 +181,9 @@ impl ManagerInner {
         let mut groups = self.groups.lock();
         let group = groups.entry(id.clone()).or_insert_with(|| {
             let group = Group::default();
-            self.runtime.spawn(store_task::run(
-                Arc::clone(self),
-                id.clone(),
-                Arc::clone(&group.wake_store_task),
+            self.runtime.spawn(critical(
+                "the task that stores a share group's state",
+                store_task::run(Arc::clone(self), id.clone(), Arc::clone(&group.wake_store_task)),
             ));
             group
         });

@@ -13,6 +13,7 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use parking_lot::Mutex;
 use thalweg_env::fs::is_out_of_space;
+use thalweg_panics::Critical;
 use thalweg_types::LogIndex;
 
 use crate::kv::{AppliedState, KvError, KvHandle, PendingEntries};
@@ -200,6 +201,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 async fn on_blocking_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SnapshotError> + Send + 'static,
 ) -> io::Result<T> {
+    let work = || {
+        let _critical = Critical::enter("a metadata snapshot");
+        work()
+    };
     match tokio::task::spawn_blocking(work).await {
         Ok(Err(SnapshotError::Io { source, .. })) if is_out_of_space(&source) => Err(source),
         Ok(result) => result.map_err(io::Error::other),

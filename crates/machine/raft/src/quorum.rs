@@ -27,6 +27,7 @@ use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{Config, Raft, RaftMetrics, SnapshotPolicy};
 use thalweg_env::fs::Fs;
+use thalweg_panics::critical;
 use thalweg_types::{DirId, LogIndex, NodeId};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
@@ -424,7 +425,7 @@ fn follow_leadership(
     progress: Progress,
 ) -> watch::Receiver<Leadership> {
     let (publish, leadership) = watch::channel(Leadership::Undecided);
-    tokio::spawn(async move {
+    tokio::spawn(critical("the task that follows the quorum's leader", async move {
         loop {
             let now = leadership_of(node_id, &metrics.borrow_watched(), &progress);
             publish.send_if_modified(|before| std::mem::replace(before, now) != now);
@@ -433,7 +434,7 @@ fn follow_leadership(
                 return;
             }
         }
-    });
+    }));
     leadership
 }
 

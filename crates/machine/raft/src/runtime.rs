@@ -9,6 +9,7 @@ use openraft::{AsyncRuntime, OptionalSend};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use thalweg_env::simulation;
+use thalweg_panics::critical;
 
 type Tokio = openraft_rt_tokio::TokioRuntime;
 
@@ -34,7 +35,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        Tokio::spawn(critical("a task of the quorum", future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

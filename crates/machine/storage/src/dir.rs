@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use thalweg_env::fs::{self, DirLock, Fs};
 use thalweg_env::{Clock, Random};
+use thalweg_panics::Critical;
 use thalweg_types::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition};
 
 use crate::checkpoint::LogCheckpoint;
@@ -245,9 +246,11 @@ impl LogDir {
         let (mut threads, inner) = (self.threads.lock(), Arc::clone(&self.inner));
         let exists = threads.iter().any(|thread| thread.thread().name() == Some(name));
         if !exists && inner.shared.has_threads && !inner.shared.is_stopping() {
-            threads.push(
-                std::thread::Builder::new().name(name.to_owned()).spawn(move || run(&inner))?,
-            );
+            let thread = std::thread::Builder::new().name(name.to_owned());
+            threads.push(thread.spawn(move || {
+                let _critical = Critical::enter("a thread of the log directory");
+                run(&inner);
+            })?);
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 use thalweg_log_core as core;
+use thalweg_panics::Panicked;
 use thalweg_record::BatchError;
 use thalweg_types::{ErrorCode, Offset, Outcome, TopicIdPartition, TopicPartition};
 
@@ -137,6 +138,8 @@ pub enum RewriteError {
     Open { path: PathBuf, source: Arc<io::Error> },
     #[error(transparent)]
     Failed(#[from] DirFailed),
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
 }
 
 impl From<StorageError> for RewriteError {

@@ -15,7 +15,6 @@ use std::sync::{Arc, Weak};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use thalweg_env::fs::is_out_of_space;
-use thalweg_invariants::{FAILED_FLUSH, check};
 use thalweg_log_core::{
     AppendDecision, EpochEnd, LogConfig, LogOffsets, MirroredBatch, Origin, PartitionLog,
     RollReason,
@@ -606,7 +605,8 @@ impl Log {
     /// A flush of the stream up to `position` ended that covered this log's frames up to `end_offset`. Says how far the log is durable
     /// now; `None` if that changed nothing anybody waits for.
     pub(crate) fn flushed(&self, end_offset: Offset, position: u64) -> Option<Offset> {
-        check!(FAILED_FLUSH, self.shared.check_health().is_ok(), "flushed up to {end_offset}");
+        // Nothing is acknowledged after a failure (D1). Another thread's write can fail at any moment, so this is no broken invariant.
+        self.shared.check_health().ok()?;
         let mut state = self.state.lock();
         if position < state.truncated_at {
             return None;

@@ -36,6 +36,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use socket2::{Domain, Protocol, Socket, Type};
 use thalweg_login::{LogLimit, Policy};
+use thalweg_panics::essential;
 use thalweg_tls::Acceptor as TlsAcceptor;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, watch};
@@ -297,9 +298,10 @@ fn start_threads(
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(StartError::Threads)?;
         let accept = accept.take();
-        let spawned = std::thread::Builder::new()
-            .name(format!("kafka-{number}"))
-            .spawn(move || runtime.block_on(event_loop.serve(accept)));
+        let spawned =
+            std::thread::Builder::new().name(format!("kafka-{number}")).spawn(move || {
+                runtime.block_on(essential("a Kafka listener", event_loop.serve(accept)))
+            });
         handle.threads.push(spawned.map_err(StartError::Threads)?);
     }
     Ok(handle)
@@ -364,7 +366,7 @@ impl EventLoop {
         let mut connections = JoinSet::new();
         let mut accepting = JoinSet::new();
         if let Some(accept) = accept {
-            accepting.spawn(accept);
+            accepting.spawn(essential("the task that accepts Kafka connections", accept));
         }
         let mut stopped = self.stopped.clone();
         loop {
@@ -375,27 +377,15 @@ impl EventLoop {
                     let shared = Arc::clone(&self.shared);
                     connections.spawn(connection::serve(accepted, shared, self.stopped.clone()));
                 }
-                Some(ended) = connections.join_next() => report_panic(ended),
+                // A request that panics closes its connection, because responses must come in order.
+                Some(_) = connections.join_next() => {}
             }
         }
         drop(accepting);
         self.inbox.close();
-        let drained = async {
-            while let Some(ended) = connections.join_next().await {
-                report_panic(ended);
-            }
-        };
+        let drained = async { while connections.join_next().await.is_some() {} };
         if tokio::time::timeout(self.shared.options.drain_timeout, drained).await.is_err() {
             tracing::warn!("Kafka listener shut down with requests still in progress");
         }
-    }
-}
-
-/// A panic in one request ends its connection and is seen; the other connections of the thread go on.
-fn report_panic(ended: Result<(), tokio::task::JoinError>) {
-    if let Err(error) = ended
-        && error.is_panic()
-    {
-        tracing::error!(%error, "Kafka connection task panicked");
     }
 }

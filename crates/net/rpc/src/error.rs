@@ -11,6 +11,7 @@ mod wire;
 use std::fmt;
 use std::time::Duration;
 
+use thalweg_panics::Panicked;
 use thalweg_proto::common::v1 as proto;
 use thalweg_types::{ErrorCode, LeaderEpoch, NodeId, Outcome, TopicPartition};
 use tonic::{Code, Status};
@@ -160,6 +161,12 @@ impl fmt::Display for Error {
 }
 
 impl std::error::Error for Error {}
+
+impl From<Panicked> for Error {
+    fn from(panicked: Panicked) -> Self {
+        Self::new(ErrorCode::UnknownServerError, panicked.to_string()).outcome_unknown()
+    }
+}
 
 impl From<ErrorCode> for Error {
     fn from(code: ErrorCode) -> Self {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use thalweg_login::Policy;
+use thalweg_panics::essential;
 use thalweg_tls::Acceptor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
@@ -174,7 +175,7 @@ impl Server {
             Some(frames) => frames.filter(admitted).boxed(),
             None => admitted,
         };
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(essential("a gRPC listener", async move {
             let signal = async move {
                 // A dropped handle is a signal, too.
                 let _ = stopped.wait_for(|stop| *stop).await;
@@ -183,7 +184,7 @@ impl Server {
             if let Err(error) = served {
                 tracing::error!(%error, "gRPC server failed");
             }
-        });
+        }));
         let drain_time_max = self.options.drain_time_max;
         ServerHandle { local_addr, service: kept, drain_time_max, close, stop, task }
     }

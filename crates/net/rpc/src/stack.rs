@@ -1,7 +1,7 @@
 //! The layers that every call passes on its way to a service, from the outside in:
 //!
 //! 1. [`observe`]: a span around everything below, so that refusals are seen and counted like answers;
-//! 2. [`detail`]: errors the gRPC library makes itself get our typed detail. Inside it, [`roles`] refuses a node whose role may not
+//! 2. [`detail`]: panics, and errors the gRPC library makes itself, get our typed detail. Inside it, [`roles`] refuses a node whose role may not
 //!    make the call, and [`identify`] a client that has not authenticated;
 //! 3. [`admission`]: at most so many calls at a time; the next one is refused at once instead of queueing (load shedding). A stream
 //!    counts until its last message. Services may be counted apart;

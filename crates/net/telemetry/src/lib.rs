@@ -20,5 +20,5 @@ pub use logs::{InitLogsError, LogFormat, init_logs};
 pub use readiness::{Check, Readiness};
 pub use registry::Registry;
 
-/// The version that this program reports. It ends in `+quick` if only the path of records is optimised, as in the image of `make up`.
-pub const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), env!("THALWEG_BUILD"));
+/// The version that this program reports.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");

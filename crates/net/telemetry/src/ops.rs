@@ -14,14 +14,17 @@ mod security;
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use thalweg_panics::{contained, essential, planted};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -75,15 +78,17 @@ pub async fn serve(
         .fallback(other)
         .with_state(Shared { registry, readiness, security, mounted: Arc::clone(&mounted) })
         .merge(routes)
+        .layer(middleware::from_fn(contain_panics))
         .into_make_service_with_connect_info::<Client>();
     let (stop, mut stopped) = watch::channel(false);
     let until_stopped = async move {
         // An error means that the handle is gone, which stops us too.
         let _ = stopped.wait_for(|stop| *stop).await;
     };
-    let task = tokio::spawn(
+    let task = tokio::spawn(essential(
+        "the HTTP listener",
         axum::serve(listener, router).with_graceful_shutdown(until_stopped).into_future(),
-    );
+    ));
     Ok(OpsHandle { local_address, mounted, stop, task })
 }
 
@@ -104,6 +109,15 @@ impl OpsHandle {
             self.task.abort();
         }
     }
+}
+
+async fn contain_panics(request: Request, next: Next) -> Response {
+    let answering = pin!(async {
+        planted(request.uri().path());
+        next.run(request).await
+    });
+    let failure = |panicked| (StatusCode::INTERNAL_SERVER_ERROR, format!("{panicked}\n"));
+    contained(answering).await.map_err(failure).into_response()
 }
 
 async fn other(State(shared): State<Shared>, request: Request) -> Response {

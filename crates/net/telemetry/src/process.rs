@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use rustix::time::{ClockId, clock_gettime};
 
-/// The metrics that Prometheus names `process_*`.
+/// The metrics that Prometheus names `process_*`, and the count of panics.
 #[derive(Debug)]
 pub(crate) struct Process {
     /// Seconds since the Unix epoch.
@@ -38,6 +38,11 @@ impl Collector for Process {
             "process_start_time_seconds",
             "When the process started, in seconds since the Unix epoch",
             &ConstGauge::new(self.started_seconds),
+        )?;
+        write(
+            "thalweg_panics",
+            "Panics that the process has survived; each is a bug",
+            &ConstCounter::new(thalweg_panics::count()),
         )?;
         if let Some(bytes) = resident_bytes() {
             write(

@@ -37,6 +37,7 @@ use thalweg_access::Authorizer;
 use thalweg_env::Clock;
 use thalweg_login::Authenticator;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_rpc::Routes;
 use tokio::sync::{Semaphore, watch};
 
@@ -108,12 +109,12 @@ impl Console {
             running,
         });
         let surveyor = Arc::clone(&shared);
-        tokio::spawn(async move {
+        tokio::spawn(essential("the console's survey", async move {
             tokio::select! {
                 () = surveyor.survey.run(&surveyor.parts) => {}
                 () = surveyor.stopped() => {}
             }
-        });
+        }));
         Self { shared, _running: sender }
     }
 

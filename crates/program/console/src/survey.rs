@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_doctor::{Facts, Finding};
+use thalweg_panics::contained;
 use thalweg_proto::consumer::v1::OffsetSpec;
 use tokio::sync::{Notify, RwLock, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -81,7 +82,9 @@ impl Survey {
         let mut latest: Option<Arc<Snapshot>> = None;
         loop {
             let _ = timeout(IDLE_PAUSE, self.wanted.notified()).await;
-            let taken = take(&gateway, parts, latest.as_deref()).await;
+            let taken = contained(Box::pin(take(&gateway, parts, latest.as_deref()))).await;
+            let taken =
+                taken.unwrap_or_else(|panicked| Err(thalweg_rpc::Error::from(panicked).into()));
             let time_ms = parts.clock.now().0;
             let round: Vec<_> = taken.iter().flat_map(Snapshot::values).collect();
             self.history.write().await.add(time_ms, round.into_iter());

@@ -14,6 +14,7 @@ use thalweg_auth::token::Expectations;
 use thalweg_env::Clock;
 use thalweg_login::{Authenticator, Mechanism, Options, Policy, Tokens};
 use thalweg_metadata_core::Endpoint;
+use thalweg_panics::essential;
 use thalweg_settings::{Service, Settings};
 use thalweg_telemetry::Registry;
 
@@ -82,7 +83,10 @@ fn tokens(
     expectations.check()?;
     let tokens = Tokens::new(expectations);
     let interval = Duration::from_millis(settings.refresh_interval_ms);
-    tokio::spawn(tokens.clone().watch(interval, move || source.clone().read()));
+    tokio::spawn(essential(
+        "the task that reloads token keys",
+        tokens.clone().watch(interval, move || source.clone().read()),
+    ));
     let reported = tokens.clone();
     let help = "1 while the token keys cannot be read and the previous ones are kept, otherwise 0";
     registry.register_asked(move || {

@@ -103,7 +103,12 @@ impl Node {
 
     /// Resolves when the node cannot go on, with the reason. It must then be shut down.
     pub async fn failed(&self) -> String {
-        self.services.failed().await
+        tokio::select! {
+            // A service's own failure also ends some tasks, and says more.
+            biased;
+            failure = self.services.failed() => failure,
+            task = thalweg_panics::ended() => format!("{task} has ended unexpectedly"),
+        }
     }
 
     /// Resolves when the node can stop without disturbing clients. It serves meanwhile.

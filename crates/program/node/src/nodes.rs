@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_panics::essential;
 use thalweg_rpc::nodes::NodeTls;
 use thalweg_settings::{InternalTls, OpenListeners, Service, Settings};
 use thalweg_telemetry::Registry;
@@ -24,7 +25,10 @@ pub(super) fn start(
     let kept_key = directory.map(|directory| directory.join(KEY_FILE));
     let Some(tls) = load_node_tls(settings, service, kept_key)? else { return Ok(None) };
     let interval = Duration::from_millis(settings.tls.reload_interval_ms);
-    tokio::spawn(Arc::clone(tls.node()).watch(interval));
+    tokio::spawn(essential(
+        "the task that reloads the node's certificate",
+        Arc::clone(tls.node()).watch(interval),
+    ));
     let reported = tls.clone();
     registry.register_asked(move || {
         let plain = i64::try_from(reported.plain_connections()).unwrap_or(i64::MAX);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use thalweg_http_api::HttpApi;
+use thalweg_panics::essential;
 use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Readiness;
 use thalweg_telemetry::ops::{self, MayWatch, OpsHandle, Security};
@@ -61,7 +62,10 @@ impl Operations {
         let served = ops::serve(address, registry, readiness, security(settings, machine), routes);
         let handle =
             served.await.map_err(|source| StartError::Listen { what: "HTTP", address, source })?;
-        let watch = tokio::spawn(tell_of_trouble(machine.readiness.clone()));
+        let watch = tokio::spawn(essential(
+            "the task that watches readiness",
+            tell_of_trouble(machine.readiness.clone()),
+        ));
         Ok(Self { handle, api, stopping, watch })
     }
 

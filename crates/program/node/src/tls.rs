@@ -8,6 +8,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
+use thalweg_panics::essential;
 use thalweg_settings::{Protocol, Service, Settings};
 use thalweg_telemetry::Registry;
 use thalweg_tls::{ClientCertificates, Figures, FileError, Server, ServerFiles};
@@ -44,7 +45,10 @@ pub(super) fn load(
         certificate,
         clients: tls.client_ca_file.clone().map(|roots| ClientCertificates { roots, is_required }),
     })?;
-    tokio::spawn(Arc::clone(&server).watch(Duration::from_millis(tls.reload_interval_ms)));
+    tokio::spawn(essential(
+        "the task that reloads certificates",
+        Arc::clone(&server).watch(Duration::from_millis(tls.reload_interval_ms)),
+    ));
     let reported = Arc::clone(&server);
     report(registry, "tls", move || reported.figures());
     Ok(Some(server))

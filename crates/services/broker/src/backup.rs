@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use thalweg_backup::{Backups, Parts, Replica, Replicas, Routed};
 use thalweg_env::OsRandom;
+use thalweg_panics::essential;
 use thalweg_proto::admin::v1::DescribeBucketResponse;
 use thalweg_routes::{BrokerPort, CoordinatorPort};
 use thalweg_rpc::Error;
@@ -37,7 +38,11 @@ impl Broker {
             self.metrics.backups.observe(&backups);
             self.session.hub.backups.send_replace(Arc::downgrade(&backups));
             let kept = Arc::clone(&backups);
-            (backups, tokio::spawn(async move { kept.run().await }).abort_handle())
+            (
+                backups,
+                tokio::spawn(essential("the backup task", async move { kept.run().await }))
+                    .abort_handle(),
+            )
         });
     }
 

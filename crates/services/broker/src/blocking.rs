@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use thalweg_env::simulation;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 /// The longest simulated disk delay.
 const SIMULATED_MS_MAX: u64 = 4;
@@ -26,7 +26,10 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 
 /// Runs work that may block, and waits for it. A panic propagates to the caller.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    spawn_blocking(work)
-        .await
-        .unwrap_or_else(|failed| std::panic::resume_unwind(failed.into_panic()))
+    match spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
+        Ok(done) => done,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and will drop the caller too.
+        Err(Err(_cancelled)) => std::future::pending().await,
+    }
 }

@@ -10,6 +10,7 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_metadata_core::ConfigResource;
 use thalweg_metadata_core::config::SCHEMA_SUBJECTS_CONFIG;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_record::{BatchError, DecompressLimits, ProduceLimits, check_produced, records};
 use thalweg_registry_core::State;
 use thalweg_registry_feed::{Parts, RegistryFeed};
@@ -113,7 +114,11 @@ impl Schemas {
         let (registry, runtime) = self.connected.get()?;
         self.following.get_or_init(|| {
             let registry = Arc::clone(registry);
-            runtime.spawn(async move { registry.follow().await }).abort_handle()
+            runtime
+                .spawn(essential("the task that follows the schema registry", async move {
+                    registry.follow().await
+                }))
+                .abort_handle()
         });
         Some(registry)
     }

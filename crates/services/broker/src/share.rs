@@ -10,6 +10,7 @@ use thalweg_env::Clock;
 use thalweg_kafka::{Request, Response};
 use thalweg_metadata_core::ConfigResource;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_routes::wire::share::share_error_of;
 use thalweg_routes::{
     Bounds, BrokerPort, ClientRef, CoordinatorPort, OffsetQuery, ProduceCall, Wanted,
@@ -50,7 +51,14 @@ impl Broker {
         self.peers.get_or_init(|| {
             let resuming =
                 takeover::resume(self.node_id, self.feed.clone(), self.share_partitions.clone());
-            Peers { coordinators, brokers, resuming: tokio::spawn(resuming) }
+            Peers {
+                coordinators,
+                brokers,
+                resuming: tokio::spawn(essential(
+                    "the task that takes over share-partitions",
+                    resuming,
+                )),
+            }
         });
     }
 

@@ -14,6 +14,7 @@ use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, HeartbeatLog
 use thalweg_env::Clock;
 use thalweg_metadata_core::{HealthReport, Image, NodeRole};
 use thalweg_metadata_feed::{Change, Feed, Subscription};
+use thalweg_panics::essential;
 use thalweg_rpc::Error;
 use thalweg_storage::LogDir;
 use thalweg_types::{BrokerEpoch, ErrorCode, LogIndex, NodeId};
@@ -21,7 +22,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
 use crate::admission::Admission;
-use crate::blocking::spawn_blocking;
+use crate::blocking::blocking;
 use crate::health::{Pings, resign_when_replaced};
 use crate::hosting::{Hosted, Reconciler};
 use crate::log_events::LogEvents;
@@ -179,8 +180,16 @@ impl Tasks {
         let events = Arc::clone(&session.events);
         let retaining = retain(events, Arc::clone(clock), options.retention_check_interval);
         let holding = session_stream::hold_session(session.clone(), registered);
-        running.extend([tokio::spawn(following), tokio::spawn(beating), tokio::spawn(retaining)]);
-        running.extend([tokio::spawn(holding), tokio::spawn(flushing), tokio::spawn(remembering)]);
+        running.extend([
+            spawn("the task that applies metadata", following),
+            spawn("the heartbeat task", beating),
+            spawn("the retention task", retaining),
+        ]);
+        running.extend([
+            spawn("the session with the controller", holding),
+            spawn("the task that flushes log start offsets", flushing),
+            spawn("the task that stores the controllers' addresses", remembering),
+        ]);
         let tiering = tiering::run_tasks(Tiering {
             hub: Arc::clone(&session.hub),
             feed: session.feed.clone(),
@@ -192,9 +201,15 @@ impl Tasks {
             metrics: metrics.tiered_storage.clone(),
         });
         let proposing = tiering::propose(Arc::clone(&session.hub), session.controller.clone());
-        running.extend([tokio::spawn(tiering), tokio::spawn(proposing)]);
-        running.push(tokio::spawn(Arc::clone(&repairs).run()));
-        running.push(tokio::spawn(Arc::clone(&session.events.trace).log_forever()));
+        running.extend([
+            spawn("the tiering task", tiering),
+            spawn("the task that commits remote logs", proposing),
+        ]);
+        running.push(spawn("the repair task", Arc::clone(&repairs).run()));
+        running.push(spawn(
+            "the trace of slow acknowledgements",
+            Arc::clone(&session.events.trace).log_forever(),
+        ));
         Self { reconciled, repairs, running: Mutex::new(running) }
     }
 
@@ -220,6 +235,10 @@ impl Tasks {
     }
 }
 
+fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    tokio::spawn(essential(name, task))
+}
+
 /// Spawns the replication tasks.
 fn replicate(
     session: &ControllerSession,
@@ -240,19 +259,34 @@ fn replicate(
     let proposing = replication::propose(Arc::clone(hub), Arc::clone(hosted), controller.clone());
     let (me, feed) = (session.node_id, &session.feed);
     vec![
-        tokio::spawn(replication::follow_leaders(following)),
-        tokio::spawn(Arc::clone(&session.pings).run(me, feed.clone(), controller.dialer().clone())),
-        tokio::spawn(resign_when_replaced(me, feed.clone(), Arc::clone(hosted))),
-        tokio::spawn(proposing),
-        tokio::spawn(watching),
-        tokio::spawn(replication::report_unfit(
-            Arc::clone(hub),
-            Arc::clone(&session.events),
-            controller.clone(),
-        )),
-        tokio::spawn(replication::make_cuts(Arc::clone(hub))),
-        tokio::spawn(abort_abandoned(Arc::clone(hosted), session.feed.clone())),
-        tokio::spawn(replication::watch_deadlines(Arc::clone(hub), Arc::clone(hosted))),
+        spawn("the task that follows leaders", replication::follow_leaders(following)),
+        spawn(
+            "the task that pings brokers",
+            Arc::clone(&session.pings).run(me, feed.clone(), controller.dialer().clone()),
+        ),
+        spawn(
+            "the task that gives up leaderships",
+            resign_when_replaced(me, feed.clone(), Arc::clone(hosted)),
+        ),
+        spawn("the task that proposes ISR changes", proposing),
+        spawn("the task that watches followers", watching),
+        spawn(
+            "the task that reports incomplete replicas",
+            replication::report_unfit(
+                Arc::clone(hub),
+                Arc::clone(&session.events),
+                controller.clone(),
+            ),
+        ),
+        spawn("the truncation task", replication::make_cuts(Arc::clone(hub))),
+        spawn(
+            "the task that aborts abandoned transactions",
+            abort_abandoned(Arc::clone(hosted), session.feed.clone()),
+        ),
+        spawn(
+            "the partitions' timer",
+            replication::watch_deadlines(Arc::clone(hub), Arc::clone(hosted)),
+        ),
     ]
 }
 
@@ -303,13 +337,7 @@ async fn follow(
             }
             copy
         };
-        copy = match spawn_blocking(work).await {
-            Ok(copy) => copy,
-            Err(error) => {
-                tracing::error!(%error, %index, "broker failed to apply metadata");
-                return;
-            }
-        };
+        copy = blocking(work).await;
         let count = reconciler.hosted.count();
         metrics.partitions.set(i64::try_from(count.partitions).unwrap_or(i64::MAX));
         metrics.leaders.set(i64::try_from(count.leaders).unwrap_or(i64::MAX));
@@ -392,7 +420,7 @@ async fn retain(events: Arc<LogEvents>, clock: Arc<dyn Clock>, interval: Duratio
             },
         }
         if events.log_dir_failed() {
-            return;
+            continue;
         }
         let (hosted, now) = (Arc::clone(&events.hosted), clock.now());
         let work = move || {
@@ -405,8 +433,6 @@ async fn retain(events: Arc<LogEvents>, clock: Arc<dyn Clock>, interval: Duratio
                 }
             }
         };
-        if let Err(error) = spawn_blocking(work).await {
-            tracing::error!(%error, "retention task failed");
-        }
+        blocking(work).await;
     }
 }

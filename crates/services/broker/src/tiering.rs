@@ -16,6 +16,7 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_env::Clock;
 use thalweg_log_core::ProducerStates;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::critical;
 use thalweg_rpc::Error;
 use thalweg_tiered_storage::TieredStorage;
 use thalweg_tiered_storage_core::replica::LocalRetention;
@@ -84,7 +85,7 @@ pub(crate) async fn run_tasks(broker: Tiering) {
             let (broker, turns) = (Arc::clone(&broker), Arc::clone(&turns));
             let rounds = Arc::clone(&rounds);
             let task = TieringTask { broker, turns, rounds, leadership: None, rolled_at: None };
-            tasks.spawn(task.run(partition));
+            tasks.spawn(critical("a partition's tiering task", task.run(partition)));
         }
         while tasks.try_join_next().is_some() {}
     }

@@ -2,6 +2,7 @@
 
 use thalweg_metadata_core::Error as Refusal;
 use thalweg_metadata_feed::DecodeError;
+use thalweg_panics::Panicked;
 use thalweg_raft::{ProposeError, ReadError};
 use thalweg_rpc::Error as RpcError;
 use thalweg_types::ErrorCode;
@@ -33,6 +34,8 @@ pub(crate) enum CallError {
     /// The decision task ended before it responded.
     #[error("the controller stopped before it responded")]
     Lost,
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
 }
 
 impl From<CallError> for RpcError {
@@ -43,6 +46,7 @@ impl From<CallError> for RpcError {
             CallError::Uncommitted(ProposeError::TooLarge { .. }) => {
                 Self::new(ErrorCode::PolicyViolation, message).not_applied()
             }
+            CallError::Panicked(panicked) => Self::from(panicked).not_applied(),
             CallError::NoLogDir => Self::new(ErrorCode::KafkaStorageError, message).not_applied(),
             CallError::NoRoom => {
                 Self::new(ErrorCode::KafkaStorageError, message).not_applied().resource_exhausted()

@@ -73,7 +73,7 @@ impl StateMachine for MetadataMachine {
     }
 
     /// Panics on a record that this build cannot decode, or on a feature version that it does not support, before anything of the entry is
-    /// stored. The panic stops the quorum member, which must not continue with a misread state.
+    /// stored. The panic ends the node, which must not continue with a misread state.
     fn apply(&mut self, at: thalweg_raft::Position, facts: &[Bytes]) -> Vec<KvChange> {
         let position = Position {
             index: at.index,

@@ -10,6 +10,7 @@ use thalweg_env::{Clock, Random, SystemClock};
 use thalweg_metadata_core::access::{CredentialPolicy, FirstUser, SaltSecret, SecurityRefusal};
 use thalweg_metadata_core::{Image, Policy, SessionTiming, StaticConfigs, SupportedFeatures};
 use thalweg_metadata_feed::{Feed, own_features};
+use thalweg_panics::{critical, essential};
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
 use thalweg_proto::internal::raft::v1::raft_server::RaftServer;
 use thalweg_raft::{Contradicted, Leadership, Quorum, QuorumOptions, Voter};
@@ -222,36 +223,46 @@ impl Controller {
             },
         );
         let (stopping, stop) = watch::channel(false);
-        let task = tokio::spawn(active.run(stop.clone()));
+        let task =
+            tokio::spawn(essential("the controller's decision task", active.run(stop.clone())));
         if is_alone && let Err(error) = become_active(&calls).await {
             task.abort();
             quorum.shutdown().await;
             return Err(StartError::Activation(error.to_string()));
         }
         let (touch, in_touch) = watch::channel(true);
-        tokio::spawn(contact::observe(Arc::downgrade(&quorum), touch));
+        tokio::spawn(critical(
+            "the task that watches the quorum",
+            contact::observe(Arc::downgrade(&quorum), touch),
+        ));
         if quorum.own().peer.fingerprint.is_some() {
-            tokio::spawn(fingerprints::learn(Arc::downgrade(&quorum)));
+            tokio::spawn(essential(
+                "the task that learns the voters' keys",
+                fingerprints::learn(Arc::downgrade(&quorum)),
+            ));
         }
         let callers = Callers::new(options.session_timeout);
         if !is_alone {
             let (quorum, feed) = (Arc::downgrade(&quorum), state.feed.clone());
-            tokio::spawn(reach::hand_over_when_unreached(quorum, transport, feed, callers.clone()));
+            tokio::spawn(essential(
+                "the task that hands over the quorum's leadership",
+                reach::hand_over_when_unreached(quorum, transport, feed, callers.clone()),
+            ));
         }
         let quorum_of_server = Arc::clone(&quorum);
         let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
-        tokio::spawn(trash::erase_expired(
-            calls.clone(),
-            feed,
-            clock,
-            Arc::clone(&policy),
-            stop.clone(),
+        tokio::spawn(essential(
+            "the task that erases deleted topics",
+            trash::erase_expired(calls.clone(), feed, clock, Arc::clone(&policy), stop.clone()),
         ));
         let brokers = Brokers::new(options.dialer.clone());
         if let Some(balancing) = options.balancing {
             let (calls, random) = (calls.clone(), Arc::clone(&options.random));
             let (policy, stop) = (Arc::clone(&policy), stop.clone());
-            tokio::spawn(balancing::run(balancing, calls, brokers.clone(), random, policy, stop));
+            tokio::spawn(essential(
+                "the balancer",
+                balancing::run(balancing, calls, brokers.clone(), random, policy, stop),
+            ));
         }
         let ControllerOptions { random, clock, dialer, .. } = options;
         let env = ServerEnv { random, clock, dialer, brokers, callers };

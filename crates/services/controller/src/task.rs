@@ -13,6 +13,7 @@ use thalweg_metadata_core::{
     Decision, Error as Refusal, Image, Policy, Record, SessionTiming, Sessions,
 };
 use thalweg_metadata_feed::encode_record;
+use thalweg_panics::{contain, planted};
 use thalweg_raft::{Leadership, PROPOSAL_BYTES_MAX, ProposeError, Quorum};
 use thalweg_types::{LogIndex, Moment, Uuid};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -119,7 +120,12 @@ impl DecisionQueue {
             // The caller may be gone.
             let send = |outcome| drop(sender.send(outcome));
             match at.and_then(|DecisionInput { image, sessions, now }| {
-                Ok(decide(image, sessions, now)?)
+                // A decision changes no metadata before it is committed, so its panic fails only this call.
+                let decided = contain(|| {
+                    planted(std::any::type_name::<F>());
+                    decide(image, sessions, now)
+                });
+                Ok(decided??)
             }) {
                 Ok(Decision { records, response }) => PreparedDecision {
                     records,

@@ -16,6 +16,7 @@ use thalweg_group_core::response::ListedGroups;
 use thalweg_group_core::{GroupConfig, Request, Response, share};
 use thalweg_metadata_core::StaticConfigs;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_routes::{ClientRef, RoutedBrokers, RoutedCoordinators, RoutedVerifier};
 use thalweg_rpc::Error;
 use thalweg_txn_core::TransactionConfig;
@@ -113,8 +114,14 @@ impl Coordinator {
         let tenant = TransactionTenant { config, outside, totals: Arc::clone(&totals) };
         let transactions = Arc::new(Shards::new(tenant, resources));
         let followers = [
-            tokio::spawn(Arc::clone(&groups).follow(session.standing())),
-            tokio::spawn(Arc::clone(&transactions).follow(session.standing())),
+            tokio::spawn(essential(
+                "the task that loads groups",
+                Arc::clone(&groups).follow(session.standing()),
+            )),
+            tokio::spawn(essential(
+                "the task that loads transactions",
+                Arc::clone(&transactions).follow(session.standing()),
+            )),
         ];
         Arc::new(Self {
             options,

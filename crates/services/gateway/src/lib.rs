@@ -48,6 +48,7 @@ mod security;
 mod service;
 mod shared;
 mod short_reads;
+mod streams;
 mod throttle;
 mod transactions;
 mod turns;

@@ -10,6 +10,7 @@ use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
 use thalweg_login::Authenticator;
 use thalweg_metadata_core::Endpoint;
+use thalweg_panics::essential;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
 use thalweg_proto::mirror::v1::mirror_server::MirrorServer;
@@ -116,11 +117,20 @@ impl Gateway {
         let controller = ControllerClient::new(parts.controller.clone());
         let shared = Arc::new(Shared::new(parts, options.leader_wait_max, stopped));
         let registry = Arc::new(Registry::new(Arc::clone(&shared), controller));
-        tokio::spawn(registry::follow(Arc::clone(&registry)));
+        tokio::spawn(essential(
+            "the task that follows the schema registry",
+            registry::follow(Arc::clone(&registry)),
+        ));
         if !options.lag_interval.is_zero() {
-            tokio::spawn(lag_monitor::run(Arc::clone(&shared), options.lag_interval));
+            tokio::spawn(essential(
+                "the monitor of consumer lag",
+                lag_monitor::run(Arc::clone(&shared), options.lag_interval),
+            ));
         }
-        tokio::spawn(mirror::monitor::run(Arc::clone(&shared)));
+        tokio::spawn(essential(
+            "the monitor of mirrors",
+            mirror::monitor::run(Arc::clone(&shared)),
+        ));
         let routes = services(
             &shared,
             registry,

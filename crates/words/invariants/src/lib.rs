@@ -1,10 +1,12 @@
 //! The named invariants, and the macro that checks them.
 //!
 //! The specification, the model, the simulator and the running system all use this one catalogue. A broken invariant is a bug in
-//! this project, never bad input, which is refused with typed errors much earlier. [`check!`] therefore stops the current task,
-//! in every build profile, where the violation is first seen and before it can reach a disk or a peer.
+//! this project, never bad input, which is refused with typed errors much earlier. [`check!`] therefore panics,
+//! in every build profile, where the violation is first seen and before it can reach a disk or a peer. That panic ends a node.
 //!
 //! The crate also supports mutation tests: [`mutant!`] marks a rule that a test can switch off, to see whether the tests notice.
+
+use std::cell::Cell;
 
 mod mutants;
 
@@ -40,7 +42,6 @@ catalogue! {
     ISR_SANITY = "I15" "A leader is in sync; in-sync and eligible replicas are disjoint, assigned, and enough in-sync ones leave none eligible.",
     RETENTION = "I17" "Nothing at or above the high watermark is deleted, and the log start never moves back.",
     PRODUCER_STATE = "P3" "Producer state is a function of the log.",
-    FAILED_FLUSH = "D1" "After a failed flush, nothing is acknowledged until the process restarts.",
 }
 
 /// Panics with the invariant's id, its meaning and the given detail unless the condition holds.
@@ -59,10 +60,20 @@ macro_rules! check {
     };
 }
 
+thread_local! {
+    static IS_BROKEN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread has found an invariant broken. A panic hook asks this, because a panic's message can quote a client's text.
+pub fn is_broken() -> bool {
+    IS_BROKEN.get()
+}
+
 #[doc(hidden)]
 #[cold]
 #[track_caller]
 pub fn broken(invariant: Invariant, detail: std::fmt::Arguments<'_>) -> ! {
+    IS_BROKEN.set(true);
     panic!("invariant {} broken ({}): {detail}", invariant.id, invariant.meaning)
 }
 

@@ -53,7 +53,7 @@ impl Bucket {
         let later = |paid_at_ns| self.later(paid_at_ns, amount, now_ns);
         let update = |paid_at_ns| Some(later(paid_at_ns));
         let (Ok(before) | Err(before)) =
-            self.paid_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update);
+            self.paid_at_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, update);
         (before, later(before))
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::{Critical, critical, essential};
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_record::BatchHeader;
 use thalweg_rpc::{Error, REQUEST_BYTES_MAX};
@@ -60,7 +61,8 @@ impl Appends {
         let lanes = Lanes::new(options.append_bytes_max, options.drain_time_max);
         let shared =
             Arc::new(Shared { feed, nodes, lanes: Mutex::new(lanes), plan: Notify::new() });
-        let planner = tokio::spawn(planner(Arc::clone(&shared)));
+        let planner =
+            tokio::spawn(essential("the task that routes appends", planner(Arc::clone(&shared))));
         Self { shared, planner }
     }
 
@@ -131,6 +133,7 @@ impl Shared {
     fn with<T>(&self, work: impl FnOnce(&mut Lanes) -> T) -> T {
         let (result, effects) = {
             let mut lanes = self.lanes.lock();
+            let _critical = Critical::enter("a change to the queues of appends");
             let result = work(&mut lanes);
             (result, lanes.take_effects())
         };
@@ -178,7 +181,10 @@ impl Shared {
             return Ok(link);
         }
         let start = |id| -> AbortHandle {
-            self.nodes.runtime.spawn(link::run(Arc::clone(self), id, client)).abort_handle()
+            self.nodes
+                .runtime
+                .spawn(critical("an append stream", link::run(Arc::clone(self), id, client)))
+                .abort_handle()
         };
         Ok(lanes.open_link(node, endpoint, start))
     }

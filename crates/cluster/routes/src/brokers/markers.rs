@@ -10,6 +10,7 @@ use std::task::Poll;
 use futures_util::stream;
 use parking_lot::Mutex;
 use thalweg_metadata_core::Image;
+use thalweg_panics::critical;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, Marker, NodeId, TopicPartition};
@@ -115,7 +116,13 @@ impl Link {
     fn open(nodes: &Nodes, endpoint: String, client: Client) -> Self {
         let (unsent, queue) = mpsc::channel(UNSENT_MAX);
         let awaited = Arc::default();
-        let task = nodes.runtime.spawn(run(client, queue, Arc::clone(&awaited))).abort_handle();
+        let task = nodes
+            .runtime
+            .spawn(critical(
+                "a stream of transaction markers",
+                run(client, queue, Arc::clone(&awaited)),
+            ))
+            .abort_handle();
         Self { endpoint, unsent, awaited, task }
     }
 

@@ -13,6 +13,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
 use prost::Message as _;
 use thalweg_kafka::ApiKey;
+use thalweg_panics::critical;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_rpc::frames::{self, Connection, Messages};
 use thalweg_rpc::slices::Slices;
@@ -63,7 +64,7 @@ impl Multiplexer {
         let (queue, queued) = mpsc::unbounded_channel();
         let places = Arc::new(Semaphore::new(0));
         let multiplexer = Self { queue, places: Arc::clone(&places) };
-        tokio::spawn(async move {
+        tokio::spawn(critical("a connection to a coordinator", async move {
             if let Ok(Some(connection)) =
                 frames::connect(&dialer, &endpoint, Role::Coordinator).await
             {
@@ -72,7 +73,7 @@ impl Multiplexer {
             }
             tokio::time::sleep(REOPEN_PAUSE).await;
             places.close();
-        });
+        }));
         multiplexer
     }
 

@@ -15,6 +15,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_kafka::Response;
 use thalweg_kafka::messages::DescribeShareGroupOffsetsRequest;
 use thalweg_kafka::messages::describe_share_group_offsets::AskedGroup;
+use thalweg_panics::contained;
 use thalweg_record::{BatchBuilder, BatchError, Batches, DecompressLimits, RecordHeader, records};
 use thalweg_share_core::{DeadLetters, PendingDeadLetter, ShareConfig, ShareError};
 use thalweg_types::{
@@ -103,11 +104,10 @@ pub(super) fn begin(manager: &Arc<ManagerInner>, group: &GroupId, loaded: &Arc<L
     }
     let (manager, group, loaded) = (Arc::clone(manager), group.clone(), Arc::clone(loaded));
     tokio::spawn(async move {
-        let failure = write_all(&manager, &group, &loaded)
-            .await
-            .err()
-            .map(|error| error.message)
-            .unwrap_or_default();
+        let failure = match contained(Box::pin(write_all(&manager, &group, &loaded))).await {
+            Ok(written) => written.err().map(|error| error.message).unwrap_or_default(),
+            Err(panicked) => panicked.to_string(),
+        };
         let mut state = loaded.state.lock();
         if !failure.is_empty() && state.dead_letter_failure.is_empty() && !loaded.is_unloaded() {
             tracing::warn!(%group, error = failure, "cannot write a dead letter; its record waits");

@@ -7,6 +7,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_kafka::Response;
 use thalweg_kafka::messages::store_windows::{ChangedBlock, ChangedWindow};
 use thalweg_kafka::messages::{LoadWindowRequest, StoreWindowsRequest};
+use thalweg_panics::contain;
 use thalweg_share_core::{
     Block, Outcomes, ShareConfig, ShareError, SharePartition, SharePartitionStatus,
 };
@@ -153,8 +154,15 @@ impl LoadedPartition {
     ) -> T {
         let mut state = self.state.lock();
         let now = manager.host.now();
-        state.share_partition.advance(config, now);
-        let result = work(&mut state, now);
+        let result = contain(|| {
+            state.share_partition.advance(config, now);
+            work(&mut state, now)
+        });
+        let result = result.unwrap_or_else(|panicked| {
+            // The state may be half changed. The next call loads it again, as a new leader would.
+            self.unload();
+            std::panic::resume_unwind(Box::new(panicked))
+        });
         let outcomes = state.share_partition.take_outcomes();
         state.expired_locks += outcomes.expired;
         drop(state);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_kafka::messages::StoreWindowsRequest;
+use thalweg_panics::contain;
 use thalweg_share_core::ShareConfig;
 use thalweg_types::GroupId;
 use tokio::sync::Notify;
@@ -36,7 +37,11 @@ pub(super) async fn run(manager: Arc<ManagerInner>, group: GroupId, wake: Arc<No
             .collect();
         if Instant::now() >= maintain_at {
             maintain_at = Instant::now() + MAINTENANCE_INTERVAL;
-            loaded_partitions.iter().for_each(|loaded| maintain(&manager, &group, loaded, &config));
+            for loaded in &loaded_partitions {
+                // This expires the members' locks and delays. As in their calls, a panic costs only a reload.
+                contain(|| maintain(&manager, &group, loaded, &config))
+                    .unwrap_or_else(|_| loaded.unload());
+            }
             if !remove_unloaded(&manager, &group) {
                 return;
             }

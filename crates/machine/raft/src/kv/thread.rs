@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use thalweg_panics::Critical;
 use tokio::sync::{mpsc, oneshot};
 
 use super::guarded::{AppliedState, Entries};
@@ -63,6 +64,7 @@ pub(crate) fn start(kv: GuardedKv, is_simulated: bool) -> io::Result<(KvHandle, 
     } else {
         let thread = std::thread::Builder::new().name("raft-state".to_owned());
         Ends::Thread(thread.spawn(move || {
+            let _critical = Critical::enter("the writer of the metadata state");
             while waiting.blocking_recv().is_some_and(|job| owner.carry_out(job)) {}
             owner.close();
         })?)

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_env::fs::{Ballast, DirLock, is_out_of_space};
+use thalweg_panics::Critical;
 
 use super::files::Files;
 use super::record::{Record, Summary};
@@ -191,6 +192,7 @@ impl Flusher {
         let (messages, waiting) = channel();
         let closing = Arc::clone(&self.closing);
         let thread = std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || {
+            let _critical = Critical::enter("the writer of the metadata log");
             self.run(&waiting);
             drop(guard);
         })?;

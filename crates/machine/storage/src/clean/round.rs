@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_log_core::compaction::{self, Fate, Mapping, Round, Terms};
+use thalweg_panics::{Critical, contain, planted};
 use thalweg_record::{BatchError, BatchHeader};
 use thalweg_types::{BATCH_BYTES_MAX, Offset};
 
@@ -46,8 +47,13 @@ pub(super) fn run(log: &Arc<Log>, checkpoint: impl Fn() -> Result<(), RewriteErr
         report: RoundReport::default(),
         aborted: Default::default(),
     };
+    let checkpoint = || {
+        let _critical = Critical::enter("a checkpoint");
+        checkpoint()
+    };
+    // A round reads clients' records. If one of them ended the node, it would end all replicas, and again after each restart.
     let outcome = if is_durable { Ok(()) } else { checkpoint() }
-        .and_then(|()| work.clean(plan.dirty, checkpoint));
+        .and_then(|()| contain(|| work.clean(plan.dirty, checkpoint))?);
     let is_complete = outcome.is_ok();
     match outcome {
         Ok(()) => {
@@ -66,6 +72,7 @@ impl Work<'_> {
         dirty: Range<Offset>,
         checkpoint: impl Fn() -> Result<(), RewriteError>,
     ) -> Result<(), RewriteError> {
+        planted("a round of compaction");
         let (log, shared, durable) = (self.log, &self.log.shared, self.log.checkpointed());
         let dirty_sources = log.sources(dirty.clone());
         let total_bytes =

@@ -160,7 +160,7 @@ impl Log {
                 self.shared.open_files.damages.met(damage);
                 RETRY_WAIT_LONG
             }
-            RewriteError::Batch { .. } => RETRY_WAIT_LONG,
+            RewriteError::Batch { .. } | RewriteError::Panicked(_) => RETRY_WAIT_LONG,
             _ => RETRY_WAIT,
         };
         tracing::warn!(

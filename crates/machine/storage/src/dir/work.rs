@@ -333,6 +333,7 @@ impl Inner {
     pub(super) fn write_behind_forever(&self) {
         let shared = &self.shared;
         while !shared.is_stopping() {
+            thalweg_panics::planted("the segment writer");
             shared.write_wanted.store(false, Ordering::Release);
             let pause = match self.step_write_behind() {
                 Ok(true) => continue,

@@ -4,6 +4,7 @@
 
 use thalweg_log_core::SegmentFacts;
 use thalweg_log_core::retention::is_expired;
+use thalweg_panics::contain;
 use thalweg_record::{BatchHeader, Batches, DecompressLimits, records, summarize};
 use thalweg_types::{Offset, Timestamp};
 
@@ -51,7 +52,8 @@ impl Log {
                     if segment.max_timestamp.is_none() && !header.is_empty() {
                         return None;
                     }
-                    newest = newest.max(newest_in(batch, &header)?);
+                    // Every replica decodes these records of a client, so a panic must not end the node.
+                    newest = newest.max(contain(|| newest_in(batch, &header)).ok()??);
                     from = header.next_offset();
                 }
             }

@@ -16,6 +16,7 @@ use thalweg_log_core::compaction::State;
 use thalweg_log_core::{
     CleanupPolicy, IndexEntry, LogConfig, SegmentFacts, TimeIndexEntry, roll_reason,
 };
+use thalweg_panics::Critical;
 use thalweg_record::BatchHeader;
 use thalweg_types::{Offset, Timestamp};
 
@@ -170,6 +171,7 @@ impl Rewrite {
             return Err(RewriteError::Interrupted);
         }
         let is_complete = self.sources.last().is_some_and(|last| last.facts.next_offset == end);
+        let _critical = Critical::enter("a swap of segments");
         check!(RETENTION, is_complete && end <= files.durable_active_base, "a swap up to {end}");
         let open = |it: &Source| match it.segment.log_file() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

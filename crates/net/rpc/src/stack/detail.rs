@@ -1,10 +1,12 @@
 //! Gives our typed detail to errors that the gRPC library makes itself: an undecodable, oversized or unknown message never reaches
-//! a service, and its caller should still learn code and outcome the same way as always.
+//! a service, and its caller should still learn code and outcome the same way as always. A call that panics gets a typed error too.
 
 use std::convert::Infallible;
+use std::pin::pin;
 use std::task::{Context, Poll};
 
 use http::{Request, Response};
+use thalweg_panics::{contained, planted};
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt as _};
@@ -41,7 +43,14 @@ impl<S: CallService> Service<Request<Body>> for Detailed<S> {
     fn call(&mut self, request: Request<Body>) -> Answer {
         let inner = self.inner.clone();
         Box::pin(async move {
-            let response = inner.oneshot(request).await?;
+            let inner = inner.map_request(|request: Request<Body>| {
+                planted(request.uri().path());
+                request
+            });
+            let response = match contained(pin!(inner.oneshot(request))).await {
+                Ok(response) => response?,
+                Err(panicked) => return Ok(refusal(panicked.into())),
+            };
             Ok(match library_error(&response) {
                 Some(error) => refusal(error),
                 None => response,

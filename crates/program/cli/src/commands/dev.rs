@@ -67,7 +67,11 @@ async fn live(arguments: &Dev, directory: &mut TemporaryDir) -> Result<ExitCode,
         },
         signal = stop.requested() => return Ok(stopped_early(arguments, signal)),
     };
-    let outcome = serve(arguments, &Addresses::of(&node, &loaded.settings), &mut stop).await;
+    let addresses = Addresses::of(&node, &loaded.settings);
+    let outcome = tokio::select! {
+        outcome = serve(arguments, &addresses, &mut stop) => outcome,
+        failure = node.failed() => Err(process::Error::Failed(failure).into()),
+    };
     let stopped = process::shut_down(node, &loaded).await;
     let code = outcome?;
     stopped?;

@@ -15,6 +15,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use thalweg_auth::proxy;
+use thalweg_panics::essential;
 use thalweg_settings::HostPort;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream, lookup_host};
@@ -203,7 +204,7 @@ impl Forwarder {
         connections_max: usize,
     ) -> Self {
         let (stop, stopped) = oneshot::channel();
-        let accepting = tokio::spawn(async move {
+        let accepting = tokio::spawn(essential("the edge's listener", async move {
             let mut connections = JoinSet::new();
             let forever = accept(&listener, &gateways, connections_max, &mut connections);
             tokio::select! {
@@ -211,13 +212,12 @@ impl Forwarder {
                 _ = stopped => {}
             }
             connections
-        });
+        }));
         Self { stop, accepting }
     }
 
     /// Stops accepting connections, and gives the open ones `patience` to end.
     pub(super) async fn shutdown(self, patience: Duration) {
-        // The task ends early only by a panic, which awaiting it reports.
         let _ = self.stop.send(());
         let Ok(mut connections) = self.accepting.await else { return };
         let _ = timeout(patience, async { while connections.join_next().await.is_some() {} }).await;

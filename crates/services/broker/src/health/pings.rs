@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_metadata_core::{Endpoint, HEALTH_LEVEL, Image, THALWEG_VERSION, health_patience_ms};
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::critical;
 use thalweg_proto::internal::replication::v1::PingRequest;
 use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
 use thalweg_rpc::{Dialer, Role};
@@ -82,7 +83,10 @@ impl Pings {
         gone.for_each(|(_, peer)| peer.task.abort());
         for (session, address) in wanted {
             peers.entry(session).or_insert_with(|| {
-                let task = tasks.spawn(Arc::clone(self).ping(session, address, dialer.clone()));
+                let task = tasks.spawn(critical(
+                    "the task that pings a broker",
+                    Arc::clone(self).ping(session, address, dialer.clone()),
+                ));
                 Peer { answered_at: Instant::now(), has_lease: true, task }
             });
         }

@@ -157,7 +157,7 @@ impl LineBudget {
 
     fn take(&self, bytes: usize) -> Result<BudgetShare, TransactionError> {
         let more = |used: usize| Some(used + charge(bytes)).filter(|sum| *sum <= BROKER_BYTES_MAX);
-        self.0.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).map_err(|_| {
+        self.0.bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, more).map_err(|_| {
             TransactionError::Crowded { bytes_max: BROKER_BYTES_MAX, of: "for each broker" }
         })?;
         self.0.batches.fetch_add(1, Ordering::Relaxed);

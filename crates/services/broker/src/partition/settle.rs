@@ -5,6 +5,7 @@
 
 use parking_lot::MutexGuard;
 use thalweg_invariants::{ACK_DURABILITY, check};
+use thalweg_panics::Critical;
 use thalweg_replication_core::{AckFailure, Action, Halt, Metadata};
 use thalweg_types::{Moment, Offset};
 
@@ -30,6 +31,8 @@ impl Partition {
         let now = self.hub.now();
         let mut entered =
             Entered { partition: self, inner: self.lock(now), now, due: Wakeups::default() };
+        // A replica that is half changed could acknowledge records that it does not have.
+        let _critical = Critical::enter("a change to a partition");
         let result = input(&mut entered);
         entered.settle();
         let Entered { inner, due, .. } = entered;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 
-use crate::blocking::spawn_blocking;
+use crate::blocking::blocking;
 use crate::partition::{Partition, PartitionHub};
 
 /// Most cuts made at a time.
@@ -34,18 +34,14 @@ pub(crate) async fn make_cuts(hub: Arc<PartitionHub>) {
 /// Returns the partition if its cut must be retried.
 async fn make_cut(partition: Arc<Partition>) -> Option<Arc<Partition>> {
     let cutting = Arc::clone(&partition);
-    match spawn_blocking(move || cutting.make_cut()).await {
-        Ok(Ok(())) => None,
-        Ok(Err(error)) => {
+    match blocking(move || cutting.make_cut()).await {
+        Ok(()) => None,
+        Err(error) => {
             tracing::warn!(
                 partition = %partition.name(), %error,
                 "cannot truncate the log; will retry"
             );
             Some(partition)
-        }
-        Err(error) => {
-            tracing::error!(partition = %partition.name(), %error, "log truncation task failed");
-            None
         }
     }
 }

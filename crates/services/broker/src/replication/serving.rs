@@ -24,6 +24,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::{contained, critical};
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_server::{
     Replication, ReplicationServer,
@@ -154,7 +155,9 @@ impl Serving {
         let (serving, reader) = (Arc::clone(self), Arc::clone(&stream));
         let first = proto::ReplicateRequest { hello: None, ..first };
         // The task ends with the requests, or when the response stream is dropped because the follower is gone.
-        tokio::spawn(async move { serving.read(&reader, first, requests).await });
+        tokio::spawn(critical("the replication to a follower", async move {
+            serving.read(&reader, first, requests).await
+        }));
         Ok(stream::responses(stream).boxed())
     }
 
@@ -220,8 +223,8 @@ impl Serving {
         first: proto::ReplicateRequest,
         mut requests: Messages<proto::ReplicateRequest>,
     ) {
-        let ended = self.receive_all(stream, first, &mut requests).await;
-        if let Err(error) = ended {
+        let ended = contained(pin!(self.receive_all(stream, first, &mut requests))).await;
+        if let Err(error) = ended.map_err(Error::from).flatten() {
             tracing::debug!(follower = %stream.node(), %error, "replication stream ended");
             stream.close(Some(error));
         }

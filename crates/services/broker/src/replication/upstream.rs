@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use thalweg_metadata_core::{Endpoint, Image};
 use thalweg_metadata_feed::Feed;
+use thalweg_panics::essential;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
 use thalweg_rpc::frames::{self, Messages};
@@ -51,7 +52,10 @@ pub(crate) async fn follow_leaders(following: Arc<Following>) {
     let mut tasks = JoinSet::new();
     loop {
         for upstream in following.hub.upstreams.unserved.take().await {
-            tasks.spawn(follow_leader(Arc::clone(&following), upstream));
+            tasks.spawn(essential(
+                "the replication from a leader",
+                follow_leader(Arc::clone(&following), upstream),
+            ));
         }
     }
 }

@@ -7,7 +7,7 @@ use thalweg_env::fs::Fs;
 use thalweg_storage::{LogDir, Note};
 use tokio::sync::watch;
 
-use crate::blocking::spawn_blocking;
+use crate::blocking::blocking;
 
 /// The addresses that the broker of the log dir at `path` learnt last. Waits for the disk.
 pub fn remembered_voters(fs: &dyn Fs, path: &Path) -> Vec<String> {
@@ -23,7 +23,7 @@ pub(super) async fn remember(mut voters: watch::Receiver<Vec<String>>, log_dir: 
         if !text.is_empty() {
             let log_dir = Arc::clone(&log_dir);
             let write = move || log_dir.replace_note(Note::Controllers, text.as_bytes());
-            if let Ok(Err(error)) = spawn_blocking(write).await {
+            if let Err(error) = blocking(write).await {
                 tracing::warn!(%error, "cannot write down the addresses of the controllers");
             }
         }

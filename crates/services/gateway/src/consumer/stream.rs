@@ -13,7 +13,6 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
@@ -22,7 +21,6 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::credit::Credit;
@@ -31,6 +29,7 @@ use super::{fetch, reading, starts};
 use crate::convert;
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
 use crate::shared::{Shared, stopping_error};
+use crate::streams::responses_of;
 use proto::fetch_stream_request::Message;
 
 const WAIT_MS_DEFAULT: u32 = 500;
@@ -52,7 +51,7 @@ pub(super) fn records(
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::FetchStreamResponse, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         let result = tokio::select! {
             biased;
             () = messages.closed() => return,
@@ -68,7 +67,7 @@ pub(super) fn records(
             let _ = messages.send(Err(error.into())).await;
         }
     });
-    ReceiverStream::new(stream).boxed()
+    responses_of(task, stream)
 }
 
 async fn follow(

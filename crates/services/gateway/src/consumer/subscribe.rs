@@ -25,18 +25,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use futures_util::{Stream, TryStreamExt as _};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::credit::Credit;
 use super::stream::unreadable;
 use crate::shared::{Shared, stopping_error};
+use crate::streams::responses_of;
 use holding::Holding;
 use membership::Membership;
 use options::Options;
@@ -58,13 +58,13 @@ pub(super) fn records(
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::SubscribeResponse, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         if let Err(error) = subscribe(shared, requests, context, &messages).await {
             // The send fails only if the client has disconnected.
             let _ = messages.send(Err(error.into())).await;
         }
     });
-    ReceiverStream::new(stream).boxed()
+    responses_of(task, stream)
 }
 
 async fn subscribe(

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_panics::contained;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::Caller;
@@ -30,7 +31,9 @@ pub(crate) async fn run(shared: Arc<Shared>, interval: Duration) {
         }
         let deadline = Deadline::at(Instant::now() + LOOK_TIME_MAX);
         let context = CallContext::new(Arc::new(Caller::local()), deadline);
-        match look(&shared, &context).await {
+        // A look decodes what the groups' members have sent, which must not be able to end the node.
+        let Ok(looked) = contained(Box::pin(look(&shared, &context))).await else { continue };
+        match looked {
             Ok((found, left_out)) => shared.metrics.lag.show(found, left_out),
             Err(error) => tracing::debug!(%error, "failed to look up consumer group lag"),
         }

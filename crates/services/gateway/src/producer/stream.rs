@@ -16,13 +16,13 @@ use thalweg_proto::producer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::delivery;
 use super::plan::plan;
 use super::token::{Ahead, Token};
 use crate::shared::{Shared, stopping_error};
+use crate::streams::responses_of;
 use proto::produce_stream_response::Result as Answer;
 
 /// Requests without an answer. Deep enough to keep a connection of 10 ms and 1 GB/s busy with 64 KiB batches.
@@ -55,7 +55,7 @@ pub(super) fn answers(
         bytes_in_flight: 0,
         answered_count: 0,
     };
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         tokio::select! {
             biased;
             () = answers.closed() => {}
@@ -67,7 +67,7 @@ pub(super) fn answers(
             }
         }
     });
-    ReceiverStream::new(stream).boxed()
+    responses_of(task, stream)
 }
 
 struct Pipeline {

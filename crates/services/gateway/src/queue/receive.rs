@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share_core::SessionEnd;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::in_flight::{InFlight, renew_locks};
@@ -25,6 +24,7 @@ use crate::consumer::{too_late, unreadable};
 use crate::convert;
 use crate::groups::share::config;
 use crate::shared::{Shared, stopping_error};
+use crate::streams::responses_of;
 use proto::receive_request::Message;
 
 type Responses = mpsc::Sender<Result<proto::ReceiveResponse, Status>>;
@@ -44,13 +44,13 @@ pub(super) fn deliveries(
 ) -> BoxStream<'static, Result<proto::ReceiveResponse, Status>> {
     // The channel is small because acquisition locks keep running while a response waits in it.
     let (responses, stream) = mpsc::channel(1);
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         if let Err(error) = Box::pin(receive(&shared, requests, &context, &responses)).await {
             // Only fails when the client is gone.
             let _ = responses.send(Err(error.into())).await;
         }
     });
-    ReceiverStream::new(stream).boxed()
+    responses_of(task, stream)
 }
 
 async fn receive(

@@ -33,7 +33,10 @@ impl Connection {
         request_bytes: usize,
     ) -> Answer {
         let backend = Arc::clone(&self.shared.backend);
-        let handle = move |context, request| backend.handle(context, request);
+        let handle = move |context, request| {
+            thalweg_panics::planted("a Kafka request");
+            backend.handle(context, request)
+        };
         let Some(quotas) = self.shared.options.quotas.as_ref().filter(|it| it.is_any()) else {
             self.throttling = None;
             return handle(context, request);

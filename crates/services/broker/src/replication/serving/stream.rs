@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use parking_lot::Mutex;
+use thalweg_panics::Critical;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{HandshakeAnswer, PushCursor};
 use thalweg_rpc::Error;
@@ -365,6 +366,7 @@ impl FollowerStream {
             drop(state);
             let stream = Arc::clone(self);
             spawn_blocking(move || {
+                let _critical = Critical::enter("a read for a follower");
                 let PendingRead { partition, cursor, slice } = read;
                 let batches = slice.load();
                 let mut state = stream.state.lock();

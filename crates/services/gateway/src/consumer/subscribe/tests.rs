@@ -30,6 +30,7 @@ use thalweg_types::{
 };
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
 use crate::metrics::Metrics;

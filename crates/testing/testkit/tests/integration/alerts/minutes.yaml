@@ -568,6 +568,31 @@ tests:
             exp_annotations: { summary: "gateway g1 dropped audit events" }
       - { alertname: ThalwegAuditEventsLost, eval_time: 65m, exp_alerts: [] }
 
+  - name: a request panics
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_panics_total{job="gateway",instance="g1"}', values: '0+0x2 1+0x70' }
+    alert_rule_test:
+      - { alertname: ThalwegPanics, eval_time: 2m, exp_alerts: [] }
+      - alertname: ThalwegPanics
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateway, instance: g1 }
+            exp_annotations: { summary: "gateway g1 has met a bug and survived it" }
+      - { alertname: ThalwegPanics, eval_time: 65m, exp_alerts: [] }
+
+  - name: a request panics before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_panics_total{job="gateway",instance="g1"}', values: '1+0x70' }
+    alert_rule_test:
+      - alertname: ThalwegPanics
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: gateway, instance: g1 }
+            exp_annotations: { summary: "gateway g1 has met a bug and survived it" }
+      - { alertname: ThalwegPanics, eval_time: 65m, exp_alerts: [] }
+
   - name: the token keys cannot be read
     interval: 1m
     input_series:
