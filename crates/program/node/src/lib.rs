@@ -2,7 +2,7 @@
 //!
 //! | read | for |
 //! |---|---|
-//! | `process` | what a process adds to a node: settings, logs, signals, exit code |
+//! | `process`, `signals` | what a process adds to a node: settings, logs, signals, exit code |
 //! | `standalone`, `controller`, `broker`, `coordinator`, `gateway`, `edge` | which parts run in it, in which order they start and stop |
 //! | `data_dir` | who owns a data directory; `data_dir::slot` for brokers that share a volume |
 //! | `tls` | loading and reloading certificates |
@@ -31,6 +31,7 @@ mod node;
 mod nodes;
 mod operations;
 pub mod process;
+pub mod signals;
 mod standalone;
 mod tls;
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 use thalweg_settings::{Layers, Loaded, LogFormat, Service, SettingsError, memory_limit};
 use thalweg_telemetry::{InitLogsError, init_logs};
 use tokio::runtime;
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::error::StartError;
 use super::node::Node;
+use super::signals::{HANGUP_EXIT_CODE, StopSignal, StopSignals};
 
 /// Why the process failed to start, to keep running or to shut down in time.
 #[derive(Debug, thiserror::Error)]
@@ -29,6 +29,8 @@ pub enum Error {
     Stop(Duration),
     #[error("{0}")]
     Failed(String),
+    #[error("stopped by SIGHUP")]
+    Hangup,
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -68,40 +70,34 @@ pub fn load(service: Service, layers: Layers, print_config: bool) -> Result<Opti
         LogFormat::Json => thalweg_telemetry::LogFormat::Json,
     };
     init_logs(format, &operations.log_filter)?;
+    thalweg_panics::install();
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(Some(loaded))
 }
 
 async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
     // Before anything else, so that a signal during a long start is not lost.
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let mut stop = async || {
-        tokio::select! {
-            _ = terminate.recv() => "SIGTERM",
-            _ = interrupt.recv() => "SIGINT",
-        }
-    };
+    let mut signals = StopSignals::listen()?;
 
     let node = tokio::select! {
         node = Node::start(service, loaded, &announce) => node?,
-        name = stop() => {
-            tracing::info!(signal = name, "process stopped before startup finished");
-            return Ok(());
+        signal = signals.recv() => {
+            tracing::info!(signal = signal.name(), "process stopped before startup finished");
+            return outcome_after(signal);
         }
     };
     say("ready")?;
     tracing::info!("process started and is ready");
 
-    let why = tokio::select! {
-        name = stop() => Ok(name),
-        who = node.stop_requested() => Ok(who),
-        failure = node.failed() => Err(Error::Failed(failure)),
+    let (signal, why) = tokio::select! {
+        signal = signals.recv() => (Some(signal), Ok(signal.name())),
+        who = node.stop_requested() => (None, Ok(who)),
+        failure = node.failed() => (None, Err(Error::Failed(failure))),
     };
-    if matches!(why, Ok("SIGTERM")) {
+    if matches!(signal, Some(StopSignal::Terminate | StopSignal::Hangup)) {
         tokio::select! {
             () = node.wait_for_turn() => {}
-            _ = stop() => {}
+            _ = signals.recv() => {}
             _ = node.failed() => {}
         }
     }
@@ -110,7 +106,12 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
         Err(error) => tracing::error!(%error, "process cannot go on and is shutting down"),
     }
     shut_down(node, loaded).await?;
-    why.map(|_| ())
+    why?;
+    signal.map_or(Ok(()), outcome_after)
+}
+
+fn outcome_after(signal: StopSignal) -> Result<(), Error> {
+    if signal == StopSignal::Hangup { Err(Error::Hangup) } else { Ok(()) }
 }
 
 /// Stops a node within the time that its settings allow.
@@ -145,6 +146,7 @@ impl Error {
         complain(self);
         ExitCode::from(match self {
             Self::Settings(_) | Self::Logs(_) => 2,
+            Self::Hangup => HANGUP_EXIT_CODE,
             Self::Start(_) | Self::Stop(_) | Self::Failed(_) | Self::Io(_) => 1,
         })
     }

@@ -39,6 +39,8 @@ pub(crate) enum Failure {
     /// `apply --exit-code` has printed a plan with steps.
     #[error("the cluster has drifted: the plan is not empty")]
     Drift,
+    #[error("stopped by SIGHUP")]
+    Hangup,
     /// The awaited event did not happen in time. It may still happen.
     #[error("{0}")]
     TimedOut(String),
@@ -88,6 +90,7 @@ impl Failure {
         match self {
             Self::Usage(_) => 2,
             Self::Drift => 3,
+            Self::Hangup => thalweg_node::signals::HANGUP_EXIT_CODE,
             _ => 1,
         }
     }

@@ -16,9 +16,9 @@ use thalweg_env::{Clock as _, OsRandom, Random as _, SystemClock};
 use thalweg_metadata_core::MirrorState;
 use thalweg_mirror::{Chosen, Clusters, Forced, Kafka, Patience, Setup as _};
 use thalweg_mirror_core::Direction;
+use thalweg_node::signals::{StopSignal, StopSignals};
 use thalweg_notation::hidden;
 use thalweg_types::TopicName;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
@@ -148,11 +148,14 @@ async fn copy(clusters: Clusters, log_format: LogFormat) -> Result<(), Failure> 
     };
     thalweg_telemetry::init_logs(format, "info")
         .map_err(|error| Failure::Usage(error.to_string()))?;
-    let stop = stop_requested()?;
+    let mut signals = StopSignals::listen()?;
     tracing::info!("copier started");
     tokio::select! {
         never = thalweg_mirror::run_copier(clusters, OsRandom.next_u64()) => match never {},
-        () = stop => Ok(()),
+        signal = signals.recv() => match signal {
+            StopSignal::Hangup => Err(Failure::Hangup),
+            StopSignal::Terminate | StopSignal::Interrupt => Ok(()),
+        },
     }
 }
 
@@ -238,15 +241,11 @@ async fn force(
     done(&format!("promoted: {}", listed(&names)), &[note.to_owned()])
 }
 
-/// From now on SIGINT and SIGTERM complete the future, and no longer end the process.
+/// From now on SIGINT, SIGTERM and SIGHUP complete the future, and no longer end the process.
 fn stop_requested() -> Result<impl Future<Output = ()>, Failure> {
-    let (mut interrupt, mut terminate) =
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut signals = StopSignals::listen()?;
     Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        signals.recv().await;
     })
 }
 

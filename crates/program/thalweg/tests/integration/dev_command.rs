@@ -7,10 +7,10 @@ use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use thalweg_testkit::{Running, finish, wait_until};
+use thalweg_testkit::{Watched, finish};
 
 use crate::shell::{Shell, assert_says};
 
@@ -24,7 +24,7 @@ struct Place {
 
 /// A server that has printed its first line.
 struct Dev {
-    process: Running,
+    process: Watched,
     line: String,
 }
 
@@ -40,15 +40,16 @@ impl Place {
 
     /// With `script`, the command is a shell in which `$0` is the program.
     fn command(&self, flags: &str, script: Option<&str>) -> Command {
-        let mut command = Command::new(PROGRAM);
-        command.arg("dev").args(flags.split_whitespace());
+        // The tests themselves may run under nohup.
+        let mut command = Command::new("env");
+        command.args(["--default-signal=HUP", PROGRAM, "dev"]).args(flags.split_whitespace());
         command.args(script.into_iter().flat_map(|script| ["--", "sh", "-ec", script, PROGRAM]));
         command.current_dir(self.work.path()).env("TMPDIR", self.temporary.path());
         command
     }
 
-    fn spawn(&self, flags: &str, script: Option<&str>) -> Running {
-        Running::start(self.command(flags, script).stdin(Stdio::piped()).stdout(Stdio::piped()))
+    fn spawn(&self, flags: &str, script: Option<&str>) -> Watched {
+        Watched::start(self.command(flags, script).stdin(Stdio::piped()).stdout(Stdio::piped()))
     }
 
     fn start(&self, flags: &str) -> Dev {
@@ -61,9 +62,9 @@ impl Place {
 }
 
 impl Dev {
-    fn when_ready(mut process: Running) -> Self {
+    fn when_ready(mut process: Watched) -> Self {
         let mut line = String::new();
-        BufReader::new(process.0.stdout.as_mut().expect("piped"))
+        BufReader::new(process.child.stdout.as_mut().expect("piped"))
             .read_line(&mut line)
             .expect("a line");
         Self { process, line }
@@ -79,13 +80,11 @@ impl Dev {
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process.0), signal).expect("it is our child");
+        self.process.signal(signal);
     }
 
-    /// Standard input stays open, unlike in `Child::wait`.
     fn exit_code(&mut self) -> Option<i32> {
-        wait_until("the server ends", || self.process.0.try_wait().expect("our child").is_some());
-        self.process.0.wait().expect("our child").code()
+        self.process.wait_end().code()
     }
 }
 
@@ -149,7 +148,7 @@ fn each_way_to_stop_it_removes_its_directory_and_the_next_server_does_so_after_a
         assert_eq!((server.exit_code(), place.directories()), (Some(0), 1), "{signal:?}");
     }
     survivor.shell().ok("topic create orders");
-    drop(survivor.process.0.stdin.take());
+    drop(survivor.process.child.stdin.take());
     assert_eq!((survivor.exit_code(), place.directories()), (Some(0), 0));
 }
 

@@ -53,6 +53,47 @@ fn a_release_is_refused_for_a_wrong_program_tag_or_folder() {
 }
 
 #[test]
+fn the_scripts_move_a_cluster_off_the_quick_image_only_on_request() {
+    let Some(shell) = Shell::open("the choice of an image") else { return };
+    // This stand-in for Docker knows only what the variables of a case say. A container is named like its image.
+    let trial = r#"
+        docker() {
+            case "$*" in
+                "image inspect "*:quick) [ -n "${quick:-}" ] ;;
+                "image inspect "*:latest) [ -n "${latest:-}" ] && echo "$latest" ;;
+                "volume inspect "*_controller-1) [ -n "${data:-}" ] ;;
+                "volume inspect "*_scale) echo "${last:-}" ;;
+                "ps "*) for tag in ${running:-}; do echo "thalweg:$tag"; done ;;
+                "inspect "*) echo "${*: -1}" ;;
+                "compose "*) echo "runs $THALWEG_IMAGE" ;;
+                *) false ;;
+            esac
+        }
+        { echo '#!/usr/bin/env bash'; declare -f docker; echo 'docker "$@"'; } >docker
+        chmod +x docker
+        PATH="$PWD:$PATH"
+        unset THALWEG_IMAGE THALWEG_RELEASE
+        eval "$CASE" '"$COMPOSE" up' 2>&1 || true"#;
+    let compose = repository().join("scripts/compose");
+    let (quick, latest) = ("runs thalweg:quick", "runs thalweg:latest");
+    for (case, expected) in [
+        ("", latest),
+        ("quick=1", latest),
+        ("THALWEG_IMAGE=thalweg:quick", quick),
+        ("quick=1 data=1", quick),
+        ("quick=1 data=1 latest=0.5.0 running=quick", quick),
+        ("quick=1 data=1 running=quick THALWEG_RELEASE=1", latest),
+        ("quick=1 data=1 latest=0.5.0 running='quick latest'", latest),
+        ("quick=1 data=1 latest=0.4.0", latest),
+        ("quick=1 data=1 last=thalweg:latest", latest),
+        ("quick=1 data=1 latest=0.5.0", "may have run on thalweg:quick"),
+    ] {
+        let printed = shell.run(trial, &[("CASE", case.as_ref()), ("COMPOSE", compose.as_ref())]);
+        assert!(printed.contains(expected), "{case}: {printed}");
+    }
+}
+
+#[test]
 fn the_cluster_of_processes_stores_and_returns_records() {
     let Some(shell) = Shell::open("a cluster of processes") else { return };
     let printed = shell.run(&script(PAGE, "cluster"), &[]);
@@ -75,6 +116,10 @@ fn the_command_of_the_copiers_unit_copies_and_exits_as_the_unit_expects() {
         until thalweg consume orders --from earliest | grep copied; do sleep 0.2; done
         kill $!
         wait $!
+        env --default-signal=HUP $COPIER 2>copier.log &
+        until grep -q 'copier started' copier.log; do sleep 0.2; done
+        kill -HUP $!
+        wait $! || echo "hangup: $? $(tail -n 1 copier.log)"
         echo 'adress = 1' >>mirror.toml
         $COPIER || echo "invalid file: $?"
     "#;
@@ -83,12 +128,13 @@ fn the_command_of_the_copiers_unit_copies_and_exits_as_the_unit_expects() {
 
     let refused = format!("invalid file: {}\n", value("RestartPreventExitStatus="));
     assert!(printed.contains(&refused), "{printed}");
+    assert!(printed.contains("hangup: 129 thalweg: stopped by SIGHUP"), "{printed}");
 }
 
 /// It compiles as `make run` does, because optimising is slow and does not depend on where the sources come from.
 /// `THALWEG_INSTALL_TARGET_DIR` names a target directory that has the third-party crates already.
 #[test]
-#[ignore = "compiles the last commit; part of make soak"]
+#[ignore = "compiles the last commit; part of make soak PARTS=builds"]
 fn cargo_installs_a_program_that_serves() {
     let Some(shell) = Shell::open("cargo install") else { return };
     let shell = shell.with_patience(Duration::from_secs(2 * 3600));
@@ -120,6 +166,9 @@ fn systemd_restarts_the_service_after_a_crash_but_not_with_invalid_settings() {
         kill -KILL "$(show MainPID)"
         until [ "$(show NRestarts)" = 1 ] && thalweg health; do sleep 1; done
         echo "after a crash: $(thalweg consume orders --from earliest)"
+        kill -HUP "$(show MainPID)"
+        until [ "$(show NRestarts)" = 2 ] && thalweg health; do sleep 1; done
+        echo "after a hangup: $(thalweg consume orders --from earliest)"
         printf 'topics = ["*"]\n[source]\nbootstrap = "127.0.0.1:1"\n' >/etc/thalweg/mirror.toml
         systemctl start thalweg-mirror
         until thalweg mirror status | grep problem; do sleep 1; done
@@ -139,6 +188,7 @@ fn systemd_restarts_the_service_after_a_crash_but_not_with_invalid_settings() {
     for line in [
         "owner: thalweg",
         "after a crash: kept",
+        "after a hangup: kept",
         "copier: active",
         "stop: success",
         "invalid settings: failed, 0 restarts",

@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::{io, thread};
 
 use rustix::process::Signal;
+use thalweg_node::signals::{StopSignal, StopSignals};
 use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::Notify;
 
 pub(super) struct Stop {
-    terminate: unix::Signal,
-    interrupt: unix::Signal,
+    signals: StopSignals,
     quit: unix::Signal,
-    hangup: unix::Signal,
     stdin_closed: Arc<Notify>,
 }
 
@@ -29,10 +28,8 @@ impl Stop {
             })?;
         }
         Ok(Self {
-            terminate: unix::signal(SignalKind::terminate())?,
-            interrupt: unix::signal(SignalKind::interrupt())?,
+            signals: StopSignals::listen()?,
             quit: unix::signal(SignalKind::quit())?,
-            hangup: unix::signal(SignalKind::hangup())?,
             stdin_closed,
         })
     }
@@ -40,10 +37,12 @@ impl Stop {
     /// The next signal. The end of standard input counts as a hangup.
     pub(super) async fn requested(&mut self) -> Signal {
         tokio::select! {
-            _ = self.terminate.recv() => Signal::TERM,
-            _ = self.interrupt.recv() => Signal::INT,
+            signal = self.signals.recv() => match signal {
+                StopSignal::Terminate => Signal::TERM,
+                StopSignal::Interrupt => Signal::INT,
+                StopSignal::Hangup => Signal::HUP,
+            },
             _ = self.quit.recv() => Signal::QUIT,
-            _ = self.hangup.recv() => Signal::HUP,
             () = self.stdin_closed.notified() => Signal::HUP,
         }
     }

@@ -4,9 +4,12 @@ use std::process::Command;
 use std::{fs, thread};
 
 use thalweg_testkit::cluster::get;
-use thalweg_testkit::documents::script;
+use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::network::{Fault, Party};
-use thalweg_testkit::{Cluster, FileSystem, Finished, Shape, SmallDisk, finish, wait_until};
+use thalweg_testkit::{
+    Cluster, FileSystem, Finished, Shape, SmallDisk, finish, wait_repeatable, wait_until,
+};
+use tokio::signal::unix::{self, SignalKind};
 
 use super::alone;
 
@@ -71,6 +74,53 @@ fn a_broker_stops_in_its_turn_and_is_ready_when_it_has_caught_up() {
 }
 
 #[test]
+fn after_a_hangup_a_node_stops_in_its_turn_and_asks_for_a_restart() {
+    let _alone = alone();
+    // If the tests run under nohup, the nodes would inherit that. They do not inherit a handler.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+    let _handler = runtime.block_on(async { unix::signal(SignalKind::hangup()) }).unwrap();
+    let shape = Shape::new(1, 3, 1).with("broker.turn_wait_ms", "300000");
+    let Some(mut cluster) = Cluster::start("hangups", &shape) else { return };
+    let [first, second] = [1, 2].map(Party::Broker);
+    let assert_stops = |cluster: &mut Cluster, party| {
+        assert_eq!(cluster.wait_end(party).code(), Some(129), "{}", cluster.log(party));
+        assert!(cluster.log(party).contains("process shutdown complete"), "{}", cluster.log(party));
+    };
+    run(&cluster, "topic create t --partitions 1 --replication-factor 3").expect_success();
+    assert!(cluster.terminate(first).success());
+
+    signal(&cluster, second, "HUP");
+    wait_until("it says why it waits", || cluster.log(second).contains("is not in sync on t-0"));
+    signal(&cluster, second, "HUP");
+    finish(&mut cluster.command(&["produce", "t"]), b"two are in sync\n").expect_success();
+    assert!(!cluster.log(second).contains("process is shutting down"), "it has left its turn");
+    cluster.restart(first);
+    assert_stops(&mut cluster, second);
+
+    for party in [Party::Gateway(1), Party::Controller(1)] {
+        signal(&cluster, party, "HUP");
+        assert_stops(&mut cluster, party);
+    }
+}
+
+#[test]
+fn under_nohup_a_server_ignores_a_hangup() {
+    let Some(shell) = Shell::open("nohup") else { return };
+    let trial = "
+        for server in 'standalone --data-dir data' dev; do
+            nohup thalweg $server &
+            until thalweg health; do kill -0 $!; sleep 0.2; done
+            kill -HUP $!
+            echo served | thalweg produce t --create-topic
+            thalweg consume t
+            kill $!
+            wait $!
+        done";
+    let printed = shell.run(trial, &[]);
+    assert_eq!(printed.lines().filter(|line| *line == "served").count(), 2, "{printed}");
+}
+
+#[test]
 fn the_cluster_is_fitted_to_names_and_a_lost_disk_is_replaced() {
     let _alone = alone();
     let Some(mut cluster) = Cluster::start("fit", &Shape::new(1, 3, 1)) else { return };
@@ -112,9 +162,9 @@ fn the_cluster_is_fitted_to_names_and_a_lost_disk_is_replaced() {
     let mut replacing = cluster.command(&guide.split_whitespace().skip(1).collect::<Vec<_>>());
     let replacing = thread::spawn(move || finish(&mut replacing, b""));
     // As a supervisor does, which starts it again after each refusal.
-    wait_until("the disk is admitted", || {
+    wait_repeatable("the disk is admitted", || {
         cluster.spawn(lost);
-        wait_until("it is ready or refused", || {
+        wait_repeatable("it is ready or refused", || {
             cluster.is_started(lost) || !cluster.is_running(lost)
         });
         cluster.is_running(lost) || cluster.wait_end(lost).success()
