@@ -5,6 +5,7 @@
 version="$(sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"/\1/p' Cargo.toml)"
 release_folder=target/release-files
 image_file="thalweg-$version-image.oci.tar"
+kubernetes_name="thalweg-$version-kubernetes"
 licences_file=THIRD-PARTY-LICENCES.txt
 checksums_file=SHA256SUMS
 # An image that has this label was not built on the official base.

@@ -1,8 +1,8 @@
 # docs/guides/kubernetes.md shows how to use the chart, and docs/guides/sizing.md how to size it.
 
 image:
-  # Push a release's image, or that of `make image`, to a registry that your nodes can pull from.
-  repository: thalweg
+  # Required. Push a release's image, or that of `make image`, to a registry that your nodes can pull from.
+  repository: ""
   # Empty: the chart's version.
   tag: ""
   pullPolicy: IfNotPresent
@@ -15,6 +15,7 @@ security:
   open: refuse
   # The user of the upgrade's Jobs and of `helm test`. Its password is the key USER.password of `passwordSecret`, or else of `secret`.
   # It needs Describe, Alter and AlterConfigs on the cluster, and Describe on all topics.
+  # `helm test` also needs Create, Write and Read on the topic thalweg-test.
   user: admin
   passwordSecret: ""
 

@@ -1,5 +1,9 @@
 {{- /* What values.schema.json cannot say, because it concerns several values. */ -}}
 {{- $values := .Values -}}
+{{- /* There is no default, because a name without a registry means Docker Hub, where the project has no image. */ -}}
+{{- if not $values.image.repository -}}
+  {{- fail "set image.repository to where your nodes get the image, such as registry.example.com/thalweg" -}}
+{{- end -}}
 {{- $brokers := include "thalweg.brokerHosts" . | fromYamlArray | len -}}
 {{- if gt (int $values.replicationFactor) $brokers -}}
   {{- fail (printf "replicationFactor is %d, but there would be only %d brokers" (int $values.replicationFactor) $brokers) -}}

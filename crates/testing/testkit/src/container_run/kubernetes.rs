@@ -5,6 +5,7 @@
 
 mod figures;
 mod racks;
+mod watch;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -14,10 +15,10 @@ use crate::client::Client;
 use crate::documents::{repository, script};
 use crate::load::crowd::Target;
 use crate::process::finish_within;
-use crate::rate::Rate;
 
 pub use figures::kubernetes_figures;
 pub use racks::kubernetes_racks;
+use watch::Watch;
 
 const GUIDE: &str = "docs/guides/kubernetes.md";
 const NODE: &str = "10.88.0.1";
@@ -46,7 +47,7 @@ eval "$(helm get notes thalweg | grep '^  ')" >first-record
 grep -x hello first-record
 refused 'requires authentication' 'env -u THALWEG_USER -u THALWEG_PASSWORD_FILE thalweg topic list'
 helm template racks deploy/helm/thalweg --set 'security.secret=a,tls.secret=b,broker.racks={a,b,c},broker.count=1,antiAffinity=required' \
-    --set external.type=LoadBalancer,external.host=kafka.example.com | kubectl apply --dry-run=server --warnings-as-errors --filename -
+    --set image.repository=thalweg,external.type=LoadBalancer,external.host=kafka.example.com | kubectl apply --dry-run=server --warnings-as-errors --filename -
 "#;
 
 const OPEN_TO_THE_CHECKER: &str = r#"
@@ -128,6 +129,8 @@ const STEPS: [Step; 9] = [
 /// When a command fails, or a producer is not served any more.
 pub fn kubernetes(client: Client) -> Report {
     prepare();
+    // The step `lost-volume` takes this broker's disk.
+    let _watch = Watch::start(&["thalweg-broker-1"]);
     let begun = Instant::now();
     run(&script(GUIDE, "install"));
     let up = begun.elapsed();
@@ -152,8 +155,7 @@ fn take_under_load(client: Client, up: Duration, steps: &[Step]) -> Report {
             drop(run(&format!("{before}\n{block}\n{after}")))
         })
     });
-    // These steps test the chart. The Compose cluster is restarted and scaled under the full load.
-    under_load(&target, Rate::Tenth, up, steps)
+    under_load(&target, up, steps)
 }
 
 fn prepare() {

@@ -10,10 +10,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::client::clients_directory;
-use crate::containers::docker;
+use crate::containers::{Watch, docker, expect_up};
 use crate::documents::{Block, blocks, read, repository, script};
 use crate::process::finish_within;
-use crate::wait::wait_until;
+use crate::wait::wait_repeatable;
 
 /// Of everybody who would otherwise lose what their own cluster has stored.
 const PROJECT: &str = "thalweg-quickstart";
@@ -23,8 +23,8 @@ const PAGE: &str = "docs/guides/quickstart.md";
 /// The tag of the page's block that starts the cluster a second way.
 const WITHOUT_MAKE: &str = "without-make";
 
-/// The checks of `doctor` that may speak up in a new cluster: about this machine's limits, and about the quick build.
-const EXPECTED_FINDINGS: [&str; 3] = ["disk", "open files", "build"];
+/// The checks of `doctor` that may speak up in a new cluster, about this machine's limits.
+const EXPECTED_FINDINGS: [&str; 2] = ["disk", "open files"];
 
 /// Under which a cluster is reached that was brought up without a word about ports.
 const PORTS: [u16; 3] = [9092, 50051, 8080];
@@ -54,7 +54,7 @@ pub fn quick_start(image: &str) {
         );
     }
     // Also when a command fails.
-    let _gone_at_the_end = Leftovers { image };
+    let _gone_at_the_end = Leftovers { image, _watch: Watch::start(PROJECT) };
     let directory = TempDir::new().expect("a temporary directory");
     fs::write(directory.path().join("compose.dev.yaml"), read("deploy/compose.dev.yaml"))
         .expect("it is writable");
@@ -95,7 +95,7 @@ pub fn quick_start(image: &str) {
 /// # Panics
 /// When a command fails, or the README's records do not come back.
 pub fn compose_alone(image: &str) {
-    let _gone_at_the_end = Leftovers { image };
+    let _gone_at_the_end = Leftovers { image, _watch: Watch::start(PROJECT) };
     let directory = TempDir::new().expect("a temporary directory");
     let shell = |text: &str| run(text, image, &directory);
     shell(&script(PAGE, WITHOUT_MAKE));
@@ -148,7 +148,7 @@ fn greet_without_the_leader(greetings: &str, shell: impl Fn(&str) -> String) {
     docker(&["kill", container]);
     assert_greeted(&shell(greetings), 2);
     docker(&["start", container]);
-    wait_until("the broker is in sync again", || {
+    wait_repeatable("the broker is in sync again", || {
         partition()["in_sync_replicas"].as_array().map(Vec::len) == Some(3)
     });
 }
@@ -171,7 +171,7 @@ fn run(text: &str, image: &str, directory: &TempDir) -> String {
         .env("THALWEG_PROJECT", PROJECT)
         .env("COMPOSE_PROJECT_NAME", PROJECT)
         .env("THALWEG_IMAGE", image);
-    finish_within(&mut command, b"", PATIENCE).expect_success()
+    expect_up(finish_within(&mut command, b"", PATIENCE))
 }
 
 fn assert_shown(block: &Block, printed: &str) {
@@ -199,6 +199,7 @@ fn compose() -> &'static str {
 
 struct Leftovers<'a> {
     image: &'a str,
+    _watch: Watch,
 }
 
 impl Drop for Leftovers<'_> {

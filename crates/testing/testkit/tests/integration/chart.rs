@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use serde_json::Value;
-use thalweg_testkit::documents::{read, repository, script};
+use thalweg_testkit::documents::{Shell, read, repository, script};
 use thalweg_testkit::{Finished, Server, finish, helm, promtool};
 
 const CHART: &str = "deploy/helm/thalweg";
@@ -24,6 +24,7 @@ settings: { broker.tail_bytes_max: 300000000, broker.auto_create_topics: false, 
 fn run(arguments: &str, values: &str) -> Option<Finished> {
     let mut helm = helm("chart")?;
     helm.args(arguments.split(' ')).args([CHART, "--values", "-"]).current_dir(repository());
+    helm.args(["--set", "image.repository=registry.example.com/thalweg"]);
     Some(finish(&mut helm, values.as_bytes()))
 }
 
@@ -276,6 +277,37 @@ fn values_that_are_misspelt_or_impossible_are_refused() {
             .expect_failure();
         assert!(said.contains(told), "{values}: {said}");
     }
+}
+
+#[test]
+fn there_is_no_default_image() {
+    let Some(mut helm) = helm("chart") else { return };
+    helm.args(["template", "t", CHART, "--set", "security.open=accept"]).current_dir(repository());
+    assert!(finish(&mut helm, b"").expect_failure().contains("set image.repository"));
+}
+
+#[test]
+fn the_user_of_the_guide_can_run_the_commands_of_helm_test() {
+    let Some(pod) = render("tests/first-record", EVERYTHING) else { return };
+    let Some(shell) = Shell::open("the chart's user") else { return };
+    let start = "
+        thalweg security init keys --first-user admin --host 127.0.0.1 >node.toml
+        thalweg standalone --config node.toml --data-dir data >announced &
+        until grep -qx ready announced; do kill -0 $!; sleep 0.2; done
+        export THALWEG_BOOTSTRAP=https://127.0.0.1:50051 THALWEG_CA=keys/ca.pem
+        export THALWEG_USER=admin THALWEG_PASSWORD_FILE=keys/admin.password
+        thalweg user add jobs --new-password-file keys/admin.password
+    ";
+    let mut commands = start.to_owned() + &script("docs/guides/kubernetes.md", "job-user");
+    // The init container is rendered last.
+    for arguments in pod.lines().rev().filter_map(|line| line.trim().strip_prefix("args: ")) {
+        let arguments: Vec<String> = serde_json::from_str(arguments).unwrap();
+        commands += &format!("THALWEG_USER=jobs thalweg {}\n", arguments.join(" "));
+    }
+
+    let printed = shell.run(&commands.replace("$(POD_UID)", "this-pod"), &[]);
+
+    assert!(printed.contains(r#""key":"this-pod""#), "{printed}");
 }
 
 #[test]
