@@ -129,13 +129,23 @@ impl ProducerError {
     }
 }
 
+/// A log that was never written cannot have forgotten a producer. So a batch with another sequence than 0 has overtaken its producer's
+/// first one, which would be refused for good once this one is stored (KAFKA-15591).
+pub(crate) fn check_first_of_log(header: &BatchHeader) -> Result<(), ProducerError> {
+    let (producer_id, given) = (header.producer_id, header.base_sequence);
+    if producer_id != ProducerId::NONE && given != Sequence::ZERO {
+        return Err(ProducerError::OutOfOrder { producer_id, given, expected: Sequence::ZERO });
+    }
+    Ok(())
+}
+
 // ---- ProducerStates ----
 
 impl ProducerStates {
     /// Whether a batch from a client continues, repeats or breaks its producer's numbering.
     ///
     /// A producer without remembered batches may start at any sequence: retention may have taken what it wrote, or its state may have
-    /// expired.
+    /// expired. [`PartitionLog`](crate::PartitionLog) rules that out while nothing has been written.
     pub fn check(&self, header: &BatchHeader) -> Result<SequenceCheck, ProducerError> {
         let producer_id = header.producer_id;
         if producer_id == ProducerId::NONE {

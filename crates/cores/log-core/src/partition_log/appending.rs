@@ -6,7 +6,7 @@ use thalweg_types::{AbortedRange, LeaderEpoch, Marker, Offset, Timestamp, Timest
 use super::{PartitionLog, active};
 use crate::append::{self, AppendDecision, AppendError, Origin};
 use crate::marker;
-use crate::producers::SequenceCheck;
+use crate::producers::{self, SequenceCheck};
 use crate::segment::{self, Placement, RollReason};
 
 /// With this many producers or more, a segment does not roll by size until it is as large as their snapshot's estimated size.
@@ -75,6 +75,9 @@ impl PartitionLog {
                 last_offset: original.last_offset,
                 timestamp: original.max_timestamp,
             });
+        }
+        if self.offsets.log_end() == Offset::ZERO {
+            producers::check_first_of_log(header)?;
         }
         append::check_size(header, &self.config)?;
         append::check_timestamps(header, min_timestamp, &self.config, now)?;

@@ -73,6 +73,34 @@ fn a_batch_gets_the_log_end_and_the_leaders_epoch() {
 }
 
 #[test]
+fn no_batch_overtakes_the_first_one_of_a_new_partition() {
+    let mut log = led(LogConfig::default());
+    let (first, second) = (batch(14).from(7, 0, 0), batch(5).from(7, 0, 14));
+    assert_eq!(refused(&log, second), ErrorCode::OutOfOrderSequenceNumber);
+    let offsets = [first, second].map(|it| append(&mut log, it, LEADER, NOW).unwrap().base_offset);
+    assert_eq!(offsets, [Offset(0), Offset(14)]);
+}
+
+#[test]
+fn a_log_that_may_have_forgotten_a_producer_takes_any_sequence_and_so_does_a_follower() {
+    let late = batch(1).from(7, 0, 14);
+    let mut emptied = led(LogConfig::default());
+    append(&mut emptied, batch(3), LEADER, NOW).unwrap();
+    emptied.flushed(Offset(3));
+    emptied.advance_high_watermark(Offset(3));
+    emptied.move_log_start(Offset(3));
+    append(&mut emptied, late, LEADER, NOW).expect("its records were deleted");
+
+    let mut restored = PartitionLog::new(LogConfig::default(), 1, NOW);
+    restored.restart(Offset(3), NOW);
+    restored.begin_leader_epoch(LeaderEpoch(3)).unwrap();
+    append(&mut restored, late, LEADER, NOW).expect("its records are in the bucket");
+
+    let mut follower = PartitionLog::new(LogConfig::default(), 1, NOW);
+    append(&mut follower, late.at(0).epoch(3), Origin::Replica, NOW).expect("a leader stored it");
+}
+
+#[test]
 fn a_repetition_is_answered_even_when_the_rules_have_changed_since() {
     let mut log = led(LogConfig::default());
     let first = batch(3).from(7, 0, 0).time(NOW.0);

@@ -95,6 +95,11 @@ impl Delivery {
             match self.deliver_part(part, timeout).await {
                 // An earlier attempt may have stored more batches than the leader remembers. A later batch will tell.
                 Err(error) if self.is_out_of_order(&error) && place + 1 < count => {}
+                // The leader did not know the producer, and another one has written the partition's first batch meanwhile (R16).
+                Ok(produced) if results.len() < place && !produced.duplicate => {
+                    results.resize(count, Err(stored_after_gap()));
+                    break;
+                }
                 Ok(produced) => {
                     // Sequences have no gaps (P2), so those that were passed over are stored too.
                     let passed =
@@ -176,6 +181,12 @@ impl Delivery {
             transaction: self.transaction.clone(),
         }
     }
+}
+
+fn stored_after_gap() -> Error {
+    let message = "the partition did not know this producer, and may have stored only some of the \
+                   records; call InitProducer";
+    Error::new(ErrorCode::OutOfOrderSequenceNumber, message).outcome_unknown()
 }
 
 fn is_getting_ready(error: &Error) -> bool {

@@ -154,8 +154,8 @@ impl World {
     fn produce_out_of_order(&mut self, choices: &mut Choices<'_>) {
         let producer = usize::from(choices.below(2));
         let next = self.sequences[producer];
-        if next == 0 {
-            // A producer that is not known yet may begin anywhere.
+        if next == 0 && self.end() > Offset::ZERO {
+            // A producer that is not known yet may begin anywhere, once the log has been written.
             return;
         }
         let gap = 1 + i32::from(choices.below(100));

@@ -37,6 +37,24 @@ async fn faults_neither_lose_nor_repeat_nor_reorder_records() {
     assert_eq!(values(&broker), expected);
 }
 
+/// The new partition refuses the old sequences, so the producer begins at 0 in its next epoch.
+#[tokio::test(start_paused = true)]
+async fn a_producer_goes_on_in_a_topic_that_was_created_again() {
+    let (broker, producer) = start(1, &[("batch.size", "200")]).await;
+    send(&producer, "old").await.await.unwrap();
+    drop(broker.client().await.admin().delete_topics(&["t"]).await);
+    broker.create_topic("t", 1);
+    let expected: Vec<_> = (0..100).map(|number| number.to_string()).collect();
+    let mut deliveries = Vec::new();
+    for value in &expected {
+        deliveries.push(send(&producer, value).await);
+    }
+    for delivery in deliveries {
+        delivery.await.unwrap();
+    }
+    assert_eq!(values(&broker), expected);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_delivery_ends_in_time_and_says_whether_it_may_be_applied() {
     for (fault, outcome, stored) in [

@@ -96,6 +96,8 @@ fn an_open_transaction_takes_neither_plain_batches_nor_those_of_the_next_one() {
 #[test]
 fn without_remembered_batches_only_protocol_1_may_begin_at_any_sequence() {
     let mut log = led(LogConfig::default());
+    let first_of_log = log.decide_append(&data(7, 2, 17), origin(V1, true), NOW);
+    assert_eq!(first_of_log.unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
     mark(&mut log, abort(8, 2, V1));
     for id in [7, 8] {
         let decide = |sequence, protocol| {

@@ -164,6 +164,28 @@ async fn a_split_request_is_stored_once_although_the_leader_remembers_only_its_e
     assert_eq!(stored(&rig, 1).await[0].len(), 61);
 }
 
+/// The sequences wrap, so a new partition refuses the first batch and takes the second, as if another producer had written in between.
+#[tokio::test]
+async fn a_batch_that_a_new_partition_has_refused_is_not_reported_as_stored() {
+    let rig = with_small_batches(1).await;
+    let producer = proto::ProducerSequence {
+        producer_id: 1,
+        base_sequence: i32::MAX - 5,
+        ..Default::default()
+    };
+    let request = proto::ProduceRequest {
+        partition: Some(0),
+        producer: Some(producer),
+        ..records_to("orders", large(18))
+    };
+    let error = rig.refused(request).await;
+    assert_eq!(
+        (error.code, error.outcome),
+        (ErrorCode::OutOfOrderSequenceNumber, Outcome::Unknown)
+    );
+    assert_eq!(stored(&rig, 1).await[0].len(), 6);
+}
+
 #[tokio::test]
 async fn a_split_request_keeps_its_place_in_a_stream_and_stops_at_a_refused_batch() {
     let rig = with_small_batches(1).await;
