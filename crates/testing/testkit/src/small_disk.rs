@@ -1,4 +1,4 @@
-//! A small file system of its own, for what happens when it is full.
+//! A small file system of its own, for what happens when it is full, hangs or loses power.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -12,6 +12,7 @@ use crate::skip::skip;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileSystem {
     Ext4,
+    Xfs,
     /// Copies on write: overwriting needs free space.
     Btrfs,
 }
@@ -20,6 +21,7 @@ pub enum FileSystem {
 #[derive(Debug)]
 pub struct SmallDisk {
     place: TempDir,
+    image: PathBuf,
 }
 
 /// Thaws its file system when it is dropped.
@@ -32,21 +34,30 @@ impl SmallDisk {
     /// # Panics
     /// When the temporary directory cannot be written.
     pub fn mount(test: &str, kind: FileSystem, bytes: u64) -> Option<Self> {
+        Self::mount_on(test, kind, bytes, None)
+    }
+
+    /// The same, with its image on `medium` if there is one.
+    pub(crate) fn mount_on(
+        test: &str,
+        kind: FileSystem,
+        bytes: u64,
+        medium: Option<&Self>,
+    ) -> Option<Self> {
         let place = tempfile::tempdir().expect("a temporary directory");
-        let image = place.path().join("image");
+        let image = medium.map_or_else(|| place.path().to_owned(), Self::path).join("image");
         let file = File::create(&image).expect("the temporary directory is writable");
         file.set_len(bytes).expect("the temporary directory is writable");
-        let disk = Self { place };
+        let disk = Self { place, image };
         std::fs::create_dir(disk.path()).expect("the temporary directory is writable");
         let (mkfs, options): (_, &[_]) = match kind {
             FileSystem::Ext4 => ("mkfs.ext4", &["-q", "-F", "-m", "0"]),
+            FileSystem::Xfs => ("mkfs.xfs", &["-q"]),
             // Else so small a disk, once full, has no block group left for metadata, and refuses every new file however much is deleted.
             FileSystem::Btrfs => ("mkfs.btrfs", &["-q", "-f", "--mixed"]),
         };
-        let made = run(Command::new(mkfs).args(options).arg(&image));
-        let mounted =
-            || run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(disk.path()));
-        if made && mounted() {
+        let made = run(Command::new(mkfs).args(options).arg(disk.image()));
+        if made && disk.attach() {
             return Some(disk);
         }
         skip(test, &format!("no small file system: needs root, {mkfs} and loop devices"));
@@ -55,6 +66,21 @@ impl SmallDisk {
 
     pub fn path(&self) -> PathBuf {
         self.place.path().join("mounted")
+    }
+
+    pub(crate) fn image(&self) -> &Path {
+        &self.image
+    }
+
+    /// Mounts the image, and says whether that succeeded.
+    pub(crate) fn attach(&self) -> bool {
+        run(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(self.path()))
+    }
+
+    /// It waits, because a loop device closes its image only a moment after its own file system is unmounted.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn unmount(&self) {
+        crate::wait_until("the disk is unmounted", || run(Command::new("umount").arg(self.path())));
     }
 
     /// Every write to it hangs from now on.
