@@ -6,8 +6,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rate {
     Full,
-    /// For an unoptimised server, a very long test, or one that measures waits among many processes. The full load would use up a slow
-    /// machine, and the test would mostly wait for its backlog.
+    /// For an unoptimised server. Under the full load it would use up a slow machine, and a test would mostly wait for its backlog.
     Tenth,
 }
 

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::assert_in_time;
 use crate::client::{Client, Library};
 use crate::containers::{Containers, docker};
 use crate::failover::Trickle;
@@ -23,8 +24,7 @@ pub fn failover(containers: &Containers) {
     containers.thalweg(&create).expect_success();
     let join = |name| vec![Member::join(&grpc, containers.grpc(), "orders", name, name)];
     let groups = ["consumer", "consumer+new", "consumer+static", "range"].map(join);
-    // At the full rate these containers can use up two cores, and the waits are then those of a backlog.
-    let producer = Trickle::start(&librdkafka, containers.kafka(), "orders", Rate::Tenth);
+    let producer = Trickle::start(&librdkafka, containers.kafka(), "orders", Rate::Full);
     let through = |what: &str, fault: &dyn Fn()| {
         let (producer, groups) = producer.through(PARTITIONS, &groups, fault);
         println!("{what}: the producer waited {producer:.2?}, the subscribers {groups:.2?}");
@@ -41,7 +41,10 @@ pub fn failover(containers: &Containers) {
         victims.chain(containers.of("gateway").into_iter().map(|id| ("gateway", id)))
     {
         let pause = through(&format!("a {service} is killed"), &|| drop(docker(&["kill", &id])));
-        assert!(pause <= PAUSE_MAX, "clients waited {pause:.2?} after a {service} was killed");
+        assert_in_time!(
+            pause <= PAUSE_MAX,
+            "clients waited {pause:.2?} after a {service} was killed"
+        );
         docker(&["start", &id]);
         containers.wait_healthy(&id);
     }

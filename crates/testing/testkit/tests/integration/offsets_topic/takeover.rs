@@ -21,7 +21,7 @@ fn a_new_coordinator_replays_a_bounded_number_of_records() {
 
 /// By default, a day of commits every 5 seconds. `THALWEG_COMMIT_ROUNDS` sets another number of commits for each group.
 #[test]
-#[ignore = "writes 86 million records, or a twelfth of them in make soak"]
+#[ignore = "writes 86 million records; part of make soak"]
 fn a_new_coordinator_replays_no_more_after_very_many_commits() {
     take_over_after(
         std::env::var("THALWEG_COMMIT_ROUNDS").map_or(17_280, |text| text.parse().unwrap()),
