@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
+use crate::assert_in_time;
 use crate::kafka_tools::KafkaTools;
 use crate::process::finish;
 
@@ -124,10 +125,12 @@ impl ApacheKafka {
         let (log, begun) = (self.log(), Instant::now());
         let process = self.process.as_mut().expect("it was spawned");
         while TcpStream::connect(self.address).is_err() {
-            assert!(
-                matches!(process.try_wait(), Ok(None)) && begun.elapsed() < START_TIME_MAX,
-                "Apache Kafka ended or does not listen:\n{}",
-                fs::read_to_string(&log).unwrap_or_default()
+            let said = || fs::read_to_string(&log).unwrap_or_default();
+            assert!(matches!(process.try_wait(), Ok(None)), "Apache Kafka ended:\n{}", said());
+            assert_in_time!(
+                begun.elapsed() < START_TIME_MAX,
+                "Apache Kafka does not listen:\n{}",
+                said()
             );
             std::thread::sleep(Duration::from_millis(100));
         }

@@ -41,9 +41,6 @@ use std::time::Duration;
 use crate::history::{End, History, Outcome, Place, Reading, Seen, Send, Value};
 pub use transactions::check_transactions;
 
-/// How a test says that something acknowledged or promised did not hold. `scripts/test` never excuses an output with these words.
-pub const BROKEN_PROMISE: &str = "a promise was broken";
-
 /// What is broken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Kind {
@@ -97,7 +94,7 @@ impl Verdict {
         let shown: Vec<_> = self.violations.iter().take(20).map(ToString::to_string).collect();
         assert!(
             self.violations.is_empty(),
-            "{BROKEN_PROMISE} {} times:\n{}",
+            "a promise was broken {} times:\n{}",
             self.violations.len(),
             shown.join("\n")
         );

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{Finished, finish};
+use crate::process::{Finished, finish_repeatable};
 use crate::record_line::RecordLine;
 use crate::skip::skip;
 
@@ -125,7 +125,7 @@ impl Client {
 
     /// Runs a verb to its end.
     pub fn run(&self, kafka: impl ToString, verb: &str, arguments: &[&str]) -> Finished {
-        finish(&mut self.command(kafka, verb, arguments), &[])
+        finish_repeatable(&mut self.command(kafka, verb, arguments), &[])
     }
 
     /// Produces `records`, idempotently and with acks=all; returns each record's offset.
@@ -143,7 +143,7 @@ impl Client {
         let input: String = records.iter().map(RecordLine::to_line).collect();
         let arguments = [topic, &partition.to_string(), codec];
         let mut command = self.command(kafka, "produce", &arguments);
-        let output = finish(&mut command, input.as_bytes()).expect_success();
+        let output = finish_repeatable(&mut command, input.as_bytes()).expect_success();
         let mut offsets = vec![-1; records.len()];
         for line in output.lines() {
             let (index, offset) = parse_ack(line);

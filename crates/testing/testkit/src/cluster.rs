@@ -9,6 +9,7 @@ mod http;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::PathBuf;
 use std::process::{Command, ExitStatus};
 use std::sync::Arc;
@@ -19,9 +20,11 @@ use tempfile::TempDir;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
 
+use crate::assert_in_time;
 use crate::network::{Network, Party, Proxy};
 use crate::node::{Node, PATIENCE, program, variable};
 use crate::skip::skip;
+use crate::wait::too_slow;
 
 /// How many processes of each kind, and what is set for all of them.
 #[derive(Debug, Clone)]
@@ -96,6 +99,12 @@ impl Shape {
     #[must_use]
     pub fn short_sessions(self) -> Self {
         self.for_all_nodes("session_timeout_ms", "3000")
+    }
+
+    /// For a test of faults: a broker gets its partitions back, as by default, and so soon that the move meets the load and the next fault.
+    #[must_use]
+    pub fn returning_leaders(self) -> Self {
+        self.with("controller.balance.interval_ms", "500")
     }
 
     fn for_all_nodes(self, key: &str, value: &str) -> Self {
@@ -225,6 +234,16 @@ impl Cluster {
         self.own_settings.push((party, key.to_owned(), value.to_owned()));
     }
 
+    /// Sets or removes an environment variable of one process, from its next start on.
+    pub fn set_variable(&mut self, party: Party, name: &str, value: Option<&str>) {
+        self.node_mut(party).set_variable(name, value);
+    }
+
+    /// A panic of this process no longer fails the test. An exit must still be awaited with [`Self::wait_end`].
+    pub fn expect_panic(&mut self, party: Party) {
+        self.node_mut(party).expect_panic();
+    }
+
     /// Takes back all settings of one process alone, from its next start on.
     pub(crate) fn unset(&mut self, party: Party) {
         self.own_settings.retain(|(of, ..)| *of != party);
@@ -350,14 +369,14 @@ impl Cluster {
         status
     }
 
-    /// Waits until a process ends by itself, as one does that refuses to start.
+    /// Waits until a process ends by itself, as one does that refuses to start. An exit that is not awaited fails the test.
     ///
     /// # Panics
     /// When it does not run, or does not end.
     pub fn wait_end(&mut self, party: Party) -> ExitStatus {
-        let status = self.node_mut(party).wait_end(PATIENCE);
+        let status = self.node_mut(party).wait_end();
         self.ended(party);
-        status.unwrap_or_else(|| panic!("{party} did not end\n{}", self.log(party)))
+        status
     }
 
     /// Lets a process do nothing from now on: it is there, and silent.
@@ -596,12 +615,12 @@ impl Cluster {
             {
                 return;
             }
-            assert!(
-                Instant::now() < deadline,
-                "{party} does not say that it is {}ready ({why:?}), but {told:?}\n{}",
-                if ready { "" } else { "not " },
-                self.log(party)
-            );
+            if Instant::now() >= deadline {
+                let said = format!("({why:?}), but {told:?}\n{}", self.log(party));
+                // A node that misses a fault is wrong at any speed.
+                assert!(ready, "{party} does not say that it is not ready {said}");
+                too_slow(format_args!("{party} does not say that it is ready {said}"));
+            }
             thread::sleep(Duration::from_millis(20));
         }
     }
@@ -636,7 +655,10 @@ impl Cluster {
                 Some(active) if Some(active) != other_than => return active,
                 seen => {
                     let late = Instant::now() >= deadline;
-                    assert!(!late, "no new active controller: {seen:?}, not {other_than:?}");
+                    assert_in_time!(
+                        !late,
+                        "no new active controller: {seen:?}, not {other_than:?}"
+                    );
                 }
             }
             thread::sleep(Duration::from_millis(20));
@@ -676,12 +698,15 @@ async fn leader_as_told_by(address: SocketAddr) -> Option<usize> {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if thread::panicking() {
+        // The nodes are judged as they are dropped, and the files must stay if that fails the test.
+        let judged = catch_unwind(AssertUnwindSafe(|| self.members.clear()));
+        if thread::panicking() || judged.is_err() {
             self.directory.disable_cleanup(true);
             eprintln!(
                 "--- data and logs of the cluster stay in {}",
                 self.directory.path().display()
             );
         }
+        judged.unwrap_or_else(|panic| resume_unwind(panic));
     }
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 
+use crate::assert_in_time;
 use crate::checker::{Verdict, check};
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -20,6 +21,7 @@ use crate::load::crowd::{Crowd, Target};
 use crate::network::{Fault, Party};
 use crate::process::finish;
 use crate::rate::Rate;
+use crate::wait::wait_until;
 
 pub(crate) const TOPIC: &str = "broken";
 
@@ -104,7 +106,8 @@ pub struct Report {
     begun: SystemTime,
 }
 
-/// Breaks the cluster for about `plan.time`, then kills everything and starts it again. The cluster has a gateway and two brokers at least.
+/// Breaks the cluster for about `plan.time`, then kills everything and starts it again. The cluster has a gateway and two brokers at least,
+/// and [returning leaders](crate::Shape::returning_leaders).
 ///
 /// # Panics
 /// When a process does not come back, or a producer is not served any more.
@@ -124,6 +127,10 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
             }
             breaker.round(trouble, crowd);
         }
+        wait_until("the preferred leaders have returned", || {
+            let name = "thalweg_cluster_partitions_not_led_by_preferred";
+            breaker.cluster.metric(Party::Gateway(1), name) == 0.0
+        });
         breaker.round(Trouble::KillAll, crowd);
     });
     let troubles = breaker.troubles;
@@ -263,7 +270,7 @@ impl Breaker<'_> {
                 let follower = followers[usize::try_from(choice).unwrap_or(0)];
                 return (Party::Broker(leader), Party::Broker(follower));
             }
-            assert!(Instant::now() < deadline, "partition {partition} has no leader");
+            assert_in_time!(Instant::now() < deadline, "partition {partition} has no leader");
             thread::sleep(Duration::from_millis(50));
         }
     }

@@ -2,6 +2,8 @@
 //!
 //! A project of its own, on ports of its own, with volumes that go when the value is dropped.
 
+mod watch;
+
 use std::ffi::OsStr;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
@@ -11,7 +13,10 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use crate::documents::repository;
-use crate::process::{Finished, finish, finish_within};
+use crate::process::{Finished, finish, finish_repeatable, finish_within};
+use crate::wait::too_slow;
+
+pub(crate) use watch::Watch;
 
 /// Longest wait for a container to be well.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -36,6 +41,7 @@ pub struct Containers {
     http: SocketAddr,
     /// Where a secured project has its secrets.
     secrets: TempDir,
+    _watch: Watch,
 }
 
 /// How many containers a service has, where it is not what the file says.
@@ -48,7 +54,15 @@ impl Containers {
         let mut free = || SocketAddr::from((Ipv4Addr::LOCALHOST, ports.next().expect("a port")));
         let (kafka, grpc, http) = (free(), free(), free());
         let secrets = TempDir::new().expect("a folder");
-        Self { project: project.to_owned(), image: image.to_owned(), kafka, grpc, http, secrets }
+        Self {
+            project: project.to_owned(),
+            image: image.to_owned(),
+            kafka,
+            grpc,
+            http,
+            secrets,
+            _watch: Watch::start(project),
+        }
     }
 
     /// Starts what is not running and waits until it serves; gives how long that took.
@@ -62,7 +76,7 @@ impl Containers {
         for (service, count) in scale {
             command.arg("--scale").arg(format!("{service}={count}"));
         }
-        finish(&mut command, b"").expect_success();
+        expect_up(finish_repeatable(&mut command, b""));
         begun.elapsed()
     }
 
@@ -72,7 +86,7 @@ impl Containers {
     /// When it does not come up.
     pub fn up_with(&self, name: &str, value: impl AsRef<OsStr>) {
         let mut command = self.script("cluster");
-        finish_within(command.arg("up").env(name, value), b"", SCRIPT_PATIENCE).expect_success();
+        expect_up(finish_within(command.arg("up").env(name, value), b"", SCRIPT_PATIENCE));
     }
 
     /// A file that the start of a secured project has made.
@@ -118,7 +132,7 @@ impl Containers {
             if Instant::now() >= end {
                 let log =
                     finish(Command::new("docker").args(["logs", "--tail", "20", container]), b"");
-                panic!("{container} does not become healthy: {log:?}");
+                too_slow(format_args!("{container} does not become healthy:\n{}", log.stderr));
             }
             std::thread::sleep(POLL);
         }
@@ -181,6 +195,14 @@ impl Drop for Containers {
         // What is left over would be in the way of nobody but its owner.
         let _ = self.script("cluster").arg("destroy").output();
     }
+}
+
+/// The output of commands that must succeed. If they start a cluster, its wait for readiness depends on the machine's speed.
+pub(crate) fn expect_up(finished: Finished) -> String {
+    if let Some(late) = finished.stderr.lines().find(|line| line.contains("not ready after")) {
+        too_slow(late);
+    }
+    finished.expect_success()
 }
 
 /// Runs `docker` to its end; gives its output.

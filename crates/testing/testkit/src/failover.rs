@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::checker::BROKEN_PROMISE;
 use crate::client::Client;
 use crate::members::{Member, What, now};
 use crate::rate::Rate;
-use crate::wait::wait_until;
+use crate::wait::{wait_repeatable, wait_until};
 
 /// Between two records at the full rate.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -67,13 +66,15 @@ impl Trickle {
         self.wait_until_read(partitions, groups);
         self.wait_until_read(partitions, groups);
         let reports = self.reports.lock();
-        assert!(reports.failures.is_empty(), "{BROKEN_PROMISE}: {:?}", reports.failures);
+        assert!(reports.failures.is_empty(), "{:?}", reports.failures);
         (reports.longest_wait, groups.iter().map(|group| longest_silence(group, began)).collect())
     }
 
     /// Until every group has read, from every partition, a record that is not delivered yet.
     fn wait_until_read(&self, partitions: usize, groups: &[Vec<Member>]) {
-        wait_until("all partitions have records", || self.reports.lock().ends.len() == partitions);
+        wait_repeatable("all partitions have records", || {
+            self.reports.lock().ends.len() == partitions
+        });
         let ends = self.reports.lock().ends.clone();
         for (number, group) in groups.iter().enumerate() {
             wait_until(&format!("group {number} reads on"), || {
@@ -99,13 +100,13 @@ impl Trickle {
         assert!(self.process.wait().expect("it is our child").success());
         self.reader.take().expect("it finishes once").join().expect("no reader panics");
         let reports = self.reports.lock();
-        assert!(reports.failures.is_empty(), "{BROKEN_PROMISE}: {:?}", reports.failures);
+        assert!(reports.failures.is_empty(), "{:?}", reports.failures);
         for group in groups {
             wait_until("every record is read", || {
                 let mut next = BTreeMap::new();
                 for (_, partition, offset) in reads(group) {
                     let next = next.entry(partition).or_insert(0);
-                    assert!(offset <= *next, "{BROKEN_PROMISE}: {partition} skips to {offset}");
+                    assert!(offset <= *next, "{partition} skips to {offset}");
                     *next = (offset + 1).max(*next);
                 }
                 reports.ends.iter().all(|(partition, end)| next.get(partition) >= Some(end))

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::wait::wait_until;
+use crate::wait::wait_repeatable;
 
 /// The folder of one replica. It need not exist yet.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ impl Folder {
     /// If the log is not compacted up to `offset` in time.
     pub fn wait_clean_to(&self, offset: i64) {
         let what = format!("{} is compacted up to offset {offset}", self.0.display());
-        wait_until(&what, || self.clean_end() >= offset);
+        wait_repeatable(&what, || self.clean_end() >= offset);
     }
 
     /// The files whose names end with `suffix`, sorted.

@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::checker::BROKEN_PROMISE;
+use rustix::process::Signal;
+
+use crate::assert_in_time;
 use crate::client::Client;
+use crate::watched::Watched;
 
 /// A session has to end, and a rebalance with it, on a machine that is busy with other things.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -35,7 +38,7 @@ struct Events(Arc<Mutex<Vec<Event>>>);
 /// A member of a group that reads one topic; killed when it is dropped.
 #[derive(Debug)]
 pub struct Member {
-    process: Child,
+    process: Watched,
     events: Events,
     /// Since when it is surely gone.
     gone_at: Option<u64>,
@@ -54,7 +57,10 @@ impl Member {
         strategy: &str,
     ) -> Self {
         let command = client.command(kafka, "group", &[topic, group, strategy]);
-        Self::start(command, parse)
+        let mut member = Self::start(command, parse);
+        // A library gives up when it is fenced, for example. The assertions on what was read judge that.
+        member.process.allow_exit();
+        member
     }
 
     /// Has `thalweg consume --output json` read as a member. It says what it got, and nothing else.
@@ -66,8 +72,8 @@ impl Member {
     }
 
     fn start(mut command: Command, parse: fn(&str) -> Option<Event>) -> Self {
-        let mut process = command.stdout(Stdio::piped()).spawn().expect("the client starts");
-        let lines = BufReader::new(process.stdout.take().expect("its output is piped"));
+        let mut process = Watched::start(command.stdout(Stdio::piped()));
+        let lines = BufReader::new(process.child.stdout.take().expect("its output is piped"));
         let events = Events::default();
         let collected = events.clone();
         thread::spawn(move || {
@@ -105,9 +111,10 @@ impl Member {
     }
 
     pub fn kill(&mut self) {
-        // It may have ended by itself, which the assertions on what was read then show.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        if self.process.is_running() {
+            self.process.signal(Signal::KILL);
+            self.process.wait_end();
+        }
         self.gone_at = Some(now());
     }
 
@@ -116,21 +123,8 @@ impl Member {
     /// # Panics
     /// When it does not.
     pub fn leave(&mut self) {
-        let id = self.process.id().to_string();
-        let asked = Command::new("kill").args(["-TERM", &id]).status();
-        assert!(asked.is_ok_and(|status| status.success()));
-        let end = Instant::now() + PATIENCE;
-        while self.process.try_wait().expect("it is our child").is_none() {
-            assert!(Instant::now() < end, "a member does not leave");
-            thread::sleep(Duration::from_millis(50));
-        }
+        self.process.terminate();
         self.gone_at = Some(now());
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        self.kill();
     }
 }
 
@@ -198,7 +192,7 @@ pub fn wait_until_shared(members: &[Member]) {
         if owned.iter().all(|owned| !owned.is_empty()) {
             return;
         }
-        assert!(Instant::now() < deadline, "not shared in time: {owned:?}");
+        assert_in_time!(Instant::now() < deadline, "not shared in time: {owned:?}");
         thread::sleep(Duration::from_millis(100));
     }
 }
@@ -230,10 +224,7 @@ pub fn assert_owned_by_one(members: &[Member]) {
     for (partition, mut periods) in periods {
         periods.sort_unstable();
         for pair in periods.windows(2) {
-            assert!(
-                pair[0].1 <= pair[1].0,
-                "{BROKEN_PROMISE}: partition {partition} is owned twice: {pair:?}"
-            );
+            assert!(pair[0].1 <= pair[1].0, "partition {partition} is owned twice: {pair:?}");
         }
     }
 }
@@ -249,11 +240,7 @@ pub fn assert_commits_never_go_back(members: &[Member]) {
     for event in commits {
         if let What::Committed(offset) = event.what {
             let before = committed.insert(event.partition, offset).unwrap_or(0);
-            assert!(
-                before <= offset,
-                "{BROKEN_PROMISE}: partition {}: {offset} after {before}",
-                event.partition
-            );
+            assert!(before <= offset, "partition {}: {offset} after {before}", event.partition);
         }
     }
     assert!(!committed.is_empty(), "nothing was ever committed");

@@ -4,35 +4,37 @@
 //! error goes to a file per start.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::process::{ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
+
+use crate::assert_in_time;
+use crate::watched::{Watched, end_of};
 
 /// Longest wait for a process to say that it is ready, and to end when asked to. Generous: machines that run tests are busy.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What of a log is shown when something has failed.
-const LOG_SHOWN_BYTES: usize = 4096;
-
 /// Called with a listener's name and address as soon as it is told.
 type OnAddress = dyn Fn(&str, SocketAddr) + Send + Sync;
 
-/// A process that may run. Killed when dropped.
+/// A process that may run. Each of its lives is [`Watched`], and is judged when it ends or when this is dropped.
 pub(crate) struct Node {
     /// For messages, and for the names of its log files.
     name: String,
     program: PathBuf,
     log_dir: PathBuf,
     on_address: Arc<OnAddress>,
-    process: Option<Child>,
+    process: Option<Watched>,
+    /// Environment variables for every start.
+    variables: BTreeMap<String, String>,
+    may_panic: bool,
     told: Arc<Told>,
     starts: usize,
 }
@@ -61,7 +63,17 @@ impl Node {
     ) -> Self {
         let on_address = Arc::new(on_address);
         let told = Arc::default();
-        Self { name, program, log_dir, on_address, process: None, told, starts: 0 }
+        Self {
+            name,
+            program,
+            log_dir,
+            on_address,
+            process: None,
+            variables: BTreeMap::new(),
+            may_panic: false,
+            told,
+            starts: 0,
+        }
     }
 
     pub(crate) fn program(&self) -> &Path {
@@ -71,6 +83,18 @@ impl Node {
     /// From the next start on.
     pub(crate) fn set_program(&mut self, program: PathBuf) {
         self.program = program;
+    }
+
+    /// Sets or removes an environment variable, from the next start on.
+    pub(crate) fn set_variable(&mut self, name: &str, value: Option<&str>) {
+        self.variables.remove(name);
+        self.variables.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+
+    /// Turns the check for panics off, for this life and all later ones. An exit must still be awaited with [`Self::wait_end`].
+    pub(crate) fn expect_panic(&mut self) {
+        self.may_panic = true;
+        self.process.iter_mut().for_each(Watched::expect_panic);
     }
 
     /// Where a listener of the present or last life is. `None` when it has not said so.
@@ -83,18 +107,20 @@ impl Node {
     pub(crate) fn start(&mut self, arguments: &[String], variables: &[(String, String)]) {
         assert!(self.process.is_none(), "{} runs already", self.name);
         self.starts += 1;
-        let log = File::create(self.log_file()).expect("the temporary directory is writable");
-        let mut process = Command::new(&self.program)
+        let mut command = Command::new(&self.program);
+        command
             .args(arguments)
             // Whatever its settings, it reaches no bucket and no metadata address beyond this machine.
             .env("THALWEG_TEST_LOOPBACK_ONLY", "1")
             .envs(variables.iter().map(|(name, value)| (name, value)))
+            .envs(&self.variables)
             .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()
-            .unwrap_or_else(|error| panic!("{}: {error}", self.program.display()));
-        let stdout = process.stdout.take().expect("standard output is piped");
+            .stdout(Stdio::piped());
+        let mut process = Watched::start_logged(&self.name, &mut command, &self.log_file());
+        if self.may_panic {
+            process.expect_panic();
+        }
+        let stdout = process.child.stdout.take().expect("standard output is piped");
         self.process = Some(process);
         self.told = Arc::default();
         let (told, on_address) = (Arc::clone(&self.told), Arc::clone(&self.on_address));
@@ -110,7 +136,7 @@ impl Node {
         while !state.ready {
             assert!(!state.ended, "{} ended before it was ready\n{}", self.name, self.log());
             let late = self.told.changed.wait_until(&mut state, deadline).timed_out();
-            assert!(!late, "{} not ready within {PATIENCE:?}\n{}", self.name, self.log());
+            assert_in_time!(!late, "{} not ready within {PATIENCE:?}\n{}", self.name, self.log());
         }
     }
 
@@ -123,9 +149,7 @@ impl Node {
     /// # Panics
     /// When it does not run.
     pub(crate) fn kill(&mut self) {
-        let mut process = self.process.take().unwrap_or_else(|| panic!("{} runs", self.name));
-        process.kill().expect("the process is ours");
-        process.wait().expect("the process is ours");
+        drop(self.take_process());
     }
 
     /// Asks the process to end (SIGTERM) and waits until it has.
@@ -133,30 +157,15 @@ impl Node {
     /// # Panics
     /// When it does not run, or does not end.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
-        self.signal(Signal::TERM);
-        let status = self.wait_end(PATIENCE);
-        status.unwrap_or_else(|| {
-            panic!("{} did not end within {PATIENCE:?}\n{}", self.name, self.log())
-        })
+        self.take_process().terminate()
     }
 
-    /// Waits until the process ends by itself. `None` when it still runs after `patience`.
+    /// Waits for an exit that the test expects.
     ///
     /// # Panics
-    /// When it does not run.
-    pub(crate) fn wait_end(&mut self, patience: Duration) -> Option<ExitStatus> {
-        let deadline = Instant::now() + patience;
-        let mut process = self.process.take().unwrap_or_else(|| panic!("{} runs", self.name));
-        loop {
-            if let Some(status) = process.try_wait().expect("the process is ours") {
-                return Some(status);
-            }
-            if Instant::now() > deadline {
-                self.process = Some(process);
-                return None;
-            }
-            thread::sleep(Duration::from_millis(2));
-        }
+    /// When it does not run, or does not end.
+    pub(crate) fn wait_end(&mut self) -> ExitStatus {
+        self.take_process().wait_end()
     }
 
     /// Lets it do nothing from now on (SIGSTOP): it is there, and silent.
@@ -164,7 +173,7 @@ impl Node {
     /// # Panics
     /// When it does not run.
     pub(crate) fn pause(&self) {
-        self.signal(Signal::STOP);
+        self.process().signal(Signal::STOP);
     }
 
     /// Lets it go on (SIGCONT).
@@ -172,24 +181,26 @@ impl Node {
     /// # Panics
     /// When it does not run.
     pub(crate) fn resume(&self) {
-        self.signal(Signal::CONT);
+        self.process().signal(Signal::CONT);
     }
 
-    fn signal(&self, signal: Signal) {
-        let id = i32::try_from(self.process_id()).expect("process ids fit in i32");
-        let pid = Pid::from_raw(id).expect("process ids are above 0");
-        kill_process(pid, signal).expect("the process is ours");
+    fn process(&self) -> &Watched {
+        self.process.as_ref().unwrap_or_else(|| panic!("{} does not run", self.name))
+    }
+
+    fn take_process(&mut self) -> Watched {
+        self.process.take().unwrap_or_else(|| panic!("{} does not run", self.name))
     }
 
     /// Whether the process is there: neither killed by a test nor ended by itself.
     pub(crate) fn is_running(&mut self) -> bool {
-        self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None)))
+        self.process.as_mut().is_some_and(Watched::is_running)
     }
 
     /// # Panics
     /// When it does not run.
     pub(crate) fn process_id(&self) -> u32 {
-        self.process.as_ref().unwrap_or_else(|| panic!("{} runs", self.name)).id()
+        self.process().child.id()
     }
 
     /// A `figure` of one of the process's files, such as `VmRSS:` of `status`.
@@ -213,9 +224,7 @@ impl Node {
 
     /// The end of it.
     pub(crate) fn log(&self) -> String {
-        let log = std::fs::read(self.log_file()).unwrap_or_default();
-        let tail = log.len().saturating_sub(LOG_SHOWN_BYTES);
-        String::from_utf8_lossy(&log[tail..]).into_owned()
+        end_of(&self.whole_log()).to_owned()
     }
 }
 
@@ -235,17 +244,6 @@ impl Told {
         }
         self.state.lock().ended = true;
         self.changed.notify_all();
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let Some(mut process) = self.process.take() else { return };
-        let _ = process.kill();
-        let _ = process.wait();
-        if thread::panicking() {
-            eprintln!("--- the log of {} ends with\n{}", self.name, self.log());
-        }
     }
 }
 

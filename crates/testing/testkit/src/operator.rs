@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::cluster::Cluster;
 use crate::process::finish;
 use crate::server::Server;
-use crate::wait::wait_until;
+use crate::wait::wait_repeatable;
 
 /// Runs commands that must succeed. A `line` is split at white space.
 pub trait Operator {
@@ -38,7 +38,7 @@ pub trait Operator {
     /// Waits until the partition's leader reports it.
     fn end_offset(&self, topic: &str, partition: i32) -> i64 {
         let mut end = None;
-        wait_until("the partition has a leader", || {
+        wait_repeatable("the partition has a leader", || {
             end = self.partition(topic, partition)["end_offset"].as_i64();
             end.is_some()
         });
@@ -46,7 +46,7 @@ pub trait Operator {
     }
 
     fn wait_in_sync(&self, topic: &str, partition: i32, replica_count: usize) {
-        wait_until(&format!("{replica_count} replicas of {topic} are in sync"), || {
+        wait_repeatable(&format!("{replica_count} replicas of {topic} are in sync"), || {
             let described = self.partition(topic, partition);
             described["in_sync_replicas"].as_array().map(Vec::len) == Some(replica_count)
         });

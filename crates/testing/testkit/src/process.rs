@@ -5,6 +5,10 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::crash::{first_panic, is_crash};
+use crate::wait::too_slow;
+use crate::watched::end_of;
+
 /// Longest run of a client program. They give up by themselves before that.
 const PATIENCE: Duration = Duration::from_secs(150);
 
@@ -36,7 +40,7 @@ impl Finished {
     }
 }
 
-/// A program that is killed when this is dropped.
+/// A third party's program, which is killed when this is dropped. Thalweg's own processes are [`Watched`](crate::Watched).
 #[derive(Debug)]
 pub struct Running(pub Child);
 
@@ -58,16 +62,30 @@ impl Drop for Running {
 /// Runs `command` with `input` on its standard input.
 ///
 /// # Panics
-/// When it cannot be started or does not end within two and a half minutes.
+/// When it cannot be started, crashes, or does not end within two and a half minutes. That timeout is final, because a command such as
+/// `consume --count` waits for ever for a lost record.
 pub fn finish(command: &mut Command, input: &[u8]) -> Finished {
     finish_within(command, input, PATIENCE)
+}
+
+/// Like [`finish`], for a program that gives up by itself when records do not come. Only a slow machine makes it overrun the time limit.
+///
+/// # Panics
+/// When it cannot be started or crashes, and through [`too_slow`] when it does not end in time.
+pub fn finish_repeatable(command: &mut Command, input: &[u8]) -> Finished {
+    run(command, input, PATIENCE).unwrap_or_else(|late| too_slow(late))
 }
 
 /// Runs `command`, which may take `patience`, with `input` on its standard input.
 ///
 /// # Panics
-/// When it cannot be started or does not end in time.
+/// When it cannot be started, crashes, or does not end in time.
 pub fn finish_within(command: &mut Command, input: &[u8], patience: Duration) -> Finished {
+    run(command, input, patience).unwrap_or_else(|late| panic!("{late}"))
+}
+
+/// The error says that it has not ended in time.
+fn run(command: &mut Command, input: &[u8], patience: Duration) -> Result<Finished, String> {
     let mut child = command
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -77,21 +95,29 @@ pub fn finish_within(command: &mut Command, input: &[u8], patience: Duration) ->
     let mut stdin = child.stdin.take().expect("standard input is piped");
     let stdout = child.stdout.take().expect("standard output is piped");
     let stderr = child.stderr.take().expect("standard error is piped");
-    thread::scope(|scope| {
+    let (status, [stdout, stderr]) = thread::scope(|scope| {
         // A program that fails early closes its end; its status tells.
         scope.spawn(move || {
             let _ = stdin.write_all(input);
         });
         let stdout = scope.spawn(|| read_all(stdout));
         let stderr = scope.spawn(|| read_all(stderr));
-        let status = wait(&mut child, command, patience);
-        Finished {
-            status,
-            stdout: stdout.join().expect("reading does not panic"),
-            stderr: String::from_utf8_lossy(&stderr.join().expect("reading does not panic"))
-                .into_owned(),
-        }
-    })
+        let status = wait(&mut child, patience);
+        (status, [stdout, stderr].map(|reader| reader.join().expect("reading does not panic")))
+    });
+    let stderr = String::from_utf8_lossy(&stderr).into_owned();
+    if let Some(panic) = first_panic(&stderr) {
+        panic!("{command:?} has panicked:\n{panic}");
+    }
+    let said = end_of(&stderr);
+    let status =
+        status.ok_or_else(|| format!("{command:?} did not end within {patience:?}\n{said}"))?;
+    // An exit code proves no crash here: grpcurl ends with 70 for ALREADY_EXISTS.
+    assert!(
+        status.code().is_some() || !is_crash(status),
+        "{command:?} has crashed ({status}):\n{said}"
+    );
+    Ok(Finished { status, stdout, stderr })
 }
 
 fn read_all(mut source: impl Read) -> Vec<u8> {
@@ -101,16 +127,16 @@ fn read_all(mut source: impl Read) -> Vec<u8> {
     bytes
 }
 
-fn wait(child: &mut Child, command: &Command, patience: Duration) -> ExitStatus {
+fn wait(child: &mut Child, patience: Duration) -> Option<ExitStatus> {
     let deadline = Instant::now() + patience;
     loop {
         if let Some(status) = child.try_wait().expect("the child is ours to wait for") {
-            return status;
+            return Some(status);
         }
         if Instant::now() > deadline {
             let _ = child.kill();
             let _ = child.wait();
-            panic!("{command:?} did not end within {patience:?}");
+            return None;
         }
         thread::sleep(Duration::from_millis(5));
     }

@@ -15,7 +15,7 @@ use crate::client::clients_directory;
 use crate::network::{Fault, Network, Party, Proxy};
 use crate::process::Running;
 use crate::skip::skip;
-use crate::wait::wait_until;
+use crate::wait::wait_repeatable;
 
 /// The one bucket that exists.
 pub const BUCKET: &str = "thalweg";
@@ -110,7 +110,7 @@ impl S3 {
 
         // The first file makes the bucket, and shows that a volume takes writes.
         let file = format!("/buckets/{BUCKET}/ready");
-        wait_until("SeaweedFS serves", || {
+        wait_repeatable("SeaweedFS serves", || {
             let has_ended = process.0.try_wait().is_ok_and(|status| status.is_some());
             assert!(
                 !has_ended,
@@ -120,7 +120,7 @@ impl S3 {
             succeeds(filer, "PUT", &file, "yes") && succeeds(s3, "GET", "/healthz", "")
         });
         // After its first volume, a new master takes no write for 15 seconds. That must not fall into the test.
-        wait_until("SeaweedFS has warmed up", || succeeds(filer, "PUT", &file, "still"));
+        wait_repeatable("SeaweedFS has warmed up", || succeeds(filer, "PUT", &file, "still"));
         let network = Network::new();
         let proxy = network.proxy(SERVER);
         proxy.open(s3);

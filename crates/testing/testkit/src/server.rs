@@ -18,8 +18,6 @@ pub struct Server {
     addresses: Addresses,
     /// Where the data is when it is not in `directory`.
     data: Option<PathBuf>,
-    /// The environment of the process, which holds the settings other than the addresses.
-    variables: Vec<(String, String)>,
 }
 
 /// Where the listeners are. Port 0 before the first start.
@@ -60,7 +58,7 @@ impl Server {
         variables: &[(&str, &str)],
     ) -> Option<Self> {
         let mut server = Self::prepare(test, settings)?;
-        server.variables.extend(variables.iter().map(|&(name, value)| (name.into(), value.into())));
+        variables.iter().for_each(|(name, value)| server.set_variable(name, Some(value)));
         server.restart();
         Some(server)
     }
@@ -85,15 +83,13 @@ impl Server {
         let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
         let directory = tempfile::tempdir().expect("a temporary directory");
         let logs = directory.path().to_owned();
+        let mut node = Node::new("server".to_owned(), program, logs, |_, _| {});
+        settings.iter().for_each(|(key, value)| node.set_variable(&variable(key), Some(value)));
         Some(Self {
-            node: Node::new("server".to_owned(), program, logs, |_, _| {}),
+            node,
             directory,
             addresses: Addresses { kafka: any, grpc: any, http: any },
             data: None,
-            variables: settings
-                .iter()
-                .map(|(key, value)| (variable(key), (*value).into()))
-                .collect(),
         })
     }
 
@@ -129,9 +125,17 @@ impl Server {
 
     /// Gives a setting another value, or none, from the next start on.
     pub fn change_setting(&mut self, key: &str, value: Option<&str>) {
-        let name = variable(key);
-        self.variables.retain(|(other, _)| *other != name);
-        self.variables.extend(value.map(|value| (name, value.to_owned())));
+        self.set_variable(&variable(key), value);
+    }
+
+    /// Sets or removes an environment variable, from the next start on.
+    pub fn set_variable(&mut self, name: &str, value: Option<&str>) {
+        self.node.set_variable(name, value);
+    }
+
+    /// A panic of this server no longer fails the test. An exit must still be awaited with [`Self::wait_end`].
+    pub fn expect_panic(&mut self) {
+        self.node.expect_panic();
     }
 
     pub fn data_directory(&self) -> PathBuf {
@@ -171,6 +175,14 @@ impl Server {
         self.node.terminate()
     }
 
+    /// Waits for an exit that the test expects. Any other exit fails the test.
+    ///
+    /// # Panics
+    /// When it does not run, or does not end.
+    pub fn wait_end(&mut self) -> ExitStatus {
+        self.node.wait_end()
+    }
+
     /// Starts the process again with the same data and the same ports; returns how long it took to be ready.
     ///
     /// # Panics
@@ -194,7 +206,7 @@ impl Server {
         self.kill();
     }
 
-    fn spawn(&mut self) {
+    pub(crate) fn spawn(&mut self) {
         let data = self.data_directory();
         let Addresses { kafka, grpc, http } = self.addresses;
         let arguments = [
@@ -204,7 +216,7 @@ impl Server {
             format!("--grpc-address={grpc}"),
             format!("--http-address={http}"),
         ];
-        self.node.start(&arguments, &self.variables);
+        self.node.start(&arguments, &[]);
     }
 
     /// Whether the process is there: neither killed by a test nor ended by itself.

@@ -1,10 +1,8 @@
 //! Tests that cannot run here, on the record.
 
-use std::fs::OpenOptions;
-use std::io::Write;
+use std::io::Write as _;
 
-/// Records that a test or a part of one does not run, and why: on standard error, and as a line of the file that
-/// `THALWEG_SKIPPED_FILE` names, from which the test run prints its list of what was skipped.
+/// Records that the running test, or a part of it, cannot run. `scripts/test` then counts the test as skipped and not as passed.
 ///
 /// # Panics
 /// With `CI=true` nothing may be skipped, so this fails the test.
@@ -13,15 +11,8 @@ pub fn skip(what: &str, reason: &str) {
         std::env::var("CI").as_deref() != Ok("true"),
         "{what} cannot run, and with CI=true nothing may be skipped: {reason}"
     );
-    eprintln!("skipped: {what}: {reason}");
-    let Some(path) = std::env::var_os("THALWEG_SKIPPED_FILE") else { return };
-    let line = format!("{what}: {reason}\n");
-    let appended = OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(&path)
-        .and_then(|mut file| file.write_all(line.as_bytes()));
-    if let Err(error) = appended {
-        panic!("{} cannot be written: {error}", path.display());
-    }
+    // The harness names a thread after its test. `xtask/src/test/outcome.rs` reads this line.
+    let line = format!("\nskipped: {}: {reason}\n", std::thread::current().name().unwrap_or(what));
+    // Not `eprintln`, whose output the harness hides when a test passes.
+    std::io::stderr().write_all(line.as_bytes()).expect("standard error is writable");
 }

@@ -26,7 +26,7 @@ use crate::history::transactions::{Read, TransactionHistory};
 use crate::network::Party;
 use crate::operator::Operator as _;
 use crate::process::finish;
-use crate::wait::wait_until;
+use crate::wait::{wait_repeatable, wait_until};
 use crate::wire::Connection;
 use bank::{COPIES, COUNTS, LEDGER, PARTITIONS, TOPICS};
 use teller::{Crash, Teller};
@@ -129,6 +129,7 @@ impl Run {
         let [Some(java), Some(go), Some(_)] = clients else { return None };
         let shape = Shape::new(1, 3, 1)
             .short_sessions()
+            .returning_leaders()
             .coordinators(2)
             .with("coordinator.groups.initial_rebalance_delay_ms", "0")
             .with("broker.default_replication_factor", "3")
@@ -175,7 +176,7 @@ impl Run {
             Trouble::Clients(crash) => self.tellers.iter().for_each(|teller| teller.crash(crash)),
         }
         // The next trouble may take another replica.
-        wait_until("all replicas are in sync", || {
+        wait_repeatable("all replicas are in sync", || {
             let name = "thalweg_cluster_partitions_under_replicated";
             self.cluster.metric(Party::Gateway(1), name) == 0.0
         });
@@ -188,7 +189,7 @@ impl Run {
         let known = self.auditor.reads.len();
         for (teller, number) in self.tellers.iter().zip(numbers) {
             let what = format!("{} has committed", teller.name);
-            wait_until(&what, || !teller.committed_from(number).is_empty());
+            wait_repeatable(&what, || !teller.committed_from(number).is_empty());
             let counted = format!("{} 2", teller.committed_from(number)[0]);
             wait_until(&format!("Streams has committed {counted:?}"), || {
                 self.streams.assert_running();
@@ -201,7 +202,7 @@ impl Run {
     fn assert_protocols(&self) {
         const COMMITS: usize = 6;
         for (teller, (name, _, raises_epochs)) in self.tellers.iter().zip(TELLERS) {
-            wait_until("a few transactions have committed", || {
+            wait_repeatable("a few transactions have committed", || {
                 teller.committed_from(0).len() >= COMMITS
             });
             let mut epoch = None;

@@ -9,6 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::assert_in_time;
 use crate::checker::{Verdict, check};
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -42,6 +43,8 @@ pub struct Release<'a> {
     pub program: &'a Path,
     /// Whether this build has feature levels that the release lacks. Once they are raised, no node can go back to it.
     pub lacks_levels: bool,
+    /// Whether level 2 of `security.version` is among them.
+    pub lacks_security_2: bool,
     /// Release 0.1.0, which has no level 1 and does not know the settings of security.
     pub is_first: bool,
 }
@@ -105,7 +108,7 @@ pub fn rolling_upgrade(
             }
         }
         let needs_security_2 = ["acl", "mode", "--allow-everyone-if-no-acl-found", "false"];
-        if old.lacks_levels {
+        if old.lacks_security_2 {
             let refusal = run(cluster, &needs_security_2).expect_failure();
             assert!(refusal.contains("security.version=2"), "{refusal}");
         }
@@ -232,7 +235,7 @@ fn come_back(cluster: &mut Cluster, party: Party, program: &Path) {
 fn wait_in_sync(cluster: &Cluster) {
     let begun = Instant::now();
     while cluster.metric(Party::Gateway(1), "thalweg_cluster_partitions_under_replicated") > 0.0 {
-        assert!(begun.elapsed() < PATIENCE, "replicas stay out of sync");
+        assert_in_time!(begun.elapsed() < PATIENCE, "replicas stay out of sync");
         std::thread::sleep(Duration::from_millis(50));
     }
 }

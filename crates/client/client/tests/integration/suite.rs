@@ -18,7 +18,7 @@ use thalweg_client::{Client, ClientBuilder, Topic};
 use thalweg_testkit::checker::{check, check_transactions};
 use thalweg_testkit::history::Clock;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{ApacheKafka, Cluster, Shape, finish, wait_until};
+use thalweg_testkit::{ApacheKafka, Cluster, Shape, finish, wait_repeatable, wait_until};
 use tokio::runtime::Runtime;
 
 const PARTITIONS: i32 = 3;
@@ -60,7 +60,10 @@ impl Run {
         for (what, count, target) in
             counts.map(|(what, it, step)| (what, it, it.load(Ordering::Relaxed) + step))
         {
-            wait_until(what, || count.load(Ordering::Relaxed) >= target);
+            // A consumer also stands still when records are lost.
+            let wait =
+                if std::ptr::eq(count, &self.consumed) { wait_until } else { wait_repeatable };
+            wait(what, || count.load(Ordering::Relaxed) >= target);
         }
     }
 }
@@ -147,7 +150,8 @@ fn thalweg() -> Shape {
 
 #[test]
 fn on_thalweg_and_through_its_gateway() {
-    let Some(mut cluster) = Cluster::start("the client's suite", &thalweg()) else { return };
+    let shape = thalweg().returning_leaders();
+    let Some(mut cluster) = Cluster::start("the client's suite", &shape) else { return };
     let runtime = Runtime::new().unwrap();
     finish(&mut cluster.command(&["acl", "mode", "rehearse"]), b"").expect_success();
     runtime.block_on(Box::pin(kafka::invalid_records_are_named(&cluster.gateway_bootstrap())));

@@ -11,6 +11,7 @@ use std::time::Duration;
 use thalweg_env::fs::{Fault, SimFs};
 use thalweg_env::{Random as _, SeededRandom};
 use thalweg_raft::{ChangeError, Leadership, StartError};
+use thalweg_testkit::assert_in_time;
 use thalweg_types::NodeId;
 
 use members::{Cluster, ELECTION, HEARTBEAT, PATIENCE, endpoint};
@@ -128,7 +129,7 @@ async fn a_leader_cut_off_commits_nothing_and_reads_nothing() {
 
     let waiting = tokio::time::Instant::now();
     while cluster.leader().await == old {
-        assert!(waiting.elapsed() < PATIENCE, "nobody else took the lead");
+        assert_in_time!(waiting.elapsed() < PATIENCE, "nobody else took the lead");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     cluster.propose(5).await;
@@ -318,7 +319,7 @@ async fn voters_come_and_go_and_what_would_end_the_quorum_is_refused() {
     // A leader that is asked to goes; whom it named comes.
     let waiting = tokio::time::Instant::now();
     while cluster.leader().await != 4 {
-        assert!(waiting.elapsed() < PATIENCE, "the lead was never taken over");
+        assert_in_time!(waiting.elapsed() < PATIENCE, "the lead was never taken over");
         cluster.change(async |active| active.transfer_leadership(4).await).await;
         tokio::time::sleep(ELECTION).await;
     }

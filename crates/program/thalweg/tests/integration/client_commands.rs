@@ -2,8 +2,7 @@
 
 mod proxy;
 
-use std::io::Write as _;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::UNIX_EPOCH;
@@ -13,7 +12,7 @@ use serde_json::Value;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_rpc::ServerHandle;
-use thalweg_testkit::Server;
+use thalweg_testkit::{Finished, Server, Watched, finish};
 use tokio::runtime::Runtime;
 use tokio_stream::StreamExt as _;
 
@@ -93,28 +92,13 @@ impl Shell {
         tokio::spawn(async move { while stream.next().await.is_some() {} });
     }
 
-    fn run(&self, arguments: &[&str]) -> Output {
+    fn run(&self, arguments: &[&str]) -> Finished {
         self.run_with(arguments, b"")
     }
 
-    fn run_with(&self, arguments: &[&str], input: &[u8]) -> Output {
-        let mut child = Command::new(env!("CARGO_BIN_EXE_thalweg"))
-            .args(arguments)
-            .env("THALWEG_BOOTSTRAP", &self.bootstrap)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary");
-        let mut stdin = child.stdin.take().expect("piped");
-        let input = input.to_vec();
-        let feeding = std::thread::spawn(move || {
-            // A command that ends early closes its end of the pipe.
-            let _ = stdin.write_all(&input);
-        });
-        let output = child.wait_with_output().expect("an end");
-        feeding.join().expect("a feeder that does not panic");
-        output
+    fn run_with(&self, arguments: &[&str], input: &[u8]) -> Finished {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+        finish(command.args(arguments).env("THALWEG_BOOTSTRAP", &self.bootstrap), input)
     }
 
     fn ok(&self, arguments: &[&str]) -> Vec<u8> {
@@ -130,13 +114,9 @@ impl Shell {
     }
 }
 
-fn succeeded(arguments: &[&str], output: Output) -> Vec<u8> {
-    assert!(output.status.success(), "{arguments:?}: {}", errors(&output));
+fn succeeded(arguments: &[&str], output: Finished) -> Vec<u8> {
+    assert!(output.status.success(), "{arguments:?}: {}", output.stderr);
     output.stdout
-}
-
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 /// Lines of many lengths: empty, short, binary, and longer than a batch.
@@ -268,8 +248,8 @@ fn failures_say_what_and_end_with_one_and_mistakes_with_two() {
         (&["topic", "list", "--bootstrap", "127.0.0.1:1"], 1, "cannot reach http://127.0.0.1:1"),
     ] {
         let output = shell.run(arguments);
-        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {}", errors(&output));
-        assert!(errors(&output).contains(said), "{arguments:?}: {}", errors(&output));
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {}", output.stderr);
+        assert!(output.stderr.contains(said), "{arguments:?}: {}", output.stderr);
     }
 }
 
@@ -281,8 +261,8 @@ fn a_refused_batch_ends_the_produce_and_tells_what_was_written() {
         &["produce", "t", "--batch-bytes", "33554432"],
         &[&vec![b'x'; 30 << 20][..], b"\n"].concat(),
     );
-    assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
-    assert!(errors(&output).contains("0 records were acknowledged"), "{}", errors(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", output.stderr);
+    assert!(output.stderr.contains("0 records were acknowledged"), "{}", output.stderr);
 }
 
 #[test]
@@ -300,8 +280,8 @@ fn mishaps_on_the_way_are_lived_through_and_everything_is_stored_once() {
     let produce =
         ["produce", "t", "--partition", "1", "--batch-bytes", "50000", "--output", "json"];
     let output = shell.run_with(&produce, &text);
-    assert!(output.status.success(), "{}", errors(&output));
-    assert!(errors(&output).contains("retrying"), "{}", errors(&output));
+    assert!(output.status.success(), "{}", output.stderr);
+    assert!(output.stderr.contains("retrying"), "{}", output.stderr);
     let facts: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(facts["retries"].as_u64().unwrap() >= 5, "{facts}");
     assert!(shell.ok(&["consume", "t", "--partition", "1"]) == text);
@@ -320,8 +300,8 @@ fn records_get_the_offsets_they_are_expected_to_get_or_are_not_written() {
     shell.ok_with(&expecting("0"), text);
     assert!(shell.proxy.take_batch_count() > 1);
     let output = shell.run_with(&expecting("4"), b"late\n");
-    assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
-    assert!(errors(&output).contains("INVALID_UPDATE_VERSION"), "{}", errors(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", output.stderr);
+    assert!(output.stderr.contains("INVALID_UPDATE_VERSION"), "{}", output.stderr);
     shell.ok_with(&expecting("5"), b"six\n");
     let all = shell.ok(&["consume", "t", "--partition", "1"]);
     assert_eq!(String::from_utf8(all).unwrap(), "one\ntwo\nthree\nfour\nfive\nsix\n");
@@ -343,7 +323,7 @@ fn what_cannot_be_delivered_in_time_is_told_with_the_last_error() {
     let output = shell.run_with(&["produce", "t", "--delivery-timeout", "300ms"], b"a\nb\n");
     assert_eq!(output.status.code(), Some(1));
     for part in ["2 records were not acknowledged within 0.3 s", "NOT_LEADER", "0 records were"] {
-        assert!(errors(&output).contains(part), "{}", errors(&output));
+        assert!(output.stderr.contains(part), "{}", output.stderr);
     }
     let output = shell.run_with(&["produce", "t", "--acks", "0"], b"a\n");
     assert_eq!(output.status.code(), Some(1), "nobody knows whether it would be stored twice");
@@ -363,13 +343,11 @@ fn a_reader_that_has_enough_is_no_failure() {
     let shell = Shell::new();
     shell.ok(&["topic", "create", "t"]);
     shell.ok_with(&["produce", "t"], &lines());
-    let mut child = Command::new(env!("CARGO_BIN_EXE_thalweg"))
-        .args(["consume", "t", "--bootstrap", &shell.bootstrap])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    drop(child.stdout.take());
-    assert_eq!(child.wait().unwrap().code(), Some(0));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+    command.args(["consume", "t", "--bootstrap", &shell.bootstrap]);
+    let mut consumer = Watched::start(command.stdout(Stdio::piped()));
+    drop(consumer.child.stdout.take());
+    assert_eq!(consumer.wait_end().code(), Some(0));
 }
 
 #[test]
@@ -394,7 +372,7 @@ fn groups_are_listed_described_and_their_lag_is_told() {
     assert!(text.lines().any(|row| row.contains(member) && row.contains(" 40 ")), "{text}");
     let output = shell.run(&["group", "describe", "billing", "nobody", "--output", "json"]);
     assert_eq!(output.status.code(), Some(1));
-    assert!(errors(&output).contains("group nobody: GROUP_ID_NOT_FOUND"), "{}", errors(&output));
+    assert!(output.stderr.contains("group nobody: GROUP_ID_NOT_FOUND"), "{}", output.stderr);
     let facts: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(names(&facts), ["billing"]);
 }
@@ -418,7 +396,7 @@ fn a_member_of_a_group_acknowledges_what_it_has_written_and_goes_on_behind_it() 
     assert_eq!(committed(), 5);
     for wrong in [&["--partition", "0"][..], &["--follow"], &["--from", "7"]] {
         let output = shell.run(&[&["consume", "t", "--group", "g"], wrong].concat());
-        assert_eq!(output.status.code(), Some(2), "{wrong:?}: {}", errors(&output));
+        assert_eq!(output.status.code(), Some(2), "{wrong:?}: {}", output.stderr);
     }
 }
 
@@ -455,8 +433,8 @@ fn resets_say_what_they_do_and_what_they_are_refused_for() {
     ];
     for (arguments, code, message) in codes {
         let output = shell.run(arguments);
-        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {}", errors(&output));
-        assert!(errors(&output).contains(message), "{arguments:?}: {}", errors(&output));
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}: {}", output.stderr);
+        assert!(output.stderr.contains(message), "{arguments:?}: {}", output.stderr);
     }
 }
 
@@ -465,7 +443,7 @@ fn the_build_profile_of_the_scripts_is_not_a_connection_profile() {
     let list = |variable| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
         command.args(["topic", "list", "--bootstrap", "127.0.0.1:1"]).env(variable, "release");
-        errors(&command.env("XDG_CONFIG_HOME", "/nonexistent").output().expect("the binary"))
+        finish(command.env("XDG_CONFIG_HOME", "/nonexistent"), b"").stderr
     };
     assert!(list("THALWEG_PROFILE").contains("127.0.0.1:1"));
     assert!(list("THALWEG_CLI_PROFILE").contains("profiles.toml"));
@@ -475,17 +453,17 @@ fn the_build_profile_of_the_scripts_is_not_a_connection_profile() {
 fn a_command_without_a_connection_warns_of_its_flags_but_not_of_its_variables() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
     command.args(["--profile", "west", "completions", "bash"]).env("THALWEG_USER", "alice");
-    let output = command.output().expect("the binary");
+    let output = finish(&mut command, b"");
     assert!(output.status.success());
     let warning =
         "--profile has no effect, because this command does not use a client's connection";
-    assert_eq!(errors(&output).trim_end(), format!("thalweg: {warning}"));
+    assert_eq!(output.stderr.trim_end(), format!("thalweg: {warning}"));
 }
 
 #[test]
 fn completions_and_help_need_no_server() {
     let printed = |arguments: &[&str]| {
-        let output = Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments).output().unwrap();
+        let output = finish(Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments), b"");
         String::from_utf8(succeeded(arguments, output)).unwrap()
     };
     for name in ["bash", "zsh", "fish", "elvish", "powershell"] {

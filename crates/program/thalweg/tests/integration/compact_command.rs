@@ -1,11 +1,12 @@
 //! `thalweg topic compact`, and compaction in `doctor` and the metrics.
 
-use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
 use thalweg_testkit::cluster::get;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, FileSystem, Server, Shape, SmallDisk, finish};
+use thalweg_testkit::{
+    Cluster, FileSystem, Server, Shape, SmallDisk, Watched, finish, wait_repeatable,
+};
 
 use crate::shell::{Shell, assert_says};
 
@@ -90,13 +91,13 @@ fn the_wait_ends_at_the_timeout_and_when_the_broker_restarts() {
     assert_says(&shell.fails("topic compact prices --timeout 100ms", 1), "timed out");
 
     let mut command = shell.command("topic compact prices --timeout 1m");
-    let mut waiting = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(waiting.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert_eq!(lines.next().unwrap(), "compacting prices: 0%, 0 of 1 replica done");
+    let mut waiting = Watched::start(command.stdout(Stdio::null()));
+    wait_repeatable("the command has started", || waiting.log().contains('\n'));
+    assert_eq!(waiting.log().lines().next(), Some("compacting prices: 0%, 0 of 1 replica done"));
     server.kill();
     server.restart();
-    assert_says(&lines.collect::<String>(), "broker 1 restarted and forgot the request");
-    assert_eq!(waiting.wait().unwrap().code(), Some(1));
+    assert_eq!(waiting.wait_end().code(), Some(1));
+    assert_says(&waiting.log(), "broker 1 restarted and forgot the request");
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! `thalweg config` against the whole system: what it shows, what it changes, and that changes take effect.
 
-use std::process::{Command, Output};
+use std::process::Command;
 
 use serde_json::Value;
-use thalweg_testkit::{Server, finish};
+use thalweg_testkit::{Finished, Server, finish};
 
 struct Shell(Server);
 
@@ -12,17 +12,15 @@ impl Shell {
         Server::start("thalweg config").map(Self)
     }
 
-    fn run(&self, arguments: &str) -> Output {
-        Command::new(env!("CARGO_BIN_EXE_thalweg"))
-            .args(arguments.split_whitespace())
-            .args(["--bootstrap", &self.0.grpc().to_string()])
-            .output()
-            .expect("the binary")
+    fn run(&self, arguments: &str) -> Finished {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_thalweg"));
+        command.args(arguments.split_whitespace());
+        finish(command.args(["--bootstrap", &self.0.grpc().to_string()]), b"")
     }
 
     fn ok(&self, arguments: &str) -> String {
         let output = self.run(arguments);
-        assert!(output.status.success(), "{arguments}: {}", errors(&output));
+        assert!(output.status.success(), "{arguments}: {}", output.stderr);
         String::from_utf8(output.stdout).expect("text")
     }
 
@@ -37,10 +35,6 @@ impl Shell {
             .map(|config| (text(config, "name"), text(config, "value"), text(config, "source")))
             .collect()
     }
-}
-
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 fn set(name: &str, value: &str, source: &str) -> (String, String, String) {
@@ -125,8 +119,8 @@ fn refusals_say_what_to_do() {
         ("config describe topic", 2, "missing topic name"),
     ] {
         let output = shell.run(arguments);
-        assert_eq!(output.status.code(), Some(code), "{arguments}: {}", errors(&output));
-        assert!(errors(&output).contains(said), "{arguments}: {}", errors(&output));
+        assert_eq!(output.status.code(), Some(code), "{arguments}: {}", output.stderr);
+        assert!(output.stderr.contains(said), "{arguments}: {}", output.stderr);
     }
     assert_eq!(shell.shown("config describe topic orders"), [], "nothing was changed");
 }

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Operator as _, Shape, finish, wait_until};
+use thalweg_testkit::{Cluster, Operator as _, Shape, Watched, finish, wait_repeatable};
 
 use crate::shell::{Shell, assert_says};
 
@@ -26,24 +26,25 @@ fn the_other_partitions_are_printed_and_it_is_taken_up_when_it_returns() {
         cluster.broker_with_id(cluster.partition("t", 1)["leader"].as_i64().unwrap()),
     );
     cluster.kill(holder);
-    wait_until("the partition has no leader", || cluster.partition("t", 1)["leader"] == -1);
+    wait_repeatable("the partition has no leader", || cluster.partition("t", 1)["leader"] == -1);
 
     let direct = format!("--kafka {}", cluster.gateway_bootstrap());
     let ways = ["", "--contains value", &direct];
     let start = |flags: String| {
         let mut command = shell.command(&format!("consume t {flags}"));
-        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+        Watched::start(command.stdout(Stdio::piped()))
     };
     let followers = ways.map(|way| start(format!("{way} --follow --count 2")));
-    for reader in ways.map(|way| start(way.to_owned())) {
-        let ended = reader.wait_with_output().unwrap();
-        assert_eq!((ended.status.code(), &ended.stdout[..]), (Some(1), &b"value 0\n"[..]));
-        assert_says(&String::from_utf8_lossy(&ended.stderr), "nothing was read from t-1");
+    for mut reader in ways.map(|way| start(way.to_owned())) {
+        let read = std::io::read_to_string(reader.child.stdout.take().unwrap()).unwrap();
+        assert_eq!((reader.wait_end().code(), read.as_str()), (Some(1), "value 0\n"));
+        assert_says(&reader.log(), "nothing was read from t-1");
     }
     cluster.restart(holder);
     for mut follower in followers {
-        let lines = BufReader::new(follower.stdout.take().unwrap()).lines().map(Result::unwrap);
+        let lines =
+            BufReader::new(follower.child.stdout.take().unwrap()).lines().map(Result::unwrap);
         assert_eq!(Vec::from_iter(lines), ["value 0", "value 1"]);
-        assert!(follower.wait().unwrap().success());
+        assert!(follower.wait_end().success());
     }
 }

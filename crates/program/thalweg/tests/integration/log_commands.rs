@@ -4,27 +4,19 @@ use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
-use thalweg_testkit::Server;
+use thalweg_testkit::{Finished, Server, finish};
 
-fn thalweg(arguments: &[&str], input: &[u8]) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_thalweg"))
-        .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary");
-    child.stdin.take().expect("piped").write_all(input).expect("all of the input is read");
-    child.wait_with_output().expect("an end")
+fn thalweg(arguments: &[&str], input: &[u8]) -> Finished {
+    finish(Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments), input)
 }
 
 fn log(command: &str, path: &Path, more: &[&str]) -> (Option<i32>, String) {
     let path = path.to_str().expect("a path of ours");
     let output = thalweg(&[&["log", command, path], more].concat(), b"");
-    let text = [output.stdout, output.stderr].concat();
+    let text = [output.stdout, output.stderr.into_bytes()].concat();
     (output.status.code(), String::from_utf8(text).expect("text"))
 }
 
@@ -59,7 +51,7 @@ fn batches_are_shown_and_damage_is_found_beside_a_server_and_on_a_copy() {
     let grpc = server.grpc().to_string();
     let client = |arguments: &[&str], input: &[u8]| {
         let output = thalweg(&[arguments, &["--bootstrap", &grpc]].concat(), input);
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(output.status.success(), "{}", output.stderr);
     };
     let lines: Vec<u8> = (0..4000).flat_map(|n| format!("value {n}\n").into_bytes()).collect();
     client(&["topic", "create", "t", "--partitions", "2"], b"");

@@ -1,29 +1,18 @@
 //! `consume` with a filter, `cluster clients`, and the traffic by topic.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use thalweg_testkit::documents::script;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape, finish};
+use thalweg_testkit::{Cluster, Shape, Watched, assert_in_time, finish};
 
 use crate::shell::{Shell, assert_says};
 
-/// Ends with the test, also if that fails.
-struct Running(Child);
-
-impl Running {
-    fn start(mut command: Command) -> Self {
-        Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts"))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop((self.0.kill(), self.0.wait()));
-    }
+fn start(mut command: Command) -> Watched {
+    Watched::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))
 }
 
 fn produce(shell: &Shell, arguments: &str, numbers: std::ops::Range<i32>) {
@@ -105,8 +94,9 @@ fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() 
     first.ok("topic create orders -p 2 -r 2 -c min.insync.replicas=1");
     second.until("topic list", "orders");
     let mut follower =
-        Running::start(second.command(r"consume orders -f --where value.total==7 --format %k\n"));
-    let mut found = BufReader::new(follower.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+        start(second.command(r"consume orders -f --where value.total==7 --format %k\n"));
+    let mut found =
+        BufReader::new(follower.child.stdout.take().unwrap()).lines().map(Result::unwrap);
     produce(&first, "orders", 0..100);
     assert_eq!(found.next().unwrap(), "k7");
 
@@ -128,8 +118,8 @@ fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() 
     assert!((100.0..300.0).contains(&sum("records_out")) && sum("out_bytes") >= sum("in_bytes"));
 
     let mut writer =
-        Running::start(first.command(&format!("produce orders --kafka {}", cluster.bootstrap())));
-    let mut input = writer.0.stdin.take().unwrap();
+        start(first.command(&format!("produce orders --kafka {}", cluster.bootstrap())));
+    let mut input = writer.child.stdin.take().unwrap();
     let line = format!("{{\"total\":0,\"text\":\"{}\"}}\n", "x".repeat(5000));
     std::thread::spawn(move || {
         while input.write_all(line.as_bytes()).is_ok() {
@@ -141,7 +131,7 @@ fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() 
         if listed[0]["bytes_in_per_second"].as_u64() > Some(10_000) {
             break listed[0].clone();
         }
-        assert!(Instant::now() < deadline, "{listed}");
+        assert_in_time!(Instant::now() < deadline, "the producer stays below its rate: {listed}");
     };
     assert_eq!([&busiest["protocol"], &busiest["principal"]], ["Kafka", "User:ANONYMOUS"]);
     assert!(busiest["software"].as_str().unwrap().starts_with("thalweg"), "{busiest}");

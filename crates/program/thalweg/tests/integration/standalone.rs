@@ -2,40 +2,21 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
-use thalweg_testkit::Server;
+use thalweg_testkit::{Finished, Server, Watched, finish};
 
 /// Runs a command of the binary to its end.
-fn run(arguments: &[&str], input: &[u8]) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_thalweg"))
-        .args(arguments)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary");
-    let mut stdin = child.stdin.take().expect("piped");
-    let input = input.to_vec();
-    let feeding = std::thread::spawn(move || {
-        // A command that ends early closes its end of the pipe.
-        let _ = stdin.write_all(&input);
-    });
-    let output = child.wait_with_output().expect("an end");
-    feeding.join().expect("a feeder that does not panic");
-    output
+fn run(arguments: &[&str], input: &[u8]) -> Finished {
+    finish(Command::new(env!("CARGO_BIN_EXE_thalweg")).args(arguments), input)
 }
 
 fn client(server: &Server, arguments: &[&str], input: &[u8]) -> Vec<u8> {
     let bootstrap = server.grpc().to_string();
     let output = run(&[arguments, &["--bootstrap", &bootstrap]].concat(), input);
-    assert!(output.status.success(), "{arguments:?}: {}\n{}", errors(&output), server.log());
+    assert!(output.status.success(), "{arguments:?}: {}\n{}", output.stderr, server.log());
     output.stdout
-}
-
-fn errors(output: &Output) -> String {
-    String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 fn get(address: SocketAddr, path: &str) -> String {
@@ -74,13 +55,9 @@ fn records_come_back_and_survive_a_clean_stop_and_a_kill() {
 fn a_producer_lives_through_kills_and_each_line_is_stored_once_in_order() {
     let Some(mut server) = Server::start("thalweg standalone") else { return };
     client(&server, &["topic", "create", "t"], b"");
-    let mut producer = Command::new(env!("CARGO_BIN_EXE_thalweg"))
-        .args(["produce", "t", "--batch-bytes", "2000", "--bootstrap", &server.grpc().to_string()])
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary");
-    let mut stdin = producer.stdin.take().expect("piped");
+    let mut command = server.command(&["produce", "t", "--batch-bytes", "2000"]);
+    let mut producer = Watched::start(command.stdin(Stdio::piped()));
+    let mut stdin = producer.child.stdin.take().expect("piped");
     let feeding = std::thread::spawn(move || {
         for part in 0..30 {
             // A producer that ended early says why itself.
@@ -99,8 +76,7 @@ fn a_producer_lives_through_kills_and_each_line_is_stored_once_in_order() {
         server.restart();
     }
     feeding.join().expect("a feeder that does not panic");
-    let output = producer.wait_with_output().expect("an end");
-    assert!(output.status.success(), "{}", errors(&output));
+    assert!(producer.wait_end().success());
     assert!(client(&server, &["consume", "t"], b"") == lines(0..30_000));
 }
 
@@ -127,27 +103,22 @@ fn topics_can_be_written_to_as_soon_as_they_are_made() {
     let bootstrap = server.grpc().to_string();
     let gone = run(&["consume", "t-3", "--bootstrap", &bootstrap], b"");
     assert_eq!(gone.status.code(), Some(1));
-    assert!(errors(&gone).contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", errors(&gone));
+    assert!(gone.stderr.contains("UNKNOWN_TOPIC_OR_PARTITION"), "{}", gone.stderr);
 }
 
 #[test]
 fn following_shows_records_as_they_come() {
     let Some(server) = Server::start("thalweg standalone") else { return };
     client(&server, &["topic", "create", "t"], b"");
-    let mut following = Command::new(env!("CARGO_BIN_EXE_thalweg"))
-        .args(["consume", "t", "--follow", "--bootstrap", &server.grpc().to_string()])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut out = following.stdout.take().unwrap();
+    let mut following =
+        Watched::start(server.command(&["consume", "t", "--follow"]).stdout(Stdio::piped()));
+    let mut out = following.child.stdout.take().unwrap();
     for round in 0..3_u8 {
         client(&server, &["produce", "t"], &[b'a' + round, b'\n']);
         let mut line = [0; 2];
         out.read_exact(&mut line).unwrap();
         assert_eq!(line, [b'a' + round, b'\n']);
     }
-    following.kill().unwrap();
-    following.wait().unwrap();
 }
 
 #[test]
@@ -210,8 +181,8 @@ fn a_taken_port_or_data_directory_ends_the_start_with_the_reason() {
         (start(&other_dir, any, &taken, any), taken.as_str()),
         (start(&other_dir, any, any, &taken), taken.as_str()),
     ] {
-        assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
-        assert!(errors(&output).contains(said), "{}", errors(&output));
+        assert_eq!(output.status.code(), Some(1), "{}", output.stderr);
+        assert!(output.stderr.contains(said), "{}", output.stderr);
     }
 }
 
@@ -236,8 +207,8 @@ fn the_settings_in_force_are_printed_with_their_origin_and_mistakes_end_with_two
 
     let missing = run(&["standalone"], b"");
     assert_eq!(missing.status.code(), Some(2));
-    assert!(errors(&missing).contains("standalone.data_dir"), "{}", errors(&missing));
+    assert!(missing.stderr.contains("standalone.data_dir"), "{}", missing.stderr);
     let absent = run(&["standalone", "--data-dir", "x", "--config", "/nowhere.toml"], b"");
     assert_eq!(absent.status.code(), Some(2));
-    assert!(errors(&absent).contains("/nowhere.toml"), "{}", errors(&absent));
+    assert!(absent.stderr.contains("/nowhere.toml"), "{}", absent.stderr);
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use thalweg_proto::producer::v1::TransactionResult::{Abort, Commit};
 use thalweg_rpc::Error;
 use thalweg_testkit::documents::{blocks, read, script};
-use thalweg_testkit::{Client, Library, Server, finish};
+use thalweg_testkit::{Client, Library, Server, Watched, finish};
 use thalweg_types::ErrorCode;
 
 use crate::shell::{Shell, assert_says};
@@ -160,10 +160,11 @@ fn a_member_resumes_only_when_the_offsets_of_a_transaction_are_decided() {
     producer.end(Abort).unwrap();
     producer.add_offset("g", 2).unwrap();
     let mut member = shell.command("consume t --group g --count 1");
-    let member = member.stdout(Stdio::piped()).spawn().expect("it starts");
+    let mut member = Watched::start(member.stdout(Stdio::piped()));
     shell.until("group describe g", "t:0");
     producer.end(Commit).unwrap();
-    assert_eq!(member.wait_with_output().unwrap().stdout, b"2\n");
+    assert!(member.wait_end().success());
+    assert_eq!(std::io::read_to_string(member.child.stdout.take().unwrap()).unwrap(), "2\n");
 }
 
 #[test]

@@ -21,6 +21,7 @@ use rig::{Rig, Transport, node_id, value_of};
 use thalweg_broker::error::FetchError;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_routes::Fetched;
+use thalweg_testkit::assert_in_time;
 use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Offset};
 
 /// Acknowledged values by offset.
@@ -253,7 +254,7 @@ async fn an_empty_replica_catches_up_while_others_are_acknowledged() {
         "{} acknowledged beside the catch-up: median {median:?}, longest {last:?}",
         waits.len()
     );
-    assert!(median < Duration::from_secs(5), "acknowledgements took {median:?}");
+    assert_in_time!(median < Duration::from_secs(5), "acknowledgements took {median:?}");
     rig.in_sync("large", 3).await;
     rig.converged("large", &[1, 2, 3]).await;
     let log = rig.converged("quick", &[1, 2, 3]).await;

@@ -26,6 +26,7 @@ use thalweg_routes::{Bounds, Fetched, Wanted};
 use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel_in_memory};
 use thalweg_storage::{Log, LogDir, LogDirOptions, OpenError, Reserve};
 use thalweg_telemetry::Registry;
+use thalweg_testkit::assert_in_time;
 use thalweg_types::{
     Acks, CompressionType, IncarnationId, IsolationLevel, LeaderEpoch, NodeId, Offset,
     PartitionIndex, Timestamp, Uuid,
@@ -367,7 +368,11 @@ impl Rig {
             {
                 return offset;
             }
-            assert!(began.elapsed() < PATIENCE, "never acknowledged: {:?}", self.state(topic));
+            assert_in_time!(
+                began.elapsed() < PATIENCE,
+                "never acknowledged: {:?}",
+                self.state(topic)
+            );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -385,7 +390,7 @@ impl Rig {
                     return acknowledged.base_offset;
                 }
             }
-            assert!(began.elapsed() < PATIENCE, "never appended: {:?}", self.state(topic));
+            assert_in_time!(began.elapsed() < PATIENCE, "never appended: {:?}", self.state(topic));
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }

@@ -23,6 +23,7 @@ use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_client::ControllerClient;
 use thalweg_proto::internal::metadata::v1 as metadata;
 use thalweg_rpc::{Error, LeaderChannel, Routes, Server, ServerHandle, ServerOptions};
+use thalweg_testkit::assert_in_time;
 use thalweg_types::{ErrorCode, LogIndex, NodeId, Outcome};
 
 /// Far longer than any step takes, even on a busy machine.
@@ -127,7 +128,7 @@ impl Cluster {
             if let Some((id, _)) = active.max_by_key(|(id, _)| **id) {
                 return *id;
             }
-            assert!(waiting.elapsed() < PATIENCE, "no controller is active");
+            assert_in_time!(waiting.elapsed() < PATIENCE, "no controller is active");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

@@ -85,6 +85,7 @@ def main(other: str, *command: str) -> None:
         page.evaluate(FOLLOW, f"http://{address}{PATH}?from=latest")
         # The first stop comes before any record, so only the stream's first id says where to resume.
         for stop in (signal.SIGKILL, signal.SIGTERM, signal.SIGKILL):
+            assert gateway.poll() is None, "the gateway has ended by itself"
             gateway.send_signal(stop)
             write(20)
             gateway.wait()

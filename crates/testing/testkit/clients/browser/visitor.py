@@ -74,9 +74,7 @@ class Visitor:
 
     def start(self, *command: str) -> "subprocess.Popen[bytes]":
         """Starts a client that runs until the visit ends."""
-        process = subprocess.Popen(
-            command, env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-        )
+        process = subprocess.Popen(command, env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
         self.processes.callback(process.wait)
         self.processes.callback(process.kill)
         return process

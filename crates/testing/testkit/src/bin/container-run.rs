@@ -68,7 +68,12 @@ fn in_process(part: &str) -> bool {
     for line in BufReader::new(lines).lines().map_while(Result::ok) {
         println!("{part:>11} | {line}");
     }
-    child.wait().is_ok_and(|status| status.success())
+    let status = child.wait().expect("it is our child");
+    if status.code().is_none() {
+        // `scripts/test-containers` must not repeat the run for the sake of the other lane.
+        println!("{part}: crashed ({status})");
+    }
+    status.success()
 }
 
 /// What is wrong is told by a panic, or by `false`.

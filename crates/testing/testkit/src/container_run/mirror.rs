@@ -27,6 +27,7 @@ pub fn mirror(containers: &Containers) {
     let started = docker(&[
         "run",
         "--detach",
+        &format!("--name={}-source", containers.project()),
         "--network",
         &network,
         "--hostname",

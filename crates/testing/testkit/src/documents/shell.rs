@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
-use std::{env, process};
+use std::{env, fs, process};
 
 use tempfile::TempDir;
 
@@ -16,8 +16,16 @@ use crate::node::{program, variable};
 use crate::process::finish_within;
 use crate::skip::skip;
 
-/// Ends the servers that a script has left in the background.
-const CLEAN_UP: &str = "trap 'jobs -p | xargs -r kill -KILL || true' EXIT";
+/// Ends the servers that a script has left in the background. It fails the script if one of them has failed and was not awaited.
+/// The logs that the script has redirected are searched too, so that a panic in them reaches standard error. The brackets keep
+/// the trace of this command from looking like one.
+const CLEAN_UP: &str = r#"trap '
+    set +ex
+    LC_ALL=C jobs >"$0.jobs"
+    jobs -p | xargs -r kill -KILL
+    grep -s -A 3 "panicked[ ]at" ./*.log >&2
+    if grep -E "^\S+ +Exit" "$0.jobs" >&2; then exit 1; fi
+' EXIT"#;
 
 const DEFAULT_PORTS: [(&str, u16); 3] =
     [("broker.kafka.address", 9092), ("gateway.grpc.address", 50051), ("operations.address", 8080)];
@@ -69,12 +77,17 @@ impl Shell {
     pub fn run(&self, script: &str, variables: &[(&str, &OsStr)]) -> String {
         let host = self.host.to_string();
         let programs = self.program.parent().expect("a program is in a folder");
+        // With `-c`, Bash would forget the jobs that have ended.
+        let place = TempDir::new().expect("a temporary directory");
+        let file = place.path().join("script");
+        fs::write(&file, format!("{CLEAN_UP}\n{}", script.replace("127.0.0.1", &host)))
+            .expect("it is writable");
         // `timeout` ends the whole process group, so no server keeps the pipes open.
         let mut command = Command::new("timeout");
         command
             .arg(self.patience.as_secs().to_string())
-            .args(["bash", "-euxo", "pipefail", "-c"])
-            .arg(format!("{CLEAN_UP}\n{}", script.replace("127.0.0.1", &host)))
+            .args(["bash", "-euxo", "pipefail"])
+            .arg(file)
             .current_dir(self.directory())
             .env("PATH", format!("{}:{}", programs.display(), env::var("PATH").unwrap_or_default()))
             .env("THALWEG_BOOTSTRAP", format!("{host}:50051"))

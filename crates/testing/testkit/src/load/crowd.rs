@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{Producer, Run, block_on, drain, kafka, stream, tail, unary};
+use crate::assert_in_time;
 use crate::client::Client;
 use crate::history::{History, Place};
 use crate::rate::Rate;
@@ -102,7 +103,7 @@ impl Crowd {
             while producer.acknowledged() < before + ACKNOWLEDGED_MIN {
                 let complaints = self.run.complaints();
                 assert!(complaints.is_empty(), "a client gave up: {}", complaints.join("\n"));
-                assert!(
+                assert_in_time!(
                     Instant::now() < deadline,
                     "producer {} of {} gets no acknowledgements after its first {before}",
                     producer.id,

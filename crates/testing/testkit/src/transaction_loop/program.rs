@@ -9,6 +9,7 @@ use super::bank::record;
 use crate::history::Clock;
 use crate::history::transactions::Read;
 use crate::node::PATIENCE;
+use crate::wait::wait_repeatable;
 
 /// Killed when dropped. Its standard error is the test's.
 #[derive(Debug)]
@@ -85,7 +86,7 @@ impl Program {
     pub fn stop(mut self) {
         drop(self.process.stdin.take());
         let what = format!("{} has ended", self.name);
-        crate::wait_until(&what, || !matches!(self.process.try_wait(), Ok(None)));
+        wait_repeatable(&what, || !matches!(self.process.try_wait(), Ok(None)));
         assert!(self.process.wait().expect("it is our child").success(), "{} failed", self.name);
     }
 }

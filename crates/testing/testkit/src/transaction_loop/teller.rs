@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::dice::Dice;
 use crate::history::Clock;
 use crate::history::transactions::{Ending, Read, Record, Transaction, TransactionHistory};
+use crate::wait::wait_repeatable;
 
 const ABORT_EVERY: usize = 5;
 
@@ -114,7 +115,7 @@ impl Teller {
     }
 
     fn wait(&self, what: &str, holds: impl Fn(&Shared) -> bool) {
-        crate::wait_until(&format!("{} {what}", self.name), || {
+        wait_repeatable(&format!("{} {what}", self.name), || {
             self.assert_working();
             holds(&self.shared.lock())
         });

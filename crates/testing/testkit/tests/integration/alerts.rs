@@ -12,7 +12,9 @@ use thalweg_testkit::cluster::get;
 use thalweg_testkit::documents::{read, repository};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{Files, Issuer};
-use thalweg_testkit::{Cluster, Grpcurl, Operator, Server, Shape, finish, promtool, wait_until};
+use thalweg_testkit::{
+    Cluster, Grpcurl, Operator, Server, Shape, finish, promtool, wait_repeatable,
+};
 
 const RULES: &str = "deploy/observability/alerts.yaml";
 const CASES: [&str; 2] = [
@@ -148,7 +150,7 @@ fn scrape_in_use(
     let copy = json!({ "name": "copy", "partitionCount": 1, "source": { "clusterId": "other" } });
     grpcurl.call("thalweg.mirror.v1.Mirror/CreateMirrors", &json!({ "topics": [copy] }));
     let mut scrapes = Scrapes::new();
-    wait_until("the series of the group and the topic are exported", || {
+    wait_repeatable("the series of the group and the topic are exported", || {
         scrapes = scrape();
         [
             "\nthalweg_gateway_group_lag_seconds{",

@@ -132,7 +132,7 @@ fn a_mirror_moves_in_and_back_with_the_same_offsets() {
     let planned = follow("plan");
     assert!(planned.contains("payments") && !planned.contains("will be refused"), "{planned}");
     let mut copier = terminal.command_of(script(PAGE, "run").strip_prefix("thalweg ").unwrap());
-    let _copier = thalweg_testkit::Running::start(copier.current_dir(directory));
+    let _copier = thalweg_testkit::Watched::start(copier.current_dir(directory));
     wait_until("there is no lag", || {
         ["orders", "payments"].iter().all(|topic| status(&terminal, topic)["lag"] == 0)
     });

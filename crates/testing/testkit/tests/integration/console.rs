@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde_json::json;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
-use thalweg_testkit::{Cluster, Server, Shape, browser, finish_within};
+use thalweg_testkit::{Cluster, Server, Shape, browser, finish_within, too_slow};
 
 /// A visit has hundreds of steps, and each wait for a page has its own deadline. Their sum depends on what else the machine runs.
 const VISIT_TIME_MAX: Duration = Duration::from_secs(1200);
@@ -21,7 +21,17 @@ const FEW_PARTITIONS: [(&str, &str); 2] =
 
 fn run(mut script: Command, program: &Command, arguments: &[String]) {
     script.arg("--program").arg(program.get_program());
-    print!("{}", finish_within(script.args(arguments), &[], VISIT_TIME_MAX).expect_success());
+    let visit = finish_within(script.args(arguments), &[], VISIT_TIME_MAX);
+    // Only the browser's start and the loading of a page are declared. A wait for content may be a wait for a lost record.
+    let is_late = |line: &&str| {
+        ["BrowserType.launch", "Page.goto", "Page.reload"]
+            .iter()
+            .any(|step| line.contains(&format!("TimeoutError: {step}")))
+    };
+    if let Some(late) = visit.stderr.lines().find(is_late) {
+        too_slow(format_args!("{late}\n{}", visit.stderr));
+    }
+    print!("{}", visit.expect_success());
 }
 
 #[test]
@@ -39,7 +49,7 @@ fn gallery_of_a_shop_with_a_dead_broker() {
     let Some(mut script) = browser("gallery.py", test) else { return };
     let bucket = tempfile::tempdir().expect("a temporary directory");
     let shape = three_brokers().with("bucket.url", &bucket.path().display().to_string());
-    let Some(cluster) = Cluster::start(test, &shape) else { return };
+    let Some(mut cluster) = Cluster::start(test, &shape) else { return };
     let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
     let manual = match std::env::var_os("UPDATE_DOCS") {
         Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/console"),
@@ -47,6 +57,8 @@ fn gallery_of_a_shop_with_a_dead_broker() {
     };
     script.arg("--pictures").arg(pictures).arg("--manual").arg(manual);
     run(script, &cluster.command(&[]), &cluster_arguments(&cluster));
+    // The script has killed it.
+    cluster.wait_end(Party::Broker(3));
 }
 
 fn three_brokers() -> Shape {

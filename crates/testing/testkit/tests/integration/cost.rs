@@ -19,7 +19,7 @@ use thalweg_kafka::messages::produce::{PartitionProduceData, TopicProduceData};
 use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
 use thalweg_record::BatchBuilder;
 use thalweg_testkit::wire::frames;
-use thalweg_testkit::{Server, skip};
+use thalweg_testkit::{Server, assert_in_time, skip};
 use thalweg_types::{CompressionType, Timestamp};
 
 use crate::hostile::wire::{decode, frame};
@@ -205,7 +205,7 @@ impl Producer {
             producer.socket.write_all(&producer.request).expect("the server takes it");
             match producer.take_answer() {
                 0 => return producer,
-                error => assert!(begun.elapsed() < PATIENCE, "refused: {error}"),
+                error => assert_in_time!(begun.elapsed() < PATIENCE, "refused: {error}"),
             }
             std::thread::sleep(Duration::from_millis(10));
         }

@@ -20,7 +20,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 use thalweg_testkit::documents::{blocks, read};
-use thalweg_testkit::{Operator, Running, Server, finish, wait_until};
+use thalweg_testkit::{Operator, Server, Watched, finish, wait_until};
 
 /// The cluster that gets the mirror topics. Its commands run in the folder of `mirror.toml`.
 struct Target {
@@ -41,8 +41,8 @@ impl Target {
         fs::write(self.folder.path().join(name), content).unwrap();
     }
 
-    fn copier(&self) -> Running {
-        Running::start(&mut self.command_of("mirror run mirror.toml"))
+    fn copier(&self) -> Watched {
+        Watched::start(&mut self.command_of("mirror run mirror.toml"))
     }
 }
 

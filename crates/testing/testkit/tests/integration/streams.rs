@@ -8,7 +8,8 @@ use std::process::{Child, ChildStdout, Stdio};
 use tempfile::TempDir;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Dice, Folder, Library, Operator, Server, Shape, finish, wait_until,
+    Client, Cluster, Dice, Folder, Library, Operator, Server, Shape, finish, wait_repeatable,
+    wait_until,
 };
 
 const CHANGELOG: &str = "words-counts-changelog";
@@ -157,7 +158,9 @@ impl WordCount {
     /// Lets it commit and leave its group, then deletes its state.
     fn stop(mut self) {
         drop(self.process.stdin.take());
-        wait_until("the application has ended", || !matches!(self.process.try_wait(), Ok(None)));
+        wait_repeatable("the application has ended", || {
+            !matches!(self.process.try_wait(), Ok(None))
+        });
         assert!(self.process.wait().expect("the process is ours").success());
     }
 }

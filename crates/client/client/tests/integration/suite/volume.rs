@@ -11,7 +11,6 @@ use std::time::Instant;
 use thalweg_client::admin::{IsolationLevel, OffsetSpec};
 use thalweg_client::{Client, Delivery, Offset, Producer, Topic};
 use thalweg_testkit::Cluster;
-use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::network::Party;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
@@ -68,11 +67,7 @@ fn every_record_survives_broker_kills_once_and_in_order() {
     let ends =
         runtime.block_on(client.admin().list_offsets(&wanted, IsolationLevel::ReadUncommitted));
     for (at, end) in ends.all().unwrap() {
-        assert_eq!(
-            end.unwrap().offset.0 as u64,
-            total / PARTITIONS,
-            "{BROKEN_PROMISE}: the end of {at}"
-        );
+        assert_eq!(end.unwrap().offset.0 as u64, total / PARTITIONS, "the end of {at}");
     }
     println!(
         "{total} records acknowledged and read through {KILLS} kills in {:.0?}",
@@ -111,11 +106,7 @@ async fn check_receipts(
         let count = run.len() as u64;
         for (number, delivery) in run {
             let receipt = delivery.await.expect("a failover is shorter than the delivery timeout");
-            assert_eq!(
-                receipt.offset,
-                Some(Offset(number as i64)),
-                "{BROKEN_PROMISE}: {receipt:?}"
-            );
+            assert_eq!(receipt.offset, Some(Offset(number as i64)), "{receipt:?}");
         }
         acknowledged.fetch_add(count, Ordering::Relaxed);
     }
@@ -131,7 +122,7 @@ async fn read(client: Client, topic: Topic, total: u64) {
             let number = &mut next[record.partition.partition.0 as usize];
             let is_right = record.offset.0 as u64 == *number
                 && record.value.as_deref() == Some(&number.to_be_bytes()[..]);
-            assert!(is_right, "{BROKEN_PROMISE}: expected number {number}, got {record:?}");
+            assert!(is_right, "expected number {number}, got {record:?}");
             *number += 1;
         }
     }

@@ -20,8 +20,9 @@ fn generated_pairs_get_the_answers_of_java() {
     if !jars.join(".installed").exists() {
         let message = "Java's Avro is missing; install it with scripts/install-test-clients";
         assert_ne!(std::env::var("CI").as_deref(), Ok("true"), "{message}");
-        // Not `eprintln`, whose output a passing test would hide.
-        writeln!(std::io::stderr(), "skipped: {message}").unwrap();
+        // The line of `testkit/src/skip.rs`. Depending on that crate would make these tests build all of gRPC.
+        let line = format!("\nskipped: {}: {message}\n", std::thread::current().name().unwrap());
+        std::io::stderr().write_all(line.as_bytes()).unwrap();
         return;
     }
     let mut java = Command::new("java")

@@ -12,6 +12,7 @@ use thalweg_raft::{
     ChangeError, CorruptState, KvChange, KvKind, Leadership, Position, Quorum, QuorumOptions,
     StartError, StateMachine, Voter,
 };
+use thalweg_testkit::assert_in_time;
 use thalweg_types::{DirId, LogIndex, NodeId, Uuid};
 
 use super::wires::Wires;
@@ -209,7 +210,7 @@ impl Cluster {
             if let Some(id) = self.leader_now() {
                 return id;
             }
-            assert!(waiting.elapsed() < PATIENCE, "nobody leads");
+            assert_in_time!(waiting.elapsed() < PATIENCE, "nobody leads");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

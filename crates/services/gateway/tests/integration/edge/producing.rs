@@ -7,6 +7,7 @@ use thalweg_proto::common::v1 as common;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::BatchHeader;
 use thalweg_rpc::Error;
+use thalweg_testkit::assert_in_time;
 use thalweg_types::{CompressionType, ErrorCode, Outcome, ProducerId, Sequence};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -115,8 +116,11 @@ async fn a_producer_identity_travels_in_the_batch() {
         }),
         ..values("orders", &["a"])
     };
+    // R16: only a partition that has been written lets a producer begin there.
+    assert_refused(&rig.refused(request.clone()).await, ErrorCode::OutOfOrderSequenceNumber);
+    rig.produce(values("orders", &["first"])).await;
     rig.produce(request.clone()).await;
-    let header = BatchHeader::parse(&rig.nodes.batches("orders", 0).await[0]).unwrap();
+    let header = BatchHeader::parse(&rig.nodes.batches("orders", 0).await[1]).unwrap();
     assert_eq!(header.producer_id, ProducerId(given.producer_id));
     assert_eq!(header.base_sequence, Sequence(5));
 
@@ -355,7 +359,11 @@ async fn a_stopping_gateway_answers_what_it_has_and_ends_its_streams() {
     answers.message().await.unwrap().unwrap();
     let started = tokio::time::Instant::now();
     rig.gateway.shutdown().await;
-    assert!(started.elapsed() < Duration::from_secs(4), "{:?}", started.elapsed());
+    assert_in_time!(
+        started.elapsed() < Duration::from_secs(4),
+        "the answer took {:?}",
+        started.elapsed()
+    );
     let error = Error::from(answers.message().await.unwrap_err());
     assert_refused(&error, ErrorCode::BrokerNotAvailable);
 }

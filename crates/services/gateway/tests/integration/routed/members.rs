@@ -12,6 +12,7 @@ use thalweg_kafka::{ApiKey, Request};
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort as _, RoutedCoordinators};
 use thalweg_rpc::{Routes, STREAMS_PER_CONNECTION_MAX, Server, ServerOptions};
+use thalweg_testkit::too_slow;
 use thalweg_types::Caller;
 use tokio::sync::{Barrier, Semaphore};
 use tokio::time::timeout;
@@ -60,7 +61,10 @@ async fn members_that_wait_for_each_other_keep_nobody_out() {
         let client = ClientRef::new("c", "/127.0.0.1", Caller::local().into());
         tokio::spawn(async move {
             let answer = coordinators.call(CoordinatorKey::Group("g"), client, request, version);
-            timeout(PATIENCE, answer).await.expect("it takes less").unwrap()
+            timeout(PATIENCE, answer)
+                .await
+                .unwrap_or_else(|_| too_slow("a member has no answer"))
+                .unwrap()
         })
     };
     let join =
@@ -69,7 +73,7 @@ async fn members_that_wait_for_each_other_keep_nobody_out() {
     let mut joining: Vec<_> = (1..MEMBERS).map(|_| join()).collect();
     let all_but_one = u32::try_from(MEMBERS - 1).unwrap();
     let waiting = timeout(PATIENCE, arrived.acquire_many(all_but_one)).await;
-    waiting.expect("none of them is kept out").unwrap().forget();
+    waiting.unwrap_or_else(|_| too_slow("not all members have arrived")).unwrap().forget();
     let heartbeat = HeartbeatRequest { group_id: "g".into(), ..Default::default() };
     call(HEARTBEAT, heartbeat.into()).await.unwrap();
     joining.push(join());

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{NODE, prepare, run};
+use super::{NODE, Watch, prepare, run};
 use crate::cluster::{Cluster, Shape};
 
 const ROUNDS: usize = 7;
@@ -28,6 +28,7 @@ echo "  largest controller volume $(du -sm ~/volumes/*/controller | sort -n | ta
 /// When a command fails.
 pub fn kubernetes_figures() {
     prepare();
+    let _watch = Watch::start(&[]);
     run(INSTALL);
     let at = |grpc: &str, commands: &str| {
         run(&format!(

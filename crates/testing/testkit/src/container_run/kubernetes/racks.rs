@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::{GUIDE, Step, prepare, run, take_under_load};
+use super::{GUIDE, Step, Watch, prepare, run, take_under_load};
 use crate::client::Client;
 use crate::container_run::Report;
 use crate::documents::script;
@@ -51,6 +51,8 @@ const STEPS: [Step; 3] = [
 /// When a command fails, or a producer is not served any more.
 pub fn kubernetes_racks(client: Client) -> Report {
     prepare();
+    // The step `roll-back` gives the brokers a setting with which they cannot start.
+    let _watch = Watch::start(&["thalweg-broker-"]);
     let begun = Instant::now();
     run(AS_ARGO_CD);
     let up = begun.elapsed();

@@ -1,7 +1,5 @@
 //! Brokers that leave for good: emptied first, stopped, forgotten; refused where the others could not hold what they have.
 
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Finished, Shape, finish};
@@ -44,14 +42,7 @@ fn a_broker_is_emptied_stopped_and_forgotten_and_its_records_are_elsewhere() {
     let of = |id: i64| nodes.as_array().expect("a list").iter().find(|node| node["node_id"] == id);
     assert!(of(leaving).is_none(), "{nodes}");
     // It is forgotten when its session has ended; the process still closes its log.
-    let deadline = Instant::now() + Duration::from_secs(30);
-    let mut stopped = 0;
-    while stopped == 0 && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(50));
-        let brokers = cluster.brokers().into_iter();
-        stopped = brokers.filter(|n| !cluster.is_running(Party::Broker(*n))).count();
-    }
-    assert_eq!(stopped, 1, "the process of the broker that left has ended");
+    assert!(cluster.wait_end(Party::Broker(cluster.broker_with_id(leaving))).success());
     let read = run(&cluster, "consume orders --from earliest --count 3000 --output raw");
     let mut read: Vec<_> = read.expect_success().lines().map(str::to_owned).collect();
     read.sort();

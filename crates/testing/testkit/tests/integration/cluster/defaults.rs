@@ -6,7 +6,7 @@ use serde_json::json;
 use thalweg_kafka::messages::create_topics::CreatableTopic;
 use thalweg_kafka::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Grpcurl, Operator as _, Shape, finish, kcat, wait_until};
+use thalweg_testkit::{Cluster, Grpcurl, Operator as _, Shape, finish, kcat, wait_repeatable};
 
 use super::alone;
 use crate::hostile::wire::Connection;
@@ -45,11 +45,11 @@ fn topics_get_three_replicas_by_every_door_and_leaders_return() {
     let (preferred, _) = cluster.replicas_of("http", 0).expect("it has a leader");
     let leader = |cluster: &Cluster| cluster.replicas_of("http", 0).map(|(leader, _)| leader);
     cluster.kill(Party::Broker(preferred));
-    wait_until("another broker leads", || leader(&cluster).is_some_and(|it| it != preferred));
+    wait_repeatable("another broker leads", || leader(&cluster).is_some_and(|it| it != preferred));
     cluster.ok("topic create during-an-outage");
     assert_eq!(replica_count(&cluster, "during-an-outage"), Some(3));
     cluster.restart(Party::Broker(preferred));
-    wait_until("the preferred leader leads again", || leader(&cluster) == Some(preferred));
+    wait_repeatable("the preferred leader leads again", || leader(&cluster) == Some(preferred));
 
     cluster.ok("topic create asked --replication-factor 1");
     assert_eq!(replica_count(&cluster, "asked"), Some(1));

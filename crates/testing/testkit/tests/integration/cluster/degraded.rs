@@ -10,7 +10,8 @@ use thalweg_testkit::failover::Trickle;
 use thalweg_testkit::members::Member;
 use thalweg_testkit::network::{Fault, Party};
 use thalweg_testkit::{
-    Client, Cluster, FileSystem, Library, Operator as _, Rate, Shape, SmallDisk, finish, wait_until,
+    Client, Cluster, FileSystem, Library, Operator as _, Rate, Shape, SmallDisk, assert_in_time,
+    finish, wait_until,
 };
 
 const PARTITIONS: usize = 3;
@@ -57,7 +58,7 @@ impl Stage {
             sleep(self.session_timeout);
         });
         println!("{what}: the producer waited {waited:.1?}");
-        assert!(waited < Duration::from_secs(seconds_max), "{what}: {waited:?}");
+        assert_in_time!(waited < Duration::from_secs(seconds_max), "{what}: {waited:?}");
     }
 
     fn names(&self, cause: &str) {

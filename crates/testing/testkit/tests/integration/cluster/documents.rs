@@ -4,19 +4,37 @@
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use serde_json::json;
+use serde_json::{Deserializer, Value, json};
 use thalweg_testkit::documents::{blocks, read};
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Client, Cluster, Grpcurl, Library, Shape, finish, sample};
+use thalweg_testkit::{
+    Client, Cluster, Grpcurl, Library, Shape, Watched, assert_in_time, finish, sample,
+};
 
 /// The address in the documents.
 const WRITTEN_ADDRESS: &str = "127.0.0.1:50051";
 
 /// Longer than gateways take from one look at the groups to the next.
 const FIGURES_PATIENCE: Duration = Duration::from_secs(120);
+
+/// The errors that an example tagged `may-refuse` may get. Each says that this cluster lacks something which the example names.
+const REFUSALS: &[&str] = &[
+    "BROKER_ID_NOT_REGISTERED",
+    "BROKER_NOT_AVAILABLE",
+    "ELECTION_NOT_NEEDED",
+    "INVALID_REPLICA_ASSIGNMENT",
+    "INVALID_REQUEST",
+    "INVALID_TXN_STATE",
+    "INVALID_UPDATE_VERSION",
+    "POLICY_VIOLATION",
+    "RESOURCE_NOT_FOUND",
+    "UNKNOWN_MEMBER_ID",
+    "UNKNOWN_TOPIC_ID",
+    "VOTER_NOT_FOUND",
+];
 
 fn shape() -> Shape {
     Shape::new(1, 1, 1).coordinators(1).with("broker.offsets_topic_partitions", "2")
@@ -73,26 +91,42 @@ fn every_call_has_an_example_that_runs() {
             b"",
         );
         let answer = String::from_utf8_lossy(&finished.stdout).into_owned();
-        let was_understood = if block.has("may-refuse") {
-            // The server has read the request, and has its own opinion.
-            finished.status.success() || finished.stderr.contains("  Code: ")
+        let code = finished.stderr.lines().find_map(|line| line.strip_prefix("  Code: "));
+        let in_answer = error_details(&answer, "\"error\": ");
+        let is_right = if block.has("may-refuse") {
+            let in_status = error_details(&finished.stderr, "  1)");
+            let is_refused =
+                matches!(code, Some("FailedPrecondition" | "NotFound" | "Unavailable"))
+                    && !in_status.is_empty();
+            (finished.status.success() || is_refused)
+                && in_answer.iter().chain(&in_status).all(is_refusal)
+        } else if block.has("stays-open") {
+            code == Some("DeadlineExceeded") && !answer.is_empty() && in_answer.is_empty()
         } else {
-            finished.status.success() && !answer.contains("\"error\": {")
+            finished.status.success() && in_answer.is_empty()
         };
-        let nonsense = ["Unimplemented", "InvalidArgument"];
-        let is_nonsense = nonsense.iter().any(|code| finished.stderr.contains(code));
         assert!(
-            was_understood && !is_nonsense,
+            is_right,
             "docs/reference/grpc.md, line {}:\n{example}\n{answer}\n{}",
-            block.line,
-            finished.stderr
+            block.line, finished.stderr
         );
     }
 }
 
+/// The JSON objects that follow `label` in grpcurl's output.
+fn error_details(output: &str, label: &str) -> Vec<Value> {
+    let first_value = |rest| Deserializer::from_str(rest).into_iter::<Value>().next();
+    let values = output.split(label).skip(1).filter_map(first_value);
+    values.map(|value| value.expect("it is JSON")).filter(Value::is_object).collect()
+}
+
+fn is_refusal(error: &Value) -> bool {
+    error["outcome"] == "OUTCOME_NOT_APPLIED" && REFUSALS.iter().any(|name| error["name"] == *name)
+}
+
 /// A `thalweg edge` before the cluster's gateway; ends when dropped.
 struct Edge {
-    process: Child,
+    _process: Watched,
     http: SocketAddr,
 }
 
@@ -109,9 +143,8 @@ impl Edge {
                 .env(format!("THALWEG__EDGE__{listener}__ADDRESS"), "127.0.0.1:0")
                 .env(format!("THALWEG__EDGE__{listener}__GATEWAYS"), gateway);
         }
-        let mut process =
-            command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("it starts");
-        let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+        let mut process = Watched::start(command.stdout(Stdio::piped()));
+        let lines = BufReader::new(process.child.stdout.take().expect("it is piped")).lines();
         let mut told = Vec::new();
         for line in lines {
             let line = line.expect("it writes UTF-8");
@@ -130,15 +163,7 @@ impl Edge {
         let first_http = told.iter().find(|(name, _)| name == "http").expect("it is told").1;
         let untaken = TcpStream::connect(first_http).expect("it is accepted");
         drop(untaken);
-        Self { process, http: of("http") }
-    }
-}
-
-impl Drop for Edge {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        Self { _process: process, http: of("http") }
     }
 }
 
@@ -216,7 +241,7 @@ fn every_metric_is_described_and_what_is_described_exists() {
         {
             break told;
         }
-        assert!(Instant::now() < end, "figures are missing that take time:\n{told}");
+        assert_in_time!(Instant::now() < end, "figures are missing that take time:\n{told}");
         std::thread::sleep(Duration::from_millis(500));
     };
 

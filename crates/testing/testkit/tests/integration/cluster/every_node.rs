@@ -28,7 +28,7 @@ use thalweg_kafka::messages::{
 use thalweg_record::BatchBuilder;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::wire::Connection;
-use thalweg_testkit::{Client, Cluster, Library, Server, Shape, finish};
+use thalweg_testkit::{Client, Cluster, Library, Server, Shape, assert_in_time, finish};
 use thalweg_types::{CompressionType, ErrorCode, Timestamp};
 
 use crate::hostile::words::produce_request;
@@ -304,7 +304,7 @@ impl Node {
         let fetched: FetchResponse = connection.receive(12).await.expect("the node answers");
         let _: FindCoordinatorResponse = connection.receive(3).await.expect("the node answers");
         assert_eq!(fetched.responses[0].partitions[0].high_watermark, 1, "{role}");
-        assert!(began.elapsed() < Duration::from_secs(10), "{role}");
+        assert_in_time!(began.elapsed() < Duration::from_secs(10), "the {role} held a fetch");
 
         let began = Instant::now();
         let _: FetchResponse = connection

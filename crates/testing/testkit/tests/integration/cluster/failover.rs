@@ -6,7 +6,10 @@ use std::time::Duration;
 use thalweg_testkit::failover::Trickle;
 use thalweg_testkit::members::{Member, What, wait_until_shared};
 use thalweg_testkit::network::{Fault, Party};
-use thalweg_testkit::{Client, Cluster, Library, Rate, Server, Shape, finish, wait_until};
+use thalweg_testkit::{
+    Client, Cluster, Library, Rate, Server, Shape, assert_in_time, finish, wait_repeatable,
+    wait_until,
+};
 
 const PARTITIONS: usize = 3;
 const CREATE: [&str; 5] = ["topic", "create", "orders", "--partitions", "3"];
@@ -29,7 +32,7 @@ fn groups(grpc: &Client, gateways: &str) -> Vec<Vec<Member>> {
 
 fn assert_short(what: &str, (producer, groups): (Duration, Vec<Duration>)) {
     println!("{what}: the producer waited {producer:.2?}, the groups {groups:.2?}");
-    assert!(groups.iter().chain([&producer]).all(|pause| *pause < PAUSE_MAX), "{what}");
+    assert_in_time!(groups.iter().chain([&producer]).all(|pause| *pause < PAUSE_MAX), "{what}");
 }
 
 fn cluster(test: &str, brokers: usize) -> Option<Cluster> {
@@ -75,7 +78,7 @@ fn a_gateway_that_is_cut_off_stops_sending_before_another_member_begins() {
     let producer =
         Trickle::start(&librdkafka, cluster.gateway_kafka(2), "orders", Rate::for_program());
     wait_until_shared(&groups[0]);
-    wait_until("all partitions are owned", || {
+    wait_repeatable("all partitions are owned", || {
         groups[0].iter().map(|member| member.owned().len()).sum::<usize>() == PARTITIONS
     });
 
@@ -92,7 +95,9 @@ fn a_gateway_that_is_cut_off_stops_sending_before_another_member_begins() {
     // Its client and the broker can still reach it.
     let waits = producer.through(PARTITIONS, &groups, || {
         cut(Party::Coordinator(1));
-        wait_until("the other member has all partitions", || other.owned().len() == PARTITIONS);
+        wait_repeatable("the other member has all partitions", || {
+            other.owned().len() == PARTITIONS
+        });
     });
     assert_short("a cut-off gateway", waits);
     let taken_at = other.events().iter().rfind(|event| event.what == What::Own).unwrap().time;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use thalweg_testkit::network::{Fault, Party};
-use thalweg_testkit::{Client, Cluster, Library, Shape, finish, sample};
+use thalweg_testkit::{Client, Cluster, Library, Shape, assert_in_time, finish, sample};
 
 use crate::cluster::alone;
 
@@ -26,7 +26,11 @@ fn a_cluster_outlives_its_controllers_one_by_one_and_all_together() {
         if !created.status.success() {
             let deadline = Instant::now() + Duration::from_secs(60);
             while !topic_exists(client, cluster, broker, topic) {
-                assert!(Instant::now() < deadline, "{topic}: {}", created.stderr);
+                assert_in_time!(
+                    Instant::now() < deadline,
+                    "{topic} is not created: {}",
+                    created.stderr
+                );
                 client.run(cluster.kafka(broker), "create", &[topic, "2"]);
             }
         }

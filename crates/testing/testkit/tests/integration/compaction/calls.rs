@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use thalweg_kafka::messages::{FetchResponse, ListOffsetsResponse, ProduceResponse};
 use thalweg_record::{BatchBuilder, Batches, RecordHeader, records, verify_crc};
-use thalweg_testkit::{RecordLine, wait_until};
+use thalweg_testkit::{RecordLine, wait_repeatable};
 use thalweg_types::Timestamp;
 
 use crate::hostile::wire::{Arrival, Connection, PATIENCE, decode, frame};
@@ -27,7 +27,7 @@ impl Leader {
     /// Waits until the node serves the partition.
     pub(super) fn at(address: SocketAddr) -> Self {
         let mut leader = Self(Connection::open(address));
-        wait_until("the partition is served", || leader.offset_at(-1).is_some());
+        wait_repeatable("the partition is served", || leader.offset_at(-1).is_some());
         leader
     }
 

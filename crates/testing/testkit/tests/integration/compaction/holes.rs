@@ -10,7 +10,7 @@ use serde_json::Value;
 use thalweg_kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use thalweg_record::BatchBuilder;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Folder, Operator as _, RecordLine, Shape, wait_until};
+use thalweg_testkit::{Cluster, Folder, Operator as _, RecordLine, Shape, wait_repeatable};
 use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence};
 
 use super::calls::{Leader, Log, TOPIC, compacted, now_ms, record};
@@ -68,7 +68,9 @@ impl Holes {
         let folder = Folder::new(&cluster.data_directory(BROKER), TOPIC, 0);
         assert_eq!(folder.clean_end(), 0, "the cleaner is switched off");
         cluster.ok("config set cluster log.cleaner.threads=1");
-        wait_until("a round has ended", || cluster.whole_log(BROKER).contains("log compacted"));
+        wait_repeatable("a round has ended", || {
+            cluster.whole_log(BROKER).contains("log compacted")
+        });
         let holes =
             Self { cluster, folder, kept: compacted(written.clone()), written, lost_end, in_run };
         assert_eq!(holes.folder.clean_end(), holes.end() - 1);

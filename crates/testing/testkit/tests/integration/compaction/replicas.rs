@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use thalweg_record::BatchBuilder;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Folder, Operator as _, Shape, wait_until};
+use thalweg_testkit::{Cluster, Folder, Operator as _, Shape, wait_repeatable, wait_until};
 use thalweg_types::CompressionType;
 
 use super::calls::{Leader, TOPIC, assert_same, live, record};
@@ -47,7 +47,7 @@ fn deleted_keys_stay_deleted_when_a_follower_that_missed_their_tombstones_leads(
     cluster.ok(&format!("cluster reassign {TOPIC}:0={},{},{} --wait", ids[2], ids[0], ids[1]));
     cluster.ok(&format!("cluster elect {TOPIC}:0"));
 
-    wait_until("the follower leads", || cluster.partition(TOPIC, 0)["leader"] == ids[2]);
+    wait_repeatable("the follower leads", || cluster.partition(TOPIC, 0)["leader"] == ids[2]);
     let mut expected = live(written);
     expected.push(last);
     let mut leader = Leader::at(cluster.kafka(absent));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::{CreateTopicsRequest, NewTopic};
 use thalweg_testkit::cluster::get;
-use thalweg_testkit::{Operator as _, Server, finish, wait_until};
+use thalweg_testkit::{Operator as _, Server, assert_in_time, finish, wait_repeatable};
 
 use super::FEW_PARTITIONS;
 
@@ -39,7 +39,7 @@ fn a_page_costs_no_more_with_10000_topics_than_with_60() {
         println!(
             "{path}: {few:.1?} and {few_bytes} bytes with 60; {many:.1?} and {many_bytes} bytes with 10,000"
         );
-        assert!(many < 2 * few + Duration::from_millis(1), "{path} is slower");
+        assert_in_time!(many < 2 * few + Duration::from_millis(1), "{path} is slower");
         assert!(many_bytes < few_bytes * 3 / 2, "{path} is larger");
     }
 }
@@ -73,7 +73,7 @@ fn server_with(topic_count: usize) -> Option<Server> {
     finish(&mut server.command_of("produce topic-00001"), b"one\n").expect_success();
     server.ok("group reset readers --topic topic-00001 --to earliest");
     let last = format!("topic-{:05}", topic_count - 1);
-    wait_until("the survey has seen every topic", || {
+    wait_repeatable("the survey has seen every topic", || {
         get(server.http(), &format!("/topics?name={last}")).is_ok_and(|page| page.contains("B/s"))
     });
     Some(server)

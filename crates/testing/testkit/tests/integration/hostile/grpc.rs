@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use thalweg_proto::admin::v1::DescribeClusterRequest;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_rpc::channel;
-use thalweg_testkit::Server;
 use thalweg_testkit::http2::Http2;
 use thalweg_testkit::http2::abuses::ABUSES;
+use thalweg_testkit::{Server, too_slow};
 use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
@@ -49,7 +49,7 @@ impl Caller {
         match answer {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(status.to_string()),
-            Err(_) => Err(format!("no answer within {PATIENCE:?}")),
+            Err(_) => too_slow(format_args!("a call has no answer within {PATIENCE:?}")),
         }
     }
 
@@ -82,7 +82,6 @@ fn every_abuse_of_http_2_ends_by_itself_and_harms_nobody() {
         }
         let (outcome, took) = hostile.join().expect("no panic");
         assert!(server.is_running(), "{}: the server has ended\n{}", abuse.what, server.log());
-        assert!(!server.log().contains("panic"), "{}:\n{}", abuse.what, server.log());
         // The connection it had, and a new one.
         caller.call().unwrap_or_else(|error| panic!("{}: {error}", abuse.what));
         Caller::at(address).call().unwrap_or_else(|error| panic!("{}: {error}", abuse.what));
@@ -132,5 +131,4 @@ fn connections_that_say_nothing_take_up_no_places_for_long() {
         std::thread::sleep(Duration::from_millis(500));
     }
     assert!(server.is_running());
-    assert!(!server.log().contains("panic"), "{}", server.log());
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use thalweg_testkit::Server;
+use thalweg_testkit::{Server, assert_in_time};
 
 use crate::hostile::wire::{Connection, frame};
 use crate::hostile::witness::{VICTIM, Witness};
@@ -35,7 +35,11 @@ fn slow_readers_stay_within_the_memory_for_answers_and_hold_up_no_other_client()
     }
 
     // Readers that are in the way are closed after five seconds: that must not be what let the witness through.
-    assert!(witness.slowest() < Duration::from_secs(4), "{:?}", witness.slowest());
+    assert_in_time!(
+        witness.slowest() < Duration::from_secs(4),
+        "a round trip took {:?}",
+        witness.slowest()
+    );
     let grown = server.resident_bytes_peak() - before;
     assert!(grown < 96 << 20, "{} MiB more, for {READERS} MB asked at a time", grown >> 20);
 }

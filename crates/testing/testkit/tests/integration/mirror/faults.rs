@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use rustix::process::Signal;
 use thalweg_kafka::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceResponse};
 use thalweg_record::BatchBuilder;
-use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::members::{Member, What};
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Client, Library, sample, wait_until};
+use thalweg_testkit::{Client, Library, sample, wait_repeatable};
 use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence};
 
 use super::kafka_source::inspector::Isolation::{Committed, Uncommitted};
@@ -148,7 +147,7 @@ fn commits_at_source(scene: &mut Scene, reader: &Member) -> BTreeMap<i32, i64> {
         let (partition, offset): (i32, i64) = (partition.parse().unwrap(), offset.parse().unwrap());
         let was_read =
             events.iter().any(|it| (it.partition, it.what) == (partition, What::Got(offset - 1)));
-        assert!(was_read, "{BROKEN_PROMISE}: a commit is beyond what was read: {line}");
+        assert!(was_read, "a commit is beyond what was read: {line}");
         Some((partition, offset))
     });
     commits.collect()
@@ -256,7 +255,7 @@ fn group_reads_on(scene: &mut Scene, stopped_at: &BTreeMap<i32, i64>) {
 /// Thalweg gives it out. Kafka takes batches with any id, so one producer there can have the same.
 fn new_producer_id(scene: &Scene) -> i64 {
     let mut id = None;
-    wait_until("Thalweg gives out a producer id", || {
+    wait_repeatable("Thalweg gives out a producer id", || {
         let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
         let answers: Option<Vec<InitProducerIdResponse>> =
             call(&scene.thalweg.kafka(1).to_string(), 4, [request]);
@@ -271,7 +270,7 @@ fn first_batch(bootstrap: &str, topic: &str, producer_id: i64) -> i64 {
     let batch = BatchBuilder::new(CompressionType::None);
     let batch = batch.producer(ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
     let (request, mut offset) = (produce_request(topic, 1, batch, BATCH_RECORDS), None);
-    wait_until(&format!("a leader takes a batch for {topic}"), || {
+    wait_repeatable(&format!("a leader takes a batch for {topic}"), || {
         offset = bootstrap.split(',').find_map(|address| {
             let answers: Vec<ProduceResponse> = call(address, PRODUCE, [request.clone()])?;
             let answer = &answers[0].responses[0].partition_responses[0];

@@ -4,15 +4,15 @@ pub(super) mod inspector;
 pub(super) mod ledger;
 pub(super) mod writers;
 
-use std::fs::{self, File};
+use std::fs;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Mutex, MutexGuard};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use thalweg_testkit::{ApacheKafka, Client, Cluster, Library, Operator, Running, Shape, finish};
+use thalweg_testkit::{ApacheKafka, Client, Cluster, Library, Operator, Shape, Watched, finish};
 
 use inspector::{Inspector, Isolation, assert_same};
 
@@ -24,7 +24,7 @@ static STAGE: Mutex<()> = Mutex::new(());
 
 /// Kafka has `N` nodes, and Thalweg three brokers. The mirror selects all topics and groups.
 pub(super) struct Scene<const N: usize> {
-    copier: Option<Running>,
+    copier: Option<Watched>,
     pub(super) there: Inspector,
     pub(super) here: Inspector,
     pub(super) kafka: [ApacheKafka; N],
@@ -47,6 +47,7 @@ impl<const N: usize> Scene<N> {
         ];
         let kafka = ApacheKafka::start_cluster(test, &[&settings, kafka_settings].concat())?;
         let shape = Shape::new(1, 3, 1)
+            .returning_leaders()
             .coordinators(1)
             .direct()
             .with("broker.default_replication_factor", "3")
@@ -72,19 +73,18 @@ impl<const N: usize> Scene<N> {
 
     pub(super) fn start_copier(&mut self) {
         let path = self.directory.path().join("copier.log");
-        let log = File::options().create(true).append(true).open(path).unwrap();
         let mut command = self.thalweg.command_of("mirror run mirror.toml");
-        self.copier = Some(Running::start(command.current_dir(&self.directory).stderr(log)));
+        self.copier =
+            Some(Watched::start_logged("the copier", command.current_dir(&self.directory), &path));
     }
 
     pub(super) fn kill_copier(&mut self) {
-        let mut copier = self.copier.take().expect("it was started");
-        assert_eq!(copier.0.try_wait().unwrap(), None, "the copier has ended by itself");
+        drop(self.copier.take().expect("it was started"));
     }
 
     pub(super) fn signal_copier(&self, signal: Signal) {
         let copier = self.copier.as_ref().expect("it was started");
-        kill_process(Pid::from_child(&copier.0), signal).unwrap();
+        copier.signal(signal);
     }
 
     /// Runs a command of `thalweg mirror` that takes the file. It must succeed.

@@ -4,8 +4,10 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-use thalweg_testkit::{Client, Library, Operator, Running, Server, finish, sample, wait_until};
+use rustix::process::Signal;
+use thalweg_testkit::{
+    Client, Library, Operator, Server, Watched, finish, sample, wait_repeatable, wait_until,
+};
 
 use super::{
     Target, assert_refused, assert_same, assert_says, lines, produce, status, wait_copied,
@@ -34,8 +36,8 @@ fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
     assert_refused(&here, &format!("{PROMOTE} --force"), &unconfirmed);
 
     let mut member = source.command_of("consume orders --group billing");
-    let _member = Running::start(member.stdout(Stdio::null()));
-    wait_until("the coordinator has loaded, and the group has a member", || {
+    let _member = Watched::start(member.stdout(Stdio::null()));
+    wait_repeatable("the coordinator has loaded, and the group has a member", || {
         let listed = finish(&mut source.command_of("group list"), b"");
         listed.status.success() && listed.expect_success().contains("stable")
     });
@@ -72,12 +74,11 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
     produce(&source, "orders", 3..5);
     let state = || status(&here, "orders")["state"].take();
     let interrupt = |signal| {
-        let mut promotion = Running::start(here.command_of(PROMOTE).stderr(Stdio::piped()));
+        let mut promotion = Watched::start(&mut here.command_of(PROMOTE));
         wait_until("the topic drains", || state() == "draining");
-        kill_process(Pid::from_child(&promotion.0), signal).unwrap();
-        let said = std::io::read_to_string(promotion.0.stderr.take().unwrap()).unwrap();
-        assert!(!promotion.0.wait().unwrap().success());
-        said
+        promotion.signal(signal);
+        assert!(!promotion.wait_end().success());
+        promotion.log()
     };
 
     let behind = ["orders-0 has a lag of 2", "mirror run", "nothing was promoted"];

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_kafka::messages::{OffsetCommitResponse, ProduceResponse};
 use thalweg_record::BatchBuilder;
+use thalweg_testkit::assert_in_time;
 use thalweg_testkit::wire::commit_request;
 use thalweg_types::CompressionType;
 
@@ -66,7 +67,7 @@ fn the_recovery_point_of_a_thousand_partitions_and_groups_stays_young() {
     assert_eq!(there.len(), GROUPS * PARTITIONS_PER_TOPIC);
     assert_same("the groups' offsets", &here, &there);
     scene.mirror("verify", &topic(TOPICS - 1));
-    assert!(oldest < AGE_MS_MAX, "the recovery point was {oldest} ms old");
+    assert_in_time!(oldest < AGE_MS_MAX, "the recovery point was {oldest} ms old");
 }
 
 fn topic(number: usize) -> String {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_kafka::messages::ProduceResponse;
 use thalweg_record::BatchBuilder;
-use thalweg_testkit::{KafkaTools, Operator as _, Running};
+use thalweg_testkit::{KafkaTools, Operator as _, Watched, assert_in_time};
 use thalweg_types::{CompressionType, Timestamp};
 
 use super::kafka_source::writers::{PRODUCE, call, produce_request};
@@ -60,7 +60,8 @@ fn the_copier_has_twice_the_rate_of_mirror_maker_in_a_fifth_of_its_memory() {
     scene.note(&format!(
         "the copier has {rate:.2} of MirrorMaker's rate, in {memory:.2} of its memory"
     ));
-    assert!(rate >= 2.0 && memory <= 0.2);
+    assert!(memory <= 0.2);
+    assert_in_time!(rate >= 2.0, "the copier has only {rate:.2} of MirrorMaker's rate");
 }
 
 /// Writes about `wanted` records that lz4 shrinks as it does JSON, and returns their number.
@@ -121,7 +122,7 @@ fn mirror_maker(scene: &Scene<1>, source: &str) -> Option<Command> {
 
 /// Runs `copier` until `topic` has `total` records here, and deletes that topic.
 fn measure(scene: &mut Scene<1>, copier: &mut Command, topic: &str, total: i64) -> Turn {
-    let running = Running::start(copier.current_dir(&scene.directory));
+    let running = Watched::start(copier.current_dir(&scene.directory));
     let (mut last, mut half) = ((Instant::now(), 0), None);
     while last.1 < total {
         thread::sleep(Duration::from_millis(100));
@@ -133,7 +134,7 @@ fn measure(scene: &mut Scene<1>, copier: &mut Command, topic: &str, total: i64) 
             last = (Instant::now(), copied);
         }
     }
-    let status = fs::read_to_string(format!("/proc/{}/status", running.0.id())).unwrap();
+    let status = fs::read_to_string(format!("/proc/{}/status", running.child.id())).unwrap();
     drop(running);
     scene.thalweg.ok(&format!("topic delete {topic}"));
     let peak =

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::history::Clock;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
-use thalweg_testkit::{Client, Library, Operator, Program, Running, finish, wait_until};
+use thalweg_testkit::{Client, Library, Operator, Program, Watched, finish, wait_until};
 
 use super::{
     assert_refused, assert_same, assert_says, file_of, lines, produce, status, wait_copied,
@@ -78,13 +78,13 @@ impl Terminal {
     }
 
     /// Follows a block whose last line starts a copier.
-    fn start_copier(&self, tag: &str) -> Running {
+    fn start_copier(&self, tag: &str) -> Watched {
         let block = format!("\n{}", script(PAGE, tag));
         let (before, last) = block.rsplit_once("\nthalweg ").unwrap();
         self.run(before);
         let mut copier = Command::new(self.0.program());
         copier.args(last.split_whitespace()).current_dir(self.0.directory());
-        Running::start(copier.envs([self.profiles()]))
+        Watched::start(copier.envs([self.profiles()]))
     }
 }
 

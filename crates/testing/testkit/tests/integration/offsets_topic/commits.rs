@@ -7,7 +7,7 @@ use thalweg_kafka::messages::{
     OffsetFetchResponse,
 };
 use thalweg_testkit::wire::commit_request;
-use thalweg_testkit::{Operator, wait_until};
+use thalweg_testkit::{Operator, wait_repeatable};
 
 use crate::hostile::wire::{Arrival, Connection, PATIENCE, decode, frame};
 
@@ -82,7 +82,7 @@ fn coordinator(bootstrap: SocketAddr) -> Connection {
         (0..GROUPS).all(|group| committed(&mut connection, group).is_some()).then_some(connection)
     };
     let mut connection = None;
-    wait_until("the groups are served", || {
+    wait_repeatable("the groups are served", || {
         connection = attempt();
         connection.is_some()
     });

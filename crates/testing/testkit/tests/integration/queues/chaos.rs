@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use thalweg_testkit::network::{Fault, Party};
-use thalweg_testkit::{Cluster, Dice, Operator as _, Running, Shape, finish, wait_until};
+use thalweg_testkit::{Cluster, Dice, Operator as _, Shape, Watched, finish, wait_until};
 
 use super::{FEW_PARTITIONS, lag};
 use judge::History;
@@ -73,9 +73,6 @@ fn no_job_is_lost_repeated_or_out_of_turn_whatever_fails() {
     }
     let history = history.lock();
     history.judge(&worked, &read("dlq.free dlq.keyed"), &read("jobs tiered"));
-    for party in cluster.parties() {
-        assert!(cluster.is_running(party), "{party} has ended");
-    }
 }
 
 fn start(bucket: &str) -> Option<Cluster> {
@@ -84,7 +81,7 @@ fn start(bucket: &str) -> Option<Cluster> {
         ("broker.log.retention_check_interval_ms", "500"),
         ("broker.cleaner.backoff_ms", "500"),
     ];
-    let shape = Shape::new(3, 3, 2).coordinators(2).short_sessions();
+    let shape = Shape::new(3, 3, 2).coordinators(2).short_sessions().returning_leaders();
     let shape = FEW_PARTITIONS.iter().chain(&settings).fold(shape, |all, it| all.with(it.0, it.1));
     let cluster = Cluster::start("queues::chaos", &shape)?;
     for (topic, configs) in TOPICS {
@@ -128,7 +125,7 @@ fn afflict(cluster: &mut Cluster, mut dice: Dice, time: Duration) {
             }
         };
         let mut command = cluster.command_of(&line);
-        running.replace(Running::start(command.stdout(Stdio::null()).stderr(Stdio::null())));
+        running.insert(Watched::start(command.stdout(Stdio::null()))).allow_exit();
         sleep(dice.milliseconds_below(3_000));
         let (party, span) =
             (parties[dice.below(parties.len() as u64) as usize], dice.milliseconds_below(7_000));

@@ -40,7 +40,9 @@ fn no_id_has_two_meanings_through_many_kills() {
 }
 
 fn through_kills(test: &str, rounds: usize) {
-    let Some(mut cluster) = Cluster::start(test, &Shape::new(1, 3, 3)) else { return };
+    let Some(mut cluster) = Cluster::start(test, &Shape::new(1, 3, 3).returning_leaders()) else {
+        return;
+    };
     let (seen, runtime) =
         (Arc::new(Seen::default()), tokio::runtime::Runtime::new().expect("a runtime"));
     for worker in 0..6 {
@@ -196,6 +198,8 @@ impl Seen {
     }
 
     fn fault(&self, fault: String) {
-        self.faults.lock().expect("sound").push(fault);
+        self.faults.lock().expect("sound").push(fault.clone());
+        // It must show in the output also if a slow restart ends the test before the faults are read.
+        let _ = std::panic::catch_unwind(|| panic!("{fault}"));
     }
 }

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use thalweg_testkit::s3::{S3, Trouble};
-use thalweg_testkit::{Client, Cluster, Library, Plan, cluster_loop};
+use thalweg_testkit::{Client, Cluster, Library, Plan, cluster_loop, wait_repeatable};
 
 use super::*;
 
@@ -61,7 +61,10 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
     let Some(bucket) = S3::start() else { return };
     let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let time = Duration::from_secs(number("THALWEG_CLUSTER_SECONDS", 15));
-    let shape = Shape::new(1, 3, 1).coordinators(1).with("broker.offsets_topic_partitions", "2");
+    let shape = Shape::new(1, 3, 1)
+        .returning_leaders()
+        .coordinators(1)
+        .with("broker.offsets_topic_partitions", "2");
     let shape = shape.with("broker.log.retention_check_interval_ms", "200");
     let shape = bucket.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
     let Some(mut cluster) = Cluster::start(test, &shape) else { return };
@@ -86,7 +89,7 @@ fn nothing_is_lost_under_faults_and_a_restore_has_all_up_to_its_recovery_point()
             trouble(&bucket, time * 2 / 3);
             // The disaster comes between two backups.
             for command in &mut last_backup {
-                wait_until("the cluster serves the operator", || {
+                wait_repeatable("the cluster serves the operator", || {
                     finish(command, b"").status.success()
                 });
             }

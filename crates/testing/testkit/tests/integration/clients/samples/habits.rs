@@ -11,7 +11,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, SecureServer};
-use thalweg_testkit::{Running, finish, sample_program, wait_until};
+use thalweg_testkit::{
+    Running, assert_in_time, finish, sample_program, wait_repeatable, wait_until,
+};
 
 use super::LANGUAGES;
 
@@ -100,7 +102,11 @@ fn every_sample_goes_on_when_its_connection_goes_silent() {
                 wait_until("a record is written", || stage.stored(topic).len() == count);
             }
             println!("{} had {value:?} after {:.1?}", stage.language, began.elapsed());
-            assert!(count == 1 || began.elapsed() < SILENCE_MAX);
+            assert_in_time!(
+                count == 1 || began.elapsed() < SILENCE_MAX,
+                "a record took {:?}",
+                began.elapsed()
+            );
             relay.silences.fetch_add(1, Ordering::Relaxed);
         }
     });
@@ -217,7 +223,7 @@ impl Program {
 
     fn expect_good_end(&mut self) {
         drop(self.0.0.stdin.take());
-        wait_until("a sample ends", || self.0.0.try_wait().expect("a child").is_some());
+        wait_repeatable("a sample ends", || self.0.0.try_wait().expect("a child").is_some());
         assert!(self.0.0.wait().is_ok_and(|status| status.success()));
     }
 }

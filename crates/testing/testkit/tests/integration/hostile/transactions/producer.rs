@@ -11,7 +11,7 @@ use thalweg_kafka::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use thalweg_record::Batches;
-use thalweg_testkit::wait_until;
+use thalweg_testkit::{wait_repeatable, wait_until};
 
 use crate::hostile::case::codes;
 use crate::hostile::wire::Connection;
@@ -42,7 +42,7 @@ impl Producer {
         let (me, topic) = (Identity::new(name), name.to_owned());
         let mut producer = Self { connection, versions, me, topic, sequence: 0, words: Vec::new() };
         producer.me = producer.register(name, TIMEOUT_MS);
-        wait_until("the topic is served", || {
+        wait_repeatable("the topic is served", || {
             producer.fetch().responses[0].partitions[0].error_code == 0
         });
         producer
@@ -54,7 +54,7 @@ impl Producer {
     pub(super) fn register(&mut self, name: &str, timeout_ms: i32) -> Identity {
         let new = Identity::new(name);
         let mut answer = InitProducerIdResponse::default();
-        wait_until("the coordinator is ready", || {
+        wait_repeatable("the coordinator is ready", || {
             let _: FindCoordinatorResponse = self.connection.call(4, new.find());
             answer = self.connection.call(5, new.init(timeout_ms));
             !is_early(answer.error_code)
@@ -130,7 +130,7 @@ impl Producer {
     pub(super) fn commit_offset(&mut self, request: TxnOffsetCommitRequest) {
         let find = Identity::new(&request.group_id).find();
         let mut code = 0;
-        wait_until("the group's coordinator is ready", || {
+        wait_repeatable("the group's coordinator is ready", || {
             let find = FindCoordinatorRequest { key_type: 0, ..find.clone() };
             let _: FindCoordinatorResponse = self.connection.call(4, find);
             let answer: TxnOffsetCommitResponse =

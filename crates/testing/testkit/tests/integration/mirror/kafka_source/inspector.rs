@@ -3,7 +3,6 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{ChildStdout, Stdio};
 
-use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::{Client, RecordLine, Running};
 
 /// Records with their offsets.
@@ -90,6 +89,6 @@ pub(crate) fn assert_same<T: PartialEq + std::fmt::Debug>(what: &str, found: &[T
     let counts = (found.len(), expected.len());
     for index in 0..counts.0.max(counts.1) {
         let (found, expected) = (found.get(index), expected.get(index));
-        assert_eq!(found, expected, "{BROKEN_PROMISE}: {what}: item {index} of {counts:?}");
+        assert_eq!(found, expected, "{what}: item {index} of {counts:?}");
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use thalweg_testkit::checker::BROKEN_PROMISE;
 use thalweg_testkit::history::Clock;
 use thalweg_testkit::{Client, Dice, Library, Program};
 
@@ -79,9 +78,9 @@ impl WordCount {
                 [record.key, record.value].map(|it| String::from_utf8(it.unwrap()).unwrap());
             let count = counts.entry(word.clone()).or_default();
             *count += 1;
-            assert_eq!(text, format!("{word} {count}"), "{BROKEN_PROMISE} at offset {offset}");
+            assert_eq!(text, format!("{word} {count}"), "at offset {offset}");
         }
-        assert_eq!(counts, self.written, "{BROKEN_PROMISE}");
+        assert_eq!(counts, self.written);
     }
 
     fn stop_producer(&mut self) {

@@ -2,12 +2,12 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use thalweg_auth::proxy;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, basic};
-use thalweg_testkit::{Cluster, Shape, finish, wait_until};
+use thalweg_testkit::{Cluster, Shape, Watched, finish, wait_until};
 use thalweg_tls::Application;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpSocket, TcpStream};
@@ -16,7 +16,7 @@ use super::*;
 
 /// An edge that names its clients. It ends when dropped.
 struct Edge {
-    process: Child,
+    _process: Watched,
     kafka: SocketAddr,
     grpc: SocketAddr,
     http: SocketAddr,
@@ -32,21 +32,18 @@ impl Edge {
         command.env("THALWEG__EDGE__HTTP__GATEWAYS", at("http"));
         command.env("THALWEG__EDGE__PROXY_HEADER", "true");
         command.env("THALWEG__OPERATIONS__LOG_FILTER", "trace");
-        let log = std::fs::File::create(files.path("edge.log")).expect("the folder is ours");
-        let mut process = command.stdout(Stdio::piped()).stderr(log).spawn().expect("it starts");
-        let lines =
-            BufReader::new(process.stdout.as_mut().expect("piped")).lines().map_while(Result::ok);
+        let mut process = Watched::start_logged(
+            "the edge",
+            command.stdout(Stdio::piped()),
+            files.path("edge.log").as_ref(),
+        );
+        let lines = BufReader::new(process.child.stdout.as_mut().expect("piped"))
+            .lines()
+            .map_while(Result::ok);
         let mut addresses = lines.filter_map(|line| line.rsplit(' ').next()?.parse().ok());
         let [kafka, grpc, http] =
             std::array::from_fn(|_| addresses.next().expect("it says where it listens"));
-        Self { process, kafka, grpc, http }
-    }
-}
-
-impl Drop for Edge {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        Self { _process: process, kafka, grpc, http }
     }
 }
 

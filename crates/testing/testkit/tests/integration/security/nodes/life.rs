@@ -11,7 +11,7 @@ use thalweg_proto::internal::raft::v1::raft_client::RaftClient;
 use thalweg_testkit::documents::read;
 use thalweg_testkit::members::{Member, wait_until_read};
 use thalweg_testkit::network::Fault;
-use thalweg_testkit::{Client, Library, incompressible, sample, wait_until};
+use thalweg_testkit::{Client, Library, incompressible, sample, wait_repeatable, wait_until};
 
 use super::*;
 
@@ -99,7 +99,9 @@ fn replaces_its_roots(secrets: &Secrets, cluster: &Cluster) {
         });
     }
     // The last step has ended every connection.
-    wait_until("records are accepted", || run(cluster, "produce orders", "x\n").status.success());
+    wait_repeatable("records are accepted", || {
+        run(cluster, "produce orders", "x\n").status.success()
+    });
 }
 
 fn a_broker_returns_without_its_key(cluster: &mut Cluster) {
@@ -162,12 +164,14 @@ fn connections_end_with_their_certificate_and_a_new_one_needs_no_restart() {
     run(&cluster, "produce orders --create-topic", "before\n").expect_success();
 
     let expires_at = secrets.issue(Role::Broker, "own", -60..5).as_second() as f64;
-    wait_until("the short certificate is in use", || cluster.metric(party, EXPIRY) == expires_at);
+    wait_repeatable("the short certificate is in use", || {
+        cluster.metric(party, EXPIRY) == expires_at
+    });
     // The open connections were made with the long one.
     cluster.isolate(party, Fault::Cut);
     the_server_ends_a_stream_at_expiry(&secrets, &cluster, || cluster.network().heal());
     cluster.wait_readiness(party, false, "rejected the client certificate");
-    wait_until("the other broker serves alone", || {
+    wait_repeatable("the other broker serves alone", || {
         run(&cluster, "produce orders --acks 1", "during\n").status.success()
     });
 
@@ -193,7 +197,7 @@ fn the_server_ends_a_stream_at_expiry(secrets: &Secrets, cluster: &Cluster, open
 }
 
 fn wait_in_sync(cluster: &Cluster) {
-    wait_until("both brokers are live and in sync", || {
+    wait_repeatable("both brokers are live and in sync", || {
         let nodes = String::from_utf8(run(cluster, "cluster nodes", "").stdout).expect("text");
         let is_well = |row: &Vec<&str>| matches!(row[..], [_, "broker", "live", _, _, _, "0", ..]);
         nodes.lines().map(|line| line.split_whitespace().collect()).filter(is_well).count() == 2
