@@ -1,6 +1,7 @@
 # Gives a test a Docker daemon that can run containers. Sourced, at the root of the repository, by a script that then calls `require_docker`.
 # That script defines `say`, and `clean_up`, which runs at its exit. The head of scripts/test-containers says what is installed, started or skipped.
 # shellcheck shell=bash
+. scripts/lib/skip.sh
 
 daemon_seconds_max=30
 answer_seconds_max=10
@@ -12,8 +13,7 @@ daemon=""
 # skip WHY [LOG]: ends the script.
 skip() {
     [ -z "${2:-}" ] || tail -n 20 "$2" >&2 || true
-    say "SKIPPED: no containers can be run here: $1"
-    exit "${THALWEG_SKIPPED_STATUS:-0}"
+    end_as_skipped "no containers can be run here: $1"
 }
 
 # Also false when a daemon is there but hangs.

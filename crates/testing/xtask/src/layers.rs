@@ -4,7 +4,7 @@
 //! because a core that reaches a runtime through three harmless crates has reached it; dev- and build-dependencies do not count, since
 //! they are not in the product. A violation is printed with the path that leads to it.
 //!
-//! Within a service, the top modules must not import each other in a cycle.
+//! Within a service, the top modules must not import each other in a cycle. [`features`] checks the list of `thalweg-test-features`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
@@ -12,6 +12,7 @@ use std::path::Path;
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 
 mod cycles;
+mod features;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ pub(crate) fn run(root: &Path) -> Result<String, Vec<String>> {
     let mut violations = violations(&graph);
     violations.extend(stale_rows(&graph));
     violations.extend(missing_fences(root, &graph));
+    violations.extend(features::violations(root));
     let services = graph.workspace.iter().filter(|(_, floor)| **floor == Some(Floor::Services));
     for name in services.map(|(package, _)| short(package)) {
         let src = root.join("crates/services").join(name).join("src");

@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+mod cargo;
 mod layers;
 mod test;
 mod tidy;

@@ -7,9 +7,8 @@
 //!
 //! A package says in its manifest which it is, `[package.metadata.tests] pace = "waits" | "computes"`; see [`plan::Pace`].
 //!
-//! A starved machine can make tests of real processes late, and many of them at once. A test that failed is therefore run again, alone.
-//! If it passes then, it does not decide, but it is named at the end: it is a fault whose cause is to be found. A history that shows
-//! a broken promise decides at once.
+//! A failed test is final, unless its only failure is a wait that is declared to depend on the machine's speed (`testkit/src/wait.rs`).
+//! Such a test is run again, alone, and each repeat is listed with its wait. A skipped test is counted as skipped, and fails a run with `CI=true`.
 //!
 //! Each program has a budget of CPU time, corrected for the machine's [`speed`]. A run of all tests fails if a program exceeds its budget
 //! twice. A run of some packages only shows the cost, because it is often given more cases than the budget is meant for.
@@ -22,19 +21,17 @@ use std::time::{Duration, Instant};
 
 mod outcome;
 mod plan;
+mod prepare;
 mod run;
 mod speed;
 #[cfg(test)]
 mod tests;
 
-use outcome::Outcome;
+use outcome::{Outcome, Results};
 use plan::{Pace, Run};
 
-/// How often a test that has failed is run again.
+/// How often a late test is run again.
 const REPETITIONS_MAX: usize = 2;
-
-/// What the checker of `crates/testing/testkit` says.
-const BROKEN_PROMISE: &str = "a promise was broken";
 
 /// Runs the tests of the repository at `root`: a summary, or why it failed. `arguments` are names of packages, all of them if there is none, and
 /// after `--` what every test program is given (names of tests).
@@ -49,7 +46,7 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
     let began = Instant::now();
     let mut outcomes = run_all(runs, wall_max);
     // Programs without tests are no news.
-    outcomes.retain(|outcome| outcome.passed + outcome.failed.len() + outcome.ignored > 0);
+    outcomes.retain(|outcome| outcome.results.started() + outcome.results.ignored > 0);
     if outcomes.is_empty() {
         return Err(vec!["no test has run".to_owned()]);
     }
@@ -57,23 +54,41 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
     println!("\n{}", outcome::table(&outcomes));
     println!("{:.0} s for all of them\n", began.elapsed().as_secs_f64());
 
-    let late = repeat(&mut outcomes, wall_max);
-    for test in &late {
-        println!("failed, and passed when it was repeated: {test}");
-    }
+    let repeats = repeat(&mut outcomes, wall_max);
     let excesses = if arguments.is_empty() { over_budget(&outcomes, wall_max) } else { Vec::new() };
-    let sum = |count: fn(&Outcome) -> usize| outcomes.iter().map(count).sum::<usize>();
-    let failed = sum(|outcome| outcome.failed.len());
+    repeats.iter().for_each(|repeat| println!("repeated: {repeat}"));
+    for Outcome { run, results, .. } in &outcomes {
+        for (test, reason) in &results.skipped {
+            println!("skipped: {} {test}: {reason}", run.name);
+        }
+    }
+    verdict(&outcomes, excesses, std::env::var("CI").as_deref() == Ok("true"))
+}
+
+/// The counts of tests, which follow the faults if there are any.
+fn verdict(
+    outcomes: &[Outcome],
+    excesses: Vec<String>,
+    is_ci: bool,
+) -> Result<String, Vec<String>> {
+    let sum =
+        |count: fn(&Results) -> usize| outcomes.iter().map(|it| count(&it.results)).sum::<usize>();
+    let skipped = sum(|results| results.skipped.len());
     let counts = format!(
-        "{} passed, {failed} failed, {} skipped",
-        sum(|outcome| outcome.passed) + late.len(),
-        sum(|outcome| outcome.ignored),
+        "{} passed, {} failed, {skipped} skipped, {} left to `make soak`",
+        sum(|results| results.passed),
+        sum(|results| results.failed.len()),
+        sum(|results| results.ignored),
     );
-    if failed == 0 && excesses.is_empty() {
+    let mut faults: Vec<_> = outcomes.iter().flat_map(Outcome::failures).chain(excesses).collect();
+    if is_ci && skipped > 0 {
+        faults.push("with CI=true nothing may be skipped".to_owned());
+    }
+    if faults.is_empty() {
         return Ok(counts);
     }
-    let failures = outcomes.iter().flat_map(Outcome::failures);
-    Err(failures.chain(excesses).chain([counts]).collect())
+    faults.push(counts);
+    Err(faults)
 }
 
 /// Runs all of them, the computing ones at low priority beside the others.
@@ -92,10 +107,10 @@ fn run_all(runs: Vec<Run>, wall_max: Duration) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
         while let Some(run) = next(queues) {
             let outcome = run::run(&run, wall_max);
-            if outcome.passed > 0 || !outcome.failed.is_empty() {
+            if outcome.results.started() > 0 {
                 println!("{}", outcome.line());
             }
-            if !outcome.failed.is_empty() {
+            if !outcome.results.failed.is_empty() {
                 println!("{}", outcome.output());
             }
             outcomes.push(outcome);
@@ -113,41 +128,43 @@ fn run_all(runs: Vec<Run>, wall_max: Duration) -> Vec<Outcome> {
     })
 }
 
-/// Runs failed tests again, one at a time. Those that pass are taken from the failed ones and returned.
+/// Runs late tests again, one at a time, and counts them by their last run. Returns each repeat with the wait that caused it.
 ///
 /// It stops at the first test that never passes, because the result is then decided.
 fn repeat(outcomes: &mut [Outcome], wall_max: Duration) -> Vec<String> {
-    let mut passed = Vec::new();
-    if outcomes.iter().any(|outcome| outcome.output().contains(BROKEN_PROMISE)) {
-        return passed;
-    }
-    for outcome in outcomes {
-        while let Some(test) = outcome.failed.last() {
-            let name = format!("{} {test}", outcome.run.name);
-            if !passes(&outcome.run.again(test), &name, wall_max) {
-                return passed;
-            }
-            passed.push(name);
-            outcome.failed.pop();
+    let mut repeats = Vec::new();
+    for Outcome { run, results, .. } in outcomes {
+        for (test, wait) in std::mem::take(&mut results.late) {
+            let Some(again) = until_in_time(run, &test, wait, wall_max, &mut repeats) else {
+                return repeats;
+            };
+            results.failed.retain(|failed| *failed != test);
+            results.passed += again.passed;
+            results.skipped.extend(again.skipped);
         }
     }
-    passed
+    repeats
 }
 
-fn passes(run: &Run, name: &str, wall_max: Duration) -> bool {
+/// The results of the first repeat of `test` that does not fail. `None` if it stays late, or fails in another way.
+fn until_in_time(
+    run: &Run,
+    test: &str,
+    mut wait: String,
+    wall_max: Duration,
+    repeats: &mut Vec<String>,
+) -> Option<Results> {
     for _ in 0..REPETITIONS_MAX {
-        println!("once more: {name}");
-        let again = run::run(run, wall_max);
-        if again.failed.is_empty() && again.passed > 0 {
-            return true;
+        println!("once more: {} {test}", run.name);
+        repeats.push(format!("{} {test}: {wait}", run.name));
+        let mut again = run::run(&run.again(test), wall_max);
+        if again.results.failed.is_empty() && again.results.started() > 0 {
+            return Some(again.results);
         }
-        let output = again.output();
-        println!("{output}");
-        if output.contains(BROKEN_PROMISE) {
-            break;
-        }
+        println!("{}", again.output());
+        wait = again.results.late.remove(test).filter(|_| again.results.failed == [test])?;
     }
-    false
+    None
 }
 
 /// Names the programs that exceed their budget also when they run alone. A starved test waits longer, and its servers work meanwhile.

@@ -177,6 +177,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("tls", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
     ("bucket", &[AnyWorkspaceCrate]),
     ("inline", &[Any(Floor::Cores)]),
+    ("panics", &[Any(Floor::Cores), External(&["tokio"])]),
     ("telemetry", &[Any(Floor::Cores)]),
     ("notation", &[Any(Floor::Cores)]),
     ("doctor", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),

@@ -2,17 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use cargo_metadata::{Message, Metadata, MetadataCommand, Package, Target};
+use cargo_metadata::{MetadataCommand, Package};
 
-use crate::tidy;
-
-/// What is built, whichever packages are tested. scripts/build-all has built the same, so it is there already.
-const EVERYTHING: &[&str] = &["--workspace", "--tests", "--no-default-features"];
+use super::prepare::prepare;
+use crate::{cargo, tidy};
 
 /// The budget of a program for which its package's manifest names none.
 const BUDGET_DEFAULT: Duration = Duration::from_secs(20);
@@ -47,7 +44,7 @@ pub(super) struct Run {
 }
 
 impl Run {
-    /// The same program once more: with a single test, or with all of them when the program itself has failed.
+    /// The same program once more: with a single test, or with all of them for [`WHOLE`].
     pub(super) fn again(&self, failed: &str) -> Self {
         let arguments = match failed.starts_with(WHOLE) {
             true => self.arguments.clone(),
@@ -66,22 +63,18 @@ pub(super) fn build(
 ) -> Result<Vec<Run>, String> {
     let metadata = MetadataCommand::new().manifest_path(root.join("Cargo.toml")).exec();
     let metadata = metadata.map_err(|error| format!("cargo metadata: {error}"))?;
-    let members = metadata.workspace_packages();
+    let mut members = metadata.workspace_packages();
     let is_unknown = |name: &&&str| !members.iter().any(|package| package.name == **name);
     if let Some(unknown) = packages.iter().find(is_unknown) {
         return Err(format!("there is no package {unknown} in the workspace"));
     }
     members.iter().try_for_each(|package| check_unit_tests_run(package))?;
-    let is_wanted =
-        |package: &Package| packages.is_empty() || packages.contains(&package.name.as_str());
+    members.retain(|package| packages.is_empty() || packages.contains(&package.name.as_str()));
     let output = std::env::var_os("THALWEG_TEST_OUTPUT").map(PathBuf::from);
     let logs = output.unwrap_or_else(|| metadata.target_directory.join("test").into()).join("logs");
     std::fs::create_dir_all(&logs).map_err(|error| format!("{}: {error}", logs.display()))?;
     let mut runs = Vec::new();
-    for (package, target, program) in programs(root, &metadata)? {
-        if !is_wanted(package) {
-            continue;
-        }
+    for (package, target, program) in prepare(root, &members)? {
         let name = if target.is_test() || !target.is_lib() {
             format!("{} {}", package.name, target.name)
         } else {
@@ -107,9 +100,9 @@ pub(super) fn build(
         }
     }
     if for_programs.is_empty() {
-        let documented = documented(&metadata).filter(|package| is_wanted(package));
+        let documented = members.iter().filter(|package| has_documented_examples(package));
         runs.extend(documented.map(|package| examples(root, package, &logs)));
-        for package in members.iter().filter(|package| is_wanted(package)) {
+        for package in &members {
             give_budgets(package, &mut runs)?;
         }
     }
@@ -157,67 +150,22 @@ fn check_unit_tests_run(package: &Package) -> Result<(), String> {
     })
 }
 
-/// Libraries whose documentation has examples to run.
-fn documented(metadata: &Metadata) -> impl Iterator<Item = &Package> {
-    let has_examples =
-        |package: &&Package| package.targets.iter().any(|target| target.is_lib() && target.doctest);
-    metadata.workspace_packages().into_iter().filter(has_examples)
+fn has_documented_examples(package: &Package) -> bool {
+    package.targets.iter().any(|target| target.is_lib() && target.doctest)
 }
 
 fn examples(root: &Path, package: &Package, logs: &Path) -> Run {
+    // Not with `thalweg-test-features`: `--doc` ignores its `doctest = false`, and would build all its dev-dependencies.
     let arguments = ["test", "--doc", "--package", package.name.as_str()];
     Run {
         name: format!("{} documentation", package.name),
-        program: cargo(),
+        program: cargo::program(),
         arguments: arguments.map(str::to_owned).into(),
         directory: root.to_owned(),
         log: logs.join(format!("{}-documentation.log", package.name)),
         pace: Pace::Mixed,
         budget: BUDGET_DEFAULT,
     }
-}
-
-fn cargo() -> PathBuf {
-    std::env::var_os("CARGO").map_or_else(|| "cargo".into(), PathBuf::from)
-}
-
-/// `cargo run` describes this package in variables. The build script of `ring` watches those, so passing them on would build it and all
-/// its users a second time.
-fn cargo_as_from_a_shell() -> Command {
-    let mut command = Command::new(cargo());
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-            command.env_remove(&name);
-        }
-    }
-    command
-}
-
-/// Package, target and path of each test program, which Cargo builds first.
-fn programs<'a>(
-    root: &Path,
-    metadata: &'a Metadata,
-) -> Result<Vec<(&'a Package, Target, PathBuf)>, String> {
-    let mut cargo = cargo_as_from_a_shell()
-        .current_dir(root)
-        .args(["test", "--no-run", "--message-format=json-render-diagnostics"])
-        .args(EVERYTHING)
-        .stdout(Stdio::piped())
-        .spawn()
-        .map_err(|error| format!("cargo test: {error}"))?;
-    let output = cargo.stdout.take().ok_or("cargo's output is piped")?;
-    let mut programs = Vec::new();
-    for message in Message::parse_stream(BufReader::new(output)) {
-        let message = message.map_err(|error| format!("cargo test: {error}"))?;
-        let Message::CompilerArtifact(artifact) = message else { continue };
-        let Some(program) = artifact.executable.filter(|_| artifact.profile.test) else { continue };
-        let package = metadata.packages.iter().find(|package| package.id == artifact.package_id);
-        let package = package.ok_or_else(|| format!("{program} is of no package"))?;
-        programs.push((package, artifact.target, program.into_std_path_buf()));
-    }
-    let status = cargo.wait().map_err(|error| format!("cargo test: {error}"))?;
-    if status.success() { Ok(programs) } else { Err("the tests cannot be built".to_owned()) }
 }
 
 fn pace(package: &Package) -> Result<Pace, String> {

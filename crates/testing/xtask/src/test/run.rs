@@ -1,7 +1,7 @@
 //! Starting one test program, waiting for its end, and asking the kernel what it has cost.
 
 use std::fs::File;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use super::outcome::{Outcome, Results};
 use super::plan::{Pace, Run};
 use super::speed::Speed;
+use crate::cargo::as_from_a_shell;
 
 /// The variable that sets the minutes after which a program counts as hanging. `make soak` needs more than the default.
 pub(super) const MINUTES_MAX: &str = "THALWEG_TEST_MINUTES_MAX";
@@ -37,35 +38,25 @@ pub(super) fn run(run: &Run, wall_max: Duration) -> Outcome {
     let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max, &mut speed)) {
         Ok((status, cpu)) => {
             let output = std::fs::read(&run.log).unwrap_or_default();
-            (Results::read(&String::from_utf8_lossy(&output), status.success()), cpu)
+            (Results::read(&String::from_utf8_lossy(&output), status.code()), cpu)
         }
         Err(error) => (Results::broken(&error.to_string()), Duration::ZERO),
     };
-    let Results { passed, failed, ignored } = results;
-    Outcome {
-        run: run.clone(),
-        wall: began.elapsed(),
-        cpu,
-        cost: speed.cost(cpu),
-        passed,
-        failed,
-        ignored,
-    }
+    Outcome { run: run.clone(), wall: began.elapsed(), cpu, cost: speed.cost(cpu), results }
 }
 
 fn start(run: &Run) -> std::io::Result<Child> {
     let log = File::create(&run.log)?;
     let mut command = if run.pace == Pace::Computes {
-        let mut command = Command::new("nice");
+        let mut command = as_from_a_shell("nice");
         command.args(["-n", "19"]).arg(&run.program);
         command
     } else {
-        Command::new(&run.program)
+        as_from_a_shell(&run.program)
     };
     command
         .args(&run.arguments)
         .current_dir(&run.directory)
-        .env("CARGO_MANIFEST_DIR", &run.directory)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)

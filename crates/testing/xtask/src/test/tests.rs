@@ -8,11 +8,12 @@ use tempfile::TempDir;
 use super::outcome::Results;
 use super::plan::{Pace, Run};
 use super::run::{cpu, run, wall_max};
-use super::{BROKEN_PROMISE, over_budget, repeat};
+use super::{over_budget, repeat, verdict};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const PASSES: &str = "echo 'test result: ok. 1 passed; 0 failed'";
-const FAILS: &str = "echo 'test result: FAILED. 0 passed; 1 failed'; exit 101";
+const LATE: &str = "thread 'a' (7) panicked at a.rs:1:1:\nthe machine may be too slow: no leader";
+const LOST: &str = "thread 'a' (7) panicked at a.rs:2:1:\na record is lost";
 
 #[test]
 fn counts_and_names_of_failed_tests_are_read() {
@@ -28,17 +29,17 @@ failures:
     c
 
 test result: FAILED. 1 passed; 2 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.02s\n";
-    let results = Results::read(output, false);
+    let results = Results::read(output, Some(101));
     let failed = vec!["a::two".to_owned(), "c".to_owned()];
-    assert_eq!(results, Results { passed: 1, failed, ignored: 1 });
+    assert_eq!(results, Results { passed: 1, failed, ignored: 1, ..Results::default() });
 }
 
 #[test]
 fn a_program_that_ends_in_the_middle_has_failed() {
-    let results = Results::read("\nrunning 4 tests\ntest a::one ... ok\n", false);
+    let results = Results::read("\nrunning 4 tests\ntest a::one ... ok\n", Some(101));
     assert_eq!(results.failed, ["(the program itself)"]);
     // An exit in a test that looks like success.
-    assert_eq!(Results::read("running 1 test\n", true).failed.len(), 1);
+    assert_eq!(Results::read("running 1 test\n", Some(0)).failed.len(), 1);
 }
 
 #[test]
@@ -80,7 +81,10 @@ fn scripted(script: &str, budget: Duration) -> (Run, TempDir) {
 fn a_program_is_ended_at_its_time_limit() {
     let (sleeper, _folder) = scripted("exec sleep 60", MINUTE);
     let outcome = run(&sleeper, Duration::ZERO);
-    assert_eq!(outcome.failed, ["(the program itself) hangs: it was ended after 0 minutes"]);
+    assert_eq!(
+        outcome.results.failed,
+        ["(the program itself) hangs: it was ended after 0 minutes"]
+    );
 }
 
 #[test]
@@ -98,16 +102,65 @@ fn a_program_fails_only_if_it_exceeds_its_budget_twice() {
     assert_eq!(excesses(&format!("[ -e ran ] || {{ {work}; }}; : >ran"), tight), [""; 0]);
 }
 
+/// What the harness prints when these tests fail with these outputs.
+fn report(tests: &[(&str, &str)]) -> String {
+    let outputs: String =
+        tests.iter().map(|(test, said)| format!("---- {test} stdout ----\n{said}\n\n")).collect();
+    let names: String = tests.iter().map(|(test, _)| format!("    {test}\n")).collect();
+    format!("\nfailures:\n\n{outputs}\nfailures:\n{names}\ntest result: FAILED. 0 passed\n")
+}
+
+fn fails(tests: &[(&str, &str)]) -> String {
+    format!("echo \"{}\"; exit 101", report(tests))
+}
+
 #[test]
-fn any_number_of_late_tests_is_repeated_but_no_broken_promise() {
-    let left = |later: &str, said: &str| {
-        let first = format!("echo {said}; printf '\\nfailures:\\n'; printf '    %s\\n' a b c d e");
-        let script = format!("[ -e ran ] && {{ {later}; exit; }}; : >ran; {first}; {FAILS}");
+fn a_test_is_late_only_if_all_its_panics_are_declared_waits() {
+    let output = report(&[
+        ("late", LATE),
+        ("lost", LOST),
+        ("lost_long_before", &format!("{LOST}{}{LATE}", "\n".repeat(1_000))),
+        ("servers_panic", &format!("{LATE}\nERROR the writer panicked at b.rs:1:1: full")),
+        ("returned_error", &format!("{LATE}\nError: Lost")),
+        ("only_quoted", &format!("{LOST}\nthe machine may be too slow: no leader")),
+        ("silent", ""),
+        ("twice", &format!("{LATE}\n{LATE}")),
+    ]);
+    let late = Results::read(&output, Some(101)).late;
+    assert_eq!(Vec::from_iter(late.keys()), ["late", "twice"]);
+    assert_eq!(late["late"], "no leader");
+}
+
+#[test]
+fn only_late_tests_are_repeated_and_only_while_they_are_late() {
+    let play = |first: &str, later: &str| {
+        let script = format!("[ -e ran ] && {{ {later}; exit; }}; : >ran; {first}");
         let (program, _folder) = scripted(&script, MINUTE);
         let mut outcomes = [run(&program, MINUTE)];
-        (repeat(&mut outcomes, MINUTE).len(), outcomes[0].failed.len())
+        let repeats = repeat(&mut outcomes, MINUTE);
+        assert!(repeats.iter().all(|it| it == "scripted a: no leader"), "{repeats:?}");
+        format!("{} repeats, failed: {}", repeats.len(), outcomes[0].results.failed.join(" "))
     };
-    assert_eq!(left(PASSES, "late"), (5, 0));
-    assert_eq!(left(FAILS, "wrong"), (0, 5));
-    assert_eq!(left(PASSES, BROKEN_PROMISE), (0, 5));
+    let (late, lost) = (fails(&[("a", LATE)]), fails(&[("a", LOST)]));
+    assert_eq!(play(&late, PASSES), "1 repeats, failed: ");
+    assert_eq!(play(&late, &late), "2 repeats, failed: a");
+    assert_eq!(play(&late, &lost), "1 repeats, failed: a");
+    assert_eq!(play(&lost, PASSES), "0 repeats, failed: a");
+    assert_eq!(play(&fails(&[("a", LATE), ("b", LOST)]), PASSES), "1 repeats, failed: b");
+    let crash = late.replace("exit 101", "kill -KILL $$");
+    assert_eq!(play(&crash, PASSES), "1 repeats, failed: (the program itself)");
+}
+
+#[test]
+fn a_skipped_test_has_not_passed_and_fails_in_ci() {
+    let script = "echo 'skipped: a::b: no Java'; echo 'skipped: a::b: no Go'
+                  echo 'test result: ok. 3 passed; 0 failed; 4 ignored'";
+    let (program, _folder) = scripted(script, MINUTE);
+    let outcomes = [run(&program, MINUTE)];
+    let counts = "2 passed, 0 failed, 1 skipped, 4 left to `make soak`";
+    assert_eq!(verdict(&outcomes, Vec::new(), false).unwrap(), counts);
+    assert_eq!(
+        verdict(&outcomes, Vec::new(), true).unwrap_err(),
+        ["with CI=true nothing may be skipped", counts]
+    );
 }
