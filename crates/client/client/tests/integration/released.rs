@@ -8,7 +8,7 @@ use thalweg_test_broker::{Call, TestBroker};
 
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "released files are never changed, whatever later compilers think of them")]
-#[path = "../../../../testing/testkit/releases/0.3.0/client-examples"]
+#[path = "../../../../testing/testkit/releases/0.4.0/client-examples"]
 mod examples {
     pub(super) mod consume;
     pub(super) mod key_order;
@@ -21,7 +21,7 @@ mod examples {
 }
 
 #[tokio::test]
-async fn the_examples_of_0_3_0_do_what_they_did() {
+async fn the_examples_of_0_4_0_do_what_they_did() {
     let broker = TestBroker::start().await;
     let address = broker.address();
     examples::produce::run(&address).await.unwrap();
@@ -45,11 +45,12 @@ async fn the_examples_of_0_3_0_do_what_they_did() {
 
 /// So the test above holds for them too, and they need not be compiled a second time.
 #[test]
-fn the_examples_of_0_2_0_are_among_those_of_0_3_0() {
+fn the_examples_of_earlier_releases_are_among_those_of_0_4_0() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/testkit/releases");
-    for old in fs::read_dir(releases.join("0.2.0/client-examples")).unwrap() {
+    let examples_of = |release: &str| releases.join(release).join("client-examples");
+    for old in ["0.2.0", "0.3.0"].iter().flat_map(|it| fs::read_dir(examples_of(it)).unwrap()) {
         let old = old.unwrap();
-        let new = releases.join("0.3.0/client-examples").join(old.file_name());
+        let new = examples_of("0.4.0").join(old.file_name());
         assert_eq!(fs::read_to_string(old.path()).unwrap(), fs::read_to_string(new).unwrap());
     }
 }

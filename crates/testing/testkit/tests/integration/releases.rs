@@ -16,21 +16,30 @@ use thalweg_testkit::{
 use crate::offsets_topic::OFFSETS;
 use crate::offsets_topic::commits::Commits;
 
-const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0"];
+const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const LAST: &str = RELEASES[RELEASES.len() - 1];
 
 fn kept(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases").join(name)
 }
 
-/// Unpacks the program of a release into `folder`.
+/// Unpacks the program of a release into `folder`. Records a skip if it is missing.
 pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
-    // Nothing can install old programs, so their absence is no skip that fails a run; scripts/test names it.
-    let Some(programs) = std::env::var_os("THALWEG_RELEASES") else {
-        eprintln!("not run without THALWEG_RELEASES: see {}", kept("README.md").display());
+    let test = format!("an upgrade from {release}");
+    let cure = format!("`scripts/build-old-releases {release}` builds the program");
+    let Some(programs) = std::env::var_os("THALWEG_RELEASES").filter(|it| !it.is_empty()) else {
+        skip(&test, &format!("THALWEG_RELEASES is not set; {cure}"));
         return None;
     };
     let packed =
         Path::new(&programs).join(format!("{release}/thalweg-{}.zst", std::env::consts::ARCH));
+    if !packed.is_file() {
+        skip(&test, &format!("{} is missing; {cure}", packed.display()));
+        return None;
+    }
+    if !has_programs(&test, &["zstd"]) {
+        return None;
+    }
     let program = folder.join("thalweg");
     finish(Command::new("zstd").arg("-d").arg(packed).arg("-o").arg(&program), b"")
         .expect_success();
@@ -81,6 +90,12 @@ fn what_earlier_releases_offered_is_still_offered() {
 
 #[test]
 fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
+    upgrade_under_load(LAST, Extent::ThisBuild);
+}
+
+#[test]
+#[ignore = "only the last release is upgraded for every change; part of make soak"]
+fn a_cluster_of_the_third_release_is_upgraded_under_load_and_loses_nothing() {
     upgrade_under_load("0.3.0", Extent::ThisBuild);
 }
 
@@ -100,8 +115,13 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     let test = "a rolling upgrade";
     let place = tempfile::tempdir().expect("a folder");
     let Some(program) = unpack_program(release, place.path()) else { return };
-    let (lacks_levels, is_first) = (release != "0.3.0", release == "0.1.0");
-    let old = Release { program: &program, lacks_levels, is_first };
+    let is_before = |later| RELEASES.iter().take_while(|it| **it != later).any(|it| *it == release);
+    let old = Release {
+        program: &program,
+        lacks_levels: is_before("0.4.0"),
+        lacks_security_2: is_before("0.3.0"),
+        is_first: is_before("0.2.0"),
+    };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let Some(grpc) = Client::find(Library::PythonGrpc, test) else { return };
     let shape = Shape::new(3, 3, 2)
@@ -141,7 +161,8 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     let described: serde_json::Value = serde_json::from_slice(&configs).expect("it is JSON");
     let configs = described[0]["configs"].as_array().expect("a list");
     let leaders_return = configs.iter().find(|it| it["name"] == "auto.leader.rebalance.enable");
-    assert_eq!(leaders_return.expect("it is listed")["value"], "false", "the old defaults stay");
+    let at_creation = if is_before("0.4.0") { "false" } else { "true" };
+    assert_eq!(leaders_return.expect("it is listed")["value"], at_creation, "the defaults stay");
     group[0].leave();
     assert_commits_never_go_back(&group);
     commits.expect("there was a stage").assert_kept(cluster.kafka(1));
