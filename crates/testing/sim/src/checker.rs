@@ -26,6 +26,8 @@ struct Known {
     offset: Option<Offset>,
     /// It may be at a second offset, and out of order there.
     may_repeat: bool,
+    /// It may come after later records of its producer, but only once.
+    may_be_late: bool,
 }
 
 #[derive(Debug)]
@@ -87,8 +89,14 @@ impl Checker {
         records: u64,
     ) -> u64 {
         let first = self.known.len() as u64 + 1;
-        let known =
-            Known { partition, producer, fate: Fate::Unknown, offset: None, may_repeat: false };
+        let known = Known {
+            partition,
+            producer,
+            fate: Fate::Unknown,
+            offset: None,
+            may_repeat: false,
+            may_be_late: false,
+        };
         for _ in 0..records {
             self.known.push(known);
         }
@@ -144,6 +152,13 @@ impl Checker {
         }
     }
 
+    /// A later record overtook this one, and was deleted or lost before their producer retried this one.
+    pub(crate) fn allow_late(&mut self, value: u64) {
+        if let Some(known) = self.get_mut(value) {
+            known.may_be_late = true;
+        }
+    }
+
     fn check_order(
         &mut self,
         partition: TopicIdPartition,
@@ -155,12 +170,14 @@ impl Checker {
             return;
         }
         let producer = self.get(value).map_or(0, |known| known.producer);
+        let may_be_late = self.get(value).is_some_and(|known| known.may_be_late);
         let seen = self.partitions.entry(partition).or_default();
         let (last, last_offset) = seen.last.get(&producer).copied().unwrap_or((0, Offset::NONE));
-        if value > last {
+        if value > last && !may_be_late {
             seen.last.insert(producer, (value, offset));
         }
-        let is_swapped = (value > last) != (offset > last_offset);
+        let is_swapped =
+            if value > last { offset <= last_offset } else { offset > last_offset && !may_be_late };
         if is_swapped || floor.is_some_and(|floor| offset <= floor) {
             self.counts.reordered += 1;
             self.broken(format!(

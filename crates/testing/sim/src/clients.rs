@@ -177,6 +177,12 @@ impl Clients {
             self.producers[at].partition = known;
         }
         let Some(partition) = self.producers[at].partition else { return };
+        // Only a partition that others have written lets a producer begin there (R16).
+        let has_read =
+            |it: &Consumer| it.partition == Some(partition) && it.position > Offset::ZERO;
+        if self.producers[at].next == BEFORE_WRAP && !self.consumers.iter().any(has_read) {
+            return;
+        }
         if !self.is_stopping && self.producers[at].in_flight.len() < IN_FLIGHT_MAX {
             self.begin_batch(env, at, partition);
         }

@@ -29,12 +29,16 @@ impl Broker {
         self.serve(env, (asker, id), partition, |broker, env, part| match call {
             Call::Produce(batch, acks) => {
                 let end = part.log.end();
+                let is_late_start = batch.header.base_sequence.0 > 0
+                    && part.log.core.producers().get(batch.header.producer_id).is_none();
                 let result = broker.produce(env, (asker, id), part, (batch, acks));
                 if part.log.end() > end {
                     if env.oracle.is_forgotten(partition, &batch, &part.log) {
                         batch.records().for_each(|(_, value)| env.checker.allow_repeat(value));
+                    } else if env.oracle.was_overtaken(partition, &batch, &part.log) {
+                        batch.records().for_each(|(_, value)| env.checker.allow_late(value));
                     }
-                    env.oracle.appended(partition, &part.log);
+                    env.oracle.appended(partition, &part.log, is_late_start);
                 }
                 result
             }

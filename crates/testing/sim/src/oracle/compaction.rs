@@ -23,12 +23,22 @@ type Broken = (&'static str, String);
 struct Table(Vec<Option<(Offset, u64)>>);
 
 impl Oracle {
-    /// A leader has appended the last batch of its log.
-    pub(crate) fn appended(&mut self, id: TopicIdPartition, log: &Log) {
-        let last = log.disk.batches_from(Offset(log.end().0 - 1)).next();
-        if let Some(batch) = last.filter(|_| log.is_compacted()) {
-            self.histories.entry(id).or_default().append(*batch);
+    /// A leader has appended the last batch of its log. A late start is an unknown producer's batch with another sequence than 0.
+    pub(crate) fn appended(&mut self, id: TopicIdPartition, log: &Log, is_late_start: bool) {
+        let Some(batch) = log.disk.batches_from(Offset(log.end().0 - 1)).next() else { return };
+        if is_late_start && batch.base() == Offset::ZERO {
+            self.violated("R16", || {
+                format!("{id} begins with sequence {}", batch.header.base_sequence)
+            });
         }
+        if log.is_compacted() {
+            self.histories.entry(id).or_default().append(*batch, is_late_start);
+        }
+    }
+
+    /// Whether a batch has overtaken this one, and the leader has lost that batch for a valid reason, so that it cannot refuse this one.
+    pub(crate) fn was_overtaken(&self, id: TopicIdPartition, batch: &Batch, log: &Log) -> bool {
+        self.histories.get(&id).is_some_and(|history| history.was_overtaken(batch, log))
     }
 
     /// Whether the leader has lost an earlier append of this batch for a valid reason, so that it cannot recognise a retry.

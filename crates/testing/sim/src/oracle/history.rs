@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_types::{LeaderEpoch, Offset, ProducerId};
+use thalweg_types::{LeaderEpoch, Offset};
 
 use crate::disk::Batch;
 use crate::log::Log;
@@ -14,33 +14,40 @@ use crate::log::Log;
 pub(super) struct History {
     /// By the epoch of their leader, in offset order.
     appended: BTreeMap<LeaderEpoch, Vec<Batch>>,
-    /// Every offset at which a batch was appended, by its producer and its first value.
-    attempts: BTreeMap<(ProducerId, u64), Vec<Offset>>,
+    /// Every offset at which a batch was appended, by its first value.
+    attempts: BTreeMap<u64, Vec<Offset>>,
+    /// The batches that a leader took at another sequence than 0 because it did not know their producer (R16).
+    late_starts: Vec<Batch>,
     /// The unfinished copies that began to lead, by that epoch. The records that one lacked are lost to all logs copied from it.
     bases: BTreeMap<LeaderEpoch, Vec<Batch>>,
 }
 
 impl History {
-    pub(super) fn append(&mut self, batch: Batch) {
+    pub(super) fn append(&mut self, batch: Batch, is_late_start: bool) {
         self.appended.entry(batch.header.leader_epoch).or_default().push(batch);
-        self.attempts
-            .entry((batch.header.producer_id, batch.value))
-            .or_default()
-            .push(batch.base());
+        self.attempts.entry(batch.value).or_default().push(batch.base());
+        self.late_starts.extend(is_late_start.then_some(batch));
     }
 
-    /// Whether an earlier append of this batch lies below the log start, or was a hole in an unfinished copy that was elected.
-    /// A later batch of its producer counts too: it can overtake this one, because an unknown producer may start anywhere (R16).
+    /// Whether an earlier append of this batch is gone.
     pub(super) fn is_forgotten(&self, batch: &Batch, log: &Log) -> bool {
+        self.attempts.get(&batch.value).into_iter().flatten().any(|at| self.is_gone(*at, log))
+    }
+
+    /// Whether a later batch of the same producer and epoch was taken as a late start, and is gone.
+    pub(super) fn was_overtaken(&self, batch: &Batch, log: &Log) -> bool {
+        let producer = |it: &Batch| (it.header.producer_id, it.header.producer_epoch);
+        self.late_starts.iter().any(|start| {
+            producer(start) == producer(batch)
+                && start.value > batch.value
+                && self.is_gone(start.base(), log)
+        })
+    }
+
+    /// Whether the offset lies below the log start, or was a hole in an unfinished copy that was elected.
+    fn is_gone(&self, at: Offset, log: &Log) -> bool {
         let base = self.bases.get(&log.marks().rebased_in).map_or(&[][..], Vec::as_slice);
-        let is_gone = |at: &Offset| {
-            *at < log.log_start() || from(base, *at).first().is_some_and(|it| it.header.is_hole())
-        };
-        let producer = batch.header.producer_id;
-        // Producers without an id share one key, and have no sequence in which to start.
-        let last = if producer == ProducerId::NONE { batch.value } else { u64::MAX };
-        let attempts = self.attempts.range((producer, batch.value)..=(producer, last));
-        attempts.flat_map(|(_, offsets)| offsets).any(is_gone)
+        at < log.log_start() || from(base, at).first().is_some_and(|it| it.header.is_hole())
     }
 
     pub(super) fn rebase(&mut self, epoch: LeaderEpoch, log: &Log) {
