@@ -18,10 +18,11 @@ fn plan(seed: u64, replicas: usize) -> Plan {
     }
 }
 
-fn loses_nothing(test: &str, shape: &Shape, plan: Plan) {
+fn loses_nothing(test: &str, shape: Shape, plan: Plan) {
     let _alone = alone();
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let Some(mut cluster) = Cluster::start(test, shape) else { return };
+    let shape = shape.short_sessions().returning_leaders();
+    let Some(mut cluster) = Cluster::start(test, &shape) else { return };
 
     let report = cluster_loop(&mut cluster, client, plan);
 
@@ -33,11 +34,7 @@ fn loses_nothing(test: &str, shape: &Shape, plan: Plan) {
 /// What two of three replicas have outlives each of them, and the power loss of all machines.
 #[test]
 fn a_cluster_with_three_replicas_loses_repeats_and_reorders_nothing() {
-    loses_nothing(
-        "a cluster under load, three replicas",
-        &Shape::new(3, 3, 1).short_sessions(),
-        plan(12, 3),
-    );
+    loses_nothing("a cluster under load, three replicas", Shape::new(3, 3, 1), plan(12, 3));
 }
 
 /// A client that knows gateways only is spared nothing but what it cannot be told.
@@ -45,20 +42,12 @@ fn a_cluster_with_three_replicas_loses_repeats_and_reorders_nothing() {
 #[ignore = "takes a minute; part of make soak"]
 fn kafka_clients_of_gateways_lose_repeat_and_reorder_nothing_either() {
     let plan = Plan { through_gateways: true, ..plan(13, 3) };
-    loses_nothing(
-        "a cluster under load, through gateways",
-        &Shape::new(3, 3, 2).short_sessions(),
-        plan,
-    );
+    loses_nothing("a cluster under load, through gateways", Shape::new(3, 3, 2), plan);
 }
 
 /// Without replicas whatever a broker leads waits until it is back: then everything is there.
 #[test]
 #[ignore = "takes a minute; part of make soak"]
 fn a_cluster_without_replicas_loses_nothing_that_was_on_a_disk() {
-    loses_nothing(
-        "a cluster under load, one replica",
-        &Shape::new(3, 2, 1).short_sessions(),
-        plan(11, 1),
-    );
+    loses_nothing("a cluster under load, one replica", Shape::new(3, 2, 1), plan(11, 1));
 }
