@@ -19,17 +19,16 @@ fn the_log_stays_below_its_bound() {
 }
 
 #[test]
-#[ignore = "takes five minutes; part of make soak"]
-fn the_log_stays_below_its_bound_for_five_minutes() {
-    commit_for(300);
+#[ignore = "takes ten minutes; part of make soak"]
+fn the_log_stays_below_its_bound_for_ten_minutes() {
+    let Some(elapsed) = commit_for(600) else { return };
+    // At a lower rate, the bound would also hold for a cleaner that cannot keep up.
+    assert!(elapsed.as_secs() < 610, "the server did not keep up: the commits took {elapsed:?}");
 }
 
-/// A busy machine takes longer for the same commits.
-fn commit_for(seconds: i64) {
-    let Some(mut server) = Server::start_with("growth of the offsets topic", &[ONE_PARTITION])
-    else {
-        return;
-    };
+/// Returns how long the commits took, which is longer on a busy machine.
+fn commit_for(seconds: i64) -> Option<Duration> {
+    let mut server = Server::start_with("growth of the offsets topic", &[ONE_PARTITION])?;
     let folder = Folder::new(&server.data_directory(), OFFSETS, 0);
     let mut commits = Commits::begin(&server, server.kafka(), 10);
     let (begun, mut peak_bytes) = (Instant::now(), 0);
@@ -54,4 +53,5 @@ fn commit_for(seconds: i64) {
     assert!((1..LOG_BYTES_MAX).contains(&folder.size_bytes()), "{} bytes", folder.size_bytes());
     server.restart();
     commits.assert_kept(server.kafka());
+    Some(elapsed)
 }
