@@ -122,18 +122,17 @@ pub fn container_run(containers: &Containers, client: Client, steps: &[Step]) ->
     let kafka = containers.kafka().to_string();
     let target = Target { client, kafka, grpc: containers.grpc() };
     let steps = steps.iter().map(|step| (format!("{step:?}"), || take(containers, *step)));
-    under_load(&target, Rate::Full, up, steps)
+    under_load(&target, up, steps)
 }
 
 /// Takes the named steps while a crowd of clients works on [`TOPIC`].
 fn under_load(
     target: &Target,
-    rate: Rate,
     up: Duration,
     steps: impl Iterator<Item = (String, impl FnOnce())>,
 ) -> Report {
     let mut times = Vec::new();
-    let (history, complaints) = Crowd::new(TOPIC, rate).under(target, |crowd| {
+    let (history, complaints) = Crowd::new(TOPIC, Rate::Full).under(target, |crowd| {
         crowd.wait_for_all();
         for (step, take) in steps {
             let begun = crowd.now();
