@@ -56,7 +56,10 @@ fn a_million_records_stay_in_order_through_kills() {
 }
 
 fn run(test: &str, size: &Size) {
-    let shape = Shape::new(1, 3, 2).coordinators(1).with("broker.offsets_topic_partitions", "1");
+    let shape = Shape::new(1, 3, 2)
+        .returning_leaders()
+        .coordinators(1)
+        .with("broker.offsets_topic_partitions", "1");
     let Some(mut cluster) = Cluster::start(test, &shape) else { return };
     cluster.ok("topic create jobs --partitions 6");
     cluster.ok(&format!("topic create dlq.jobs {TAKES_LETTERS}"));
