@@ -24,6 +24,9 @@ mod installation;
 mod likeness;
 mod mirror;
 mod offsets_topic;
+mod panics;
+#[cfg(target_os = "linux")]
+mod power_cuts;
 mod queues;
 mod recovery;
 mod releases;
