@@ -47,6 +47,8 @@ def check(archive: Path, folder: Path, program: Path, port: int) -> str:
     text = archive.with_name(archive.name.removesuffix(SUFFIX) + ".txt").read_text(encoding="utf-8")
     expected = [line for line in text.splitlines() if not line.startswith("#")]
     found = read(archive, folder, program, port, expected)
+    if panicked := [log.name for log in folder.glob("*.log") if b"panicked at" in log.read_bytes()]:
+        raise Failure(f"a node has panicked: see {', '.join(panicked)}")
     if found != expected:
         differences = [line for line in list(difflib.unified_diff(expected, found, n=0))[2:] if line[0] in "+-"]
         for line in differences[:SHOWN_LINES]:

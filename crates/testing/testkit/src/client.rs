@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::process::{Finished, finish_repeatable};
+use crate::process::{Finished, finish, finish_repeatable};
 use crate::record_line::RecordLine;
 use crate::skip::skip;
 
@@ -125,7 +125,7 @@ impl Client {
 
     /// Runs a verb to its end.
     pub fn run(&self, kafka: impl ToString, verb: &str, arguments: &[&str]) -> Finished {
-        finish_repeatable(&mut self.command(kafka, verb, arguments), &[])
+        finish(&mut self.command(kafka, verb, arguments), &[])
     }
 
     /// Produces `records`, idempotently and with acks=all; returns each record's offset.

@@ -128,8 +128,8 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
             breaker.round(trouble, crowd);
         }
         wait_until("the preferred leaders have returned", || {
-            let name = "thalweg_cluster_partitions_not_led_by_preferred";
-            breaker.cluster.metric(Party::Gateway(1), name) == 0.0
+            let none = "\nthalweg_cluster_partitions_not_led_by_preferred 0\n";
+            breaker.cluster.metrics(Party::Gateway(1)).contains(none)
         });
         breaker.round(Trouble::KillAll, crowd);
     });

@@ -6,8 +6,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::{Producer, Run, block_on, drain, kafka, stream, tail, unary};
-use crate::assert_in_time;
 use crate::client::Client;
+use crate::crash::fail;
 use crate::history::{History, Place};
 use crate::rate::Rate;
 
@@ -103,7 +103,7 @@ impl Crowd {
             while producer.acknowledged() < before + ACKNOWLEDGED_MIN {
                 let complaints = self.run.complaints();
                 assert!(complaints.is_empty(), "a client gave up: {}", complaints.join("\n"));
-                assert_in_time!(
+                assert!(
                     Instant::now() < deadline,
                     "producer {} of {} gets no acknowledgements after its first {before}",
                     producer.id,
@@ -120,5 +120,8 @@ struct StopOnDrop<'a>(&'a Run);
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.stop();
+        if thread::panicking() {
+            fail("the history was not checked, so a repeat could hide a loss".to_owned());
+        }
     }
 }

@@ -71,6 +71,7 @@ impl Machines {
             Layout::Cluster => {
                 let shape = Shape::new(3, 3, 1)
                     .short_sessions()
+                    .returning_leaders()
                     .coordinators(1)
                     .with("broker.default_replication_factor", "3")
                     .with("bucket.url", &bucket.path().to_string_lossy());

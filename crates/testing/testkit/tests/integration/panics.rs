@@ -34,7 +34,7 @@ impl Trap {
 }
 
 fn produce(to: &impl Operator, value: &str) {
-    finish(&mut to.command_of("produce orders --key k"), value.as_bytes()).expect_success();
+    finish(&mut to.command_of("produce orders -k key"), value.as_bytes()).expect_success();
 }
 
 #[test]
@@ -116,10 +116,9 @@ async fn a_request_that_panics_fails_alone_and_is_counted() {
 
     produce(&server, "first\nsecond");
     trap.set("a round of compaction");
+    let said = finish(&mut server.command_of("topic compact orders"), b"").expect_failure();
+    assert!(said.contains("internal error"), "{said}");
     server.ok("topic compact orders");
-    wait_until("the round has failed", || {
-        server.ok("topic compact orders --status").contains("failed")
-    });
 
     produce(&server, "third");
     assert!(get(server.http(), "/metrics").unwrap().contains("\nthalweg_panics_total 5\n"));
@@ -133,7 +132,7 @@ fn a_test_fails_on_a_panic_that_it_does_not_expect_whatever_the_log_filter() {
         let Some(server) = trap.server(&[("operations.log_filter", "off")]) else { return };
         trap.set(place);
         let _ = get(server.http(), "/healthz");
-        wait_until("the server has panicked", || server.log().contains(place));
+        wait_until("the server has panicked", || server.whole_log().contains(place));
         let failure = catch_unwind(AssertUnwindSafe(|| drop(server))).unwrap_err();
         assert!(failure.downcast_ref::<String>().unwrap().contains(place));
     }

@@ -30,7 +30,9 @@ fn loses_nothing(layout: Layout, kind: FileSystem) {
         println!(
             "{layout:?} on {kind:?}: THALWEG_CLUSTER_SEED={seed} THALWEG_POWER_ROUNDS={rounds}"
         );
-        let Some(verdict) = power_loop("power cuts", layout, kind, seed, rounds as usize) else {
+        let run = || power_loop("power cuts", layout, kind, seed, rounds as usize);
+        // A node that does not start again is the fault that this test seeks, so no wait may earn a repeat.
+        let Some(verdict) = std::panic::catch_unwind(run).expect("the run comes to its end") else {
             return;
         };
         println!("{verdict}");

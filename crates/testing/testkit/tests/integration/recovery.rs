@@ -15,9 +15,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thalweg_testkit::documents::script;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{
-    Client, Cluster, Finished, Library, Operator, Shape, finish, wait_repeatable, wait_until,
-};
+use thalweg_testkit::{Client, Cluster, Finished, Library, Operator, Shape, finish, wait_until};
 
 const BROKERS: [Party; 3] = [Party::Broker(1), Party::Broker(2), Party::Broker(3)];
 const CONTROLLERS: [Party; 3] = [Party::Controller(1), Party::Controller(2), Party::Controller(3)];
@@ -128,7 +126,7 @@ fn wait_for_advice(cluster: &Cluster, cure: &str) {
 }
 
 fn wait_in_sync(cluster: &Cluster) {
-    wait_repeatable("all replicas are in sync", || {
+    wait_until("all replicas are in sync", || {
         doctor(cluster).1.contains("have a leader and are in sync")
     });
 }

@@ -7,7 +7,7 @@ use thalweg_kafka::messages::{InitProducerIdRequest, InitProducerIdResponse, Pro
 use thalweg_record::BatchBuilder;
 use thalweg_testkit::members::{Member, What};
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Client, Library, sample, wait_repeatable};
+use thalweg_testkit::{Client, Library, sample, wait_repeatable, wait_until};
 use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence};
 
 use super::kafka_source::inspector::Isolation::{Committed, Uncommitted};
@@ -270,7 +270,7 @@ fn first_batch(bootstrap: &str, topic: &str, producer_id: i64) -> i64 {
     let batch = BatchBuilder::new(CompressionType::None);
     let batch = batch.producer(ProducerId(producer_id), ProducerEpoch(0), Sequence(0));
     let (request, mut offset) = (produce_request(topic, 1, batch, BATCH_RECORDS), None);
-    wait_repeatable(&format!("a leader takes a batch for {topic}"), || {
+    wait_until(&format!("a leader takes a batch for {topic}"), || {
         offset = bootstrap.split(',').find_map(|address| {
             let answers: Vec<ProduceResponse> = call(address, PRODUCE, [request.clone()])?;
             let answer = &answers[0].responses[0].partition_responses[0];

@@ -18,7 +18,7 @@ fn start_waiting(cluster: &mut Cluster, brokers: &[Party]) {
 fn start_newest_first(cluster: &mut Cluster, oldest_first: &[Party]) {
     let (older, majority) = oldest_first.split_at((oldest_first.len() - 1) / 2);
     start_together(cluster, &[majority, &[GATEWAY]].concat());
-    wait_repeatable("a controller is active", || cluster.ok("cluster quorum").contains("active"));
+    wait_until("a controller is active", || cluster.ok("cluster quorum").contains("active"));
     start_together(cluster, &[older, &[COORDINATOR]].concat());
 }
 
@@ -158,9 +158,7 @@ fn a_survivor_that_starts_with_one_restored_controller_loses_nothing() {
         cluster.terminate(Party::Controller(follower));
         restore(cluster, Party::Controller(follower));
         cluster.restart(Party::Controller(follower));
-        wait_repeatable("the quorum is whole", || {
-            doctor(cluster).1.contains("loss of 1 of 3 voters")
-        });
+        wait_until("the quorum is whole", || doctor(cluster).1.contains("loss of 1 of 3 voters"));
     });
     assert_eq!(read(&cluster, "late").len(), 30);
 }
