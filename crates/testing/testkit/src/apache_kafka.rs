@@ -1,7 +1,7 @@
 //! Apache Kafka on loopback, as the oracle for clients.
 
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use tokio::net::TcpSocket;
 
 use crate::assert_in_time;
 use crate::kafka_tools::KafkaTools;
+use crate::ports::reserve_port;
 use crate::process::finish;
 
 const LOGIN_SETTINGS: &str = "listener.name.sasl_plaintext.";
@@ -139,14 +140,6 @@ impl ApacheKafka {
     fn log(&self) -> PathBuf {
         self.directory.path().join("kafka.log")
     }
-}
-
-/// Binds without listening. Kafka can still listen there, but no other socket gets the port while a node starts or is down.
-pub(crate) fn reserve_port() -> TcpSocket {
-    let socket = TcpSocket::new_v4().expect("a socket");
-    socket.set_reuseaddr(true).expect("an option of every socket");
-    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).expect("a port");
-    socket
 }
 
 impl Drop for ApacheKafka {

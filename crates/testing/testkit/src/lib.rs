@@ -27,6 +27,7 @@ pub mod members;
 pub mod network;
 mod node;
 mod operator;
+mod ports;
 #[cfg(target_os = "linux")]
 pub mod power_loop;
 mod process;
@@ -57,6 +58,7 @@ pub use grpcurl::Grpcurl;
 pub use kafka_tools::KafkaTools;
 pub use kill_loop::{Report, kill_loop};
 pub use operator::Operator;
+pub use ports::reserve_port;
 pub use process::{Finished, Running, finish, finish_repeatable, finish_within};
 pub use rate::Rate;
 pub use record_line::{RecordLine, incompressible, sample};

@@ -10,9 +10,9 @@ use std::time::Duration;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::apache_kafka::reserve_port;
 use crate::client::clients_directory;
 use crate::network::{Fault, Network, Party, Proxy};
+use crate::ports::reserve_port;
 use crate::process::Running;
 use crate::skip::skip;
 use crate::wait::wait_repeatable;

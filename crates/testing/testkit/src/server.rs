@@ -1,13 +1,15 @@
 //! The server program as a user starts it: `thalweg standalone` on loopback with a data directory of its own.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 use crate::node::{Node, program, variable};
+use crate::ports::reserve_port;
 use crate::skip::skip;
 
 /// A running server, or one between [`kill`](Self::kill) and [`restart`](Self::restart). Ends, and its data with it, when dropped.
@@ -16,11 +18,12 @@ pub struct Server {
     node: Node,
     directory: TempDir,
     addresses: Addresses,
+    _ports: [TcpSocket; 3],
     /// Where the data is when it is not in `directory`.
     data: Option<PathBuf>,
 }
 
-/// Where the listeners are. Port 0 before the first start.
+/// Where the listeners are.
 #[derive(Debug, Clone, Copy)]
 struct Addresses {
     kafka: SocketAddr,
@@ -80,7 +83,9 @@ impl Server {
             skip(test, "no thalweg program: cargo build -p thalweg, or set THALWEG_BIN");
             return None;
         };
-        let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        let ports = [(); 3].map(|()| reserve_port());
+        let [kafka, grpc, http] =
+            ports.each_ref().map(|port| port.local_addr().expect("it is bound"));
         let directory = tempfile::tempdir().expect("a temporary directory");
         let logs = directory.path().to_owned();
         let mut node = Node::new("server".to_owned(), program, logs, |_, _| {});
@@ -88,7 +93,8 @@ impl Server {
         Some(Self {
             node,
             directory,
-            addresses: Addresses { kafka: any, grpc: any, http: any },
+            addresses: Addresses { kafka, grpc, http },
+            _ports: ports,
             data: None,
         })
     }
@@ -191,8 +197,6 @@ impl Server {
         let begin = Instant::now();
         self.spawn();
         self.node.wait_ready();
-        let told = |listener| self.node.address(listener).expect("it says where it listens");
-        self.addresses = Addresses { kafka: told("kafka"), grpc: told("grpc"), http: told("http") };
         begin.elapsed()
     }
 

@@ -25,6 +25,7 @@ use thalweg_proto::internal::metadata::v1 as metadata;
 use thalweg_rpc::{Error, LeaderChannel, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_testkit::assert_in_time;
 use thalweg_types::{ErrorCode, LogIndex, NodeId, Outcome};
+use tokio::net::TcpSocket;
 
 /// Far longer than any step takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -44,6 +45,7 @@ struct Member {
 struct Cluster {
     dir: tempfile::TempDir,
     voters: Vec<Voter>,
+    _ports: [TcpSocket; 4],
     members: BTreeMap<u64, Member>,
     session_timeout: Duration,
     /// The feature levels of controllers that are started from now on.
@@ -53,15 +55,16 @@ struct Cluster {
 impl Cluster {
     /// Picks three free addresses, and one more for a voter that is added later.
     fn new() -> Self {
-        let listeners: Vec<_> = (0..4).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-        let voter = |(listener, node_id): (&TcpListener, u64)| Voter {
+        let ports = [(); 4].map(|()| thalweg_testkit::reserve_port());
+        let voter = |(port, node_id): (&TcpSocket, u64)| Voter {
             node_id,
-            endpoint: listener.local_addr().unwrap().to_string(),
+            endpoint: port.local_addr().unwrap().to_string(),
         };
-        let voters = listeners.iter().zip(1..).map(voter).collect();
+        let voters = ports.iter().zip(1..).map(voter).collect();
         Self {
             dir: tempfile::tempdir().unwrap(),
             voters,
+            _ports: ports,
             members: BTreeMap::new(),
             session_timeout: Duration::from_secs(9),
             features: own_features(),

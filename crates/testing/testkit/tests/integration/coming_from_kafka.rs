@@ -2,7 +2,6 @@
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -296,7 +295,8 @@ fn kafka_connect_runs_a_source_exactly_once_with_the_listed_rights() {
     let Some((secure, terminal)) = server_for("connect", test) else { return };
     terminal.run("thalweg acl allow ANONYMOUS produce,create --topic heartbeats");
     let kafka = secure.server.kafka().to_string();
-    let rest = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
+    let port = thalweg_testkit::reserve_port();
+    let rest = port.local_addr().unwrap();
     let converter = "org.apache.kafka.connect.converters.ByteArrayConverter";
     let mut properties = format!(
         "bootstrap.servers={kafka}\nlisteners=http://{rest}\ngroup.id=etl\n\
