@@ -15,7 +15,7 @@ use crate::cargo::as_from_a_shell;
 /// The variable that sets the minutes after which a program counts as hanging. `make soak` needs more than the default.
 pub(super) const MINUTES_MAX: &str = "THALWEG_TEST_MINUTES_MAX";
 
-/// Nothing in `make test` may take a tenth of it.
+/// More than twice what the longest program of `make test` takes on two slow cores.
 const MINUTES_MAX_DEFAULT: u32 = 30;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -34,6 +34,8 @@ pub(super) fn wall_max(minutes: Option<&str>) -> Result<Duration, String> {
 /// Runs it to its end, or for `wall_max`. Whatever goes wrong is a failure in the outcome.
 pub(super) fn run(run: &Run, wall_max: Duration) -> Outcome {
     let began = Instant::now();
+    // At a low priority it may hardly run until the programs in front of it have ended, so it gets their time too.
+    let wall_max = if run.pace == Pace::Computes { 2 * wall_max } else { wall_max };
     let mut speed = Speed::default();
     let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max, &mut speed)) {
         Ok((status, cpu)) => {
