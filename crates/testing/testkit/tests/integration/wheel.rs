@@ -1,4 +1,4 @@
-//! The Python wheel, its pytest fixture, and faults as real clients meet them. The tests are in `clients/samples`.
+//! The Python wheel, its pytest fixture and gRPC stubs, and faults as real clients meet them. The tests are in `clients/samples`.
 
 use std::process::Command;
 
