@@ -15,8 +15,8 @@ use values::Bootstrap;
 
 use crate::commands::{
     acl, apply, audit, backup, bucket, cluster, config, consume, dev, dlq, doctor, erase, export,
-    group, health, log, mirror, produce, profile, queue, quota, role, schema, security, services,
-    topic, txn, user,
+    group, health, log, mirror, produce, profile, queue, quota, role, sample, schema, security,
+    services, topic, txn, user,
 };
 
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
@@ -72,6 +72,8 @@ pub(crate) enum Command {
     Produce(Box<produce::arguments::Produce>),
     /// Read records from a topic.
     Consume(Box<consume::arguments::Consume>),
+    /// Fill the cluster and its console with live sample data, until stopped.
+    Sample(sample::arguments::Sample),
     /// Inspect and delete consumer groups, and reset their offsets.
     #[command(subcommand)]
     Group(group::arguments::Group),

@@ -23,6 +23,7 @@ pub(crate) mod profile;
 pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod role;
+pub(crate) mod sample;
 pub(crate) mod schema;
 pub(crate) mod security;
 pub(crate) mod services;
@@ -85,6 +86,7 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Export(arguments) => client::run(export::run(&cli.bootstrap, arguments)),
         Command::Apply(arguments) => client::run(apply::run(&cli.bootstrap, arguments)),
         Command::Audit(command) => client::run(audit::run(&cli.bootstrap, command)),
+        Command::Sample(arguments) => client::run(sample::run(&cli.bootstrap, arguments)),
         Command::Whoami(output) => client::run(user::whoami(&cli.bootstrap, output.format)),
         Command::Produce(arguments) => client::run(produce::run(&cli.bootstrap, *arguments)),
         Command::Consume(arguments) => {

@@ -1,7 +1,7 @@
 //! `thalweg queue`: create, list, describe.
 
 pub(crate) mod arguments;
-mod create;
+pub(super) mod create;
 
 use std::collections::BTreeSet;
 use std::io::Write as _;
@@ -97,7 +97,10 @@ async fn describe(server: &Server, name: String, format: OutputFormat) -> Result
     Ok(writeln!(Stdout, "{}", tables.join("\n\n"))?)
 }
 
-async fn configs(server: &Server, of: Resource) -> Result<Vec<proto::DescribedConfig>, Failure> {
+pub(super) async fn configs(
+    server: &Server,
+    of: Resource,
+) -> Result<Vec<proto::DescribedConfig>, Failure> {
     let described = config::described(server, std::slice::from_ref(&of)).await?.remove(0);
     described.map_err(|error| Failure::Refused { what: of.to_string(), error })
 }

@@ -16,6 +16,7 @@ mod manifest;
 mod newest_first;
 mod profile_command;
 mod records_commands;
+mod sample_command;
 mod scrub_command;
 mod search;
 mod shell;

@@ -28,7 +28,7 @@ const LETTER_HEADER_BYTES: u64 = 64 << 10;
 
 type Configs = BTreeMap<&'static str, String>;
 
-pub(super) async fn run(server: &Server, arguments: &Create) -> Result<(), Failure> {
+pub(crate) async fn run(server: &Server, arguments: &Create) -> Result<(), Failure> {
     let (name, what) = (&arguments.name, format!("queue {}", names::shown(&arguments.name)));
     let to = Some(reset::target(arguments.from)?);
     if exists(server, name, &what).await? {
