@@ -8,6 +8,10 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 /** Works off a topic as one of any number of workers: QueueWorker.java ADDRESS GROUP TOPIC */
 public class QueueWorker {
     public static void main(String[] arguments) {
+        if (arguments.length != 3) {
+            System.err.println("usage: QueueWorker.java ADDRESS GROUP TOPIC");
+            System.exit(1);
+        }
         Map<String, Object> settings = Map.of(
                 "bootstrap.servers", arguments[0],
                 "group.id", arguments[1],

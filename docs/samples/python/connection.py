@@ -29,12 +29,23 @@ class Login(grpc.AuthMetadataPlugin):
         callback((("authorization", authorization()),), None)
 
 
+def arguments(*names: str) -> list[str]:
+    if len(sys.argv) != 1 + len(names):
+        sys.exit(f"usage: {Path(sys.argv[0]).name} {' '.join(names)}")
+    return sys.argv[1:]
+
+
 def open_channel(address: str) -> grpc.Channel:
     """A login is only ever sent over TLS."""
-    roots, login = os.getenv("THALWEG_CA"), authorization()
-    if not roots and not login:
+    try:
+        roots, login = Path(file).read_bytes() if (file := os.getenv("THALWEG_CA")) else None, authorization()
+    except KeyError as variable:
+        sys.exit(f"set {variable}")
+    except OSError as error:
+        sys.exit(str(error))
+    if roots is None and not login:
         return grpc.insecure_channel(address, OPTIONS)
-    credentials = grpc.ssl_channel_credentials(Path(roots).read_bytes() if roots else None)
+    credentials = grpc.ssl_channel_credentials(roots)
     if login:
         credentials = grpc.composite_channel_credentials(credentials, grpc.metadata_call_credentials(Login()))
     return grpc.secure_channel(address, credentials, OPTIONS)

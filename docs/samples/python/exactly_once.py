@@ -5,16 +5,15 @@ the committed offsets.
 """
 
 import os
-import sys
 import time
 from queue import SimpleQueue
 
 import grpc
-from connection import connect
+from connection import arguments, connect
 from thalweg.consumer.v1 import consumer_pb2 as c, consumer_pb2_grpc
 from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
 
-address, group, source, sink = sys.argv[1:]
+address, group, source, sink = arguments("ADDRESS", "GROUP", "SOURCE", "SINK")
 start = c.SubscribeStart(group_id=group, topics=[source], offset_reset=c.OFFSET_RESET_EARLIEST, paced=True,
                          isolation_level="ISOLATION_LEVEL_READ_COMMITTED", transactional_commits=True)
 

@@ -6,13 +6,16 @@ A line with only a key is a tombstone. Lines that arrive together share a reques
 import os
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from typing import TypeVar
 
 import grpc
-from connection import open_channel
+from connection import arguments, open_channel
 from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
 
-address, topic = sys.argv[1:]
+Response = TypeVar("Response")
+
+address, topic = arguments("ADDRESS", "TOPIC")
 producer = producer_pb2_grpc.ProducerStub(open_channel(address))
 
 
@@ -24,11 +27,10 @@ def batches() -> Iterator[list[bytes]]:
     yield [rest]
 
 
-def send(request: p.ProduceRequest) -> p.ProduceResponse:
+def repeat(call: Callable[..., Response], request: object) -> Response:
     while True:
         try:
-            response: p.ProduceResponse = producer.Produce(request, timeout=60)
-            return response
+            return call(request, timeout=60)
         except grpc.RpcError as error:
             # An error of the connection has no such metadata.
             if ("thalweg-retriable", "false") in (error.trailing_metadata() or ()):
@@ -37,11 +39,12 @@ def send(request: p.ProduceRequest) -> p.ProduceResponse:
             time.sleep(0.5)
 
 
-token, number = producer.InitProducer(p.InitProducerRequest(topics=[topic]), wait_for_ready=True, timeout=60).producer_token, 0
+token, number = repeat(producer.InitProducer, p.InitProducerRequest(topics=[topic])).producer_token, 0
 for lines in batches():
     pairs = [text.partition(b"=") for line in lines if (text := line.rstrip(b"\r"))]
     if records := [p.Record(key=key, value=value if equals else None) for key, equals, value in pairs]:
         number += 1
-        response = send(p.ProduceRequest(topic=topic, records={"records": records}, producer_token=token, request_number=number))
+        request = p.ProduceRequest(topic=topic, records={"records": records}, producer_token=token, request_number=number)
+        response = repeat(producer.Produce, request)
         if not (token := response.producer_token):
             sys.exit(f"some records were refused:\n{response}")

@@ -2,15 +2,14 @@
 
 import os
 import signal
-import sys
 import time
 from queue import SimpleQueue
 
 import grpc
-from connection import connect
+from connection import arguments, connect
 from thalweg.queue.v1 import queue_pb2 as q, queue_pb2_grpc
 
-address, group, topic = sys.argv[1:]
+address, group, topic = arguments("ADDRESS", "GROUP", "TOPIC")
 
 
 def work(channel: grpc.Channel, requests: SimpleQueue) -> None:

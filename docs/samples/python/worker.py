@@ -7,10 +7,10 @@ import time
 from queue import SimpleQueue
 
 import grpc
-from connection import connect
+from connection import arguments, connect
 from thalweg.consumer.v1 import consumer_pb2 as c, consumer_pb2_grpc
 
-address, group, topic = sys.argv[1:]
+address, group, topic = arguments("ADDRESS", "GROUP", "TOPIC")
 start = c.SubscribeStart(group_id=group, topics=[topic], offset_reset=c.OFFSET_RESET_EARLIEST, paced=True)
 
 

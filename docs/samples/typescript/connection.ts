@@ -1,5 +1,6 @@
 // How the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE.
 import { readFileSync } from "node:fs";
+import { basename } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
@@ -13,6 +14,16 @@ const logIn: Interceptor = (next) => (request) => {
   request.header.set("authorization", login);
   return next(request);
 };
+
+export function fail(message: string): never {
+  console.error(message);
+  process.exit(1);
+}
+
+export function readArguments(...names: string[]): string[] {
+  const [, program, ...given] = process.argv;
+  return given.length === names.length ? given : fail(`usage: ${basename(program)} ${names.join(" ")}`);
+}
 
 /** A login is only ever sent over TLS. */
 export function open(address: string): Transport {
@@ -36,7 +47,7 @@ export async function repeat<T>(work: (signal: AbortSignal) => Promise<T>, alsoA
       if (!(error instanceof ConnectError)) throw error;
       // An error of the connection has no such metadata.
       const isLasting = error.metadata.get("thalweg-retriable") === "false";
-      if (isLasting && !alsoAfter.includes(error.metadata.get("thalweg-error") ?? "")) throw error;
+      if (isLasting && !alsoAfter.includes(error.metadata.get("thalweg-error") ?? "")) fail(error.rawMessage);
       console.error("starting over:", error.message);
       run.abort();
     }

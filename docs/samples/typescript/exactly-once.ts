@@ -6,12 +6,12 @@ import { PassThrough } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { open, repeat } from "./connection.js";
+import { open, readArguments, repeat } from "./connection.js";
 import { IsolationLevel } from "./thalweg/common/v1/common_pb.js";
 import { Consumer, type GroupMembership, OffsetReset, type Record, type SubscribeRequestSchema } from "./thalweg/consumer/v1/consumer_pb.js";
 import { Producer, type RecordSchema, TransactionResult } from "./thalweg/producer/v1/producer_pb.js";
 
-const [address, groupId, source, sink] = process.argv.slice(2);
+const [address, groupId, source, sink] = readArguments("ADDRESS", "GROUP", "SOURCE", "SINK");
 const transport = open(address);
 const [consumer, producer] = [createClient(Consumer, transport), createClient(Producer, transport)];
 const reading = { offsetReset: OffsetReset.EARLIEST, isolationLevel: IsolationLevel.READ_COMMITTED, paced: true };

@@ -2,10 +2,10 @@
 //
 // A line with only a key is a tombstone. Lines that arrive together share a request.
 import { createClient } from "@connectrpc/connect";
-import { open, repeat } from "./connection.js";
+import { fail, open, readArguments, repeat } from "./connection.js";
 import { Producer } from "./thalweg/producer/v1/producer_pb.js";
 
-const [address, topic] = process.argv.slice(2);
+const [address, topic] = readArguments("ADDRESS", "TOPIC");
 const producer = createClient(Producer, open(address));
 let { producerToken } = await repeat(() => producer.initProducer({ topics: [topic] }));
 let requestNumber = 0n;
@@ -17,7 +17,7 @@ async function send(lines: string[]): Promise<void> {
   const request = { topic, payload: { case: "records" as const, value: { records } }, producerToken, requestNumber: ++requestNumber };
   const response = await repeat(() => producer.produce(request, { timeoutMs: 60_000 }));
   producerToken = response.producerToken;
-  if (!producerToken.length) throw new Error(`some records were refused: ${response.partitions.find((it) => it.error)?.error?.message}`);
+  if (!producerToken.length) fail(`some records were refused: ${response.partitions.find((it) => it.error)?.error?.message}`);
 }
 
 let rest = "";

@@ -3,10 +3,10 @@ import { PassThrough } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { open, repeat } from "./connection.js";
+import { open, readArguments, repeat } from "./connection.js";
 import { type Delivery, Queue, type ReceiveRequestSchema, Verdict } from "./thalweg/queue/v1/queue_pb.js";
 
-const [address, groupId, topic] = process.argv.slice(2);
+const [address, groupId, topic] = readArguments("ADDRESS", "GROUP", "TOPIC");
 const queue = createClient(Queue, open(address));
 const workMs = 1000 * Number(process.env.WORK_SECONDS ?? 0);
 

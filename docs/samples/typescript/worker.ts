@@ -3,10 +3,10 @@ import { PassThrough } from "node:stream";
 import { setTimeout } from "node:timers/promises";
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
-import { open, repeat } from "./connection.js";
+import { open, readArguments, repeat } from "./connection.js";
 import { Consumer, OffsetReset, type SubscribeRequestSchema } from "./thalweg/consumer/v1/consumer_pb.js";
 
-const [address, groupId, topic] = process.argv.slice(2);
+const [address, groupId, topic] = readArguments("ADDRESS", "GROUP", "TOPIC");
 const consumer = createClient(Consumer, open(address));
 const start = { groupId, topics: [topic], offsetReset: OffsetReset.EARLIEST, paced: true, resumeMemberId: "" };
 const [text, workMs] = [new TextDecoder(), 1000 * Number(process.env.WORK_SECONDS ?? 0)];

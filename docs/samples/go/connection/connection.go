@@ -8,6 +8,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +21,14 @@ import (
 	"google.golang.org/grpc/status"
 	common "thalweg/common/v1"
 )
+
+// Arguments returns one argument for each name, or ends the program with its usage.
+func Arguments(names ...string) []string {
+	if len(os.Args) != 1+len(names) {
+		log.Fatal("usage: ", filepath.Base(os.Args[0]), " ", strings.Join(names, " "))
+	}
+	return os.Args[1:]
+}
 
 // Open returns a channel. A login is only ever sent over TLS.
 func Open(address string) *grpc.ClientConn {

@@ -16,7 +16,8 @@ import (
 	p "thalweg/producer/v1"
 )
 
-var channel, group, source, sink = connection.Open(os.Args[1]), os.Args[2], os.Args[3], os.Args[4]
+var arguments = connection.Arguments("ADDRESS", "GROUP", "SOURCE", "SINK")
+var channel, group, source, sink = connection.Open(arguments[0]), arguments[1], arguments[2], arguments[3]
 var start = &c.SubscribeStart{
 	GroupId: group, Topics: []string{source}, OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true,
 	IsolationLevel: common.IsolationLevel_ISOLATION_LEVEL_READ_COMMITTED, TransactionalCommits: true,

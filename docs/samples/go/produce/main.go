@@ -15,8 +15,9 @@ import (
 	p "thalweg/producer/v1"
 )
 
-var producer = p.NewProducerClient(connection.Open(os.Args[1]))
-var request = &p.ProduceRequest{Topic: os.Args[2]}
+var arguments = connection.Arguments("ADDRESS", "TOPIC")
+var producer = p.NewProducerClient(connection.Open(arguments[0]))
+var request = &p.ProduceRequest{Topic: arguments[1]}
 
 func main() {
 	connection.Repeat(func(ctx context.Context) error {

@@ -14,7 +14,8 @@ import (
 	q "thalweg/queue/v1"
 )
 
-var queue = q.NewQueueClient(connection.Open(os.Args[1]))
+var arguments = connection.Arguments("ADDRESS", "GROUP", "TOPIC")
+var queue = q.NewQueueClient(connection.Open(arguments[0]))
 var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
 var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 
@@ -47,7 +48,7 @@ func work(ctx context.Context) error {
 		defer sending.Unlock()
 		_ = stream.Send(request)
 	}
-	send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Start{Start: &q.ReceiveStart{GroupId: os.Args[2], Topics: os.Args[3:], Paced: true}}})
+	send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Start{Start: &q.ReceiveStart{GroupId: arguments[1], Topics: arguments[2:], Paced: true}}})
 	defer context.AfterFunc(stopping, func() { send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Drain{}}) })()
 	for {
 		response, err := stream.Recv()

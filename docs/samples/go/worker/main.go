@@ -15,8 +15,9 @@ import (
 	c "thalweg/consumer/v1"
 )
 
-var consumer = c.NewConsumerClient(connection.Open(os.Args[1]))
-var start = &c.SubscribeStart{GroupId: os.Args[2], Topics: os.Args[3:], OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true}
+var arguments = connection.Arguments("ADDRESS", "GROUP", "TOPIC")
+var consumer = c.NewConsumerClient(connection.Open(arguments[0]))
+var start = &c.SubscribeStart{GroupId: arguments[1], Topics: arguments[2:], OffsetReset: c.OffsetReset_OFFSET_RESET_EARLIEST, Paced: true}
 var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
 var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 

@@ -112,6 +112,28 @@ fn every_sample_goes_on_when_its_connection_goes_silent() {
     });
 }
 
+#[test]
+fn a_sample_names_its_arguments_and_waits_for_its_topic() {
+    in_every_language(|stage| {
+        let program = |name| sample_program(stage.language, name, TEST).expect("it was there");
+        for name in ["produce", "worker", "queue-worker", "exactly-once"] {
+            let said = finish(&mut program(name), b"").expect_failure();
+            assert!(said.contains("usage: ") && said.lines().count() == 1, "{name}: {said}");
+        }
+
+        let (mut command, said) = (program("produce"), tempfile::NamedTempFile::new().unwrap());
+        command.arg(stage.address.to_string()).stdin(Stdio::piped()).stderr(said.reopen().unwrap());
+        let mut producer = Program(Running::start(stage.complete(&mut command, "@")), said);
+        producer.write("k=v");
+        wait_until("the producer names the missing topic", || {
+            producer.lines().iter().any(|line| line.contains("there is no topic"))
+        });
+        stage.admin("topic create @", "");
+        producer.expect_good_end();
+        assert_eq!(stage.stored("@").len(), 1);
+    });
+}
+
 /// Side by side, because they mostly wait.
 fn in_every_language(play: impl Fn(&Stage<'_>) + Sync) {
     if LANGUAGES.iter().any(|language| sample_program(language, "produce", TEST).is_none()) {
