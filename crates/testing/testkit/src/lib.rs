@@ -6,7 +6,6 @@
 //! skipped.
 
 mod apache_kafka;
-pub mod checker;
 mod client;
 pub mod cluster;
 pub mod cluster_loop;
@@ -18,7 +17,6 @@ pub mod documents;
 pub mod failover;
 mod folder;
 mod grpcurl;
-pub mod history;
 pub mod http2;
 mod kafka_tools;
 mod kill_loop;
@@ -61,11 +59,12 @@ pub use operator::Operator;
 pub use ports::reserve_port;
 pub use process::{Finished, Running, finish, finish_repeatable, finish_within};
 pub use rate::Rate;
-pub use record_line::{RecordLine, incompressible, sample};
+pub use record_line::{RecordLine, sample};
 pub use server::Server;
 pub use skip::skip;
 pub use small_disk::{FileSystem, Frozen, SmallDisk};
 pub use steady::SteadyLoad;
+pub use thalweg_checker::{self as checker, history, incompressible};
 pub use transaction_loop::{Program, TransactionReport, transaction_loop};
 pub use upgrade::{Extent, Release, rolling_upgrade};
 pub use wait::{too_slow, wait_repeatable, wait_until};

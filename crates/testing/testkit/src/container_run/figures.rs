@@ -9,8 +9,8 @@ use serde_json::json;
 use crate::client::kcat;
 use crate::containers::Containers;
 use crate::grpcurl::Grpcurl;
+use crate::incompressible;
 use crate::process::finish;
-use crate::record_line::incompressible;
 
 const PARTITIONS: usize = 100;
 const PARTITION_BYTES: usize = 10 << 20;

@@ -13,9 +13,9 @@ use super::Workload;
 use crate::checker::{Kind, Verdict};
 use crate::dice::Dice;
 use crate::history::Place;
+use crate::incompressible;
 use crate::operator::Operator as _;
 use crate::power_loop::caller::{Caller, answer};
-use crate::record_line::incompressible;
 
 /// What a topic gets between two checks at most, and what it keeps after one. The drives must not run full.
 const WRITTEN_BYTES_MAX: usize = 400 << 20;

@@ -1,4 +1,4 @@
-//! What transactional clients did and saw: the record that [`check_transactions`](crate::checker::check_transactions) judges.
+//! What transactional clients did and saw: the record that [`check_transactions`](crate::check_transactions) judges.
 //!
 //! Every reader here uses `read_committed`, and every record that a transaction writes is unique.
 

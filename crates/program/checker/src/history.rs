@@ -1,4 +1,4 @@
-//! What clients did and saw: the record that [`check`](crate::checker::check) judges.
+//! What clients did and saw: the record that [`check`](crate::check) judges.
 //!
 //! Every record's value says what it is (where it was sent to, by whom, which of that producer's records), is unique, and carries a
 //! checksum of its own, so that a reader can tell what it got without asking anybody. Times are those of one clock, taken before a send
@@ -9,7 +9,7 @@ pub mod transactions;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use crate::record_line::incompressible;
+use crate::incompressible;
 
 /// A partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]

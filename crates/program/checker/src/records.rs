@@ -16,118 +16,12 @@
 //! | [`PollBack`](Kind::PollBack), [`PollSkip`](Kind::PollSkip) | a consumer goes back, or jumps over offsets |
 //! | [`CrossTopic`](Kind::CrossTopic) | a value in another place than it was sent to |
 //! | [`Damaged`](Kind::Damaged) | a value that is not as anybody sent it |
-//!
-//! [`check_transactions`] judges readers of committed records. It also finds lost, repeated, displaced and invented ones.
-//!
-//! | check | is broken by |
-//! |---|---|
-//! | [`AbortedRead`](Kind::AbortedRead) (g1a) | a record of an aborted transaction that was read |
-//! | [`PrecommittedRead`](Kind::PrecommittedRead) | a record that was read before its client asked for a commit |
-//! | [`TornTransaction`](Kind::TornTransaction) (torn-txn) | a transaction with only some of its records there in the end |
-//!
-//! The bank of [`transaction_loop`](crate::transaction_loop()) adds its own checks.
-//!
-//! | check | is broken by |
-//! |---|---|
-//! | [`NotOnce`](Kind::NotOnce) | an input with no output or several, as when offsets and records do not commit together |
-//! | [`WrongTotal`](Kind::WrongTotal) | accounts whose total has changed |
-
-mod transactions;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::fmt;
 use std::time::Duration;
 
 use crate::history::{End, History, Outcome, Place, Reading, Seen, Send, Value};
-pub use transactions::check_transactions;
-
-/// What is broken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Kind {
-    InconsistentOffset,
-    Duplicate,
-    FailedRead,
-    Phantom,
-    Lost,
-    SendOrder,
-    RealTimeOrder,
-    StaleEnd,
-    PollBack,
-    PollSkip,
-    CrossTopic,
-    Damaged,
-    AbortedRead,
-    PrecommittedRead,
-    TornTransaction,
-    NotOnce,
-    WrongTotal,
-}
-
-/// One break, in words.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Violation {
-    pub kind: Kind,
-    pub what: String,
-}
-
-/// The judgement.
-#[derive(Debug, Clone, Default)]
-pub struct Verdict {
-    pub acknowledged: usize,
-    pub failed: usize,
-    pub unknown: usize,
-    /// Of the unknown ones, how many are in the log.
-    pub unknown_applied: usize,
-    /// Records that fresh consumers read in the end, each place once.
-    pub drained: usize,
-    pub violations: Vec<Violation>,
-}
-
-impl Verdict {
-    pub fn count(&self, kinds: &[Kind]) -> usize {
-        self.violations.iter().filter(|violation| kinds.contains(&violation.kind)).count()
-    }
-
-    /// # Panics
-    /// When anything is broken; shows the first of it.
-    pub fn expect_sound(&self) {
-        let shown: Vec<_> = self.violations.iter().take(20).map(ToString::to_string).collect();
-        assert!(
-            self.violations.is_empty(),
-            "a promise was broken {} times:\n{}",
-            self.violations.len(),
-            shown.join("\n")
-        );
-    }
-
-    pub(crate) fn add(&mut self, kind: Kind, what: impl Into<String>) {
-        self.violations.push(Violation { kind, what: what.into() });
-    }
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = |kinds: &[Kind]| self.count(kinds);
-        let reordered = [Kind::SendOrder, Kind::RealTimeOrder, Kind::PollBack, Kind::PollSkip];
-        let others = [
-            Kind::InconsistentOffset,
-            Kind::FailedRead,
-            Kind::Phantom,
-            Kind::StaleEnd,
-            Kind::CrossTopic,
-            Kind::Damaged,
-        ];
-        writeln!(f, "acknowledged  {}", self.acknowledged)?;
-        writeln!(f, "unknown       {} ({} applied)", self.unknown, self.unknown_applied)?;
-        writeln!(f, "failed        {}", self.failed)?;
-        writeln!(f, "drained       {} (the same over Kafka and gRPC)", self.drained)?;
-        writeln!(f, "lost          {}", count(&[Kind::Lost]))?;
-        writeln!(f, "duplicated    {}", count(&[Kind::Duplicate]))?;
-        writeln!(f, "reordered     {}", count(&reordered))?;
-        writeln!(f, "otherwise     {}", count(&others))?;
-        self.violations.iter().take(20).try_for_each(|violation| writeln!(f, "{violation}"))
-    }
-}
+use crate::{Kind, Verdict};
 
 /// Checks everything.
 pub fn check(history: &History) -> Verdict {
@@ -370,12 +264,6 @@ fn check_ends(sends: &[(&Send, i64)], mut ends: Vec<&End>, verdict: &mut Verdict
             );
             verdict.add(Kind::StaleEnd, what);
         }
-    }
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.kind, self.what)
     }
 }
 

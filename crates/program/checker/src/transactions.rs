@@ -1,9 +1,17 @@
 //! Judges a [`TransactionHistory`]: readers see all of a transaction or nothing, and only after its commit (T1, T2).
+//!
+//! It also finds lost, repeated, displaced and invented ones.
+//!
+//! | check | is broken by |
+//! |---|---|
+//! | [`AbortedRead`](Kind::AbortedRead) (g1a) | a record of an aborted transaction that was read |
+//! | [`PrecommittedRead`](Kind::PrecommittedRead) | a record that was read before its client asked for a commit |
+//! | [`TornTransaction`](Kind::TornTransaction) (torn-txn) | a transaction with only some of its records there in the end |
 
 use std::collections::{HashMap, HashSet};
 
-use super::{Kind, Verdict};
 use crate::history::transactions::{Ending, Record, Transaction, TransactionHistory};
+use crate::{Kind, Verdict};
 
 /// Checks everything. The verdict counts transactions: committed ones as acknowledged, aborted ones as failed.
 pub fn check_transactions(history: &TransactionHistory) -> Verdict {
