@@ -21,7 +21,7 @@ use crate::pipes;
 mod credentials;
 mod failure;
 pub(crate) mod link;
-mod wrong_port;
+pub(crate) mod wrong_port;
 
 pub(crate) use credentials::Channel;
 pub(crate) use failure::Failure;

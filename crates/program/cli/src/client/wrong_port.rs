@@ -15,7 +15,7 @@ const API_VERSIONS: &[u8] = b"\0\0\0\x0a\0\x12\0\0port\xff\xff";
 const ALERT: &[u8] = b"\x15\x03";
 
 /// The same failure, with the real reason if its address answers in Kafka's protocol or in TLS.
-pub(super) fn explain(failure: Failure) -> Failure {
+pub(crate) fn explain(failure: Failure) -> Failure {
     let Failure::Unreachable { uri, .. } = &failure else { return failure };
     let Some(address) = uri.strip_prefix("http://") else { return failure };
     let head = answer_head(address).unwrap_or_default();

@@ -13,6 +13,7 @@ mod recover;
 mod replace;
 mod restore;
 mod stop;
+mod test;
 mod unclean;
 mod voters;
 
@@ -36,6 +37,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
     let server = Server::at(bootstrap)?;
     match command {
         Cluster::Status { output } => nodes::status(&server, output.format).await,
+        Cluster::Test(arguments) => test::run(&server, bootstrap, arguments).await,
         Cluster::Nodes { output } => nodes::list(&server, output.format).await,
         Cluster::Clients { contains, limit, output } => {
             clients::run(&server, contains, limit, output.format).await

@@ -13,6 +13,7 @@ mod alerts;
 mod chart;
 mod clients;
 mod cluster;
+mod cluster_test;
 mod coming_from_kafka;
 mod compaction;
 mod console;

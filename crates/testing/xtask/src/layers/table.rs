@@ -182,6 +182,11 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("notation", &[Any(Floor::Cores)]),
     ("doctor", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),
     ("queue-admin", &[Any(Floor::Cores), Crate("routes"), Crate("storage"), Crate("raft")]),
+    ("checker", &[Anything]),
+    (
+        "cluster-test",
+        &[AnyCoreBut("client-core"), Crate("routes"), Crate("storage"), Crate("raft")],
+    ),
     ("console", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
     ("http-api", &[Crate("raft"), Crate("storage"), Any(Floor::Services)]),
     ("broker", &[Crate("raft")]),

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use thalweg_proto::admin::v1::restore_cluster_request::Choice;
 use thalweg_types::{ClusterId, TopicName};
 
+use super::test::arguments::Test;
 use crate::arguments::Output;
 use crate::arguments::values::{Rate, Since, Span};
 
@@ -20,6 +21,8 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// Test all services of the cluster through gRPC and the Kafka protocol.
+    Test(Test),
     /// List nodes with their leader counts, replica counts and endpoints.
     #[command(after_help = "Example:
   thalweg cluster nodes")]

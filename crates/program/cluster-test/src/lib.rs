@@ -1,0 +1,47 @@
+//! `thalweg cluster test`: checks a running cluster as its clients use it, through gRPC and the Kafka protocol.
+//!
+//! ```text
+//!   survey ─► kafka ─► permissions ─► topics ─► checks ─► leftovers ─► load ─► cleanup
+//!   └────── these change nothing ──┘          └────── heartbeat ───────────┘
+//! ```
+//!
+//! | module | job |
+//! |---|---|
+//! | `run` | the order above |
+//! | `report`, `log` | the results, and the events on the way to them |
+//! | `step` | the time limit and the retries of one call, and the service that a failure names |
+//! | `gateway` | the gRPC connection |
+//! | `names` | the names that belong to a run |
+//! | `survey` | finds the nodes and the feature versions |
+//! | `kafka` | chooses the Kafka address, and tries all that are advertised |
+//! | `permissions` | names those that the user lacks |
+//! | `topics` | creates the run's topics |
+//! | `records` | writes and reads by either protocol |
+//! | `checks` | each broker, a group, transactions, a queue and a schema |
+//! | `load` | keeps writing and reading, and then judges all records |
+//! | `heartbeat`, `leftovers` | tell a killed run from a live one, and remove what it left |
+//! | `cleanup` | removes what a run has created |
+//!
+//! A run is one task. It waits for the cluster nearly all the time, so its parts share their state without locks.
+
+mod checks;
+mod cleanup;
+mod gateway;
+mod heartbeat;
+mod kafka;
+mod leftovers;
+mod load;
+mod log;
+mod names;
+mod permissions;
+mod records;
+mod report;
+mod run;
+mod step;
+mod survey;
+mod topics;
+
+pub use gateway::Gateway;
+pub use load::Load;
+pub use report::{Check, Event, LoadReport, Progress, Report, Status, Violations};
+pub use run::{Test, run};

@@ -1,0 +1,132 @@
+//! Asks for every permission of the run before it creates anything. A run that could create but not delete would leave its topics behind.
+
+use futures_util::future::try_join_all;
+use thalweg_proto::security::v1::{ExplainRequest, ExplainResponse, Mode, WhoAmIRequest};
+use thalweg_types::access::Operation::{self, Create, Delete, Read, Write};
+use thalweg_types::access::ResourceType::{self, Group, Topic, TransactionalId};
+
+use crate::names::{PREFIX, Part};
+use crate::run::Run;
+use crate::step::{Fault, GATEWAY, Problem};
+use crate::survey::{QUEUES, TRANSACTIONS};
+use crate::topics;
+
+/// Each kind of resource, with its flag in `thalweg acl` and the operations that the run needs on it.
+const NEEDED: [(ResourceType, &str, &[Operation]); 3] = [
+    (Topic, "--topic", &[Create, Delete, Read, Write]),
+    (Group, "--group", &[Delete, Read]),
+    (TransactionalId, "--transactional-id", &[Write]),
+];
+
+struct Answer {
+    resource: ResourceType,
+    operation: Operation,
+    decision: ExplainResponse,
+}
+
+pub(crate) async fn check(run: &Run<'_>, has_load: bool) -> Result<String, Problem> {
+    let who = async || Ok(run.gateway.security().who_am_i(WhoAmIRequest {}).await?.into_inner());
+    let who = run.steps.retried(GATEWAY, "look up the user", who).await?;
+    if who.mode() != Mode::On {
+        return Ok("ACLs are not enforced".to_owned());
+    }
+    let ask = async || {
+        let mut questions = Vec::new();
+        for (resource, _, operations) in NEEDED {
+            for part in parts(run, resource, has_load) {
+                questions.extend(operations.iter().map(|it| explain(run, *it, resource, part)));
+            }
+        }
+        try_join_all(questions).await
+    };
+    let mut answers = run.steps.retried(GATEWAY, "look up the permissions", ask).await?;
+    answers.retain(|answer| !answer.decision.allowed);
+    if answers.is_empty() {
+        Ok(who.principal)
+    } else {
+        Err(Problem::Failed { service: None, text: advice(&who.principal, &answers) })
+    }
+}
+
+/// The names that the run uses for this kind of resource.
+fn parts(run: &Run<'_>, resource: ResourceType, has_load: bool) -> Vec<Part> {
+    match resource {
+        Topic => topics::parts(run).into_iter().chain(has_load.then_some(Part::Load)).collect(),
+        Group if run.cluster.has(QUEUES) => vec![Part::Group, Part::Queue],
+        Group => vec![Part::Group],
+        _ if run.cluster.has(TRANSACTIONS) => vec![Part::Committed, Part::Aborted],
+        _ => Vec::new(),
+    }
+}
+
+async fn explain(
+    run: &Run<'_>,
+    operation: Operation,
+    resource: ResourceType,
+    part: Part,
+) -> Result<Answer, Fault> {
+    let request = ExplainRequest {
+        operation: operation.code().into(),
+        resource_type: resource.code().into(),
+        name: run.names.of(part),
+        ..ExplainRequest::default()
+    };
+    let decision = run.gateway.security().explain(request).await?.into_inner();
+    Ok(Answer { resource, operation, decision })
+}
+
+/// The commands that grant what was refused.
+fn advice(principal: &str, refused: &[Answer]) -> String {
+    let mut lines = vec![format!("{principal} lacks permissions. An admin can grant them with:")];
+    for (resource, flag, operations) in NEEDED {
+        let lacks = |operation: &&Operation| {
+            refused.iter().any(|it| it.resource == resource && it.operation == **operation)
+        };
+        let words: Vec<_> = operations.iter().filter(lacks).map(ToString::to_string).collect();
+        if !words.is_empty() {
+            let (who, words) = (shell_word(principal), words.join(",").to_lowercase());
+            lines.push(format!("thalweg acl allow {who} {words} {flag} {PREFIX} --prefix"));
+        }
+    }
+    // Only a deny ACL can decide a refusal.
+    if let Some(denied) = refused.iter().find(|answer| answer.decision.rule.is_some()) {
+        lines.push(format!("A deny ACL must be removed too: {}", denied.decision.reason));
+    }
+    lines.join("\n")
+}
+
+/// The name from a certificate may contain spaces and quotes.
+fn shell_word(text: &str) -> String {
+    if text.chars().all(|it| it.is_ascii_alphanumeric() || ":._-@".contains(it)) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_has_one_command_for_each_kind_of_resource_and_names_a_deny_acl() {
+        let refused = |resource, operation, rule| {
+            let decision = ExplainResponse { rule, reason: "why".to_owned(), ..Default::default() };
+            Answer { resource, operation, decision }
+        };
+        let answers = [
+            refused(Topic, Write, None),
+            refused(Topic, Write, None),
+            refused(Topic, Create, Some(Default::default())),
+            refused(TransactionalId, Write, None),
+        ];
+        assert_eq!(
+            advice("User:CN=O'Neil", &answers).lines().skip(1).collect::<Vec<_>>(),
+            [
+                r"thalweg acl allow 'User:CN=O'\''Neil' create,write --topic thalweg-test- --prefix",
+                r"thalweg acl allow 'User:CN=O'\''Neil' write --transactional-id thalweg-test- --prefix",
+                "A deny ACL must be removed too: why",
+            ]
+        );
+    }
+}

@@ -1,0 +1,126 @@
+//! The first check: the cluster's nodes and feature versions, as the run finds them.
+
+use std::collections::BTreeMap;
+
+use thalweg_notation::amounts::counted;
+use thalweg_proto::admin::v1::{
+    DescribeClusterRequest, DescribeClusterResponse, DescribeFeaturesRequest, Node,
+};
+
+use crate::gateway::Gateway;
+use crate::log::Finding;
+use crate::run::Test;
+use crate::step::{BROKER, CONTROLLER, COORDINATOR, Fault, GATEWAY, Problem, Steps};
+
+pub(crate) const TRANSACTIONS: &str = "transaction.version";
+pub(crate) const QUEUES: &str = "share.version";
+pub(crate) const REGISTRY: &str = "registry.version";
+
+/// Enough to lose a broker and still have each record twice.
+const REPLICATION_FACTOR_MAX: usize = 3;
+
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) id: String,
+    pub(crate) nodes: Vec<Node>,
+    pub(crate) leaderless_count: u32,
+    pub(crate) feature_levels: BTreeMap<String, i32>,
+}
+
+pub(crate) async fn describe(gateway: &Gateway) -> Result<DescribeClusterResponse, Fault> {
+    Ok(gateway.admin().describe_cluster(DescribeClusterRequest {}).await?.into_inner())
+}
+
+pub(crate) fn live<'a>(nodes: &'a [Node], role: &'a str) -> impl Iterator<Item = &'a Node> {
+    nodes.iter().filter(move |node| node.role == role && !node.fenced)
+}
+
+/// Why a live broker must get no replica of the test.
+pub(crate) fn exemption(broker: &Node) -> Option<&'static str> {
+    if broker.shutting_down {
+        Some("it is shutting down")
+    } else {
+        broker.cordoned.then_some("it is cordoned, and so takes no new replicas")
+    }
+}
+
+impl Survey {
+    pub(crate) async fn take(test: &Test<'_>, steps: &Steps) -> Result<Self, Problem> {
+        let gateway = &test.gateway;
+        // A wrong address or password is reported at once, as by any other command.
+        let first = async {
+            let answer = gateway.admin().describe_features(DescribeFeaturesRequest {}).await;
+            answer.map_err(|status| Fault::wrong((test.explain)(status)))
+        };
+        let features = steps.once(GATEWAY, "call the gateway", first).await?.into_inner().features;
+        let with_controller = async || match describe(gateway).await?.controller_id {
+            Some(_) => Ok(()),
+            None => Err(Fault::not_yet("no controller is active")),
+        };
+        steps.retried(CONTROLLER, "find the active controller", with_controller).await?;
+        let with_brokers = async || {
+            let cluster = describe(gateway).await?;
+            if live(&cluster.nodes, BROKER).any(|broker| exemption(broker).is_none()) {
+                Ok(cluster)
+            } else {
+                Err(Fault::not_yet("every broker is down, cordoned or shutting down"))
+            }
+        };
+        let cluster = steps.retried(BROKER, "find a live broker", with_brokers).await?;
+        Ok(Self {
+            id: cluster.cluster_id,
+            nodes: cluster.nodes,
+            leaderless_count: cluster.partitions.unwrap_or_default().without_leader,
+            feature_levels: features.into_iter().map(|it| (it.name, it.level)).collect(),
+        })
+    }
+
+    /// The brokers that the run puts replicas on. There is at least one.
+    pub(crate) fn brokers(&self) -> Vec<i32> {
+        let usable = live(&self.nodes, BROKER).filter(|broker| exemption(broker).is_none());
+        usable.map(|broker| broker.node_id).collect()
+    }
+
+    pub(crate) fn replication_factor(&self) -> usize {
+        self.brokers().len().min(REPLICATION_FACTOR_MAX)
+    }
+
+    /// The replicas of a partition that the broker at this index of [`Self::brokers`] leads.
+    pub(crate) fn replicas(&self, index: usize) -> Vec<i32> {
+        self.brokers().into_iter().cycle().skip(index).take(self.replication_factor()).collect()
+    }
+
+    pub(crate) fn has(&self, feature: &str) -> bool {
+        self.feature_levels.get(feature).is_some_and(|level| *level > 0)
+    }
+
+    /// Skips the check if the feature is off.
+    pub(crate) fn require(&self, feature: &str) -> Result<(), Problem> {
+        let reason = || Problem::Skipped(format!("the feature version {feature} is 0"));
+        self.has(feature).then_some(()).ok_or_else(reason)
+    }
+
+    /// These do not fail the run, because it shall show that a cluster works without one of its brokers.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let down = self.nodes.iter().filter(|node| node.fenced && node.replica_count > 0);
+        let down = down.map(|Node { node_id, replica_count, .. }| {
+            format!("broker {node_id} is down, and holds {}", counted(replica_count, "replica"))
+        });
+        let leaderless = (self.leaderless_count > 0).then(|| {
+            let partitions = counted(self.leaderless_count, "partition");
+            format!("the cluster has {partitions} without a leader; see `thalweg doctor`")
+        });
+        down.chain(leaderless).collect()
+    }
+}
+
+impl Finding for Survey {
+    fn detail(&self) -> String {
+        let counts = [BROKER, COORDINATOR, GATEWAY]
+            .map(|role| (live(&self.nodes, role).count(), role))
+            .into_iter()
+            // A standalone server's gateway is not a node.
+            .filter(|(count, role)| *count > 0 || *role != GATEWAY);
+        counts.map(|(count, role)| counted(count, role)).collect::<Vec<_>>().join(", ")
+    }
+}
