@@ -15,7 +15,7 @@ security:
   open: refuse
   # The user of the upgrade's Jobs and of `helm test`. Its password is the key USER.password of `passwordSecret`, or else of `secret`.
   # It needs Describe, Alter and AlterConfigs on the cluster, and Describe on all topics.
-  # `helm test` also needs Create, Write and Read on the topic thalweg-test.
+  # `helm test` also needs permissions on names with the prefix thalweg-test-, which docs/guides/kubernetes.md lists.
   user: admin
   passwordSecret: ""
 

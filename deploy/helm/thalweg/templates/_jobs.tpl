@@ -20,31 +20,24 @@ argocd.argoproj.io/sync-wave: {{ last . | quote }}
 argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 {{- end }}
 
-{{/* A pod that runs commands against the gateways, one after the other: (list $ (list NAME ARGUMENTS)...). */}}
-{{- define "thalweg.commands" -}}
+{{/* A pod that runs a command against the gateways: (list $ NAME ARGUMENTS). */}}
+{{- define "thalweg.command" -}}
 {{- $ := first . -}}
 {{- $security := $.Values.security -}}
 {{ include "thalweg.podBasics" $ }}
 restartPolicy: Never
 nodeSelector: {{ toJson $.Values.gateway.nodeSelector }}
 tolerations: {{ toJson $.Values.gateway.tolerations }}
-{{- range $kind, $commands := dict "initContainers" (initial (rest .)) "containers" (list (last .)) }}
-{{- with $commands }}
-{{ $kind }}:
-{{- end }}
-  {{- range $commands }}
-  - name: {{ first . }}
+containers:
+  - name: {{ index . 1 }}
     {{- include "thalweg.containerBasics" $ | nindent 4 }}
     args: {{ toJson (last .) }}
     resources: { requests: { cpu: 10m, memory: 64Mi }, limits: { memory: 512Mi } }
     env:
-      - { name: POD_UID, valueFrom: { fieldRef: { fieldPath: metadata.uid } } }
       {{- include "thalweg.clientEnvironment" (list $ $security.user "/run/thalweg/password") | nindent 6 }}
       {{- if $security.secret }}
     volumeMounts: [{ name: login, mountPath: /run/thalweg, readOnly: true }]
       {{- end }}
-  {{- end }}
-{{- end }}
 {{- if $security.secret }}
 volumes:
   - name: login

@@ -18,5 +18,5 @@ spec:
       - { action: FailJob, onExitCodes: { operator: In, values: [2] } }
   template:
     metadata: {{- include "thalweg.jobPodMetadata" (list $ "fit") | nindent 6 }}
-    spec: {{- include "thalweg.commands" (list $ (list "fit" $arguments)) | nindent 6 }}
+    spec: {{- include "thalweg.command" (list $ "fit" $arguments) | nindent 6 }}
 {{- end }}

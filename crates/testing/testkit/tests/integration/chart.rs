@@ -287,10 +287,11 @@ fn there_is_no_default_image() {
 }
 
 #[test]
-fn the_user_of_the_guide_can_run_the_commands_of_helm_test() {
-    let Some(pod) = render("tests/first-record", EVERYTHING) else { return };
+fn the_user_of_the_guide_can_run_the_command_of_helm_test() {
+    let Some(pod) = render("tests/cluster", EVERYTHING) else { return };
     let Some(shell) = Shell::open("the chart's user") else { return };
     let start = "
+        export THALWEG__BROKER__OFFSETS_TOPIC_PARTITIONS=1 THALWEG__BROKER__TRANSACTIONS_TOPIC_PARTITIONS=1
         thalweg security init keys --first-user admin --host 127.0.0.1 >node.toml
         thalweg standalone --config node.toml --data-dir data >announced &
         until grep -qx ready announced; do kill -0 $!; sleep 0.2; done
@@ -299,15 +300,13 @@ fn the_user_of_the_guide_can_run_the_commands_of_helm_test() {
         thalweg user add jobs --new-password-file keys/admin.password
     ";
     let mut commands = start.to_owned() + &script("docs/guides/kubernetes.md", "job-user");
-    // The init container is rendered last.
-    for arguments in pod.lines().rev().filter_map(|line| line.trim().strip_prefix("args: ")) {
-        let arguments: Vec<String> = serde_json::from_str(arguments).unwrap();
-        commands += &format!("THALWEG_USER=jobs thalweg {}\n", arguments.join(" "));
-    }
+    let arguments = pod.lines().find_map(|line| line.trim().strip_prefix("args: ")).unwrap();
+    let arguments: Vec<String> = serde_json::from_str(arguments).unwrap();
+    commands += &format!("THALWEG_USER=jobs thalweg {}\n", arguments.join(" "));
 
-    let printed = shell.run(&commands.replace("$(POD_UID)", "this-pod"), &[]);
+    let printed = shell.run(&commands, &[]);
 
-    assert!(printed.contains(r#""key":"this-pod""#), "{printed}");
+    assert!(printed.contains(" passed, 0 failed, 0 skipped"), "{printed}");
 }
 
 #[test]
