@@ -17,7 +17,13 @@ pub trait Host: Send + Sync + 'static {
 
     fn config(&self, group: &GroupId) -> ShareConfig;
 
+    /// Also fails while this node's lease is in doubt.
     fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, ShareError>;
+
+    /// The epoch in which this node leads, also while its lease is in doubt.
+    fn leader_epoch(&self, at: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.view(at, IsolationLevel::ReadUncommitted).ok().map(|view| view.epoch)
+    }
 
     /// The end offset of that leader epoch, or `None` if the log does not know the epoch.
     fn epoch_end(

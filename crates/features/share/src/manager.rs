@@ -150,7 +150,7 @@ impl ManagerInner {
         config: &ShareConfig,
     ) -> Option<Arc<LoadedPartition>> {
         let loaded = Arc::clone(self.groups.lock().get(group)?.slots.get(&at)?.get()?);
-        loaded.view(self, config).is_ok().then_some(loaded)
+        loaded.stays_loaded(self, config).then_some(loaded)
     }
 
     async fn open(

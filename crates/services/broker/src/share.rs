@@ -106,6 +106,10 @@ impl Host for BrokerHost {
         })
     }
 
+    fn leader_epoch(&self, at: TopicIdPartition) -> Option<LeaderEpoch> {
+        Some(self.partition(at).ok()?.view(LeaderEpoch::NONE).ok()?.epoch)
+    }
+
     fn epoch_end(
         &self,
         at: TopicIdPartition,

@@ -129,7 +129,7 @@ impl LoadedPartition {
     }
 
     /// The leader's view of the partition. If this node no longer leads in the epoch of the load, the share-partition is unloaded, and this
-    /// call fails from then on.
+    /// call fails from then on. While the lease is only in doubt, it fails too, but the members keep their locks.
     pub(super) fn view(
         &self,
         manager: &ManagerInner,
@@ -137,11 +137,18 @@ impl LoadedPartition {
     ) -> Result<View, ShareError> {
         match manager.host.view(self.at, config.isolation) {
             Ok(view) if view.epoch == self.epoch && !self.is_unloaded() => Ok(view),
+            Err(error) if manager.host.leader_epoch(self.at) == Some(self.epoch) => Err(error),
             other => {
                 self.unload();
                 Err(other.err().unwrap_or_else(unloaded_error))
             }
         }
+    }
+
+    /// Whether it is still loaded after a look at the leadership. It can then take acknowledgements, because the coordinator fences the
+    /// stores of a replaced leader.
+    pub(super) fn stays_loaded(&self, manager: &ManagerInner, config: &ShareConfig) -> bool {
+        self.view(manager, config).is_ok() || !self.is_unloaded()
     }
 
     /// Runs `work` on the state, after expiring locks and delays up to the present. Every change goes through here, so that none is based

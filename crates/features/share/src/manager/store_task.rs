@@ -117,7 +117,7 @@ async fn store(
                 tracing::debug!(%group, error = error.message, "cannot store a share group's state; retrying")
             }
         }
-        if waiting.iter().all(|(loaded, _)| loaded.view(manager, config).is_err()) {
+        if !waiting.iter().any(|(loaded, _)| loaded.stays_loaded(manager, config)) {
             return true;
         }
         sleep(RETRY_PAUSE).await;

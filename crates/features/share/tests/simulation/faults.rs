@@ -22,7 +22,8 @@ pub(crate) async fn afflict(sim: &Arc<Sim>, mut dice: Dice, until_ms: i64) {
             35..47 => elect(sim, &mut dice, true),
             47..60 => sim.with(World::move_coordinator),
             60..66 => sim.with(|world| world.coordinator_away_until = ms + span),
-            66..84 => sim.with(|world| world.dead_letters_fail_until = ms + span),
+            66..79 => sim.with(|world| world.dead_letters_fail_until = ms + span),
+            79..84 => sim.with(|world| world.leases_in_doubt_until = ms + span / 3),
             84..93 => sim.with(|world| delete_records(world, &mut dice)),
             _ => reset(sim, &mut dice).await,
         }

@@ -89,6 +89,9 @@ impl Host for NodeHost {
                 return Err(ErrorCode::UnknownServerError.into());
             }
             let log = self.log(world, at)?;
+            if !world.is_healed && world.ms() < world.leases_in_doubt_until {
+                return Err(ErrorCode::LeaderNotAvailable.into());
+            }
             Ok(View {
                 topic: topic(TOPIC),
                 epoch: world.nodes[self.node].epoch.expect("it has a log"),
@@ -96,6 +99,10 @@ impl Host for NodeHost {
                 end: Offset(log.readable_end(isolation)),
             })
         })
+    }
+
+    fn leader_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {
+        self.sim.with(|world| world.nodes[self.node].epoch)
     }
 
     fn epoch_end(

@@ -52,6 +52,8 @@ pub(crate) struct World {
     /// The chance of each fault of a call to the coordinator, in percent.
     pub(crate) unrest: u64,
     pub(crate) coordinator_away_until: i64,
+    /// No node is sure of its lease, as during an election of the controllers.
+    pub(crate) leases_in_doubt_until: i64,
     pub(crate) dead_letters_fail_until: i64,
     pub(crate) is_resetting: bool,
     pub(crate) is_healed: bool,
@@ -91,6 +93,7 @@ impl Sim {
             readers: Vec::new(),
             unrest: dice.pick(&[0, 2, 6]),
             coordinator_away_until: 0,
+            leases_in_doubt_until: 0,
             dead_letters_fail_until: 0,
             is_resetting: false,
             is_healed: false,

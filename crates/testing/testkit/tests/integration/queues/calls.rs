@@ -369,6 +369,41 @@ fn the_time_of_a_slow_store_is_no_part_of_the_lock() {
 }
 
 #[test]
+fn a_worker_keeps_its_locks_while_the_leaders_lease_is_in_doubt() {
+    let shape = Shape::new(1, 2, 1).coordinators(1).with("broker.offsets_topic_partitions", "1");
+    let Some(cluster) = Cluster::start("queues::lease in doubt", &shape) else { return };
+    cluster.ok("queue create jobs --topic jobs --lock 60s");
+    produce(&cluster, "jobs", ["a:0", "b:1"]);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let channel = runtime.block_on(async { thalweg_rpc::channel(&cluster.grpc(1).to_string()) });
+    let client = QueueClient::new(channel.expect("an address"));
+    let take = |max_wait_ms| {
+        let (group_id, topics) = ("jobs".into(), vec!["jobs".into()]);
+        let request = with!(proto::TakeRequest { group_id, topics, max_records: 2, max_wait_ms });
+        let taken = runtime.block_on(client.clone().take(request));
+        taken.map(|it| it.into_inner().deliveries).map_err(|status| Error::from(status).code)
+    };
+    let accept = |delivery: &proto::Delivery| {
+        let (token, verdict) = (delivery.token.clone(), Verdict::Accept.into());
+        let settlements = vec![with!(proto::Settlement { token, verdict })];
+        let request = proto::SettleRequest { group_id: "jobs".into(), settlements };
+        let settled = runtime.block_on(client.clone().settle(request)).expect("an answer");
+        assert_eq!(settled.into_inner().results[0].error, None);
+    };
+    let held = take(30_000).expect("the jobs");
+    assert_eq!(shown(&held), [(0, 1), (1, 1)]);
+
+    cluster.pause(Party::Controller(1));
+    wait_until("the leader is in doubt", || take(0) == Err(ErrorCode::LeaderNotAvailable));
+    accept(&held[0]);
+    cluster.resume(Party::Controller(1));
+    wait_until("the leader is sure again", || {
+        take(0).inspect(|taken| assert_eq!(shown(taken), [], "the lock was dropped")).is_ok()
+    });
+    accept(&held[1]);
+}
+
+#[test]
 fn a_letter_needs_no_worker_and_outlasts_a_restart_and_a_reset() {
     let Some(mut server) = Server::start_with("queues::idle", &FEW_PARTITIONS) else { return };
     let letters = "errors.deadletterqueue.topic.name=dlq.late";
