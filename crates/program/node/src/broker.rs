@@ -60,7 +60,8 @@ impl Composition for Broker {
         nodes::report_open_listeners(settings, SERVICE, &machine.registry);
         let bucket = bucket::open(settings, SERVICE)?;
         let logs = BrokerDir::examine(&*machine.fs, &settings.broker.data_dir)?;
-        let nodes = nodes::start(settings, SERVICE, Some(&logs.path), &machine.registry)?;
+        // A node's own key lies in its directory, which is not settled yet.
+        let visitor = Dialer::new(nodes::load_node_tls(settings, SERVICE, None)?);
         let kafka = kafka::Listeners::bind(settings, SERVICE, Bound::new)?;
         let address = settings.broker.internal.address;
         let listen = |source| StartError::Listen { what: "internal gRPC", address, source };
@@ -71,6 +72,9 @@ impl Composition for Broker {
         operations.announce(announce)?;
 
         let configs = StaticConfigs::new(loaded.broker_configs())?;
+        let controllers = controllers_through(visitor, endpoints(settings))?;
+        let logs = logs.or_more_needed(&settings.broker.data_dir, controllers, &machine).await?;
+        let nodes = nodes::start(settings, SERVICE, Some(&logs.path), &machine.registry)?;
         let events = LogEvents::new();
         let controllers = controllers_through(Dialer::new(nodes.clone()), endpoints(settings))?;
         controllers.learn(&remembered_voters(&*machine.fs, &logs.path));

@@ -4,6 +4,7 @@
 //! none. A start on it would create a second cluster, or serve empty partitions in place of the lost ones. So a missing
 //! or foreign half ends the start, with a message for the operator who mounted the wrong disk.
 
+mod needed;
 mod slot;
 
 use std::fs::{DirBuilder, File};
@@ -154,7 +155,10 @@ impl BrokerDir {
     /// Creates the directory if it is missing, and reads its identity. If `path` has the
     /// placeholder `{n}`, it takes the first free directory. Blocks on the disk.
     pub(super) fn examine(fs: &dyn Fs, path: &Path) -> Result<Self, DataDirError> {
-        let slot = Slot::claim(path)?;
+        Self::in_slot(fs, Slot::claim(path)?)
+    }
+
+    fn in_slot(fs: &dyn Fs, slot: Slot) -> Result<Self, DataDirError> {
         let path = folder_in(&slot.path, LOGS_DIR)?;
         let meta =
             LogDir::meta_at(fs, &path).map_err(|error| DataDirError::not_opened(&path, error))?;

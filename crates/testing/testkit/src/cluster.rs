@@ -255,7 +255,9 @@ impl Cluster {
     /// When it runs already.
     pub fn spawn(&mut self, party: Party) {
         let mut arguments = self.arguments(party);
-        if !matches!(party, Party::Gateway(_) | Party::Coordinator(_)) {
+        let is_given = matches!(party, Party::Broker(_))
+            && self.settings.iter().any(|(key, _)| key == "broker.data_dir");
+        if !is_given && !matches!(party, Party::Gateway(_) | Party::Coordinator(_)) {
             arguments.push(format!("--data-dir={}", self.data_directory(party).display()));
         }
         let mut variables: Vec<(String, String)> =

@@ -351,7 +351,8 @@ pub const KEYS: &[Key] = &[
         Default::Required,
         "Directory of the partition logs. Created if missing. To run several brokers on one disk, \
          put `{n}` in the path: it is replaced by the lowest number, from 1, whose directory is \
-         not in use by another process.",
+         not in use by another process. Directories of brokers that hold replicas come first, and \
+         then those of other registered brokers.",
     )
     .in_cluster_only(),
     Key::integer(

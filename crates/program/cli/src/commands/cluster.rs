@@ -16,6 +16,7 @@ mod stop;
 mod test;
 mod unclean;
 mod voters;
+mod wait;
 
 use std::time::Duration;
 
@@ -37,6 +38,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
     let server = Server::at(bootstrap)?;
     match command {
         Cluster::Status { output } => nodes::status(&server, output.format).await,
+        Cluster::Wait { timeout } => wait::run(&server, timeout.0).await,
         Cluster::Test(arguments) => test::run(&server, bootstrap, arguments).await,
         Cluster::Nodes { output } => nodes::list(&server, output.format).await,
         Cluster::Clients { contains, limit, output } => {

@@ -3,6 +3,7 @@
 //! The containers of a scaled service share one volume, and differ only in their host names, which change whenever they are
 //! recreated. So a path may contain a placeholder: `/var/lib/thalweg/broker-{n}` is the first of `broker-1`, `broker-2`, ... that
 //! no other process has locked. A restarted process reuses an existing directory, and creates a new one only if all are taken.
+//! It may then exchange it for one that the cluster [needs](super::needed) more.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -30,19 +31,35 @@ impl Slot {
     /// Takes `path` itself if it has no placeholder. Otherwise takes the first free directory, and
     /// creates one if none is free. Blocks on the disk.
     pub(crate) fn claim(path: &Path) -> Result<Self, DataDirError> {
-        let Some(pattern) = path.to_str().filter(|path| path.contains(OPEN_NUMBER)) else {
+        let Some(paths) = numbered(path) else {
             return Ok(Self { path: path.to_owned(), _lock: None });
         };
-        for number in 1..=NUMBER_MAX {
-            let path = PathBuf::from(pattern.replace(OPEN_NUMBER, &number.to_string()));
-            if let Some(lock) = lock(&path).map_err(|error| super::unusable(&path, error))? {
-                tracing::info!(path = %path.display(), "numbered data directory selected and \
-                                                        locked");
-                return Ok(Self { path, _lock: Some(lock) });
+        for path in paths {
+            if let Some(slot) = Self::try_claim(&path)? {
+                return Ok(slot);
             }
         }
         Err(DataDirError::NoneFree { pattern: path.to_owned(), tried: NUMBER_MAX })
     }
+
+    /// Takes one numbered directory, unless another process has it.
+    pub(super) fn try_claim(path: &Path) -> Result<Option<Self>, DataDirError> {
+        let lock = lock(path).map_err(|error| super::unusable(path, error))?;
+        Ok(lock.map(|lock| {
+            tracing::info!(path = %path.display(), "numbered data directory selected and locked");
+            Self { path: path.to_owned(), _lock: Some(lock) }
+        }))
+    }
+
+    /// The directories that `pattern` stands for, free or not. There are none if it has no placeholder.
+    pub(super) fn existing(pattern: &Path) -> impl Iterator<Item = PathBuf> {
+        numbered(pattern).into_iter().flatten().filter(|path| path.is_dir())
+    }
+}
+
+fn numbered(pattern: &Path) -> Option<impl Iterator<Item = PathBuf>> {
+    let pattern = pattern.to_str().filter(|pattern| pattern.contains(OPEN_NUMBER))?;
+    Some((1..=NUMBER_MAX).map(|number| pattern.replace(OPEN_NUMBER, &number.to_string()).into()))
 }
 
 /// `None`: another process has it.

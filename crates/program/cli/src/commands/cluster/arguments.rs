@@ -21,6 +21,18 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         output: Output,
     },
+    /// Wait until the whole cluster serves, and say what is missing meanwhile.
+    #[command(after_help = "Examples:
+  thalweg cluster wait
+  thalweg cluster wait --timeout 10m
+
+The cluster is ready when a controller is active, the coordinators and all
+brokers that hold replicas answer, and every partition can be written.")]
+    Wait {
+        /// How long to wait. Units: ms, s, m, h, d.
+        #[arg(long, value_name = "TIME", default_value = "2m")]
+        timeout: Span,
+    },
     /// Test all services of the cluster through gRPC and the Kafka protocol.
     Test(Test),
     /// List nodes with their leader counts, replica counts and endpoints.
