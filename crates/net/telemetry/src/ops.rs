@@ -15,12 +15,13 @@ mod security;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -44,6 +45,7 @@ const DRAIN: Duration = Duration::from_secs(1);
 pub struct OpsHandle {
     local_address: SocketAddr,
     mounted: Arc<OnceLock<Router>>,
+    keeps_alive: Arc<AtomicBool>,
     stop: watch::Sender<bool>,
     task: JoinHandle<io::Result<()>>,
 }
@@ -70,7 +72,7 @@ pub async fn serve(
     let listener = TcpListener::bind(address).await?;
     let local_address = listener.local_addr()?;
     let listener = Connections::new(listener, security.clone());
-    let mounted = Arc::default();
+    let (mounted, keeps_alive) = (Arc::default(), Arc::new(AtomicBool::new(true)));
     let router = Router::new()
         .route("/metrics", get(metrics))
         .route("/healthz", get(|| async { "ok\n" }))
@@ -78,7 +80,7 @@ pub async fn serve(
         .fallback(other)
         .with_state(Shared { registry, readiness, security, mounted: Arc::clone(&mounted) })
         .merge(routes)
-        .layer(middleware::from_fn(contain_panics))
+        .layer(middleware::from_fn_with_state(Arc::clone(&keeps_alive), answer))
         .into_make_service_with_connect_info::<Client>();
     let (stop, mut stopped) = watch::channel(false);
     let until_stopped = async move {
@@ -89,7 +91,7 @@ pub async fn serve(
         "the HTTP listener",
         axum::serve(listener, router).with_graceful_shutdown(until_stopped).into_future(),
     ));
-    Ok(OpsHandle { local_address, mounted, stop, task })
+    Ok(OpsHandle { local_address, mounted, keeps_alive, stop, task })
 }
 
 impl OpsHandle {
@@ -102,22 +104,41 @@ impl OpsHandle {
         self.mounted.get_or_init(|| router);
     }
 
+    /// Every response from now on closes its connection. A busy client then leaves between two requests, instead of being cut off in one.
+    pub fn end_keep_alive(&self) {
+        self.keeps_alive.store(false, Ordering::Relaxed);
+    }
+
+    /// Stops listening and closes idle connections. Open requests go on.
+    pub fn stop_accepting(&self) {
+        self.stop.send_replace(true);
+    }
+
     /// Stops listening, gives open requests a moment to end, then cuts them off.
     pub async fn shutdown(mut self) {
-        self.stop.send_replace(true);
+        self.stop_accepting();
         if tokio::time::timeout(DRAIN, &mut self.task).await.is_err() {
             self.task.abort();
         }
     }
 }
 
-async fn contain_panics(request: Request, next: Next) -> Response {
+/// Runs around every route, so that a panic fails only its request.
+async fn answer(
+    State(keeps_alive): State<Arc<AtomicBool>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let answering = pin!(async {
         planted(request.uri().path());
         next.run(request).await
     });
     let failure = |panicked| (StatusCode::INTERNAL_SERVER_ERROR, format!("{panicked}\n"));
-    contained(answering).await.map_err(failure).into_response()
+    let mut response = contained(answering).await.map_err(failure).into_response();
+    if !keeps_alive.load(Ordering::Relaxed) {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
 }
 
 async fn other(State(shared): State<Shared>, request: Request) -> Response {

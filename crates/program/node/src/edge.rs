@@ -1,6 +1,6 @@
 //! One address in front of several gateways.
 //!
-//! Each connection is forwarded unchanged to the gateway that has the fewest connections from this process. The edge knows no protocol and
+//! Each connection is forwarded unchanged to the ready gateway that has the fewest connections from this process. The edge knows no protocol and
 //! keeps no state. Gateways may come and go behind one host name that resolves to all of them, as in container networks and cluster DNS.
 //!
 //! ```text
@@ -21,7 +21,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use forward::{Forwarder, Gateways, Metrics};
+use forward::{Forwarder, Gateways, Metrics, Serving};
 
 /// How long open connections may go on at shutdown. The edge cannot see whether a request is in progress, so it simply waits.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(5);
@@ -39,19 +39,25 @@ impl Composition for Edge {
         let settings = &loaded.settings;
         let machine = Machine::new(settings, SERVICE)?;
         let edge = &settings.edge;
+        let serving = Serving::new(&edge.http.gateways, &edge.kafka.gateways);
         let listeners = [
-            ("kafka", bind("Kafka", &edge.kafka).await?, &edge.kafka),
-            ("grpc", bind("gRPC", &edge.grpc).await?, &edge.grpc),
-            ("http", bind("the HTTP proxy to the gateways", &edge.http).await?, &edge.http),
+            ("kafka", bind("Kafka", &edge.kafka).await?, &edge.kafka, Serving::default()),
+            ("grpc", bind("gRPC", &edge.grpc).await?, &edge.grpc, Serving::default()),
+            (
+                "http",
+                bind("the HTTP proxy to the gateways", &edge.http).await?,
+                &edge.http,
+                serving,
+            ),
         ];
         let operations = Operations::serve(settings, &machine).await?;
 
         let metrics = machine.registry.register(Metrics::register);
         let mut forwarders = Vec::with_capacity(listeners.len());
-        for (name, listener, settings) in listeners {
+        for (name, listener, settings, serving) in listeners {
             announce(name, listener.local_addr()?)?;
-            let gateways =
-                Gateways::new(name, settings.gateways.clone(), edge.proxy_header, metrics.clone());
+            let hosts = settings.gateways.clone();
+            let gateways = Gateways::new(name, hosts, serving, edge.proxy_header, metrics.clone());
             check(&machine, name, gateways.are_reached());
             forwarders.push(Forwarder::start(listener, gateways, edge.connections_max));
         }

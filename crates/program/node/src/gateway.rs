@@ -46,6 +46,9 @@ use super::operations::Operations;
 /// How long a stopping gateway waits for the controllers to unregister it. Otherwise its session expires by itself.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// How long HTTP is served after the Kafka port has closed. The edge notices that meanwhile, and busy clients move to another gateway.
+const HTTP_LINGER: Duration = Duration::from_millis(300);
+
 /// Connections that wait in the kernel for being accepted.
 const ACCEPT_BACKLOG: u32 = 1024;
 
@@ -106,8 +109,6 @@ impl Composition for Gateway {
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
         kafka::count_share_sessions(&machine, backend.share_session_count());
-        let kafka =
-            kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         let grpc = listen(settings, grpc)?;
         let cluster = Cluster {
             controller: controllers,
@@ -119,6 +120,9 @@ impl Composition for Gateway {
         let gateway = serve(settings, grpc, cluster, &machine).await?;
         http_api::open(&gateway, &feed, &machine, &operations);
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
+        // This comes last, because the edge takes an open Kafka port to mean that the gateway serves.
+        let kafka =
+            kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         Operations::started(&machine);
         let stop_delay = Duration::from_millis(settings.gateway.stop_delay_ms);
         Ok(Self { session, kafka, console, gateway, audit, operations, stop_delay })
@@ -141,6 +145,8 @@ impl Composition for Gateway {
         }
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
+        tokio::time::sleep(HTTP_LINGER).await;
+        self.operations.listener().stop_accepting();
         drop(self.console);
         self.gateway.shutdown().await;
         self.audit.close().await;

@@ -87,6 +87,7 @@ impl Operations {
     pub(super) fn stopping(&self) {
         self.watch.abort();
         self.stopping.store(true, Ordering::Release);
+        self.handle.end_keep_alive();
     }
 
     pub(super) async fn shutdown(self) {

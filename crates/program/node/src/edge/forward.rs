@@ -1,6 +1,7 @@
 //! Forwards connections: chooses a gateway, and then copies bytes in both directions.
 
 mod carry;
+mod serving;
 
 use std::collections::HashMap;
 use std::io;
@@ -24,6 +25,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use carry::{Pipes, carry_both};
+pub(super) use serving::Serving;
 
 /// Gateways are on the same network, so one that does not connect quickly is down.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
@@ -72,6 +74,7 @@ impl Metrics {
 pub(super) struct Gateways {
     listener: Listener,
     hosts: Vec<HostPort>,
+    serving: Serving,
     /// Each connection begins with a PROXY header.
     names_client: bool,
     /// Connections to each, those being made included.
@@ -92,6 +95,7 @@ impl Gateways {
     pub(super) fn new(
         name: &'static str,
         hosts: Vec<HostPort>,
+        serving: Serving,
         names_client: bool,
         metrics: Metrics,
     ) -> Arc<Self> {
@@ -100,6 +104,7 @@ impl Gateways {
         Arc::new(Self {
             listener,
             hosts,
+            serving,
             names_client,
             open,
             are_reached,
@@ -136,23 +141,38 @@ impl Gateways {
     async fn connect_once(self: &Arc<Self>) -> io::Result<(TcpStream, Counted)> {
         let mut last =
             io::Error::new(io::ErrorKind::NotFound, "no gateway address could be resolved");
-        for address in self.by_connections(self.addresses().await?) {
-            let counted = self.count(address);
-            match timeout(CONNECT_TIME_MAX, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok((stream, counted)),
-                Ok(Err(error)) => last = error,
-                Err(_) => last = io::ErrorKind::TimedOut.into(),
+        let mut unready = Vec::new();
+        for (host, address) in self.by_connections(self.addresses().await?) {
+            if !self.serving.includes(host, address).await {
+                unready.push(address);
+                continue;
+            }
+            match self.connect_to(address).await {
+                Ok(connected) => return Ok(connected),
+                Err(error) => last = error,
+            }
+        }
+        // If no gateway is ready, one of them can at least say why.
+        for address in unready {
+            match self.connect_to(address).await {
+                Ok(connected) => return Ok(connected),
+                Err(error) => last = error,
             }
         }
         Err(last)
     }
 
+    async fn connect_to(self: &Arc<Self>, address: SocketAddr) -> io::Result<(TcpStream, Counted)> {
+        let counted = self.count(address);
+        Ok((timeout(CONNECT_TIME_MAX, TcpStream::connect(address)).await??, counted))
+    }
+
     /// The addresses of all hosts. A host that cannot be resolved does not keep the others from being used.
-    async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+    async fn addresses(&self) -> io::Result<Vec<(&HostPort, SocketAddr)>> {
         let (mut found, mut failed) = (Vec::new(), None);
-        for HostPort { host, port } in &self.hosts {
-            match lookup_host((host.as_str(), *port)).await {
-                Ok(addresses) => found.extend(addresses),
+        for host in &self.hosts {
+            match lookup_host((host.host.as_str(), host.port)).await {
+                Ok(addresses) => found.extend(addresses.map(|address| (host, address))),
                 Err(error) => failed = Some(error),
             }
         }
@@ -162,10 +182,10 @@ impl Gateways {
         }
     }
 
-    fn by_connections(&self, mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    fn by_connections<T>(&self, mut addresses: Vec<(T, SocketAddr)>) -> Vec<(T, SocketAddr)> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        addresses.sort_by_key(|address| open.get(address).copied().unwrap_or(0));
-        addresses.dedup();
+        addresses.sort_by_key(|(_, address)| open.get(address).copied().unwrap_or(0));
+        addresses.dedup_by_key(|(_, address)| *address);
         addresses
     }
 

@@ -26,10 +26,18 @@ fn host(address: SocketAddr) -> HostPort {
 }
 
 async fn edge(gateways: &[SocketAddr], connections_max: usize) -> (SocketAddr, Forwarder) {
+    edge_with(gateways, Serving::default(), connections_max).await
+}
+
+async fn edge_with(
+    gateways: &[SocketAddr],
+    serving: Serving,
+    connections_max: usize,
+) -> (SocketAddr, Forwarder) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let address = listener.local_addr().expect("an address");
     let hosts = gateways.iter().copied().map(host).collect();
-    let gateways = Gateways::new("test", hosts, false, Metrics::default());
+    let gateways = Gateways::new("test", hosts, serving, false, Metrics::default());
     (address, Forwarder::start(listener, gateways, connections_max))
 }
 
@@ -38,6 +46,21 @@ async fn client(edge: SocketAddr) -> (TcpStream, u8) {
     let mut stream = TcpStream::connect(edge).await.expect("connected");
     let mark = stream.read_u8().await.expect("a gateway's mark");
     (stream, mark)
+}
+
+#[tokio::test]
+async fn an_http_client_gets_a_gateway_that_is_not_ready_only_if_there_is_no_other() {
+    let ((starting, _a), (ready, _b)) = (gateway(b'a').await, gateway(b'b').await);
+    let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+    closed.bind(([127, 0, 0, 1], 0).into()).expect("bound");
+    let kafka = [closed.local_addr().expect("an address"), ready].map(host);
+    let serving = || Serving::new(&[starting, ready].map(host), &kafka);
+
+    let (edge, _forwarder) = edge_with(&[starting, ready], serving(), 10).await;
+    let clients = [client(edge).await, client(edge).await, client(edge).await];
+    assert_eq!(clients.map(|(_, mark)| mark), *b"bbb");
+    let (edge, _forwarder) = edge_with(&[starting], serving(), 10).await;
+    assert_eq!(client(edge).await.1, b'a');
 }
 
 #[tokio::test]
@@ -112,7 +135,8 @@ async fn without_any_gateway_the_client_is_let_go_and_readiness_tells() {
     let _ = serving.await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let edge = listener.local_addr().expect("an address");
-    let gateways = Gateways::new("test", vec![host(gone)], false, Metrics::default());
+    let gateways =
+        Gateways::new("test", vec![host(gone)], Serving::default(), false, Metrics::default());
     let reached = gateways.are_reached();
     let forwarder = Forwarder::start(listener, gateways, 10);
     assert!(reached.load(Ordering::Relaxed));
