@@ -13,6 +13,7 @@ use crate::route::Address;
 /// Whether this connection may see the console, and if so whether it must authenticate first.
 pub(crate) fn needs_identity(
     options: Options,
+    host_names: &[String],
     client: &Client,
     headers: &HeaderMap,
 ) -> Result<bool, Problem> {
@@ -20,7 +21,13 @@ pub(crate) fn needs_identity(
     let is_near_peer = client.connected.peer.is_some_and(|peer| is_near(peer.ip()));
     // Another site could point its own name at this address, and then read the pages as its own.
     // The name also reveals a browser that has come from elsewhere through a proxy on this machine.
-    let is_near_host = host_address(headers).is_some_and(is_near);
+    let is_near_host = host(headers).is_some_and(|named| match address_of(named.host()) {
+        Some(address) => is_near(address),
+        None => {
+            options.trusts_network
+                && host_names.iter().any(|own| own.eq_ignore_ascii_case(named.host()))
+        }
+    });
     match (options.has_tls, client.is_encrypted) {
         (true, true) => Ok(options.needs_identity || !is_near_peer || !is_near_host),
         (true, false) => {
@@ -59,9 +66,14 @@ pub(crate) fn referrer(headers: &HeaderMap) -> Option<Address> {
     Address::parse(rest.strip_prefix(text(headers, "host")?)?)
 }
 
-/// The address that the browser has asked for. `None` for any name but `localhost`.
-fn host_address(headers: &HeaderMap) -> Option<IpAddr> {
-    match text(headers, "host")?.parse::<Authority>().ok()?.host() {
+/// What the browser has asked for.
+fn host(headers: &HeaderMap) -> Option<Authority> {
+    text(headers, "host")?.parse().ok()
+}
+
+/// `None` for any name but `localhost`.
+fn address_of(host: &str) -> Option<IpAddr> {
+    match host {
         host if host.eq_ignore_ascii_case("localhost") => Some(Ipv4Addr::LOCALHOST.into()),
         host => host.trim_matches(['[', ']']).parse().ok(),
     }
@@ -89,7 +101,8 @@ mod tests {
     fn admit(options: Options, peer: &str, host: &str) -> Option<bool> {
         let connected = Caller::anonymous("http", Some(peer.parse().unwrap())).into();
         let client = Client { connected, is_encrypted: options.has_tls, session: None };
-        needs_identity(options, &client, &headers(&[("host", host)])).ok()
+        needs_identity(options, &["own.example".to_owned()], &client, &headers(&[("host", host)]))
+            .ok()
     }
 
     #[test]
@@ -115,6 +128,14 @@ mod tests {
         assert_eq!(admit(trusted, "192.0.2.1:1", "127.0.0.1:8080"), Some(false));
         let with_users = Options { needs_identity: true, ..trusted };
         assert_eq!(admit(with_users, "192.0.2.1:1", "127.0.0.1:8080"), Some(true));
+    }
+
+    #[test]
+    fn only_a_trusted_network_may_use_the_advertised_name() {
+        let trusted = Options { trusts_network: true, ..Options::default() };
+        assert_eq!(admit(trusted, "192.0.2.1:1", "Own.Example:8080"), Some(false));
+        assert_eq!(admit(trusted, "192.0.2.1:1", "own.example.site.example"), None);
+        assert_eq!(admit(Options::default(), "127.0.0.1:1", "own.example"), None);
     }
 
     #[test]

@@ -63,6 +63,8 @@ pub struct Parts {
     pub authorizer: Authorizer,
     pub feed: Feed,
     pub clock: Arc<dyn Clock>,
+    /// The names under which a trusted network reaches this process.
+    pub host_names: Vec<String>,
 }
 
 /// Who may use the console.

@@ -81,7 +81,8 @@ async fn respond(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let (connected, options) = (&client.connected, shared.options);
-    let needs_identity = admission::needs_identity(options, client, &head.headers)?;
+    let needs_identity =
+        admission::needs_identity(options, &shared.parts.host_names, client, &head.headers)?;
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
     let mut address = Address::parse(path).ok_or_else(|| Problem::not_found("no such page"))?;
     let identity = identity(&shared, client, &head.headers).await?;

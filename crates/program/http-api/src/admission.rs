@@ -58,9 +58,10 @@ fn is_trusted_host(options: &Options, headers: &HeaderMap) -> bool {
     let Ok(authority) = named.parse::<Authority>() else { return false };
     let host = authority.host().trim_matches(['[', ']']).to_ascii_lowercase();
     let is_private = !host.contains('.') || PRIVATE_ENDINGS.iter().any(|end| host.ends_with(end));
+    let is_own = options.host_names.iter().any(|own| own.eq_ignore_ascii_case(&host));
     match host.parse() {
         Ok(address) => options.trusts_network || is_loopback(address),
-        Err(_) if host == "localhost" || (options.trusts_network && is_private) => true,
+        Err(_) if host == "localhost" || (options.trusts_network && (is_private || is_own)) => true,
         Err(_) => {
             ["http", "https"].iter().any(|it| cors::is_named(options, &format!("{it}://{named}")))
         }
@@ -110,12 +111,14 @@ mod tests {
         let open = Options {
             trusts_network: true,
             serves_network_in_cleartext: true,
+            host_names: vec!["own.example".to_owned()],
             origins: vec!["http://log.example:8080/".to_owned()],
             ..Options::default()
         };
         for host in ["192.0.2.2:8080", "edge:8080", "thalweg.default.svc", "LOG.example:8080"] {
             assert_eq!(admit(&open, THERE, host), Some(false), "{host}");
         }
+        assert_eq!(admit(&open, THERE, "Own.example:8080"), Some(false));
         for host in ["site.example:8080", "localhost.site.example", "127.0.0.1.site.example", ""] {
             assert_eq!(admit(&open, THERE, host), None, "{host}");
             assert_eq!(admit(&Options::default(), HERE, host), None, "{host}");

@@ -58,6 +58,8 @@ pub struct Options {
     pub trusts_network: bool,
     /// Other machines may connect without TLS.
     pub serves_network_in_cleartext: bool,
+    /// The names under which a trusted network reaches this process.
+    pub host_names: Vec<String>,
     /// The web sites whose pages may call it.
     pub origins: Vec<String>,
     /// Requests at a time, and event streams at a time.

@@ -3,7 +3,7 @@
 use thalweg_console::{Console, Options, Parts};
 use thalweg_gateway::GatewayHandle;
 use thalweg_metadata_feed::Feed;
-use thalweg_settings::{OpenListeners, Protocol, Settings};
+use thalweg_settings::{OpenListeners, Protocol, Service, Settings};
 
 use super::machine::Machine;
 use super::operations::Operations;
@@ -22,6 +22,7 @@ pub(super) fn start(
         authorizer: machine.authorizer(feed),
         feed: feed.clone(),
         clock: machine.clock.clone(),
+        host_names: host_names(settings, machine.service),
     };
     let console = settings.gateway.console.then(|| Console::start(parts, options(settings)))?;
     operations.listener().mount(console.router());
@@ -29,6 +30,11 @@ pub(super) fn start(
     let url = format!("{scheme}://{}/", operations.listener().local_address());
     tracing::info!(%url, "console is open");
     Some(console)
+}
+
+/// The hosts that this process advertises to Kafka clients. The operator chose them, so no other site controls them.
+pub(super) fn host_names(settings: &Settings, service: Service) -> Vec<String> {
+    settings.kafka_listeners(service).into_iter().map(|it| it.advertised_host).collect()
 }
 
 /// The console calls the gRPC services, so it must not be easier to reach than their own listener.

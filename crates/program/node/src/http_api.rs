@@ -20,6 +20,7 @@ pub(super) fn new(settings: &Settings, machine: &Machine) -> Option<HttpApi> {
         trusts_network: like_console.trusts_network,
         serves_network_in_cleartext: !gateway.grpc.protocol.has_tls()
             && (like_console.trusts_network || settings.operations.protocol.has_sasl()),
+        host_names: console::host_names(settings, machine.service),
         origins: gateway.http.origins.clone(),
         faults: machine.faults.clone(),
         requests_max: gateway.http.requests_max,
