@@ -3,7 +3,7 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist release run test check lint audit fix fuzz bench doc soak image up down test-containers test-release
+.PHONY: help build dist release run test check lint audit fix fuzz bench doc soak image up down test-cluster test-containers test-release
 
 # Hands a variable of make's command line to a script. The environment does not count, because many CI systems set names such as IMAGE.
 given = $(if $(filter command line,$(origin $(1))),$(2)='$(subst ','\'',$(or $($(1)),$(error $(1) is empty)))' )
@@ -64,6 +64,9 @@ up: ## Start a cluster in containers, with Kafka on port 9092. SECURE=1 adds TLS
 
 down: ## Stop that cluster and keep its data.
 	scripts/cluster down
+
+test-cluster: ## Run the cross-service test on that cluster. FOR=5m keeps a checked load going.
+	scripts/compose run --rm test$(if $(FOR), --for '$(FOR)')
 
 test-containers: ## Break, scale and restart a container cluster under load.
 	scripts/test-containers

@@ -2,7 +2,8 @@
 #
 #   make up BUCKET=1
 #
-# While the volume exists, scripts/compose lays this file over the other. It lies on the same disk as the logs, so it does not outlive that disk.
+# While the volume exists, that command names this file in .env, where Compose finds it.
+# The volume lies on the same disk as the logs, so it does not outlive that disk.
 
 services:
   broker:

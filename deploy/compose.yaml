@@ -1,41 +1,58 @@
-# A whole cluster on one machine: three controllers, three brokers, two coordinators, two gateways, and the edge, which gives the gateways one address.
+# A whole cluster on one machine: three controllers, three brokers, two coordinators, two gateways, and two edges, which give the gateways
+# one address for this machine and one for other containers. docs/guides/compose.md explains it. In the folder above:
 #
-#   make up           builds the image, starts everything, waits until it serves
-#   make up SECURE=1  the same with TLS and authentication (deploy/secure.yaml)
-#   make up BUCKET=1  the same with a bucket for tiered storage and backups (deploy/bucket.yaml)
-#   make up IMAGE=name, make up ARCHIVE=file
-#                     the same with a ready image, or with a release's .oci.tar or .tar.gz; compiles nothing
-#   make down         stops everything; keeps the data
+#   docker compose up --detach --wait     builds the image if it is missing, and starts everything
+#   docker compose run --rm cli ...       the command line
+#   docker compose run --rm test          the cross-service test
+#   docker compose down                   stops everything, and keeps the data
 #
-# `docker compose -f deploy/compose.yaml up` builds and starts the same cluster, as the project `deploy`.
-# For a ready image, name it in THALWEG_IMAGE and add --no-build.
-#
-# scripts/compose is docker compose with this file, in whichever generation is installed. Only the edge publishes ports: Kafka on
-# 9092, gRPC on 50051, the gateways' metrics and health on 8080. There is no authentication, so they are open to this machine only, unless
-# THALWEG_BIND=0.0.0.0. To scale brokers, coordinators and gateways:
-#
-#   scripts/scale-brokers 5
-#   scripts/cluster up --no-recreate --scale gateway=3
+# There is no authentication without deploy/secure.yaml, so the ports are open to this machine only, unless THALWEG_BIND=0.0.0.0.
 #
 # Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
+#
+# A cluster keeps its image until its user upgrades it, and a node refuses a setting that it does not know. So use only settings of release 0.4.0 here.
+# This file has no `name`, because clusters that were started with `-f deploy/compose.yaml` have their data in the project `deploy`.
 
-x-service: &service
+x-container: &container
   image: ${THALWEG_IMAGE:-thalweg:latest}
-  restart: unless-stopped
-  # Longer than a service takes to hand over its work (operations.shutdown_timeout_ms).
-  stop_grace_period: 40s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  healthcheck: &healthcheck
+
+x-service: &service
+  <<: *container
+  restart: unless-stopped
+  # Longer than a service takes to hand over its work (operations.shutdown_timeout_ms).
+  stop_grace_period: 40s
+  healthcheck:
     test: [CMD, /usr/local/bin/thalweg, health]
     interval: 2s
     timeout: 5s
     retries: 30
 
+# `cli` and `test` depend on no service, because `run` would then start what the user has stopped.
+x-client: &client
+  <<: *container
+  # Ctrl-C ends no process that is the first of its container.
+  init: true
+  healthcheck: { disable: true }
+  # It reads files that only their owner may read, whoever that is.
+  user: "0:0"
+  cap_add: [DAC_OVERRIDE]
+  environment:
+    THALWEG_BOOTSTRAP: thalweg:50051
+
 # The nodes listen on every interface, but only inside the project's network.
+# For a secured cluster, .env says `refuse`, so that it does not start open if deploy/secure.yaml is left out.
 x-private: &private
-  THALWEG__SECURITY__OPEN: accept
+  THALWEG__SECURITY__OPEN: ${THALWEG_SECURITY_OPEN:-accept}
+
+x-edge: &edge
+  THALWEG__EDGE__KAFKA__ADDRESS: 0.0.0.0:9092
+  THALWEG__EDGE__GRPC__ADDRESS: 0.0.0.0:50051
+  THALWEG__EDGE__HTTP__ADDRESS: 0.0.0.0:8080
+  # Its own metrics and health.
+  THALWEG__OPERATIONS__ADDRESS: 0.0.0.0:8090
 
 x-voters: &voters
   <<: *private
@@ -76,7 +93,7 @@ services:
       THALWEG__BROKER__TURN_WAIT_MS: "300000"
     # After SIGTERM a broker waits for its turn, which scripts/rolling-restart relies on. When all brokers stop at once, none would get a turn.
     stop_signal: SIGINT
-    scale: 3
+    scale: ${THALWEG_BROKERS:-3}
     volumes: [brokers:/var/lib/thalweg]
     depends_on: &quorum
       controller-1: { condition: service_healthy }
@@ -87,7 +104,7 @@ services:
     <<: *service
     command: [coordinator]
     environment: *controllers
-    scale: 2
+    scale: ${THALWEG_COORDINATORS:-2}
     depends_on: *quorum
 
   gateway:
@@ -95,29 +112,63 @@ services:
     command: [gateway]
     environment:
       <<: *controllers
-      # Advertise the edge's address. Clients inside the network can also connect to the brokers directly.
+      # A Kafka client goes to the address that its listener advertises, so each edge has a listener of its own.
       THALWEG__GATEWAY__KAFKA__ADVERTISED_HOST: ${THALWEG_ADVERTISED_HOST:-127.0.0.1}
       THALWEG__GATEWAY__KAFKA__ADVERTISED_PORT: ${THALWEG_KAFKA_PORT:-9092}
-    scale: 2
+      THALWEG__GATEWAY__KAFKA__LISTENERS: containers=PLAINTEXT://0.0.0.0:9093@thalweg:9092
+    scale: ${THALWEG_GATEWAYS:-2}
     depends_on:
       broker: { condition: service_healthy }
       coordinator: { condition: service_healthy }
 
+  # The edge for clients outside Docker.
   edge:
     <<: *service
     command: [edge]
-    environment:
-      THALWEG__EDGE__KAFKA__ADDRESS: 0.0.0.0:9092
-      THALWEG__EDGE__GRPC__ADDRESS: 0.0.0.0:50051
-      THALWEG__EDGE__HTTP__ADDRESS: 0.0.0.0:8080
-      # Its own metrics and health.
-      THALWEG__OPERATIONS__ADDRESS: 0.0.0.0:8090
+    environment: *edge
     ports:
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_KAFKA_PORT:-9092}:9092"
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_GRPC_PORT:-50051}:50051"
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_HTTP_PORT:-8080}:8080"
     # The edge holds early connections briefly until a gateway is ready.
     depends_on: [gateway]
+
+  # The edge for other containers: thalweg:9092, thalweg:50051 and thalweg:8080.
+  thalweg:
+    <<: *service
+    command: [edge]
+    environment:
+      <<: *edge
+      THALWEG__EDGE__KAFKA__GATEWAYS: gateway:9093
+    # So an application can wait for the whole cluster by waiting for this service.
+    depends_on:
+      gateway: { condition: service_healthy }
+
+  cli:
+    <<: *client
+    profiles: [tools]
+    command: [--help]
+    # Under SELinux, a container with a label could not read the user's files.
+    security_opt: ["no-new-privileges:true", "label:disable"]
+    volumes: ["${PWD:-..}:/work"]
+    working_dir: /work
+
+  test:
+    <<: *client
+    profiles: [tools]
+    entrypoint: [/usr/local/bin/thalweg, cluster, test]
+    # It goes through the published ports, as this machine's clients do, and so notices a wrong advertised address.
+    network_mode: host
+    environment:
+      THALWEG_BOOTSTRAP: ${THALWEG_BIND:-127.0.0.1}:${THALWEG_GRPC_PORT:-50051}
+
+  sample:
+    <<: *client
+    profiles: [sample]
+    command: [sample]
+    # Its topics get as many replicas as there are brokers when it starts.
+    depends_on:
+      thalweg: { condition: service_healthy }
 
 volumes:
   controller-1:

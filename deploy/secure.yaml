@@ -2,8 +2,8 @@
 #
 #   make up SECURE=1
 #
-# That makes the secrets in THALWEG_SECRETS if they are missing. While they exist, scripts/compose lays this file over the other.
-# Each container gets only its own role's key. The edge gets none: it passes TLS through.
+# That makes the secrets in THALWEG_SECRETS if they are missing. While they exist, it names this file in .env, where Compose finds it.
+# Each container gets only its own role's key. The edges get none: they pass TLS through.
 
 x-node: &node
   THALWEG__SECURITY__INTERNAL: require
@@ -20,6 +20,20 @@ x-controller: &controller
     <<: *node
     THALWEG__SECURITY__FIRST_USER: file:/run/secrets/first-user
   secrets: [nodes.pem, controller.pem, first-user]
+
+x-edge: &edge
+  environment:
+    THALWEG__EDGE__PROXY_HEADER: "true"
+
+x-admin: &admin
+  THALWEG_BOOTSTRAP: https://thalweg:50051
+  THALWEG_CA: /run/secrets/ca.pem
+  THALWEG_USER: admin
+  THALWEG_PASSWORD_FILE: /run/secrets/admin.password
+
+x-client: &client
+  environment: *admin
+  secrets: [ca.pem, admin.password]
 
 services:
   controller-1: *controller
@@ -42,6 +56,7 @@ services:
     environment:
       <<: *server
       THALWEG__GATEWAY__KAFKA__PROTOCOL: SASL_SSL
+      THALWEG__GATEWAY__KAFKA__LISTENERS: containers=SASL_SSL://0.0.0.0:9093@thalweg:9092
       THALWEG__GATEWAY__GRPC__PROTOCOL: SASL_SSL
       # For the console. Metrics then need a login too.
       THALWEG__OPERATIONS__PROTOCOL: SASL_SSL
@@ -50,17 +65,26 @@ services:
     # The scripts run the command line here, which needs the root.
     secrets: [nodes.pem, gateway.pem, server.pem, server.key, ca.pem]
 
-  edge:
+  edge: *edge
+  thalweg: *edge
+
+  cli: *client
+  sample: *client
+  test:
+    <<: *client
     environment:
-      THALWEG__EDGE__PROXY_HEADER: "true"
+      <<: *admin
+      # The certificate names this host.
+      THALWEG_BOOTSTRAP: https://${THALWEG_ADVERTISED_HOST:-127.0.0.1}:${THALWEG_GRPC_PORT:-50051}
 
 secrets:
-  nodes.pem: { file: "${THALWEG_SECRETS}/nodes.pem" }
-  controller.pem: { file: "${THALWEG_SECRETS}/controller.pem" }
-  broker.pem: { file: "${THALWEG_SECRETS}/broker.pem" }
-  coordinator.pem: { file: "${THALWEG_SECRETS}/coordinator.pem" }
-  gateway.pem: { file: "${THALWEG_SECRETS}/gateway.pem" }
-  server.pem: { file: "${THALWEG_SECRETS}/server.pem" }
-  server.key: { file: "${THALWEG_SECRETS}/server.key" }
-  ca.pem: { file: "${THALWEG_SECRETS}/ca.pem" }
-  first-user: { file: "${THALWEG_SECRETS}/first-user" }
+  nodes.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/nodes.pem" }
+  controller.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/controller.pem" }
+  broker.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/broker.pem" }
+  coordinator.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/coordinator.pem" }
+  gateway.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/gateway.pem" }
+  server.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/server.pem" }
+  server.key: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/server.key" }
+  ca.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/ca.pem" }
+  first-user: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/first-user" }
+  admin.password: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/admin.password" }

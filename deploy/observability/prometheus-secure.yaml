@@ -29,4 +29,4 @@ scrape_configs:
 
   - job_name: edge
     dns_sd_configs:
-      - { names: [edge], type: A, port: 8090, refresh_interval: 5s }
+      - { names: [edge, thalweg], type: A, port: 8090, refresh_interval: 5s }

@@ -11,4 +11,4 @@ services:
     secrets: [ca.pem, prometheus.password]
 
 secrets:
-  prometheus.password: { file: "${THALWEG_SECRETS}/prometheus.password" }
+  prometheus.password: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/prometheus.password" }

@@ -1,58 +1,92 @@
-# What scripts share that handle the containers of deploy/compose.yaml. Sourced, at the root of the repository.
+# What scripts share that handle the containers of deploy/compose.yaml. Sourced, at the root of the repository; it works with bash 3.2 and BSD's tools.
 # shellcheck shell=bash
+. scripts/lib/choices.sh
 
-project="${THALWEG_PROJECT:-thalweg}"
 wait_seconds_max=300
 
 # A project is secured for as long as it has secrets, so that no later command opens it by mistake.
-THALWEG_SECRETS="${THALWEG_SECRETS:-deploy/secrets/$project}"
+THALWEG_SECRETS="$(chosen THALWEG_SECRETS "deploy/secrets/$project")"
 [[ "$THALWEG_SECRETS" == /* ]] || THALWEG_SECRETS="$PWD/$THALWEG_SECRETS"
 export THALWEG_SECRETS
 is_secured() { [ -e "$THALWEG_SECRETS/nodes.pem" ]; }
 # Likewise it keeps its bucket, which holds records that the brokers no longer have.
-has_bucket() { [ "${THALWEG_BUCKET:-}" = 1 ] || docker volume inspect "${project}_bucket" >/dev/null 2>&1; }
-is_observed() { [ "${THALWEG_OBSERVABILITY:-}" = 1 ]; }
+has_bucket() { [ "$(chosen THALWEG_BUCKET)" = 1 ] || has_volume "${project}_bucket"; }
+is_observed() { [ "$(chosen THALWEG_OBSERVABILITY)" = 1 ]; }
 has_ready_image() { [ -n "${THALWEG_READY_IMAGE:-}${THALWEG_ARCHIVE:-}" ]; }
 
 has_image() { docker image inspect "$1" >/dev/null 2>&1; }
+has_volume() { docker volume inspect "$1" >/dev/null 2>&1; }
 
-say() { printf '%s: %s\n' "$(basename "$0")" "$*"; }
+usage() {
+    sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2
+    exit 2
+}
 
-# containers_of SERVICE: ids of its running containers, in the order of their numbers.
+# containers_of SERVICE [--all]: ids of its running containers, or of all, in the order of their numbers.
 containers_of() {
-    docker ps --filter "label=com.docker.compose.project=$project" --filter "label=com.docker.compose.service=$1" \
-        --format '{{.Label "com.docker.compose.container-number"}} {{.ID}}' | sort -n | cut -d ' ' -f 2
+    docker ps ${2:+"$2"} --filter "label=com.docker.compose.project=$project" --filter "label=com.docker.compose.service=$1" \
+        --filter label=com.docker.compose.oneoff=False --format '{{.Label "com.docker.compose.container-number"}} {{.ID}}' | sort -n | cut -d ' ' -f 2
 }
 
-# The services that are scaled, and the volume whose labels say how far, and on which image. It is empty, and kept as long as what the cluster has stored.
-scaled_services=(broker coordinator gateway)
-scale_volume="${project}_scale"
+# compose_files: the value of COMPOSE_FILE. The user's own files come last, so that they override ours.
+compose_files() {
+    local files=deploy/compose.yaml file
+    ! is_secured || files+=:deploy/secure.yaml
+    ! has_bucket || files+=:deploy/bucket.yaml
+    if is_observed; then
+        files+=:deploy/observability/compose.yaml
+        [ ! -e "$THALWEG_SECRETS/prometheus.password" ] || files+=:deploy/observability/secure.yaml
+    fi
+    if [ -n "$(chosen THALWEG_MIRROR)" ]; then
+        files+=:deploy/mirror/compose.yaml
+        ! is_secured || files+=:deploy/mirror/secure.yaml
+    fi
+    while read -r file; do
+        case "$file" in
+            "" | compose.yaml | compose.override.yaml | deploy/compose.yaml | deploy/secure.yaml | deploy/bucket.yaml) ;;
+            deploy/observability/compose.yaml | deploy/observability/secure.yaml | deploy/mirror/compose.yaml | deploy/mirror/secure.yaml) ;;
+            *) files+=":$file" ;;
+        esac
+    done <<<"$(stored COMPOSE_FILE "$choices" | tr : '\n')"
+    [ ! -e compose.override.yaml ] || files+=:compose.override.yaml
+    echo "$files"
+}
 
-# remembered SERVICE | image: how many containers the service was last given, or the last image; nothing if that is not known.
-remembered() { docker volume inspect --format "{{index .Labels \"$1\"}}" "$scale_volume" 2>/dev/null || true; }
+# count_variable SERVICE: the choice that holds its number of containers.
+count_variable() { echo "THALWEG_${1}S" | tr '[:lower:]' '[:upper:]'; }
 
-# scales: arguments for compose by which every service has as many containers as it was last given.
-scales() {
+# Release 0.4.0 kept the numbers of containers in the labels of an empty volume.
+adopt_counts() {
     local service count
-    for service in "${scaled_services[@]}"; do
-        count="$(remembered "$service")"
-        [ -z "$count" ] || echo "--scale=$service=$count"
+    has_volume "${project}_scale" || return 0
+    for service in broker coordinator gateway; do
+        count="$(docker volume inspect --format "{{index .Labels \"$service\"}}" "${project}_scale")"
+        remember "$(count_variable "$service")" "$(chosen "$(count_variable "$service")" "$count")"
     done
+    [ ! -w "$choices" ] || docker volume rm "${project}_scale" >/dev/null
 }
 
-# remember_scales: by the containers there are; a service that is down keeps its number.
-remember_scales() {
-    local service count labels=(--label "image=$THALWEG_IMAGE")
-    for service in "${scaled_services[@]}"; do
-        count="$(containers_of "$service" | wc -l)"
-        [ "$count" -gt 0 ] || count="$(remembered "$service")"
-        [ -z "$count" ] || labels+=(--label "$service=$count")
+# Writes down all that Compose needs to mean the same cluster without these scripts.
+remember_choices() {
+    local name secrets="$THALWEG_SECRETS"
+    remember COMPOSE_PROJECT_NAME "$project"
+    remember COMPOSE_FILE "$(compose_files)"
+    for name in THALWEG_{BIND,ADVERTISED_HOST,KAFKA_PORT,GRPC_PORT,HTTP_PORT,BROKERS,COORDINATORS,GATEWAYS,BUCKET,MIRROR} \
+        THALWEG_OBSERVABILITY{,_BIND} {PROMETHEUS,GRAFANA}_{IMAGE,PORT}; do
+        [ -z "${!name+given}" ] || remember "$name" "${!name}"
     done
-    forget_scales
-    docker volume create "${labels[@]}" "$scale_volume" >/dev/null
+    adopt_counts
+    # Beside thalweg:quick, even the default is worth a line: it settles which of the two this cluster runs.
+    if [ "$THALWEG_IMAGE" != thalweg:latest ] || has_image thalweg:quick || [ -n "$(stored THALWEG_IMAGE "$choices")" ]; then
+        remember THALWEG_IMAGE "$THALWEG_IMAGE"
+    fi
+    remember THALWEG_SECURITY_OPEN "$(! is_secured || echo refuse)"
+    # The default is left out, so that the clone can be moved.
+    if [ "$secrets" = "$PWD/deploy/secrets/thalweg" ] || ! is_secured; then remember THALWEG_SECRETS ""; else remember THALWEG_SECRETS "$secrets"; fi
+    THALWEG_SECRETS="$secrets"
+    # With `-f deploy/compose.yaml`, Compose looks there for its choices. A cluster that was started that way keeps its command.
+    if [ "$choices" = .env ] && [ -e .env ] && [ ! -e deploy/.env ] && ! has_volume deploy_controller-1; then ln -sf ../.env deploy/.env; fi
 }
-
-forget_scales() { docker volume rm "$scale_volume" >/dev/null 2>&1 || true; }
 
 # runs_quick_image: yes, no or perhaps. Release 0.4.0 ran its clusters on thalweg:quick, unless thalweg:latest existed.
 runs_quick_image() {
@@ -66,7 +100,7 @@ runs_quick_image() {
         echo no
     elif grep -qx thalweg:quick <<<"$images"; then
         echo yes
-    elif ! docker volume inspect "${project}_controller-1" >/dev/null 2>&1 || [ "$(remembered image)" = thalweg:latest ]; then
+    elif ! has_volume "${project}_controller-1"; then
         echo no
     elif ! has_image thalweg:latest; then
         echo yes
@@ -79,20 +113,24 @@ runs_quick_image() {
 
 # A cluster keeps its image until its user asks for another, so that no script upgrades it or mixes versions.
 on_quick_image=no
-[ -n "${THALWEG_IMAGE:-}" ] || [ "${THALWEG_RELEASE:-}" = 1 ] || has_ready_image || on_quick_image="$(runs_quick_image)"
-[ "$on_quick_image" != yes ] || THALWEG_IMAGE=thalweg:quick
+if [ -z "${THALWEG_IMAGE:-}" ]; then
+    THALWEG_IMAGE="$(chosen THALWEG_IMAGE)"
+    if [ "${THALWEG_RELEASE:-}" = 1 ] || has_ready_image; then
+        [ "$THALWEG_IMAGE" != thalweg:quick ] || THALWEG_IMAGE=""
+    elif [ -z "$THALWEG_IMAGE" ]; then
+        on_quick_image="$(runs_quick_image)"
+        [ "$on_quick_image" != yes ] || THALWEG_IMAGE=thalweg:quick
+    fi
+fi
 export THALWEG_IMAGE="${THALWEG_IMAGE:-thalweg:latest}"
 
 # Call this before creating containers. A wrong guess would upgrade or downgrade the stored data.
 require_known_image() {
-    [ "$on_quick_image" = perhaps ] || return 0
-    say "project $project may have run on thalweg:quick; set THALWEG_IMAGE=thalweg:quick to keep that, or THALWEG_RELEASE=1 to run thalweg:latest" >&2
-    exit 1
+    [ "$on_quick_image" != perhaps ] ||
+        fail "project $project may have run on thalweg:quick; set THALWEG_IMAGE=thalweg:quick to keep that, or THALWEG_RELEASE=1 to run thalweg:latest"
 }
 
-is_healthy() { [ "$(docker inspect --format '{{.State.Health.Status}}' "$1")" = healthy ]; }
-
-# thalweg ARGUMENT...: the command line in a container of a gateway.
+# thalweg ARGUMENT...: the command line in a container of a gateway, which has the cluster's own version of it.
 thalweg() {
     local gateway
     gateway="$(containers_of gateway | head -n 1)"
@@ -110,7 +148,27 @@ wait_until() {
     local what="$1" end=$((SECONDS + wait_seconds_max))
     shift
     until "$@"; do
-        [ "$SECONDS" -lt "$end" ] || { say "timed out after $wait_seconds_max seconds waiting until $what" >&2; exit 1; }
+        [ "$SECONDS" -lt "$end" ] || fail "not ready after $wait_seconds_max seconds of waiting until $what; see scripts/compose logs"
         sleep 0.5
     done
+}
+
+is_healthy() { [ "$(docker inspect --format '{{.State.Health.Status}}' "$1")" = healthy ]; }
+
+# wait_until_healthy SERVICE...
+wait_until_healthy() {
+    local service container
+    for service in "$@"; do
+        for container in $(containers_of "$service"); do wait_until "$service $container is healthy" is_healthy "$container"; done
+    done
+}
+
+# A healthy container says nothing about a broker that was not started. Releases before 0.5.0 cannot be asked about that.
+require_whole_cluster() {
+    thalweg cluster wait --help >/dev/null 2>&1 || return 0
+    if is_secured && ! thalweg whoami >/dev/null; then
+        say "the admin cannot log in, so only the containers' own health was checked" >&2
+        return
+    fi
+    thalweg cluster wait --timeout 45s >/dev/null || fail "the containers run, but the cluster is not ready"
 }

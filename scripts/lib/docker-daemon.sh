@@ -3,6 +3,7 @@
 # shellcheck shell=bash
 . scripts/lib/skip.sh
 
+compose_version=2.40.1
 daemon_seconds_max=30
 answer_seconds_max=10
 container_seconds_max=60
@@ -28,16 +29,30 @@ forbidden() {
 }
 
 install_docker() {
-    local missing=()
-    is_served || command -v dockerd >/dev/null || missing+=(docker.io iptables)
-    docker compose version >/dev/null 2>&1 || command -v docker-compose >/dev/null || missing+=(docker-compose)
-    [ "${#missing[@]}" -gt 0 ] || return 0
+    local missing=(docker.io iptables)
+    if is_served || command -v dockerd >/dev/null; then return; fi
     [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null ||
         skip "Docker is missing; on Debian, as root: apt-get install ${missing[*]}"
     say "installing ${missing[*]}"
     # Packages whose service cannot be started, for want of an init, are installed all the same.
     { apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}"; } \
         >target/docker-install.log 2>&1 || skip "${missing[*]} cannot be installed" target/docker-install.log
+}
+
+# Debian 12 has only the first generation of Compose, which is no command of `docker`. The second one goes into a configuration
+# folder of the tests' own, so that the user's Docker stays as it is.
+require_compose() {
+    local home="$root/target/clients/compose-$compose_version"
+    if docker compose version >/dev/null 2>&1; then return; fi
+    if [ ! -e "$home/cli-plugins/docker-compose" ]; then
+        command -v micromamba >/dev/null || skip "'docker compose' is missing, and so is micromamba, which would install it"
+        rm -rf "$home"
+        micromamba create -y -q -p "$home" -c conda-forge "docker-compose=$compose_version" >target/docker-install.log 2>&1 ||
+            skip "Compose cannot be installed" target/docker-install.log
+        mkdir "$home/cli-plugins"
+        ln -s ../bin/docker-compose "$home/cli-plugins"
+    fi
+    export DOCKER_CONFIG="$home"
 }
 
 # try_daemon [OPTION...]

@@ -3,13 +3,17 @@
 
 mod bucket;
 mod clients;
+mod compose;
 mod failover;
 mod figures;
 mod kubernetes;
+mod last_release;
 mod mirror;
 mod misfortunes;
 mod quick_start;
+mod roll;
 mod secure;
+mod sequences;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,13 +33,16 @@ use crate::rate::Rate;
 
 pub use bucket::bucket;
 pub use clients::clients;
+pub use compose::{application, compose};
 pub use failover::failover;
 pub use figures::{Figures, figures};
 pub use kubernetes::{kubernetes, kubernetes_figures, kubernetes_racks};
+pub use last_release::last_release;
 pub use mirror::mirror;
 pub use misfortunes::misfortunes;
-pub use quick_start::{compose_alone, quick_start};
+pub use quick_start::quick_start;
 pub use secure::secure;
+pub use sequences::sequences;
 
 const TOPIC: &str = "contained";
 
@@ -62,7 +69,7 @@ pub enum Step {
     ScaleUp,
     /// Two are emptied and taken away.
     ScaleDown,
-    /// Every container, one after the other.
+    /// Every node, one after the other. No call may fail.
     RollingRestart,
     /// All containers are removed and made again on the same volumes. Clients are unserved meanwhile.
     DownAndUp,
@@ -224,9 +231,7 @@ fn take(containers: &Containers, step: Step) {
         Step::ScaleDown => {
             containers.run_script("scale-brokers", &["3"]).expect_success();
         }
-        Step::RollingRestart => {
-            containers.run_script("rolling-restart", &[]).expect_success();
-        }
+        Step::RollingRestart => roll::restart_under_http_clients(containers),
         Step::DownAndUp => {
             containers.down();
             containers.up(&[]);

@@ -2,9 +2,11 @@
 //!
 //! A project of its own, on ports of its own, with volumes that go when the value is dropped.
 
+mod checkout;
 mod watch;
 
 use std::ffi::OsStr;
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::Command;
@@ -16,7 +18,11 @@ use crate::documents::repository;
 use crate::process::{Finished, finish, finish_repeatable, finish_within};
 use crate::wait::too_slow;
 
+pub(crate) use checkout::Checkout;
 pub(crate) use watch::Watch;
+
+/// Takes the place of the checkout's `.env`.
+const CHOICES: &str = "choices";
 
 /// Longest wait for a container to be well.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -39,8 +45,8 @@ pub struct Containers {
     kafka: SocketAddr,
     grpc: SocketAddr,
     http: SocketAddr,
-    /// Where a secured project has its secrets.
-    secrets: TempDir,
+    /// Holds the project's choices, and its secrets if it is secured.
+    folder: TempDir,
     _watch: Watch,
 }
 
@@ -53,14 +59,15 @@ impl Containers {
         let mut ports = free_ports();
         let mut free = || SocketAddr::from((Ipv4Addr::LOCALHOST, ports.next().expect("a port")));
         let (kafka, grpc, http) = (free(), free(), free());
-        let secrets = TempDir::new().expect("a folder");
+        let folder = TempDir::new().expect("a folder");
+        fs::write(folder.path().join(CHOICES), "").expect("it is ours");
         Self {
             project: project.to_owned(),
             image: image.to_owned(),
             kafka,
             grpc,
             http,
-            secrets,
+            folder,
             _watch: Watch::start(project),
         }
     }
@@ -91,7 +98,7 @@ impl Containers {
 
     /// A file that the start of a secured project has made.
     pub fn secret(&self, name: &str) -> PathBuf {
-        self.secrets.path().join("secrets").join(name)
+        self.folder.path().join("secrets").join(name)
     }
 
     /// Stops and removes the containers; volumes are kept.
@@ -164,6 +171,10 @@ impl Containers {
         self.grpc
     }
 
+    pub fn http(&self) -> SocketAddr {
+        self.http
+    }
+
     pub fn image(&self) -> &str {
         &self.image
     }
@@ -180,6 +191,7 @@ impl Containers {
     fn script(&self, name: &str) -> Command {
         let mut command = Command::new(repository().join("scripts").join(name));
         command
+            .env("COMPOSE_ENV_FILES", self.folder.path().join(CHOICES))
             .env("THALWEG_PROJECT", &self.project)
             .env("THALWEG_IMAGE", &self.image)
             .env("THALWEG_SECRETS", self.secret(""))

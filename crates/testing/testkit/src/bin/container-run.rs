@@ -6,8 +6,11 @@
 //!   clients       every kind of client, through the published ports
 //!   failover      a broker and a gateway are killed under default clients, which must go on within two seconds
 //!   misfortunes   what goes wrong around a container, which says so and recovers
-//!   quick-start   the commands of docs/guides/quickstart.md
-//!   compose       the same cluster, started by Compose alone
+//!   quick-start   the README's four steps, and the commands of docs/guides/quickstart.md
+//!   compose       Compose's own commands and the scripts mean one cluster
+//!   application   the sample that includes the cluster, plain and secured
+//!   last-release  a cluster that 0.4.0 has made, under today's files
+//!   sequences     a seeded sequence of up, down, restart, kill, scale-brokers and rolling-restart
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   bucket        `make up BUCKET=1`: every other volume is lost, and the cluster is restored
 //!   mirror        `THALWEG_MIRROR=FOLDER make up`: the copier fills a topic, which is then promoted
@@ -24,7 +27,7 @@ use std::env;
 use std::io::{BufRead as _, BufReader, pipe};
 use std::process::{Command, ExitCode};
 use std::thread;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use thalweg_testkit::container_run::{Report, Taken};
 use thalweg_testkit::containers::Containers;
@@ -32,8 +35,8 @@ use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
 const LANES: [&[&str]; 2] = [
-    &["load", "secure", "mirror"],
-    &["misfortunes", "clients", "quick-start", "compose", "bucket"],
+    &["load", "secure", "mirror", "sequences"],
+    &["misfortunes", "clients", "quick-start", "compose", "application", "last-release", "bucket"],
 ];
 
 fn main() -> ExitCode {
@@ -98,7 +101,22 @@ fn run(part: &str, image: &str) -> bool {
             true
         }
         "compose" => {
-            container_run::compose_alone(image);
+            container_run::compose(image);
+            true
+        }
+        "application" => {
+            container_run::application(image);
+            true
+        }
+        "last-release" => {
+            container_run::last_release(image);
+            true
+        }
+        "sequences" => {
+            let number = |name| env::var(name).ok().map(|it| it.parse().expect("a number"));
+            let now = UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs();
+            let seed = number("THALWEG_CLUSTER_SEED").unwrap_or(now);
+            container_run::sequences(image, seed, number("THALWEG_COMPOSE_STEPS").unwrap_or(20));
             true
         }
         "secure" => {
@@ -113,12 +131,13 @@ fn run(part: &str, image: &str) -> bool {
             container_run::mirror(&containers());
             true
         }
-        "load" => {
-            load(|client| container_run::container_run(&containers(), client, &Step::ALL), |_| true)
-        }
+        "load" => load(
+            |client| container_run::container_run(&containers(), client, &Step::ALL),
+            rolls_unnoticed,
+        ),
         "roll" => load(
             |client| container_run::container_run(&containers(), client, &[Step::RollingRestart]),
-            |_| true,
+            rolls_unnoticed,
         ),
         "kubernetes" => load(container_run::kubernetes, |taken| taken.unacknowledged == 0),
         "kubernetes-racks" => {
@@ -143,6 +162,10 @@ fn run(part: &str, image: &str) -> bool {
     let word = if is_well { "done" } else { "failed" };
     println!("{part}: {word} after {:.0} s", begun.elapsed().as_secs_f64());
     is_well
+}
+
+fn rolls_unnoticed(taken: &Taken) -> bool {
+    taken.step != format!("{:?}", Step::RollingRestart) || taken.unacknowledged == 0
 }
 
 fn load(run: impl FnOnce(Client) -> Report, is_fine: fn(&Taken) -> bool) -> bool {

@@ -46,10 +46,7 @@ fn scaled_away_by_compose(containers: &Containers) {
     let scale = ["up", "--detach", "--no-recreate", "--no-deps", "--scale", "broker=2", "broker"];
     containers.run_script("compose", &scale).expect_success();
     let said = containers.run_script("scale-brokers", &["2"]).expect_failure();
-    assert!(
-        said.contains("is offline and holds 1 replicas") && said.contains("dead ones"),
-        "{said}"
-    );
+    assert!(said.contains("Start 1 broker beside the 2 that run"), "{said}");
     containers.run_script("scale-brokers", &["3"]).expect_success();
     containers.thalweg(&["topic", "delete", "left"]).expect_success();
 }

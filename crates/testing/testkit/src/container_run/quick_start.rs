@@ -1,18 +1,16 @@
-//! The README's first commands and docs/guides/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
+//! The README's four steps and docs/guides/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
 
-use std::env;
 use std::fs;
 use std::net::TcpStream;
-use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::client::clients_directory;
-use crate::containers::{Watch, docker, expect_up};
-use crate::documents::{Block, blocks, read, repository, script};
-use crate::process::finish_within;
+use super::compose::CLI;
+use crate::assert_in_time;
+use crate::containers::{Checkout, docker, expect_up};
+use crate::documents::{Block, blocks, read, script};
 use crate::wait::wait_repeatable;
 
 /// Of everybody who would otherwise lose what their own cluster has stored.
@@ -20,28 +18,25 @@ const PROJECT: &str = "thalweg-quickstart";
 
 const PAGE: &str = "docs/guides/quickstart.md";
 
-/// The tag of the page's block that starts the cluster a second way.
-const WITHOUT_MAKE: &str = "without-make";
-
 /// The checks of `doctor` that may speak up in a new cluster, about this machine's limits.
 const EXPECTED_FINDINGS: [&str; 2] = ["disk", "open files"];
 
 /// Under which a cluster is reached that was brought up without a word about ports.
 const PORTS: [u16; 3] = [9092, 50051, 8080];
 
-/// Libraries are fetched, the slowest of it.
-const PATIENCE: Duration = Duration::from_secs(900);
+/// What the cross-service test may take, with the start of its container.
+const TEST_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// What a block prints that has these words in it.
 const SHOWN: [(&str, &[&str]); 8] = [
     ("consume orders", &["first", "second"]),
-    ("grpcurl", &["thalweg.admin.v1.Admin", "highWatermark"]),
+    ("grpcurl", &["thalweg.admin.v1.Admin", r#""value": "aGVsbG8=""#]),
     ("kcat", &["from kcat"]),
     ("orders.py", &["from Python"]),
     ("Orders.java", &["from Java"]),
     ("go run", &["from Go"]),
     ("schema add", &[r#"{"cents":250}"#, r#"["prices-value"]"#]),
-    ("make down", &["first", "from kcat", "from Python", "from Java", "from Go"]),
+    ("docker compose down\n", &["first", "from kcat", "from Python", "from Java", "from Go"]),
 ];
 
 /// # Panics
@@ -53,17 +48,21 @@ pub fn quick_start(image: &str) {
             "the quick start uses port {port}, which is taken"
         );
     }
-    // Also when a command fails.
-    let _gone_at_the_end = Leftovers { image, _watch: Watch::start(PROJECT) };
+    let clone = Checkout::new(PROJECT, image);
+    four_steps(&clone);
+
     let directory = TempDir::new().expect("a temporary directory");
     fs::write(directory.path().join("compose.dev.yaml"), read("deploy/compose.dev.yaml"))
         .expect("it is writable");
-    let shell = |text: &str| run(text, image, &directory);
-    let (up, greetings) = readme();
-    shell(&up);
-    assert_greeted(&shell(&greetings), 1);
-    assert_doctor_is_content(&shell("scripts/thalweg doctor --output json"));
-    greet_without_the_leader(&greetings, shell);
+    let shell = |text: &str| {
+        let is_of_the_clone = text.contains("docker compose") && !text.contains("compose.dev.yaml");
+        if is_of_the_clone {
+            return clone.run(text);
+        }
+        let text = text.replace("thalweg-single", PROJECT);
+        let text = format!("export COMPOSE_PROJECT_NAME={PROJECT} THALWEG_IMAGE={image}\n{text}");
+        expect_up(clone.try_in(directory.path(), &text))
+    };
     let blocks = blocks(&read(PAGE));
     for (words, _) in SHOWN {
         let is_run = |block: &Block| block.file.is_none() && block.text.contains(words);
@@ -74,39 +73,33 @@ pub fn quick_start(image: &str) {
             Some(file) => {
                 fs::write(directory.path().join(file), &block.text).expect("it is writable");
             }
-            None if block.language() == "sh" && !block.has(WITHOUT_MAKE) => {
+            None if block.language() == "sh" => {
                 assert_shown(&block, &shell(&block.text));
             }
             None => {}
         }
     }
-    let label = format!("label=com.docker.compose.project={PROJECT}");
-    for what in ["container", "volume", "network"] {
-        let mut arguments = vec![what, "ls", "--quiet", "--filter", &label];
-        if what == "container" {
-            arguments.push("--all");
-        }
-        assert_eq!(docker(&arguments), "", "{what}s are left");
-    }
+    clone.assert_nothing_is_left();
 }
 
-/// Starts the cluster with Compose alone, which builds `image` if it is missing.
-///
-/// # Panics
-/// When a command fails, or the README's records do not come back.
-pub fn compose_alone(image: &str) {
-    let _gone_at_the_end = Leftovers { image, _watch: Watch::start(PROJECT) };
-    let directory = TempDir::new().expect("a temporary directory");
-    let shell = |text: &str| run(text, image, &directory);
-    shell(&script(PAGE, WITHOUT_MAKE));
-    assert_greeted(&shell(&readme().1), 1);
-}
+/// Start, write and read, scale, test.
+fn four_steps(clone: &Checkout) {
+    let step = |tag| clone.run(&script("README.md", tag));
+    step("up");
+    assert_greeted(&step("greetings"), 1);
+    assert_doctor_is_content(&clone.run("scripts/thalweg doctor --output json"));
+    greet_without_the_leader(&script("README.md", "greetings"), |text| clone.run(text));
 
-/// The README's command that starts the cluster, and those that write and read greetings.
-fn readme() -> (String, String) {
-    let blocks = blocks(&read("README.md")).into_iter().filter(|block| block.has("compose"));
-    let mut commands = blocks.map(|block| block.text);
-    (commands.next().expect("the README starts a cluster"), commands.collect())
+    step("scale");
+    let nodes = clone.run(&format!("{CLI} cluster nodes --output json"));
+    let nodes: Vec<Value> = serde_json::from_str(&nodes).expect("it is JSON");
+    let is_loaded = |node: &&Value| node["state"] == "live" && node["replicas"].as_u64() > Some(0);
+    assert_eq!(nodes.iter().filter(is_loaded).count(), 5, "{nodes:?}");
+
+    let begun = Instant::now();
+    eprintln!("{}", step("test"));
+    let took = begun.elapsed();
+    assert_in_time!(took < TEST_TIME_MAX, "the cross-service test took {took:?}");
 }
 
 /// Each round writes a greeting by HTTP and reads all, and then does the same by gRPC.
@@ -153,27 +146,6 @@ fn greet_without_the_leader(greetings: &str, shell: impl Fn(&str) -> String) {
     });
 }
 
-fn run(text: &str, image: &str, directory: &TempDir) -> String {
-    let is_of_the_clone = ["make ", "scripts/", "deploy/"].iter().any(|words| text.contains(words));
-    let root = repository();
-    let place = if is_of_the_clone { root.as_path() } else { directory.path() };
-    let path =
-        format!("{}:{}", clients_directory().display(), env::var("PATH").unwrap_or_default());
-    let text = text
-        .replace("thalweg:latest", image)
-        .replace("thalweg-single", PROJECT)
-        .replace("docker compose", compose());
-    let mut command = Command::new("bash");
-    command
-        .args(["-euo", "pipefail", "-c", &text])
-        .current_dir(place)
-        .env("PATH", path)
-        .env("THALWEG_PROJECT", PROJECT)
-        .env("COMPOSE_PROJECT_NAME", PROJECT)
-        .env("THALWEG_IMAGE", image);
-    expect_up(finish_within(&mut command, b"", PATIENCE))
-}
-
 fn assert_shown(block: &Block, printed: &str) {
     for (words, shown) in SHOWN.iter().filter(|(words, _)| block.text.contains(words)) {
         for text in *shown {
@@ -185,32 +157,4 @@ fn assert_shown(block: &Block, printed: &str) {
         }
     }
     eprintln!("line {}: done", block.line);
-}
-
-/// The generation of Compose that is installed.
-fn compose() -> &'static str {
-    let plugin = Command::new("docker").args(["compose", "version"]).output();
-    if plugin.is_ok_and(|output| output.status.success()) {
-        "docker compose"
-    } else {
-        "docker-compose"
-    }
-}
-
-struct Leftovers<'a> {
-    image: &'a str,
-    _watch: Watch,
-}
-
-impl Drop for Leftovers<'_> {
-    fn drop(&mut self) {
-        let _ = Command::new("docker").args(["rm", "--force", PROJECT]).output();
-        let _ = Command::new(repository().join("scripts/cluster"))
-            .arg("destroy")
-            .env("THALWEG_PROJECT", PROJECT)
-            .env("THALWEG_IMAGE", self.image)
-            .output();
-        let volume = format!("{PROJECT}_thalweg");
-        let _ = Command::new("docker").args(["volume", "rm", &volume]).output();
-    }
 }

@@ -26,6 +26,15 @@ pub fn secure(containers: &Containers) {
     containers.thalweg(&["topic", "list"]).expect_failure();
     eprintln!("the admin writes and reads; a user without rights and strangers are refused");
 
+    let in_service = ["run", "--rm", "-T", "cli", "consume", "orders"];
+    for (script, arguments) in [("compose", &in_service[..]), ("thalweg", &in_service[4..])] {
+        assert_eq!(containers.run_script(script, arguments).expect_success(), "by admin\n");
+    }
+    for test in [&["run", "--rm", "test"][..], &["run", "--rm", "cli", "cluster", "test"]] {
+        containers.run_script("compose", test).expect_success();
+    }
+    eprintln!("the command line and the cross-service test log in, inside the network and outside");
+
     the_gateway_sees_the_client_and_not_the_edge(containers);
     let broker = containers.of("broker").remove(0);
     let mounted =

@@ -32,6 +32,9 @@ fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
     assert!(printed.contains("\nhello\n"), "{printed}");
     for (file, text) in [
         ("share/doc/thalweg/LICENSE", "Apache License"),
+        ("share/doc/thalweg/compose.yaml", "deploy/compose.yaml"),
+        ("share/doc/thalweg/deploy/secure.yaml", "SASL_SSL"),
+        ("share/doc/thalweg/deploy/observability/alerts.yaml", "ThalwegPanics"),
         ("share/zsh/site-functions/_thalweg", "#compdef thalweg"),
         ("share/fish/vendor_completions.d/thalweg.fish", "complete -c thalweg"),
         ("lib/systemd/system/thalweg@.service", "ExecStart="),
@@ -62,7 +65,6 @@ fn the_scripts_move_a_cluster_off_the_quick_image_only_on_request() {
                 "image inspect "*:quick) [ -n "${quick:-}" ] ;;
                 "image inspect "*:latest) [ -n "${latest:-}" ] && echo "$latest" ;;
                 "volume inspect "*_controller-1) [ -n "${data:-}" ] ;;
-                "volume inspect "*_scale) echo "${last:-}" ;;
                 "ps "*) for tag in ${running:-}; do echo "thalweg:$tag"; done ;;
                 "inspect "*) echo "${*: -1}" ;;
                 "compose "*) echo "runs $THALWEG_IMAGE" ;;
@@ -73,6 +75,8 @@ fn the_scripts_move_a_cluster_off_the_quick_image_only_on_request() {
         chmod +x docker
         PATH="$PWD:$PATH"
         unset THALWEG_IMAGE THALWEG_RELEASE
+        export COMPOSE_ENV_FILES="$PWD/choices"
+        : >choices
         eval "$CASE" '"$COMPOSE" up' 2>&1 || true"#;
     let compose = repository().join("scripts/compose");
     let (quick, latest) = ("runs thalweg:quick", "runs thalweg:latest");
@@ -85,11 +89,59 @@ fn the_scripts_move_a_cluster_off_the_quick_image_only_on_request() {
         ("quick=1 data=1 running=quick THALWEG_RELEASE=1", latest),
         ("quick=1 data=1 latest=0.5.0 running='quick latest'", latest),
         ("quick=1 data=1 latest=0.4.0", latest),
-        ("quick=1 data=1 last=thalweg:latest", latest),
+        ("echo THALWEG_IMAGE=thalweg:latest >choices; quick=1 data=1", latest),
+        ("echo THALWEG_IMAGE=thalweg:quick >choices; quick=1 data=1 latest=0.5.0", quick),
+        ("echo THALWEG_IMAGE=thalweg:quick >choices; THALWEG_RELEASE=1", latest),
         ("quick=1 data=1 latest=0.5.0", "may have run on thalweg:quick"),
     ] {
         let printed = shell.run(trial, &[("CASE", case.as_ref()), ("COMPOSE", compose.as_ref())]);
         assert!(printed.contains(expected), "{case}: {printed}");
+    }
+}
+
+#[test]
+fn the_archives_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_macos_lacks()
+{
+    let Some(shell) = Shell::open("the choices of a Compose cluster") else { return };
+    pack(&shell);
+    // This stand-in for Docker has the image, no containers, and the numbers that release 0.4.0 has kept.
+    let trial = r#"
+        tar -xzf thalweg-*.tar.gz --strip-components=4 --wildcards '*/share/doc/thalweg/*'
+        docker() {
+            case "$*" in
+                "volume inspect "*broker*_scale) echo 4 ;;
+                "volume inspect "*_scale | "volume rm "* | "image inspect "*:latest | "ps "* | "compose "*) ;;
+                *) false ;;
+            esac
+        }
+        mkdir mocks
+        { echo '#!/usr/bin/env bash'; declare -f docker; echo 'docker "$@"'; } >mocks/docker
+        chmod +x mocks/docker
+        ln -s /bin/false mocks/timeout
+        echo 'enable -n mapfile readarray' >old-bash
+        export PATH="$PWD/mocks:$PATH" BASH_ENV="$PWD/old-bash" THALWEG_BIND=127.0.0.1
+        unset THALWEG_IMAGE
+
+        printf '\357\273\277export THALWEG_GRPC_PORT = "1" # mine\r\n\r\nOTHER=$(kept)\r\nTHALWEG_BUCKET=1' >.env
+        THALWEG_KAFKA_PORT=2 THALWEG_MIRROR='/a b' scripts/cluster up
+        cp .env once
+        scripts/cluster up | grep ':2, gRPC on .*:1,'
+        cmp once deploy/.env
+        THALWEG_PROJECT=other scripts/cluster up | grep ':9092, gRPC on .*:50051,'
+        cmp once .env
+        cat .env
+
+        iconv -t UTF-16 once >.env
+        scripts/cluster up 2>&1 || echo refused"#;
+    let printed = shell.run(trial, &[]);
+    for line in [
+        "export THALWEG_GRPC_PORT = \"1\" # mine\n\nOTHER=$(kept)\n",
+        "\nCOMPOSE_FILE=deploy/compose.yaml:deploy/bucket.yaml:deploy/mirror/compose.yaml\n",
+        "\nTHALWEG_MIRROR='/a b'\n",
+        "\nTHALWEG_BROKERS=4\n",
+        "is not UTF-8, which Compose needs; save it again with that encoding\nrefused\n",
+    ] {
+        assert!(printed.contains(line), "{line}: {printed}");
     }
 }
 

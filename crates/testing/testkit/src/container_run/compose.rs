@@ -1,0 +1,99 @@
+//! docs/guides/compose.md: Compose's own commands and the scripts mean one cluster, and other containers reach it.
+
+use std::fs;
+
+use crate::containers::{Checkout, docker};
+use crate::documents::script;
+use crate::wait_until;
+
+const PAGE: &str = "docs/guides/compose.md";
+pub(super) const CLI: &str = "docker compose run --rm -T cli";
+
+/// # Panics
+/// When a command fails, replaces a container without a reason, or does not show what it is there for.
+pub fn compose(image: &str) {
+    let clone = Checkout::new("thalweg-test-compose", image);
+    let ports = Checkout::other_ports();
+    let given: String = ports.iter().map(|(name, port)| format!("{name}={port} ")).collect();
+    clone.run(&format!("{given} THALWEG_ADVERTISED_HOST=localhost make up"));
+
+    let started = clone.containers();
+    for command in ["docker compose", "docker compose -f deploy/compose.yaml"] {
+        clone.run(&format!("{command} up --detach --wait"));
+        assert_eq!(clone.run(&format!("{command} ps --quiet")).lines().count(), started.len());
+        assert!(clone.run(&format!("{command} logs broker")).contains("data directory selected"));
+    }
+    clone.run("make up");
+    assert_eq!(clone.containers(), started, "containers were made again");
+    eprintln!("make up and Compose mean one cluster, with the choices that were given once");
+
+    let printed = clone.run(&script(PAGE, "cli"));
+    assert!(printed.contains("orders") && printed.ends_with("1\n2\n3\nready\n"), "{printed}");
+    let by_script =
+        "cd docs/samples/testing/pytest; ../../../../scripts/thalweg apply topics.toml --dry-run";
+    assert!(clone.run(by_script).contains("orders"));
+    clone.run(&format!("docker compose restart; {CLI} cluster wait; make test-cluster"));
+    the_test_names_what_is_wrong(&clone, &ports[2].1);
+
+    clone.run("docker compose --profile sample up --detach");
+    wait_until("the sample has a group", || {
+        clone.run(&format!("{CLI} group list")).contains("sample-")
+    });
+    clone.run("docker compose --profile sample down; docker compose up --detach --wait");
+    assert_eq!(clone.run(&format!("{CLI} consume numbers")), "1\n2\n3\n");
+    clone.run("docker compose down --volumes");
+    clone.assert_nothing_is_left();
+}
+
+fn the_test_names_what_is_wrong(clone: &Checkout, http_port: &str) {
+    let failure = || {
+        let test = clone.try_in(clone.path(), "docker compose run --rm test 2>&1");
+        assert!(!test.status.success(), "{test:?}");
+        String::from_utf8_lossy(&test.stdout).into_owned()
+    };
+    clone.run("docker compose stop coordinator");
+    let said = failure();
+    assert!(said.contains("no coordinator"), "{said}");
+
+    // Nothing listens there, and the name stays on this machine.
+    let wrong = "127.0.0.99";
+    clone.run(&format!("THALWEG_ADVERTISED_HOST={wrong} docker compose up --detach --wait"));
+    let said = failure();
+    assert!(said.contains(wrong) && said.contains("advertised_host"), "{said}");
+
+    clone.run("THALWEG_ADVERTISED_HOST=log.example docker compose up --detach --wait");
+    clone.run(&format!("curl -fsSL -H 'Host: log.example' http://127.0.0.1:{http_port}/"));
+    clone.run("docker compose up --detach --wait");
+    eprintln!("the test names stopped coordinators and a wrong advertised address");
+}
+
+/// The sample that includes the cluster, plain and secured.
+///
+/// # Panics
+/// When a command fails, or a protocol's greeting does not come back.
+pub fn application(image: &str) {
+    const PROJECT: &str = "thalweg-test-application";
+    let clone = Checkout::new(PROJECT, image);
+    let sample = clone.path().join("docs/samples/compose");
+    let edit = |name: &str, change: &dyn Fn(String) -> String| {
+        let text = fs::read_to_string(sample.join(name)).expect("the sample has it");
+        fs::write(sample.join(name), change(text)).expect("it is ours");
+    };
+    // The base of our own build is a Debian too, and can be had without a registry.
+    let dockerfile = crate::documents::read("deploy/Dockerfile");
+    let debian = dockerfile.lines().find_map(|line| line.strip_prefix("ARG RUST_IMAGE="));
+    let debian = debian.expect("the Dockerfile names it");
+    edit("Dockerfile", &|it| {
+        it.replace("debian:bookworm-slim", debian).replace("thalweg:latest", image)
+    });
+    edit("thalweg.env", &|it| format!("{it}THALWEG_IMAGE={image}\n"));
+
+    let commands =
+        format!("export COMPOSE_PROJECT_NAME={PROJECT}\n{}", script(PAGE, "application"));
+    let printed = clone.try_in(&sample, &commands).expect_success();
+    docker(&["rmi", &format!("{PROJECT}-app")]);
+    for shown in ["hello by gRPC\n", "hello by Kafka\n", "hello by HTTP\n", "\"AVRO\""] {
+        assert_eq!(printed.matches(shown).count(), 2, "{shown}:\n{printed}");
+    }
+    clone.assert_nothing_is_left();
+}
