@@ -60,6 +60,10 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
     };
     let (kept, others) = split(wait_for_brokers(server, timeout.0, missing).await?, &keep);
     for broker in others {
+        // The supervisor has removed it, so it returns only as an added broker, which must take replicas.
+        if broker.cordoned {
+            configure(server, broker.node_id, CORDON_CONFIG, None).await?;
+        }
         stop::forget(server, broker.node_id).await?;
         eprintln!("thalweg: unregistered broker {}", broker.node_id);
     }

@@ -143,6 +143,7 @@ fn the_cluster_is_fitted_to_names_and_a_lost_disk_is_replaced() {
     fit(&cluster, 2, " --finish").expect_success();
     assert_eq!(brokers(&cluster), vec![("live".to_owned(), 3); 2]);
     cluster.restart(Party::Broker(3));
+    wait_until("it is back, and not cordoned", || brokers(&cluster).contains(&("live".into(), 0)));
     fit(&cluster, 3, " --finish").expect_success();
     assert_eq!(brokers(&cluster), vec![("live".to_owned(), 2); 3]);
 
