@@ -170,5 +170,6 @@ require_whole_cluster() {
         say "the admin cannot log in, so only the containers' own health was checked" >&2
         return
     fi
-    thalweg cluster wait --timeout 45s >/dev/null || fail "the containers run, but the cluster is not ready"
+    thalweg cluster wait --timeout 45s >/dev/null ||
+        fail "the cluster is not ready; if brokers are missing, scripts/scale-brokers starts them when given their former number"
 }

@@ -67,7 +67,7 @@ fn choose(dice: &mut Dice, brokers: &mut usize) -> String {
         "docker kill \"$(docker compose ps --quiet broker | sed -n {}p)\"",
         1 + dice.below(*brokers as u64)
     );
-    match dice.below(10) {
+    match dice.below(11) {
         0 => start.to_owned(),
         1 | 2 => format!("{}; {start}", pick(dice, &["docker compose down", "make down"])),
         3 => format!("docker compose restart; {CLI} cluster wait"),
@@ -78,6 +78,13 @@ fn choose(dice: &mut Dice, brokers: &mut usize) -> String {
         }
         5 => format!("{kill_one}; {start}"),
         6 => "scripts/rolling-restart".to_owned(),
+        10 => {
+            *brokers = 5;
+            format!(
+                "echo THALWEG_BROKERS=5 >>.env; {}; {CLI} cluster rebalance --execute",
+                STARTS[0]
+            )
+        }
         kind => {
             *brokers = pick(dice, &[3, 3, 4, 5]);
             let before = if kind == 7 { format!("{kill_one}; ") } else { String::new() };

@@ -25,7 +25,8 @@ fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
         test "$(readelf --sections ~/.local/bin/thalweg | grep -c symtab)" = 0
         test "$(tar -tvf thalweg-*.tar.gz | grep -vc '^-rw.r-.r-. root/root')" = 0
         . ~/.local/share/bash-completion/completions/thalweg
-        complete -p thalweg"#;
+        complete -p thalweg
+        (THALWEG_IMAGE=any ~/.local/share/doc/thalweg/scripts/cluster 2>&1 || true) | grep 'stop the cluster'"#;
     let commands = script(PAGE, "archive") + &script(PAGE, "standalone") + checks;
     let printed = shell.run(&commands, &[("HOME", shell.directory().as_os_str())]);
 
@@ -100,13 +101,12 @@ fn the_scripts_move_a_cluster_off_the_quick_image_only_on_request() {
 }
 
 #[test]
-fn the_archives_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_macos_lacks()
-{
+fn the_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_tool_that_macos_lacks() {
     let Some(shell) = Shell::open("the choices of a Compose cluster") else { return };
-    pack(&shell);
     // This stand-in for Docker has the image, no containers, and the numbers that release 0.4.0 has kept.
     let trial = r#"
-        tar -xzf thalweg-*.tar.gz --strip-components=4 --wildcards '*/share/doc/thalweg/*'
+        cp -R "$SOURCE/scripts" .
+        mkdir deploy
         docker() {
             case "$*" in
                 "volume inspect "*broker*_scale) echo 4 ;;
@@ -133,7 +133,7 @@ fn the_archives_scripts_keep_choices_in_env_however_it_was_saved_and_need_no_too
 
         iconv -t UTF-16 once >.env
         scripts/cluster up 2>&1 || echo refused"#;
-    let printed = shell.run(trial, &[]);
+    let printed = shell.run(trial, &[("SOURCE", repository().as_os_str())]);
     for line in [
         "export THALWEG_GRPC_PORT = \"1\" # mine\n\nOTHER=$(kept)\n",
         "\nCOMPOSE_FILE=deploy/compose.yaml:deploy/bucket.yaml:deploy/mirror/compose.yaml\n",
