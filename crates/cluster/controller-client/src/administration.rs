@@ -11,17 +11,36 @@ use crate::{Answer, ControllerClient, outcome};
 impl ControllerClient {
     /// Starts, replaces or cancels partition reassignments.
     pub async fn reassign(&self, moves: Vec<Reassign>) -> Result<Answer<()>, Error> {
-        let step = |step: Reassign| proto::Move {
-            topic: step.topic,
-            partition: step.partition.0,
-            target: step
-                .target
-                .map(|target| proto::NodeList { node_ids: target.iter().map(|id| id.0).collect() }),
-        };
-        let request = proto::ReassignRequest { moves: moves.into_iter().map(step).collect() };
-        let answer = self.client.clone().reassign(self.timed(request)).await?.into_inner();
-        let items = answer.partitions.into_iter().map(|partition| outcome(partition.error));
-        Ok(Answer { index: LogIndex(answer.index), items: items.collect() })
+        let request = self.timed(reassign_request(moves));
+        Ok(reassigned(self.client.clone().reassign(request).await?.into_inner()))
+    }
+
+    /// Answers as [`Self::reassign`] would, and also refuses moves that would overfill a disk. Changes nothing.
+    pub async fn check_moves(&self, moves: Vec<Reassign>) -> Result<Answer<()>, Error> {
+        let request = self.timed(reassign_request(moves));
+        Ok(reassigned(self.client.clone().check_moves(request).await?.into_inner()))
+    }
+
+    /// The brokers' loads, the moves in progress, and what keeps replicas from moving.
+    pub async fn describe_balance(
+        &self,
+        request: admin::DescribeBalanceRequest,
+    ) -> Result<admin::DescribeBalanceResponse, Error> {
+        Ok(self.client.clone().describe_balance(self.timed(request)).await?.into_inner())
+    }
+
+    /// Requests or cancels a rebalance. Returns the metadata log index at which that is stored.
+    pub async fn rebalance(&self, request: admin::RebalanceRequest) -> Result<LogIndex, Error> {
+        Ok(LogIndex(self.client.clone().rebalance(self.timed(request)).await?.into_inner().index))
+    }
+
+    /// Has the controller empty brokers. Returns the metadata log index at which the request is stored.
+    pub async fn decommission(
+        &self,
+        request: admin::DecommissionRequest,
+    ) -> Result<LogIndex, Error> {
+        let answer = self.client.clone().decommission(self.timed(request)).await?;
+        Ok(LogIndex(answer.into_inner().index))
     }
 
     /// The moves that would empty the `leaving` brokers, or balance the cluster if there are none. Changes nothing.
@@ -177,4 +196,20 @@ impl ControllerClient {
 
 fn partition_name(partition: &PartitionReference) -> proto::PartitionName {
     proto::PartitionName { topic: partition.topic.clone(), partition: partition.partition.0 }
+}
+
+fn reassign_request(moves: Vec<Reassign>) -> proto::ReassignRequest {
+    let step = |step: Reassign| proto::Move {
+        topic: step.topic,
+        partition: step.partition.0,
+        target: step
+            .target
+            .map(|target| proto::NodeList { node_ids: target.iter().map(|id| id.0).collect() }),
+    };
+    proto::ReassignRequest { moves: moves.into_iter().map(step).collect() }
+}
+
+fn reassigned(answer: proto::ReassignResponse) -> Answer<()> {
+    let items = answer.partitions.into_iter().map(|partition| outcome(partition.error));
+    Answer { index: LogIndex(answer.index), items: items.collect() }
 }

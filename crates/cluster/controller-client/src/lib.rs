@@ -317,15 +317,12 @@ impl ControllerClient {
         })
     }
 
-    /// Asks whether this broker may stop now. Returns what it must still wait for, or `None` if it is its turn.
+    /// Asks whether a broker may stop now.
     pub async fn ask_turn(
         &self,
-        node_id: NodeId,
-        broker_epoch: BrokerEpoch,
-    ) -> Result<Option<String>, Error> {
-        let request = proto::AskTurnRequest { node_id: node_id.0, broker_epoch: broker_epoch.0 };
-        let answer = self.client.clone().ask_turn(self.timed(request)).await?.into_inner();
-        Ok(Some(answer.waits_for).filter(|reason| !reason.is_empty()))
+        request: proto::AskTurnRequest,
+    ) -> Result<proto::AskTurnResponse, Error> {
+        Ok(self.client.clone().ask_turn(self.timed(request)).await?.into_inner())
     }
 
     pub async fn create_topics(

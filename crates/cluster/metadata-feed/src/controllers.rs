@@ -16,6 +16,9 @@ const REPEATABLE: &[&str] = &[
     "ReportUnfitReplicas",
     "RequestShutdown",
     "PlanMoves",
+    "CheckMoves",
+    "DescribeBalance",
+    "Decommission",
     "Restore",
 ];
 

@@ -96,8 +96,13 @@ pub struct BrokerStorage {
     pub total_bytes: Option<u64>,
     /// Of those, what the broker may still write.
     pub usable_bytes: Option<u64>,
-    /// Sizes in bytes, by topic and partition, damaged replicas included. Empty unless requested.
-    pub replicas: Vec<(TopicPartition, u64)>,
+    /// Records are refused once less than this is usable.
+    pub reserve_bytes: Option<u64>,
+    /// By topic and partition, damaged replicas included. Empty unless requested.
+    pub replicas: Vec<(TopicPartition, ReplicaUsage)>,
+    /// Logs that were moved aside, and their size.
+    pub stray_count: u32,
+    pub stray_bytes: u64,
     /// Empty unless sizes are requested.
     pub topics: Vec<TopicTraffic>,
     pub version: String,
@@ -105,6 +110,17 @@ pub struct BrokerStorage {
     pub now: Timestamp,
     /// Files and connections it may have open; `None`: not known.
     pub open_files_max: Option<u64>,
+}
+
+/// What one replica stores and serves.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReplicaUsage {
+    pub size_bytes: u64,
+    /// The part of the size that is in the bucket too, so that a new replica would not copy it.
+    pub uploaded_bytes: u64,
+    /// What clients have written and read since the replica was opened.
+    pub bytes_in: u64,
+    pub bytes_out: u64,
 }
 
 /// Which offset a reader looks for.

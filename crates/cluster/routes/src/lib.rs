@@ -35,7 +35,7 @@ pub mod wire;
 pub use brokers::{LeaderLog, RoutedBrokers, RoutedOptions};
 pub use calls::{
     BrokerStorage, EpochEnd, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced,
+    OffsetQuery, ProduceCall, Produced, ReplicaUsage,
 };
 pub use coordinators::RoutedCoordinators;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};

@@ -20,7 +20,7 @@ use thalweg_types::{
 };
 use tonic::Code;
 
-use crate::calls::{BrokerStorage, EpochEnd, Produced};
+use crate::calls::{BrokerStorage, EpochEnd, Produced, ReplicaUsage};
 use crate::target::Target;
 
 pub fn decode_target(topic: &str, index: i32, topic_id: &[u8]) -> Result<Target, Error> {
@@ -107,10 +107,13 @@ pub(crate) fn decode_deleted(answer: proto::DeleteRecordsResponse) -> Result<Off
 }
 
 pub fn encode_storage(storage: BrokerStorage) -> proto::DescribeStorageResponse {
-    let size = |(name, size_bytes): (TopicPartition, u64)| proto::ReplicaSize {
+    let size = |(name, usage): (TopicPartition, ReplicaUsage)| proto::ReplicaSize {
         topic: name.topic.to_string(),
         partition: name.partition.0,
-        size_bytes,
+        size_bytes: usage.size_bytes,
+        uploaded_bytes: usage.uploaded_bytes,
+        bytes_in: usage.bytes_in,
+        bytes_out: usage.bytes_out,
     };
     proto::DescribeStorageResponse {
         log_dir: storage.log_dir,
@@ -122,6 +125,9 @@ pub fn encode_storage(storage: BrokerStorage) -> proto::DescribeStorageResponse 
         troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,
         usable_bytes: storage.usable_bytes,
+        reserve_bytes: storage.reserve_bytes,
+        stray_count: storage.stray_count,
+        stray_bytes: storage.stray_bytes,
         replicas: storage.replicas.into_iter().map(size).collect(),
         version: storage.version,
         now_ms: storage.now.0,
@@ -135,7 +141,13 @@ pub(crate) fn decode_storage(
     let size = |size: proto::ReplicaSize| -> Result<_, Error> {
         let topic = TopicName::new(&size.topic).map_err(|rule| invalid_response(&rule))?;
         let partition = PartitionIndex(size.partition);
-        Ok((TopicPartition { topic, partition }, size.size_bytes))
+        let usage = ReplicaUsage {
+            size_bytes: size.size_bytes,
+            uploaded_bytes: size.uploaded_bytes,
+            bytes_in: size.bytes_in,
+            bytes_out: size.bytes_out,
+        };
+        Ok((TopicPartition { topic, partition }, usage))
     };
     Ok(BrokerStorage {
         log_dir: answer.log_dir,
@@ -147,6 +159,9 @@ pub(crate) fn decode_storage(
         troubled_replicas_left_out: answer.troubled_replicas_left_out,
         total_bytes: answer.total_bytes,
         usable_bytes: answer.usable_bytes,
+        reserve_bytes: answer.reserve_bytes,
+        stray_count: answer.stray_count,
+        stray_bytes: answer.stray_bytes,
         replicas: answer.replicas.into_iter().map(size).collect::<Result<_, _>>()?,
         version: answer.version,
         now: Timestamp(answer.now_ms),

@@ -41,6 +41,8 @@ pub use unknown::Hint;
 
 /// Set on a broker whose disk is lost for good: one empty disk may join at its address (R13.1).
 pub const DISK_LOST_CONFIG: &str = "thalweg.log.dir.lost";
+/// With `false`, a topic stays where an operator has put it.
+pub(crate) const BALANCE_CONFIG: &str = "thalweg.balance";
 pub(crate) const SCHEMA_CHECK_CONFIG: &str = "thalweg.schema.check";
 /// The subjects whose schemas pass that check, besides the topic's own.
 pub const SCHEMA_SUBJECTS_CONFIG: &str = "thalweg.schema.subjects";

@@ -26,7 +26,7 @@ mod trash;
 
 pub use alter_partition::AlterPartition;
 pub use backups::BackupChange;
-pub use balancing::{BalanceLimits, Balanced, Pause};
+pub use balancing::{BalanceStep, Balanced, ReplicaChange};
 pub use configs::{AlterConfigs, AlteredResource, ConfigAlteration, ConfigChange, ConfigTarget};
 pub use features::{FeatureUpdate, QuorumSupport};
 pub use leaders::{Candidate, ElectUnclean, ElectedUnclean, PartitionReference};
@@ -67,6 +67,8 @@ pub struct Policy {
     pub settings: StaticConfigs,
     /// Brokers that live but whose log directory has failed: new partitions are not placed there.
     pub failed_brokers: Vec<thalweg_types::NodeId>,
+    /// Brokers that are short of room or about to stop: new partitions go there only if the others are too few.
+    pub avoided_brokers: Vec<thalweg_types::NodeId>,
     /// `None` unless only nodes can read the metadata. Then no credential is stored.
     pub credentials: Option<CredentialPolicy>,
 }

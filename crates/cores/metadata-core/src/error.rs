@@ -144,6 +144,8 @@ pub enum Error {
     AssignmentAndCount,
     #[error("invalid assignment of partition {partition}: {reason}")]
     InvalidAssignment { partition: PartitionIndex, reason: String },
+    #[error("{0}; nothing was changed")]
+    CannotDecommission(String),
     #[error("exactly one assignment is required for each of partitions {expected}")]
     AssignedPartitionsNotDense { expected: String },
 
@@ -393,9 +395,9 @@ impl Error {
             Self::InvalidReplicationFactor(_) | Self::TooFewBrokers { .. } => {
                 ErrorCode::InvalidReplicationFactor
             }
-            Self::InvalidAssignment { .. } | Self::AssignedPartitionsNotDense { .. } => {
-                ErrorCode::InvalidReplicaAssignment
-            }
+            Self::InvalidAssignment { .. }
+            | Self::CannotDecommission(_)
+            | Self::AssignedPartitionsNotDense { .. } => ErrorCode::InvalidReplicaAssignment,
             Self::Security(refusal) => refusal.code(),
             Self::VoterRetired(_) => ErrorCode::InvalidVoterKey,
             Self::InvalidFeature { reason: FeatureRefusal::Repeated, .. } => {

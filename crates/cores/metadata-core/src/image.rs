@@ -3,6 +3,7 @@
 //! Cloning an image shares all of it; applying a fact copies only the map it changes, and only while somebody else holds the older
 //! image. Readers keep an image for as long as they need one consistent view.
 
+mod balancing;
 mod coordinators;
 mod defaults;
 mod features;
@@ -29,6 +30,8 @@ use crate::lineage::Lineage;
 use crate::mirror::Mirror;
 use crate::record::{ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
+pub(crate) use balancing::{DECOMMISSION_CONFIG, REBALANCE_CONFIG};
+pub use balancing::{Decommission, Rebalance, RebalanceLimits};
 pub use defaults::Defaults;
 pub(crate) use defaults::REPLICATION_FACTOR;
 use remote_logs::RemoteLogs;
@@ -457,9 +460,14 @@ impl Image {
         self.node_ids.get(&dir_id).copied()
     }
 
+    /// Registered brokers, in order of id.
+    pub fn brokers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.nodes().filter(|node| node.role == NodeRole::Broker)
+    }
+
     /// Brokers that may lead, in order of id.
     pub fn live_brokers(&self) -> impl Iterator<Item = &Arc<Node>> {
-        self.nodes().filter(|node| node.role == NodeRole::Broker && node.is_live())
+        self.brokers().filter(|node| node.is_live())
     }
 
     /// Live brokers that may be given new replicas, in order of id.

@@ -26,19 +26,20 @@
 //! | R14 | unclean election by command; preferred leaders | `decide/leaders.rs` |
 //! | | which coordinator has which partition of an internal topic | `decide/coordinators.rs` |
 //! | | features: what the whole cluster can do | `features.rs`, `decide/features.rs` |
-//! | R15 | reassignment; plans for brokers that come or go | `decide/reassignment.rs`, `placement/moves.rs`, `placement/balance.rs` |
+//! | R15 | reassignment | `decide/reassignment.rs` |
 //! | S5 | authorization | `access.rs`, `decide/security.rs` |
 //! | O2, O3 | tiered storage, backups, restores | `decide/remote_logs.rs`, `decide/backups.rs`, `decide/restore.rs` |
 //! | | deleted topics that can be restored | `image/trash.rs`, `decide/trash.rs` |
 //! | N3, N8 | mirror topics | `mirror.rs`, `decide/mirrors.rs` |
 //! | | the order of a rolling restart | `rolling.rs` |
-//! | | automatic balancing | `decide/balancing.rs` |
+//! | BAL1 to BAL7 | planning moves, and carrying them out | `placement.rs`, `balancer.rs`, `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
 //! | S6 | a node speaks only for its own id | `sender.rs` |
 //!
 //! Heartbeats are not facts; only fencing is. The active controller tracks liveness in [`Sessions`], outside the image.
 
 pub mod access;
+mod balancer;
 pub mod config;
 mod decide;
 mod error;
@@ -55,17 +56,20 @@ mod sender;
 mod sessions;
 mod shared_map;
 
+pub use balancer::{
+    Balancer, Balancing, DiskSpace, MoveProgress, Progress, ReplicaReport, StorageReport,
+};
 pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
-    AlterConfigs, AlterMirror, AlterPartition, AlteredResource, BackupChange, BalanceLimits,
+    AlterConfigs, AlterMirror, AlterPartition, AlteredResource, BackupChange, BalanceStep,
     Balanced, Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreateMirror,
     CreatePartitions, CreateTopic, CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean,
     FACTS_PER_REQUEST_MAX, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult,
     LogHolding, LostDisk, MirrorChange, MirrorProgress, OngoingReassignment,
     PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT,
-    PartitionReference, Pause, Policy, ProducerIdBlock, QuorumSupport, Reassign, Recover,
+    PartitionReference, Policy, ProducerIdBlock, QuorumSupport, Reassign, Recover,
     RecoveredPartition, Recovery, RegisterNode, Registered, RemoteLogProposal, RemovedTopic,
-    Restore, Stock, TopicReference,
+    ReplicaChange, Restore, Stock, TopicReference,
 };
 pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
@@ -75,19 +79,23 @@ pub use features::{
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
-    Coordinator, Defaults, Image, Node, Partition, Position, Topic, Trashed, aliased_topic,
+    Coordinator, Decommission, Defaults, Image, Node, Partition, Position, Rebalance,
+    RebalanceLimits, Topic, Trashed, aliased_topic,
 };
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use mirror::{
     Halt, HaltCause, Mirror, MirrorSource, MirrorState, WAY_BACK_LEASE_MS, WayBackLeases,
 };
-pub use placement::{StayReason, Staying};
+pub use placement::{
+    BrokerLoad, Disk, Evening, Goal, Move, Obstacle, ObstacleKind, PartitionUsage, Plan, Reason,
+    StayReason, Staying, Usage,
+};
 pub use record::{
     ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record, Registration,
     Restoration,
 };
-pub use rolling::{CatchingUp, NotYet, Turns};
+pub use rolling::{CatchingUp, NotYet, Stops, Turns};
 pub use sender::{Fingerprint, Sender};
 pub use sessions::{HoldId, SessionTiming, Sessions};
 

@@ -2,6 +2,8 @@
 //!
 //! Neither is needed for safety. They keep partitions writable under a supervisor that knows only signals and readiness.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use thalweg_types::{BrokerEpoch, Moment, NodeId, TopicIdPartition};
 
 use crate::image::{Image, Partition};
@@ -9,9 +11,21 @@ use crate::image::{Image, Partition};
 /// A broker's turn to stop expires after this time. By then it has begun its shutdown, unless it hangs.
 const TURN_MS_MAX: u64 = 60_000;
 
+/// Brokers that a supervisor stops together all ask within this time. Only then is it known which ones stay.
+const GATHER_MS: u64 = 2_000;
+
 /// Which broker may stop now. Kept by the active controller only.
 #[derive(Debug, Default)]
 pub struct Turns(Option<(NodeId, BrokerEpoch, Moment)>);
+
+/// The brokers that will stop without a turn, and may never return. Kept by the active controller only, because they keep asking.
+#[derive(Debug, Default)]
+pub struct Stops {
+    /// Each one's session, and when it first asked.
+    brokers: BTreeMap<NodeId, (BrokerEpoch, Moment)>,
+    /// Partitions that the balancer cannot move.
+    stranded: BTreeSet<TopicIdPartition>,
+}
 
 /// Why a broker should not stop yet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -20,6 +34,8 @@ pub enum NotYet {
     Stopping(NodeId),
     #[error("broker {broker} is not in sync on {partition}")]
     Behind { broker: NodeId, partition: String },
+    #[error("{0} would take no writes until it has more replicas in sync on brokers that stay")]
+    Needed(String),
 }
 
 /// The replicas of a broker that have not been in sync since its start.
@@ -71,6 +87,71 @@ fn missing_replica(partition: &Partition) -> Option<NodeId> {
     let Partition { replicas, adding, isr, .. } = partition;
     let missing = replicas.iter().find(|id| !isr.contains(id) && !adding.contains(id));
     missing.copied().filter(|_| isr.len() + adding.len() < replicas.len())
+}
+
+impl Stops {
+    /// A broker may stop once no partition needs it for writes. It does not wait if too few brokers stay, as when all stop.
+    pub fn ask(
+        &mut self,
+        image: &Image,
+        broker: NodeId,
+        epoch: BrokerEpoch,
+        now: Moment,
+    ) -> Result<(), NotYet> {
+        self.forget_stopped(image);
+        self.brokers.entry(broker).or_insert((epoch, now));
+        let stays = |id: &NodeId| !self.brokers.contains_key(id);
+        let staying = image.live_brokers().filter(|node| stays(&node.id)).count();
+        let needed = image.stored_partitions().find(|(id, state)| {
+            let minimum = state.min_isr as usize;
+            state.isr.contains(&broker)
+                && state.isr.iter().filter(|id| stays(id)).count() < minimum
+                && staying >= minimum
+                && !self.stranded.contains(id)
+        });
+        match needed.and_then(|(id, _)| Some((image.stored_topic(id.topic_id)?, id.partition))) {
+            Some((topic, index)) => Err(NotYet::Needed(format!("{}-{index}", topic.name))),
+            None => Ok(()),
+        }
+    }
+
+    /// The answer to a broker that takes a turn. If it is overdue because another is down, it asks here too, and then until it stops.
+    pub fn ask_beside_turn(
+        &mut self,
+        image: &Image,
+        (broker, epoch): (NodeId, BrokerEpoch),
+        turn: Result<(), NotYet>,
+        is_overdue: bool,
+        now: Moment,
+    ) -> Result<(), NotYet> {
+        let waits_in_vain =
+            matches!(turn, Err(NotYet::Behind { broker, .. }) if !image.is_live(broker));
+        if is_overdue && (waits_in_vain || self.brokers.contains_key(&broker)) {
+            self.ask(image, broker, epoch, now)?;
+        }
+        turn
+    }
+
+    /// The stopping brokers, once no other has joined them for a while.
+    pub fn gathered(&mut self, image: &Image, now: Moment) -> BTreeSet<NodeId> {
+        self.forget_stopped(image);
+        let is_time = self.brokers.values().all(|(_, since)| now.ms_since(*since) >= GATHER_MS);
+        self.brokers().filter(|_| is_time).collect()
+    }
+
+    pub fn brokers(&self) -> impl Iterator<Item = NodeId> {
+        self.brokers.keys().copied()
+    }
+
+    pub fn set_stranded(&mut self, partitions: BTreeSet<TopicIdPartition>) {
+        self.stranded = partitions;
+    }
+
+    fn forget_stopped(&mut self, image: &Image) {
+        self.brokers.retain(|id, (epoch, _)| {
+            image.is_live(*id) && image.check_session(*id, *epoch).is_ok()
+        });
+    }
 }
 
 impl CatchingUp {

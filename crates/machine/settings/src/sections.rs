@@ -85,6 +85,7 @@ pub struct Balance {
     pub leaders: bool,
     pub replicas: bool,
     pub moves_max: usize,
+    pub repair_delay_ms: u64,
     pub interval_ms: u64,
 }
 

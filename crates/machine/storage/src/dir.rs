@@ -34,6 +34,7 @@ mod retire;
 mod saturation;
 mod shared;
 mod space;
+mod strays;
 mod work;
 
 pub(crate) use background::Throttle;

@@ -9,7 +9,7 @@
 //!   scrub                            progress of the scrubber (ours, see scrub/progress.rs)
 //!   journal/00000001.journal ...     (ours, see journal.rs)
 //!   ballast/                         space for a start on a full disk; holds nothing
-//!   cluster/                         the broker's sessions, metadata and controllers (ours, see dir/notes.rs)
+//!   cluster/                         the broker's sessions, metadata, controllers and strays (ours, see dir/notes.rs)
 //!   <topic>-<partition>/
 //!     partition.metadata             topic id, in Kafka's format
 //!     leader-epoch-checkpoint        epochs, in Kafka's format
@@ -21,7 +21,7 @@
 //!   <topic>-<partition>.<topic id>-apart/      a partition like the above, made while another topic had the plain name
 //!   <topic>-<partition>.<topic id>-new/        a partition in the making; gets its name when it is whole
 //!   <topic>-<partition>.<topic id>-delete/     a deleted partition, on its way out
-//!   <topic>-<partition>.<topic id>-stray/      a partition that the cluster does not know, for an operator to look at
+//!   <topic>-<partition>.<topic id>-stray/      a log that was moved aside: no longer assigned here, damaged, or of another history
 //! ```
 
 use std::fmt::Write;

@@ -21,6 +21,9 @@ const CONFIGS: [(&str, &str); 5] = [
     ("retention.ms", "172800000"),
 ];
 
+/// Keeps a topic where it was placed. Releases up to 0.4.0 refuse this config.
+const BALANCE_CONFIG: &str = "thalweg.balance";
+
 /// The topics of the checks that apply to this cluster.
 pub(crate) fn parts(run: &Run<'_>) -> Vec<Part> {
     let optional = [
@@ -40,7 +43,10 @@ pub(crate) async fn create_for_checks(run: &Run<'_>) -> Result<(), Problem> {
             let assigned = (0..).zip(brokers::assignments(run.cluster));
             let assigned =
                 assigned.map(|(partition, replicas)| ReplicaAssignment { partition, replicas });
-            NewTopic { assignments: assigned.collect(), replication_factor: 0, ..new(run, part, 0) }
+            let mut topic = new(run, part, 0);
+            // Each broker must lead its partitions, also while the cluster is being rebalanced.
+            topic.configs.insert(BALANCE_CONFIG.to_owned(), "false".to_owned());
+            NewTopic { assignments: assigned.collect(), replication_factor: 0, ..topic }
         }
         Part::Committed | Part::Aborted => new(run, part, transactions::PARTITIONS.len()),
         Part::Heartbeat => {
@@ -66,7 +72,7 @@ pub(crate) fn new(run: &Run<'_>, part: Part, partition_count: usize) -> NewTopic
 }
 
 /// Returns when every partition has a leader.
-pub(crate) async fn create(run: &Run<'_>, topics: Vec<NewTopic>) -> Result<(), Problem> {
+pub(crate) async fn create(run: &Run<'_>, mut topics: Vec<NewTopic>) -> Result<(), Problem> {
     let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
     run.remains.borrow_mut().topics.extend(names.clone());
     let create = async || {
@@ -75,6 +81,9 @@ pub(crate) async fn create(run: &Run<'_>, topics: Vec<NewTopic>) -> Result<(), P
         created.into_iter().try_for_each(|topic| match Fault::check(topic.error) {
             // An earlier attempt has created it.
             Err(fault) if fault.is(ErrorCode::TopicAlreadyExists) => Ok(()),
+            Err(fault) if fault.is(ErrorCode::InvalidConfig) && unpin(&mut topics) => {
+                Err(Fault::not_yet(format!("{BALANCE_CONFIG} is refused")))
+            }
             other => other,
         })
     };
@@ -86,6 +95,11 @@ pub(crate) async fn create(run: &Run<'_>, topics: Vec<NewTopic>) -> Result<(), P
         None => Ok(()),
     };
     run.steps.retried(BROKER, "find a leader for each partition", led).await
+}
+
+/// Returns whether a topic had the config.
+fn unpin(topics: &mut [NewTopic]) -> bool {
+    topics.iter_mut().any(|topic| topic.configs.remove(BALANCE_CONFIG).is_some())
 }
 
 /// The partitions of these topics, in order.

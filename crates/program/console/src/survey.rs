@@ -36,7 +36,7 @@ const IDLE_PAUSE: Duration = Duration::from_secs(30);
 /// In a large cluster the pause grows, by this much for each partition.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(500);
 
-/// How long a move is watched to learn its rate.
+/// How long a move is watched to learn whether it advances.
 const MOVE_WATCH: Duration = Duration::from_secs(2);
 
 /// How long a page waits for current metrics before it shows older ones.

@@ -12,6 +12,10 @@ use tonic::Status;
 /// Topics described in one call.
 const TOPICS_PER_CALL: usize = 1_000;
 
+/// The other findings must not wait for a controller that has just vanished.
+const CONTROLLER_WAIT_MAX: Duration = Duration::from_secs(5);
+const SILENT_CONTROLLER: &str = "the active controller did not respond in time";
+
 /// The inputs of all checks. Where the cluster could not answer, a field holds the reason instead.
 #[derive(Debug)]
 pub struct Facts {
@@ -29,9 +33,18 @@ pub struct Facts {
     pub bucket: Result<proto::DescribeBucketResponse, String>,
     /// Empty until the cluster can have mirror topics.
     pub mirrors: Result<DescribeMirrorsResponse, String>,
+    /// `None`: no controller is active, or the cluster is of release 0.4.0 or earlier.
+    pub balance: Option<Result<proto::DescribeBalanceResponse, String>>,
     /// Reassignments that were in progress in both samples.
     pub moves: Vec<Watched>,
     pub watched_for: Duration,
+}
+
+impl Facts {
+    /// What the controller's planner has reported, if anything.
+    pub fn known_balance(&self) -> Option<&proto::DescribeBalanceResponse> {
+        self.balance.as_ref()?.as_ref().ok()
+    }
 }
 
 /// One move at two looks.
@@ -71,10 +84,14 @@ pub async fn gather(
         let second_bytes = added_bytes(&storage, &second);
         Some(Watched { first, second, first_bytes, second_bytes })
     });
+    let has_controller = quorum.as_ref().is_ok_and(|it| it.get_ref().leader_id.is_some());
+    let balance = async { if has_controller { balance(admin).await } else { None } };
+    let (balance, mirrors) = tokio::join!(balance, mirrors(mirror, &features));
     Ok(Facts {
         moves: moves.collect(),
+        balance,
         bucket: bucket(admin, &features).await,
-        mirrors: mirrors(mirror, &features).await,
+        mirrors,
         cluster,
         topics: topics(admin).await?,
         quorum: match quorum {
@@ -109,6 +126,18 @@ async fn storage(
     Ok(admin.describe_storage(request).await?.into_inner())
 }
 
+async fn balance(
+    admin: &mut AdminClient<impl Transport>,
+) -> Option<Result<proto::DescribeBalanceResponse, String>> {
+    let call = admin.describe_balance(proto::DescribeBalanceRequest { advise: true });
+    match tokio::time::timeout(CONTROLLER_WAIT_MAX, call).await {
+        Ok(Ok(described)) => Some(Ok(described.into_inner())),
+        Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => None,
+        Ok(Err(status)) => Some(Err(thalweg_rpc::Error::from(status).message)),
+        Err(_) => Some(Err(SILENT_CONTROLLER.to_owned())),
+    }
+}
+
 async fn blocking(
     admin: &mut AdminClient<impl Transport>,
 ) -> Option<Result<proto::ListBlockingTransactionsResponse, String>> {
@@ -140,7 +169,8 @@ async fn mirrors(
     if !is_enabled(features, "mirror.version") {
         return Ok(DescribeMirrorsResponse::default());
     }
-    match mirror.describe_mirrors(DescribeMirrorsRequest {}).await {
+    let call = mirror.describe_mirrors(DescribeMirrorsRequest {});
+    match tokio::time::timeout(CONTROLLER_WAIT_MAX, call).await.or(Err(SILENT_CONTROLLER))? {
         Ok(described) => Ok(described.into_inner()),
         Err(status) => Err(thalweg_rpc::Error::from(status).message),
     }

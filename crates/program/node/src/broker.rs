@@ -24,9 +24,10 @@ use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{IncarnationId, Uuid};
 use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
 use super::audit;
-use super::data_dir::{BrokerDir, Slot};
+use super::data_dir::{BrokerDir, Slot, report_missing_brokers};
 use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
@@ -48,6 +49,7 @@ pub(super) struct Broker {
     turn_wait: Duration,
     /// The lock on its data directory, if that is one of several. It is held until the broker is closed.
     slot: Slot,
+    _missing_brokers: JoinSet<()>,
 }
 
 const SERVICE: Service = Service::Broker;
@@ -123,6 +125,7 @@ impl Composition for Broker {
             operations,
             turn_wait: Duration::from_millis(settings.broker.turn_wait_ms),
             slot: logs.slot,
+            _missing_brokers: report_missing_brokers(&settings.broker.data_dir, &feed),
         })
     }
 
@@ -137,7 +140,13 @@ impl Composition for Broker {
 
     async fn wait_for_turn(&self) {
         if !self.turn_wait.is_zero() {
-            self.broker.wait_for_turn(self.turn_wait).await;
+            self.broker.wait_until_spared(self.turn_wait, false).await;
+        }
+    }
+
+    async fn wait_for_moves(&self) {
+        if !self.turn_wait.is_zero() {
+            self.broker.wait_until_spared(self.turn_wait, true).await;
         }
     }
 

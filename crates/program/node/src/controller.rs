@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use thalweg_auth::scram::{ITERATIONS_DEFAULT, credential_from_password};
-use thalweg_controller::{Balancing, ControllerOptions, Handle, Voter};
+use thalweg_controller::{ControllerOptions, Handle, Voter};
 use thalweg_metadata_core::access::FirstUser;
-use thalweg_metadata_core::{BalanceLimits, StaticConfigs};
+use thalweg_metadata_core::{Balancing, StaticConfigs};
 use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
-use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, Settings};
+use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, Settings, Source};
 use thalweg_types::{NodeId, ScramMechanism};
 use tokio::net::TcpListener;
 
@@ -56,7 +56,7 @@ impl Composition for Controller {
 
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let mut options =
-            one_of_the_voters(settings, options(settings, metadata, &machine, configs)?);
+            one_of_the_voters(settings, options(loaded, metadata, &machine, configs)?);
         options.accepts_credentials = settings.security.internal == InternalTls::Require
             || address.ip().to_canonical().is_loopback();
         options.quorum.fingerprint = nodes.as_ref().map(|tls| tls.node().identity().fingerprint);
@@ -94,14 +94,15 @@ impl Composition for Controller {
 
 /// What a controller needs in any process.
 pub(super) fn options(
-    settings: &Settings,
+    loaded: &Loaded,
     metadata: PathBuf,
     machine: &Machine,
     configs: StaticConfigs,
 ) -> Result<ControllerOptions, StartError> {
+    let settings = &loaded.settings;
     let mut options =
         ControllerOptions::new(metadata, Arc::clone(&machine.fs), Arc::clone(&machine.random));
-    options.balancing = Some(balancing(&settings.controller.balance, &configs));
+    options.balancing = balancing(loaded);
     options.configs = configs;
     options.clock = Arc::clone(&machine.clock);
     options.session_timeout = Duration::from_millis(settings.broker.session_timeout_ms);
@@ -124,12 +125,20 @@ fn first_user(source: &SecretSource) -> Result<FirstUser, SecretError> {
     Ok(FirstUser { name, credentials: credentials.into() })
 }
 
-fn balancing(settings: &thalweg_settings::Balance, configs: &StaticConfigs) -> Balancing {
-    let &thalweg_settings::Balance { leaders, replicas, moves_max, interval_ms } = settings;
-    // The configs hold only what the operator has set.
-    let leaders = configs.get("auto.leader.rebalance.enable").map(|_| leaders);
-    let limits = BalanceLimits { leaders, replicas, moves_max };
-    Balancing { interval: Duration::from_millis(interval_ms), limits }
+fn balancing(loaded: &Loaded) -> Balancing {
+    let settings = &loaded.settings.controller.balance;
+    let is_set = |key| loaded.source(key).is_some_and(|source| *source != Source::Default);
+    Balancing {
+        leaders: is_set("controller.balance.leaders").then_some(settings.leaders),
+        replicas: is_set("controller.balance.replicas").then_some(settings.replicas),
+        moves_max: is_set("controller.balance.moves_max").then_some(settings.moves_max),
+        interval_ms: settings.interval_ms,
+        repair_delay_ms: match settings.repair_delay_ms {
+            // The Compose files may use only the interval, which release 0.4.0 knows too.
+            0 => 60 * settings.interval_ms.max(1_000),
+            given => given,
+        },
+    }
 }
 
 fn one_of_the_voters(settings: &Settings, options: ControllerOptions) -> ControllerOptions {

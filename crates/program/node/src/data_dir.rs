@@ -4,6 +4,7 @@
 //! none. A start on it would create a second cluster, or serve empty partitions in place of the lost ones. So a missing
 //! or foreign half ends the start, with a message for the operator who mounted the wrong disk.
 
+mod missing;
 mod needed;
 mod slot;
 
@@ -17,6 +18,7 @@ use thalweg_metadata_feed::Feed;
 use thalweg_storage::{LogDir, OpenError, StorageMeta};
 use thalweg_types::{ClusterId, NodeId};
 
+pub(super) use missing::report_missing_brokers;
 pub(super) use slot::Slot;
 
 /// Folder of the metadata log in the data directory.

@@ -33,6 +33,8 @@ pub(super) trait Composition {
 
     async fn wait_for_turn(&self) {}
 
+    async fn wait_for_moves(&self) {}
+
     async fn shutdown(self: Box<Self>);
 }
 
@@ -114,6 +116,11 @@ impl Node {
     /// Resolves when the node can stop without disturbing clients. It serves meanwhile.
     pub async fn wait_for_turn(&self) {
         self.services.wait_for_turn().await;
+    }
+
+    /// Resolves when the partitions that would take no writes without this node have moved. It serves meanwhile.
+    pub async fn wait_for_moves(&self) {
+        self.services.wait_for_moves().await;
     }
 
     /// Stops accepting requests, finishes those it has accepted, then closes its files. Health and metrics are served to the end.

@@ -94,9 +94,11 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
         who = node.stop_requested() => (None, Ok(who)),
         failure = node.failed() => (None, Err(Error::Failed(failure))),
     };
-    if matches!(signal, Some(StopSignal::Terminate | StopSignal::Hangup)) {
+    if let Some(signal) = signal {
+        let takes_turn = matches!(signal, StopSignal::Terminate | StopSignal::Hangup);
         tokio::select! {
-            () = node.wait_for_turn() => {}
+            () = node.wait_for_turn(), if takes_turn => {}
+            () = node.wait_for_moves(), if !takes_turn => {}
             _ = signals.recv() => {}
             _ = node.failed() => {}
         }

@@ -92,7 +92,7 @@ impl Standalone {
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let events = LogEvents::new();
         let (controller, log_dir) =
-            open_data_dir(settings, &data_dir, &machine, &configs, &events).await?;
+            open_data_dir(loaded, &data_dir, &machine, &configs, &events).await?;
         machine.check_metadata_log(controller.standing());
         let (internal, connector) = Server::new(ServerOptions::default())
             .serve_in_memory(Routes::new().with(controller.service()));
@@ -244,14 +244,14 @@ fn endpoints(settings: &Settings, addresses: &Addresses) -> Result<Vec<Endpoint>
 /// Opens the controller and the log directory. The metadata's cluster id is checked before any records are touched, as they may
 /// be another cluster's. In a new directory the logs are created first, so metadata without logs can only mean a loss.
 async fn open_data_dir(
-    settings: &Settings,
+    loaded: &Loaded,
     data_dir: &StandaloneDir,
     machine: &Machine,
     configs: &StaticConfigs,
     events: &Arc<LogEvents>,
 ) -> Result<(thalweg_controller::Handle, Arc<LogDir>), StartError> {
-    let options =
-        controller::options(settings, data_dir.metadata.clone(), machine, configs.clone())?;
+    let settings = &loaded.settings;
+    let options = controller::options(loaded, data_dir.metadata.clone(), machine, configs.clone())?;
     // The controller is reached only in memory.
     let options = ControllerOptions { accepts_credentials: true, ..options };
     let open_logs = || log_dir::open(settings, &data_dir.logs, machine, Arc::clone(events));

@@ -2,6 +2,7 @@
 
 pub mod amounts;
 pub mod avro_json;
+pub mod balance;
 pub mod hidden;
 mod key;
 mod last;

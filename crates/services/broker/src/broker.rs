@@ -34,6 +34,7 @@ use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, P
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
+use crate::strays::Strays;
 use crate::tasks::{BackupTask, ControllerSession, Tasks};
 use thalweg_controller_client::ControllerClient;
 use tokio::task::JoinHandle;
@@ -55,6 +56,9 @@ pub struct Broker {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) metrics: Metrics,
     pub(crate) log_dir: Arc<LogDir>,
+    pub(crate) strays: Arc<Strays>,
+    /// Held by the thread that makes a storage report.
+    pub(crate) report_turn: Arc<tokio::sync::Mutex<()>>,
     pub(crate) tasks: Tasks,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) share_partitions: SharePartitionManager,
@@ -282,7 +286,7 @@ impl Broker {
             if let (Ok(partition), Ok(fetched), 2..) =
                 (&asked.target, fetched, asked.wanted.max_bytes)
             {
-                partition.traffic.load().count_out(&fetched.batches, asked.wanted.offset);
+                partition.count_out(&fetched.batches, asked.wanted.offset);
             }
         }
         fetched

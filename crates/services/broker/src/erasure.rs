@@ -79,6 +79,9 @@ impl Broker {
             }
             sleep(LOOK_INTERVAL).await;
         }
+        let (strays, feed, now) = (Arc::clone(&self.strays), self.feed.clone(), self.clock.now());
+        // A stray that cannot be deleted is named below.
+        let _ = timeout_at(end, blocking(move || strays.sweep(|| feed.image(), now, 0))).await;
         let dir = dir();
         let strays = blocking(move || dir.stray_folders()).await?.into_iter();
         reasons.extend(

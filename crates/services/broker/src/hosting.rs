@@ -7,6 +7,7 @@
 //! Logs are created a few hundred at a time, and further changes are applied between these steps. Existing logs are served meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -353,8 +354,9 @@ impl Reconciler {
     }
 
     /// Moves aside the logs that `image` does not assign to this broker (R13). Missing metadata never deletes a log, but the log must not
-    /// block a topic of the same name. `image` must hold everything committed before this broker registered.
-    pub(crate) fn set_strays_aside(&self, image: &Image) {
+    /// block a topic of the same name. `image` must hold everything committed before this broker registered. Returns their folders.
+    pub(crate) fn set_strays_aside(&self, image: &Image) -> Vec<(TopicIdPartition, PathBuf)> {
+        let mut strays = Vec::new();
         for log in self.log_dir.logs() {
             let id = log.id();
             let is_mine = image
@@ -364,13 +366,14 @@ impl Reconciler {
                 continue;
             }
             match self.log_dir.set_aside(&id) {
-                Ok(path) => tracing::warn!(
-                    partition = %log.topic_partition(),
-                    %id,
-                    path = %path.display(),
-                    "partition is not assigned to this broker; its files were moved aside. They \
-                     can be removed if the topic was deleted or the replica was moved"
-                ),
+                Ok(path) => {
+                    tracing::warn!(
+                        partition = %log.topic_partition(), %id, path = %path.display(),
+                        "partition is not assigned to this broker; its files were moved aside. They \
+                         are deleted after thalweg.delete.grace.ms if they are provably redundant"
+                    );
+                    strays.push((id, path));
+                }
                 Err(error) => {
                     tracing::error!(
                         %id, %error,
@@ -379,6 +382,7 @@ impl Reconciler {
                 }
             }
         }
+        strays
     }
 
     /// C7: a recovery did not compare this disk's logs, so their leader epochs do not show where they diverge from the leaders' logs. Moves
@@ -417,6 +421,7 @@ impl Reconciler {
                 partition: &registration,
                 peers: &peers,
             };
+            partition.handle_adding(&state.adding);
             partition.handle_mirror(image.mirror(topic.id));
             let remote_log = image.remote_log(id).copied().unwrap_or(RemoteLog::NONE);
             partition

@@ -28,7 +28,8 @@
 //! | the start of a tiered log, restarts at the remote log's end | `partition::tiered` |
 //! | guards and markers | `partition::transactions` |
 //! | partitions that wait to be created | `hosting::backlog` |
-//! | the replication throttle | `replication::serving::throttle` |
+//! | the speed of moves | `replication::serving::stream::copies` |
+//! | logs that were moved aside | `strays` |
 //! | repairs | `replication::repairs` |
 //! | restored disks | `start::registration` |
 
@@ -66,6 +67,7 @@ mod share;
 mod shutdown;
 mod start;
 mod storage_report;
+mod strays;
 mod tasks;
 mod tiering;
 mod topic_metrics;

@@ -43,6 +43,8 @@ pub struct Metrics {
     pub(crate) repaired_ranges: Counter,
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
+    pub(crate) stray_replicas: Gauge,
+    pub(crate) stray_bytes: Gauge,
     pub(crate) backlog_cache_bytes: Gauge,
     pub(crate) tiered_storage: TieringMetrics,
     pub(crate) maintenance: MaintenanceMetrics,
@@ -87,6 +89,8 @@ impl Metrics {
             repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
+            stray_replicas: Gauge::default(),
+            stray_bytes: Gauge::default(),
             backlog_cache_bytes: Gauge::default(),
             tiered_storage: TieringMetrics::default(),
             maintenance: MaintenanceMetrics::default(),
@@ -180,6 +184,17 @@ impl Metrics {
             Unit::Bytes,
             metrics.disk_reserve_bytes.clone(),
         );
+        registry.register(
+            "stray_replicas",
+            "Logs that were moved aside and are still on the disk",
+            metrics.stray_replicas.clone(),
+        );
+        registry.register_with_unit(
+            "stray",
+            "Size of the logs that were moved aside",
+            Unit::Bytes,
+            metrics.stray_bytes.clone(),
+        );
         registry.register_with_unit(
             "backlog_cache",
             "Free memory with recent records, including what the kernel has taken back unnoticed",
@@ -228,7 +243,7 @@ impl Metrics {
                 let records = appended.last_offset.records_since(appended.base_offset) + 1;
                 let records = u64::try_from(records).unwrap_or(0);
                 self.records_in.inc_by(records);
-                partition.traffic.load().count_in(bytes as u64, records);
+                partition.count_in(bytes as u64, records);
             }
             Err(error) => self.refused(error.code()),
         }

@@ -25,8 +25,10 @@ mod settle;
 mod tiered;
 mod transactions;
 mod trash;
+mod usage;
 mod waiters;
 
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
@@ -76,7 +78,10 @@ pub struct Partition {
     log: Arc<Log>,
     rules: ArcSwap<AppendRules>,
     hub: Arc<PartitionHub>,
-    pub(crate) traffic: ArcSwap<TopicCounters>,
+    traffic: ArcSwap<TopicCounters>,
+    /// This replica's part of the topic's traffic.
+    bytes_in: AtomicU64,
+    bytes_out: AtomicU64,
     /// Keeps the order of batches while one waits for the schema registry.
     pub(crate) schema_turn: tokio::sync::Mutex<()>,
     /// Announces a new fact about the remote log, and a replica that waits to restart at its end.
@@ -128,6 +133,8 @@ struct PartitionInner {
     lines: Lines,
     /// As the leader: the followers that are pushed to.
     links: Vec<Link>,
+    /// The replicas that a move is adding.
+    adding: Vec<NodeId>,
     /// As a follower: what is to be sent to the leader.
     to_leader: ToLeader,
     /// As a follower: the pending truncation, and the epoch in which it was ordered.
@@ -175,6 +182,7 @@ impl Partition {
             guards: Guards::default(),
             lines: Lines::default(),
             links: Vec::new(),
+            adding: Vec::new(),
             to_leader: ToLeader::default(),
             cut: None,
             tiered: None,
@@ -186,6 +194,8 @@ impl Partition {
         let cutting = Mutex::default();
         Arc::new_cyclic(|this| Self {
             traffic: ArcSwap::new(hub.topics.of(&name.topic)),
+            bytes_in: AtomicU64::new(0),
+            bytes_out: AtomicU64::new(0),
             schema_turn: tokio::sync::Mutex::default(),
             remote_log_changes: watch::Sender::default(),
             name: ArcSwap::from_pointee(name),

@@ -10,6 +10,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_proto::internal::controller::v1::AskTurnRequest;
 use thalweg_rpc::Error;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -43,17 +44,28 @@ impl Broker {
         }
     }
 
-    /// Goes on serving until the controller says that this broker can be spared, for at most `patience`.
-    pub async fn wait_for_turn(&self, patience: Duration) {
-        let controller = self.controller.within(TURN_SILENCE_TIME_MAX);
-        let (until, mut told) = (Instant::now() + patience, String::new());
+    /// Goes on serving until the controller says that this broker can be spared, for at most `patience`. With `skips_turn`, it waits only
+    /// for the moves of partitions that would take no writes without it.
+    pub async fn wait_until_spared(&self, patience: Duration, skips_turn: bool) {
+        let (began, mut told) = (Instant::now(), String::new());
         let reason = loop {
-            match timeout_at(until, controller.ask_turn(self.node_id, self.broker_epoch)).await {
-                Ok(Ok(None)) => return,
-                Ok(Ok(Some(reason))) if reason == told => {}
-                Ok(Ok(Some(reason))) => {
-                    tracing::info!(%reason, "broker waits for its turn to stop");
-                    told = reason;
+            let is_hurried = skips_turn && told.is_empty();
+            let silence = if is_hurried { SILENCE_TIME_MAX } else { TURN_SILENCE_TIME_MAX };
+            let controller = self.controller.within(silence);
+            let request = AskTurnRequest {
+                node_id: self.node_id.0,
+                broker_epoch: self.broker_epoch.0,
+                // The rest of the time is for the moves.
+                is_overdue: began.elapsed() > patience / 4,
+                skips_turn,
+            };
+            match timeout_at(began + patience, controller.ask_turn(request)).await {
+                Ok(Ok(answer)) if answer.waits_for.is_empty() => return,
+                Ok(Ok(answer)) if skips_turn && !answer.waits_for_moves => return,
+                Ok(Ok(answer)) if answer.waits_for == told => {}
+                Ok(Ok(answer)) => {
+                    told = answer.waits_for;
+                    tracing::info!(reason = %told, "broker waits for its turn to stop");
                 }
                 // The controllers are gone too, or are of a release without turns.
                 Ok(Err(error)) => break error.to_string(),

@@ -21,7 +21,7 @@ use thalweg_routes::{BrokerPort, CoordinatorPort, Verifier};
 use thalweg_rpc::Error;
 use thalweg_share::SharePartitionManager;
 use thalweg_storage::{LogDir, StorageError, StorageMeta};
-use thalweg_types::{BrokerEpoch, ClusterId, LogIndex, NodeId};
+use thalweg_types::{BrokerEpoch, ClusterId, LogIndex, NodeId, Timestamp};
 
 use crate::admission::Admission;
 use crate::blocking::spawn_blocking;
@@ -37,6 +37,7 @@ use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
 use crate::share::BrokerHost;
+use crate::strays::Strays;
 use crate::tasks::{ControllerSession, Tasks};
 use thalweg_controller_client::{ControllerClient, Registered};
 
@@ -150,8 +151,9 @@ impl Broker {
             return Err(StartError::NotInMetadata);
         }
         let is_sidelined = image.descent(meta.node_id, copy.seen()) == Descent::Sidelined;
-        drop(copy);
-        let reconciler = without_strays(reconciler, image, is_sidelined).await?;
+        let (reconciler, strays) =
+            without_strays(reconciler, copy, image, is_sidelined, metrics.clone(), clock.now())
+                .await?;
         let admission =
             Admission::new(Arc::clone(&log_dir), Arc::clone(&events), options.room_patience);
         let admission = Arc::new(admission);
@@ -159,6 +161,9 @@ impl Broker {
         metrics.transactions.observe(&events.hosted, line_budget.clone(), Arc::clone(&clock));
         let tasks =
             Tasks::start(&session, registered, reconciler, &options, &metrics, &admission, &clock);
+        let settings = options.static_configs.clone();
+        let sweeping = Arc::clone(&strays).sweep_forever(feed.clone(), settings, clock.clone());
+        tasks.add("the task that deletes stray replicas", sweeping);
         tasks.wait_reconciled(registered_at).await.ok_or(StartError::FeedEnded)?;
         unfence(&session, &tasks).await?;
 
@@ -184,6 +189,8 @@ impl Broker {
             line_budget,
             metrics,
             log_dir,
+            strays,
+            report_turn: Arc::default(),
             tasks,
             session,
             clock,
@@ -238,15 +245,21 @@ fn adopt(log_dir: &LogDir, meta: StorageMeta, registered: Registered) -> Result<
 /// Renames folders, which waits for the disk.
 async fn without_strays(
     reconciler: Reconciler,
+    before: Image,
     image: Arc<Image>,
     is_sidelined: bool,
-) -> Result<Reconciler, StartError> {
+    metrics: Metrics,
+    now: Timestamp,
+) -> Result<(Reconciler, Arc<Strays>), StartError> {
     let work = move || {
-        reconciler.set_strays_aside(&image);
+        let (hub, log_dir) = (Arc::clone(&reconciler.hub), Arc::clone(&reconciler.log_dir));
+        let strays = Strays::open(hub, log_dir, metrics);
+        let unassigned = reconciler.set_strays_aside(&image);
         if is_sidelined {
             reconciler.set_sidelined_aside(&image)?;
         }
-        Ok(reconciler)
+        strays.add(&unassigned, &before, &image, now);
+        Ok((reconciler, Arc::new(strays)))
     };
     spawn_blocking(work).await.map_err(|_| StartError::Interrupted)?
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustix::process::{Resource, getrlimit};
-use thalweg_routes::BrokerStorage;
+use thalweg_routes::{BrokerStorage, ReplicaUsage};
 
 use crate::blocking::blocking;
 use crate::broker::Broker;
@@ -13,13 +13,18 @@ use crate::disk_usage;
 const PROBLEMS_MAX: usize = 20;
 
 impl Broker {
-    /// Reports on the log directory; with `sizes`, also on the size of each replica and the traffic of each topic.
+    /// Reports on the log directory; with `sizes`, also on the usage of each replica and the traffic of each topic.
     pub async fn storage_report(&self, sizes: bool) -> BrokerStorage {
+        // The thread holds the turn even if its caller gives up, so a disk that hangs blocks one thread, however often it is asked.
+        let turn = Arc::clone(&self.report_turn).lock_owned().await;
+        let stray_count = u32::try_from(self.metrics.stray_replicas.get()).unwrap_or(u32::MAX);
+        let stray_bytes = self.metrics.stray_bytes.get().unsigned_abs();
         let (log_dir, hosted) = (Arc::clone(&self.log_dir), Arc::clone(&self.hosted));
         let (now, maintained) = (self.clock.now(), self.replicas());
         let topics = if sizes { self.metrics.topics.traffic() } else { Vec::new() };
         // Asking the file system may block.
         let look = move || {
+            let _turn = turn;
             let failed = log_dir.failure().is_some();
             let (total_bytes, usable_bytes) = match disk_usage::room(log_dir.path()) {
                 Some((total, usable)) if !failed => (known(total), known(usable)),
@@ -29,11 +34,11 @@ impl Broker {
             if sizes && !failed {
                 let served = hosted.all();
                 let served = served.iter();
-                replicas.extend(
-                    served.map(|partition| (partition.name(), partition.log().size_bytes())),
-                );
-                replicas.extend(disk_usage::set_aside(&log_dir));
-                replicas.sort_unstable();
+                replicas.extend(served.map(|partition| (partition.name(), partition.usage())));
+                replicas.extend(disk_usage::set_aside(&log_dir).into_iter().map(
+                    |(name, size_bytes)| (name, ReplicaUsage { size_bytes, ..Default::default() }),
+                ));
+                replicas.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
             }
             let unhosted = hosted.unhosted_topics().into_values().take(PROBLEMS_MAX);
             let problems = match log_dir.failure() {
@@ -52,7 +57,10 @@ impl Broker {
                 troubled_replicas_left_out,
                 total_bytes,
                 usable_bytes,
+                reserve_bytes: Some(log_dir.disk_space().reserve_bytes),
                 replicas,
+                stray_count,
+                stray_bytes,
                 topics,
                 version: thalweg_telemetry::VERSION.to_owned(),
                 now,

@@ -213,6 +213,10 @@ impl Tasks {
         Self { reconciled, repairs, running: Mutex::new(running) }
     }
 
+    pub(crate) fn add(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.running.lock().push(spawn(name, task));
+    }
+
     /// The metadata log index up to which the hosted partitions follow the image.
     pub(crate) fn reconciled(&self) -> watch::Receiver<LogIndex> {
         self.reconciled.clone()

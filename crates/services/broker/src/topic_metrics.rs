@@ -85,8 +85,8 @@ impl TopicCounters {
         self.records_in.fetch_add(records, Relaxed);
     }
 
-    /// The first batch may begin before `from`, and the reader drops those records.
-    pub(crate) fn count_out(&self, batches: &[Bytes], from: Offset) {
+    /// The first batch may begin before `from`, and the reader drops those records. Returns the bytes.
+    pub(crate) fn count_out(&self, batches: &[Bytes], from: Offset) -> u64 {
         let headers = batches.iter().flat_map(|bytes| Batches::new(bytes).map_while(Result::ok));
         let (mut bytes, mut records) = (0, 0);
         for (header, batch) in headers {
@@ -101,6 +101,7 @@ impl TopicCounters {
             self.bytes_out.fetch_add(bytes, Relaxed);
             self.records_out.fetch_add(records, Relaxed);
         }
+        bytes
     }
 }
 

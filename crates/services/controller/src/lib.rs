@@ -17,6 +17,7 @@
 //! | Raft over gRPC | `transport` |
 //! | the metadata stream | `server::watch` |
 //! | noticing that a node has died | `server::hold` |
+//! | moving replicas | `balancing`, `server::balance` |
 //! | letting writes finish before partitions move | `drain` |
 //! | unclean leader elections | `server::unclean` |
 
@@ -35,7 +36,6 @@ mod task;
 mod transport;
 mod trash;
 
-pub use balancing::Balancing;
 #[cfg(feature = "fuzzing")]
 pub use server::fuzzing;
 pub use service::{Controller, ControllerOptions, Handle, Standing, StandingWatch, StartError};

@@ -1,5 +1,6 @@
 //! The controller's gRPC service. Each method decodes its request, asks for a decision and encodes the response.
 
+mod balance;
 mod features;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
@@ -18,7 +19,7 @@ mod trash;
 mod unclean;
 mod watch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -44,6 +45,7 @@ use thalweg_types::{
 use tokio::sync::watch as stop;
 use tonic::{Request, Response, Status};
 
+use crate::balancing::Balance;
 use crate::brokers::Brokers;
 use crate::error::{CallError, unreadable};
 use crate::machine::AppliedState;
@@ -71,9 +73,8 @@ pub struct Server {
     full: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Brokers whose last heartbeat reported a failed log directory.
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
-    /// Sessions whose nodes were asked to stop. Kept only in memory, because the caller repeats the request until the node is gone.
-    stop_requests: Arc<Mutex<BTreeMap<NodeId, BrokerEpoch>>>,
-    /// The brokers' turns to shut down. Also kept only in memory, because a turn lasts for seconds.
+    balance: Arc<Balance>,
+    /// The brokers' turns to shut down. Kept only in memory, because a turn lasts for seconds.
     turns: Arc<Mutex<Turns>>,
     stocks: recovery::Stocks,
     refused_topics: RefusedTopics,
@@ -89,13 +90,14 @@ pub struct Server {
     stop: stop::Receiver<bool>,
 }
 
-/// The randomness, time and network that a [`Server`] uses.
+/// The randomness, time, network and balancer that a [`Server`] uses.
 pub(crate) struct ServerEnv {
     pub(crate) random: Arc<dyn Random>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) dialer: Dialer,
     pub(crate) brokers: Brokers,
     pub(crate) callers: Callers,
+    pub(crate) balance: Arc<Balance>,
 }
 
 impl Server {
@@ -108,7 +110,7 @@ impl Server {
         in_touch: stop::Receiver<bool>,
         stop: stop::Receiver<bool>,
     ) -> Self {
-        let ServerEnv { random, clock, dialer, brokers, callers } = env;
+        let ServerEnv { random, clock, dialer, brokers, callers, balance } = env;
         Self {
             calls,
             quorum,
@@ -121,7 +123,7 @@ impl Server {
             policy,
             full: Arc::default(),
             failed: Arc::default(),
-            stop_requests: Arc::default(),
+            balance,
             turns: Arc::default(),
             stocks: recovery::Stocks::default(),
             refused_topics: RefusedTopics::default(),
@@ -150,7 +152,9 @@ impl Server {
         if !sound.is_empty() && sound.iter().all(|id| self.full.lock().contains(id)) {
             return Err(self.status(CallError::NoRoom));
         }
-        Ok(Policy { failed_brokers, ..Policy::clone(&self.policy) })
+        let mut avoided_brokers = self.balance.avoided_brokers();
+        avoided_brokers.extend(self.full.lock().iter());
+        Ok(Policy { failed_brokers, avoided_brokers, ..Policy::clone(&self.policy) })
     }
 
     fn status(&self, error: CallError) -> Status {
@@ -175,7 +179,7 @@ impl Server {
 
     /// Whether the node's current session was asked to stop.
     fn is_asked_to_stop(&self, node_id: NodeId, broker_epoch: BrokerEpoch) -> bool {
-        let mut requests = self.stop_requests.lock();
+        let mut requests = self.balance.stop_requests.lock();
         let is_asked = requests.get(&node_id) == Some(&broker_epoch);
         if !is_asked {
             requests.remove(&node_id);
@@ -318,18 +322,7 @@ impl Controller for Server {
         &self,
         request: Request<proto::AskTurnRequest>,
     ) -> Result<Response<proto::AskTurnResponse>, Status> {
-        let (sender, request) = (sender_of(&request), request.into_inner());
-        let (node_id, broker_epoch) = (NodeId(request.node_id), BrokerEpoch(request.broker_epoch));
-        let turns = Arc::clone(&self.turns);
-        let decided = self.calls.decide_in_session(move |image, _, now| {
-            image.check_certificate(node_id, sender)?;
-            image.check_session(node_id, broker_epoch)?;
-            let response = turns.lock().ask(image, node_id, broker_epoch, now);
-            Ok(Decision { records: Vec::new(), response })
-        });
-        let (_, turn) = decided.await.map_err(|error| self.status(error))?;
-        let waits_for = turn.err().map(|not_yet| not_yet.to_string()).unwrap_or_default();
-        Ok(Response::new(proto::AskTurnResponse { waits_for }))
+        balance::ask_turn(self, sender_of(&request), request.into_inner()).await.map(Response::new)
     }
 
     async fn request_shutdown(
@@ -347,7 +340,7 @@ impl Controller for Server {
             let message = format!("node {node_id} is a {role}, not a broker");
             return Err(thalweg_rpc::Error::invalid_request(message).not_applied().into());
         }
-        self.stop_requests.lock().insert(node_id, broker_epoch);
+        self.balance.stop_requests.lock().insert(node_id, broker_epoch);
         tracing::info!(%node_id, "broker shutdown requested");
         Ok(Response::new(proto::RequestShutdownResponse { broker_epoch: broker_epoch.0 }))
     }
@@ -528,7 +521,36 @@ impl Controller for Server {
         &self,
         request: Request<proto::PlanMovesRequest>,
     ) -> Result<Response<proto::PlanMovesResponse>, Status> {
-        replicas::plan_moves(self, request.into_inner()).await.map(Response::new)
+        balance::plan_moves(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn check_moves(
+        &self,
+        request: Request<proto::ReassignRequest>,
+    ) -> Result<Response<proto::ReassignResponse>, Status> {
+        balance::check_moves(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn describe_balance(
+        &self,
+        request: Request<admin::DescribeBalanceRequest>,
+    ) -> Result<Response<admin::DescribeBalanceResponse>, Status> {
+        let described = balance::describe(self, request.into_inner()).await;
+        described.map(Response::new).map_err(|error| self.status(error))
+    }
+
+    async fn rebalance(
+        &self,
+        request: Request<admin::RebalanceRequest>,
+    ) -> Result<Response<proto::BalanceChanged>, Status> {
+        balance::rebalance(self, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn decommission(
+        &self,
+        request: Request<admin::DecommissionRequest>,
+    ) -> Result<Response<proto::BalanceChanged>, Status> {
+        balance::decommission(self, request.into_inner()).await.map(Response::new)
     }
 
     async fn elect_preferred_leaders(

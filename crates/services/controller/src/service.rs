@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use thalweg_env::fs::Fs;
 use thalweg_env::{Clock, Random, SystemClock};
 use thalweg_metadata_core::access::{CredentialPolicy, FirstUser, SaltSecret, SecurityRefusal};
-use thalweg_metadata_core::{Image, Policy, SessionTiming, StaticConfigs, SupportedFeatures};
+use thalweg_metadata_core::{Balancing, Policy, SessionTiming, StaticConfigs, SupportedFeatures};
 use thalweg_metadata_feed::{Feed, own_features};
 use thalweg_panics::{critical, essential};
 use thalweg_proto::internal::controller::v1::controller_server::ControllerServer;
@@ -19,15 +19,14 @@ use thalweg_types::{ClusterId, DirId, NodeId, Uuid};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::balancing::{self, Balancing};
+use crate::balancing::{Balance, Rounds};
 use crate::brokers::Brokers;
 use crate::contact;
-use crate::error::CallError;
 use crate::fingerprints;
 use crate::machine::MetadataMachine;
 use crate::reach::{self, Callers};
 use crate::server::{Server, ServerEnv};
-use crate::task::{DecisionQueue, DecisionTask};
+use crate::task::DecisionTask;
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
 use crate::trash;
 
@@ -64,8 +63,7 @@ pub struct ControllerOptions {
     /// The initial voters of a new quorum, including this one. Later they are the addresses at which the others are looked for. Empty: a
     /// quorum of one, which no other controller can reach.
     pub voters: Vec<Voter>,
-    /// `None` turns automatic balancing off.
-    pub balancing: Option<Balancing>,
+    pub balancing: Balancing,
     /// The feature versions that this controller supports.
     pub features: SupportedFeatures,
     /// Connects to the other voters, and to brokers before an unclean leader election.
@@ -89,7 +87,7 @@ impl ControllerOptions {
             return_timeout: RETURN_TIMEOUT,
             clock: Arc::new(SystemClock::new()),
             voters: Vec::new(),
-            balancing: None,
+            balancing: Balancing::MANUAL,
             features: own_features(),
             dialer: Dialer::default(),
             accepts_credentials: false,
@@ -225,7 +223,7 @@ impl Controller {
         let (stopping, stop) = watch::channel(false);
         let task =
             tokio::spawn(essential("the controller's decision task", active.run(stop.clone())));
-        if is_alone && let Err(error) = become_active(&calls).await {
+        if is_alone && let Err(error) = calls.become_active().await {
             task.abort();
             quorum.shutdown().await;
             return Err(StartError::Activation(error.to_string()));
@@ -256,16 +254,23 @@ impl Controller {
             trash::erase_expired(calls.clone(), feed, clock, Arc::clone(&policy), stop.clone()),
         ));
         let brokers = Brokers::new(options.dialer.clone());
-        if let Some(balancing) = options.balancing {
-            let (calls, random) = (calls.clone(), Arc::clone(&options.random));
-            let (policy, stop) = (Arc::clone(&policy), stop.clone());
-            tokio::spawn(essential(
-                "the balancer",
-                balancing::run(balancing, calls, brokers.clone(), random, policy, stop),
-            ));
-        }
+        let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
+        let balance = Arc::new(Balance::new(
+            options.balancing,
+            brokers.clone(),
+            quorum.leadership(),
+            feed,
+            clock,
+        ));
+        let rounds = Rounds {
+            balance: Arc::clone(&balance),
+            calls: calls.clone(),
+            brokers: brokers.clone(),
+            policy: Arc::clone(&policy),
+        };
+        tokio::spawn(essential("the balancer", rounds.run(stop.clone())));
         let ControllerOptions { random, clock, dialer, .. } = options;
-        let env = ServerEnv { random, clock, dialer, brokers, callers };
+        let env = ServerEnv { random, clock, dialer, brokers, callers, balance };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }
@@ -273,13 +278,6 @@ impl Controller {
 
 fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Sends an empty decision, which makes the task become active and create the cluster if there is none.
-async fn become_active(calls: &DecisionQueue) -> Result<(), CallError> {
-    let nothing =
-        |_: &Image| Ok(thalweg_metadata_core::Decision { records: Vec::new(), response: () });
-    calls.decide(nothing).await.map(|_| ())
 }
 
 impl Handle {

@@ -80,6 +80,11 @@ pub(crate) struct DecisionTask {
 }
 
 impl DecisionQueue {
+    /// Makes an empty decision. Afterwards this controller is active, the cluster exists, and all earlier decisions are applied.
+    pub(crate) async fn become_active(&self) -> Result<(), CallError> {
+        self.decide(|_| Ok(Decision { records: Vec::new(), response: () })).await.map(|_| ())
+    }
+
     /// Makes a decision, commits it and applies it. The response is valid at the returned index.
     pub(crate) async fn decide<R, F>(&self, decide: F) -> Result<(LogIndex, R), CallError>
     where

@@ -1,6 +1,7 @@
 //! The Admin service: changes go to the controller, questions are answered from the image.
 
 mod backups;
+mod balance;
 mod changes;
 mod clients;
 mod cluster;
@@ -78,6 +79,10 @@ methods! {
     remove_voter(RemoveVoterRequest) -> RemoveVoterResponse = cluster::remove_voter;
     reassign(ReassignRequest) -> ReassignResponse = cluster::reassign;
     plan_reassignment(PlanReassignmentRequest) -> PlanReassignmentResponse = cluster::plan_reassignment;
+    check_reassignment(CheckReassignmentRequest) -> CheckReassignmentResponse = balance::check_reassignment;
+    describe_balance(DescribeBalanceRequest) -> DescribeBalanceResponse = balance::describe;
+    rebalance(RebalanceRequest) -> RebalanceResponse = balance::rebalance;
+    decommission(DecommissionRequest) -> DecommissionResponse = balance::decommission;
     elect_preferred_leaders(ElectPreferredLeadersRequest) -> ElectPreferredLeadersResponse = cluster::elect_preferred_leaders;
     elect_unclean_leaders(ElectUncleanLeadersRequest) -> ElectUncleanLeadersResponse = unclean::elect;
     recover(RecoverRequest) -> RecoverResponse = recovery::recover;

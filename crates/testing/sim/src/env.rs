@@ -127,6 +127,8 @@ pub(crate) enum Event {
     ProducerFault,
     /// A fault that is aimed at compacted logs.
     CompactionFault,
+    /// A step of the balancer.
+    Balance,
     Nemesis,
     Heal,
     Audit,

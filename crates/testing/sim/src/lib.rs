@@ -49,8 +49,8 @@ mod transactions;
 pub use checker::Counts;
 pub use groups::GroupCounts;
 pub use run::{
-    CompactionCounts, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
-    run_early_seed, run_named, run_restored_seed, run_seed, run_transactional_crash,
+    CompactionCounts, Report, Totals, run_balanced_seed, run_compacted_seed, run_coordinated_seed,
+    run_crash, run_early_seed, run_named, run_restored_seed, run_seed, run_transactional_crash,
     run_transactional_seed, run_unjudged, run_with_bug, seeds_to_find,
 };
 pub use script::Named;

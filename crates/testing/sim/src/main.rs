@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use thalweg_invariants::Mutant;
 use thalweg_sim::{
-    Crash, Named, Report, Totals, run_compacted_seed, run_coordinated_seed, run_crash,
-    run_early_seed, run_named, run_restored_seed, run_seed, run_transactional_crash,
+    Crash, Named, Report, Totals, run_balanced_seed, run_compacted_seed, run_coordinated_seed,
+    run_crash, run_early_seed, run_named, run_restored_seed, run_seed, run_transactional_crash,
     run_transactional_seed, run_with_bug, seeds_to_find,
 };
 
@@ -43,6 +43,9 @@ enum Command {
         /// With brokers that are restored from copies.
         #[arg(long, conflicts_with_all = ["coordinated", "compacted", "transactional"])]
         restored: bool,
+        /// With the balancer.
+        #[arg(long, conflicts_with_all = ["coordinated", "compacted", "transactional", "restored"])]
+        balanced: bool,
     },
     /// Run one seed, with everything that happens if asked.
     Replay {
@@ -70,6 +73,9 @@ enum Command {
         /// With brokers that are restored from copies.
         #[arg(long, conflicts_with_all = ["coordinated", "compacted", "transactional"])]
         restored: bool,
+        /// With the balancer.
+        #[arg(long, conflicts_with_all = ["coordinated", "compacted", "transactional", "restored"])]
+        balanced: bool,
     },
     /// Play every named script.
     Scripts {
@@ -107,11 +113,22 @@ fn main() -> ExitCode {
     // What a run finds is reported by the run; the default hook would print a panic of its own for each.
     std::panic::set_hook(Box::new(|_| {}));
     match Arguments::parse().command {
-        Command::Run { seeds, seconds, from, coordinated, compacted, transactional, restored } => {
+        Command::Run {
+            seeds,
+            seconds,
+            from,
+            coordinated,
+            compacted,
+            transactional,
+            restored,
+            balanced,
+        } => {
             let one = if coordinated {
                 run_coordinated_seed
             } else if compacted {
                 run_compacted_seed
+            } else if balanced {
+                run_balanced_seed
             } else if restored {
                 run_restored_seed
             } else if transactional {
@@ -131,6 +148,7 @@ fn main() -> ExitCode {
             compacted,
             transactional,
             restored,
+            balanced,
         } => {
             let bug = bug.and_then(|name| Mutant::ALL.iter().find(|bug| bug.name() == name));
             let script = script.and_then(|name| Named::ALL.iter().find(|s| s.name() == name));
@@ -141,6 +159,7 @@ fn main() -> ExitCode {
                 (None, None) if coordinated => run_coordinated_seed(seed, trace),
                 (None, None) if compacted => run_compacted_seed(seed, trace),
                 (None, None) if transactional => run_transactional_seed(seed, trace),
+                (None, None) if balanced => run_balanced_seed(seed, trace),
                 (None, None) if restored => run_restored_seed(seed, trace),
                 (None, None) => run_seed(seed, trace),
             };
@@ -237,7 +256,8 @@ fn mutants(seeds: u64, only: Option<&str>) -> ExitCode {
         !(bug.is_of_storage()
             || bug.is_of_queues()
             || bug.is_of_tiered_storage()
-            || bug.is_of_mirrors())
+            || bug.is_of_mirrors()
+            || bug.is_of_balancing())
     });
     for bug in simulated.filter(|bug| only.is_none_or(|only| only == bug.name())) {
         match seeds_to_find(*bug, seeds) {

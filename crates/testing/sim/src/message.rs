@@ -3,7 +3,8 @@
 use thalweg_coordinator_runtime::{LogEnds, Refusal, Token};
 use thalweg_log_core::Continuation;
 use thalweg_metadata_core::{
-    Candidate, HealthReport, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode, Stock,
+    BalanceStep, Candidate, HealthReport, HoldId, Image, ProducerIdBlock, Reassign, RegisterNode,
+    Stock,
 };
 use thalweg_replication_core::{AlterOutcome, Handshake, HandshakeAnswer, Proposal, Report};
 use thalweg_types::{
@@ -155,6 +156,10 @@ pub(crate) enum Admin {
     },
     Reassign(Reassign),
     Preferred,
+    Balance(Box<BalanceStep>),
+    Rebalance,
+    Decommission(NodeId),
+    Uncordon(NodeId),
     /// For when nobody who may be elected is left.
     Unclean {
         topic: String,

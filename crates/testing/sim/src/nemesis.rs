@@ -3,12 +3,14 @@
 //! What must be survived has limits, and the nemesis keeps them: what destroys data (damage, an empty disk, loss of power where nothing is
 //! flushed) hits a replica only while another one that may be elected has everything. Everything else comes as it likes.
 
+mod balancing;
 mod compaction;
 mod destruction;
 mod operator;
 
 use std::collections::BTreeSet;
 
+use thalweg_metadata_core::Balancer;
 use thalweg_types::{Durability, TopicIdPartition};
 
 use crate::env::Event;
@@ -27,6 +29,9 @@ pub(crate) struct Nemesis {
     /// One broker at most has a full disk or fails to flush.
     deleted: u32,
     overdone: bool,
+    /// With the controller that it belongs to.
+    balancer: Option<(usize, Balancer)>,
+    pub(crate) balancer_moves: u64,
 }
 
 impl Nemesis {
@@ -40,6 +45,8 @@ impl Nemesis {
             careful_until: 0,
             deleted: 0,
             overdone: false,
+            balancer: None,
+            balancer_moves: 0,
         }
     }
 

@@ -103,6 +103,8 @@ pub(crate) struct Later {
     pub(crate) restores: bool,
     /// Brokers report their health, and disks hang.
     pub(crate) health: bool,
+    /// The controller moves replicas by itself.
+    pub(crate) balances: bool,
 }
 
 impl Plan {
@@ -235,6 +237,17 @@ impl Plan {
     pub(crate) fn restored(seed: u64) -> Self {
         let mut plan = Self::random(seed);
         plan.later.restores = true;
+        plan
+    }
+
+    /// With the balancer, and enough brokers and partitions for it to have a choice.
+    pub(crate) fn balanced(seed: u64) -> Self {
+        let mut plan = Self::random(seed);
+        (plan.later.balances, plan.brokers, plan.producers) = (true, BROKERS_MAX, 4);
+        let topics = plan.topics.iter().cycle().take(4).enumerate();
+        plan.topics = topics
+            .map(|(at, it)| TopicPlan { name: format!("topic-{at}"), ..it.clone() })
+            .collect();
         plan
     }
 

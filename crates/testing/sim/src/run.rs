@@ -32,6 +32,8 @@ pub struct Report {
     pub follower_reads: u64,
     /// Pushes that waited because the follower was only catching up.
     pub held_back: u64,
+    /// Reassignments that the balancer asked for.
+    pub balancer_moves: u64,
     /// Calls that coordinators answered.
     pub coordinated: u64,
     pub counts: Counts,
@@ -78,6 +80,11 @@ pub fn run_compacted_seed(seed: u64, is_tracing: bool) -> Report {
 /// Runs a seed with brokers that are restored from copies.
 pub fn run_restored_seed(seed: u64, is_tracing: bool) -> Report {
     run_plan(seed, Plan::restored(seed), is_tracing)
+}
+
+/// Runs a seed with the balancer.
+pub fn run_balanced_seed(seed: u64, is_tracing: bool) -> Report {
+    run_plan(seed, Plan::balanced(seed), is_tracing)
 }
 
 /// Runs a seed with transactions.
@@ -192,6 +199,7 @@ fn judged(seed: u64, mut sim: Sim) -> Report {
         repeats: stats.repeats,
         unclean_elections: sim.env.oracle.unclean_elections,
         follower_reads: stats.follower_reads,
+        balancer_moves: sim.nemesis.balancer_moves,
         held_back: stats.held_back,
         coordinated: sim.judge.answers,
         counts: sim.env.checker.counts,

@@ -118,6 +118,9 @@ impl Sim {
         if sim.plan.compaction.is_some() && sim.plan.script.is_none() {
             sim.env.at(5 * SECOND, Event::CompactionFault);
         }
+        if sim.plan.later.balances {
+            sim.env.at(5 * SECOND, Event::Balance);
+        }
         if let Some(first) = sim.plan.script.as_ref().and_then(|script| script.steps.first()) {
             sim.env.at(first.at, Event::Script(0));
         }
@@ -188,6 +191,7 @@ impl Sim {
             }
             Event::Nemesis => self.disturb(),
             Event::CompactionFault => self.disturb_compaction(),
+            Event::Balance => self.balance(),
             Event::Heal => self.heal(),
             Event::Audit => self.audit(),
             Event::Script(step) => self.script_step(step),

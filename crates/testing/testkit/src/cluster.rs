@@ -102,6 +102,7 @@ impl Shape {
     }
 
     /// For a test of faults: a broker gets its partitions back, as by default, and so soon that the move meets the load and the next fault.
+    /// The balancer runs too, and replaces the replicas of a broker that stays down for a minute.
     #[must_use]
     pub fn returning_leaders(self) -> Self {
         self.with("controller.balance.interval_ms", "500")
@@ -201,12 +202,13 @@ impl Cluster {
 
     /// Starts all processes, none of which runs, and waits until each is ready.
     pub fn start_all(&mut self) {
-        for party in self.parties() {
-            self.spawn(party);
-        }
-        for party in self.parties() {
-            self.wait_ready(party);
-        }
+        self.start_together(&self.parties());
+    }
+
+    /// The same for some of them.
+    pub fn start_together(&mut self, parties: &[Party]) {
+        parties.iter().for_each(|party| self.spawn(*party));
+        parties.iter().for_each(|party| self.wait_ready(*party));
     }
 
     /// Prepares a controller with the next number in the place of one that does not run, and returns it. Brokers, coordinators and gateways go on
@@ -225,7 +227,7 @@ impl Cluster {
     }
 
     /// Another program for one process, from its next start on.
-    pub(crate) fn set_program(&mut self, party: Party, program: PathBuf) {
+    pub fn set_program(&mut self, party: Party, program: PathBuf) {
         self.node_mut(party).set_program(program);
     }
 
@@ -369,6 +371,11 @@ impl Cluster {
         let status = self.node_mut(party).terminate();
         self.ended(party);
         status
+    }
+
+    /// Sends SIGINT, as Compose does to a broker. The exit must be awaited with [`Self::wait_end`].
+    pub fn interrupt(&self, party: Party) {
+        self.node(party).interrupt();
     }
 
     /// Waits until a process ends by itself, as one does that refuses to start. An exit that is not awaited fails the test.

@@ -32,6 +32,7 @@ mod process;
 mod rate;
 mod record_line;
 pub mod s3;
+pub mod scaling;
 pub mod secure;
 mod server;
 mod skip;

@@ -25,7 +25,7 @@ pub(crate) mod tail;
 pub(crate) mod unary;
 
 /// To a gateway. Like the Kafka clients, it uses TLS if `CLIENT_CA` and `CLIENT_CERTIFICATE` name files.
-fn channel(grpc: SocketAddr) -> tonic::transport::Channel {
+pub(crate) fn channel(grpc: SocketAddr) -> tonic::transport::Channel {
     let files = std::env::var_os("CLIENT_CA").zip(std::env::var_os("CLIENT_CERTIFICATE"));
     let channel = match files {
         None => thalweg_rpc::channel(&grpc.to_string()),
@@ -153,7 +153,7 @@ impl Producer {
 }
 
 /// Runs a client's asynchronous part on a thread of its own.
-pub(crate) fn block_on(work: impl Future<Output = ()>) {
+pub(crate) fn block_on<T>(work: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.expect("a runtime of one thread").block_on(work);
+    runtime.expect("a runtime of one thread").block_on(work)
 }

@@ -22,6 +22,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 pub use proxy::Proxy;
 
@@ -55,12 +56,20 @@ pub struct Network(Arc<Shared>);
 
 struct Shared {
     faults: Mutex<BTreeMap<(Party, Party), Fault>>,
+    links: Mutex<BTreeMap<Party, Link>>,
     /// Changed with every fault that begins or ends.
     version: watch::Sender<u64>,
     /// Processes by number, to tell who connects.
     processes: Mutex<BTreeMap<Party, u32>>,
     /// `Some` until the end.
     runtime: Option<Runtime>,
+}
+
+/// A slow link, which all connections of one party share.
+struct Link {
+    bytes_per_second: u32,
+    /// When it will have carried all that was booked: outwards, and inwards.
+    free_at: [Instant; 2],
 }
 
 impl Network {
@@ -74,6 +83,7 @@ impl Network {
             .build();
         Self(Arc::new(Shared {
             faults: Mutex::default(),
+            links: Mutex::default(),
             version: watch::channel(0).0,
             processes: Mutex::default(),
             runtime: Some(runtime.expect("a runtime of one thread")),
@@ -112,7 +122,25 @@ impl Network {
         self.changed();
     }
 
-    /// Everything is as it should be again.
+    /// From now on, the party sends at most this much in all, and receives at most this much.
+    pub fn limit(&self, party: Party, bytes_per_second: u32) {
+        self.0.links.lock().insert(party, Link { bytes_per_second, free_at: [Instant::now(); 2] });
+    }
+
+    /// Books bytes on the links of both ends, and returns when they will have passed. `None`: neither is limited.
+    fn book(&self, (from, to): (Party, Party), count: usize) -> Option<Instant> {
+        let mut links = self.0.links.lock();
+        let passed = [from, to].into_iter().enumerate().filter_map(|(direction, party)| {
+            let link = links.get_mut(&party)?;
+            let time = Duration::from_secs(count as u64) / link.bytes_per_second;
+            let free_at = &mut link.free_at[direction];
+            *free_at = Instant::now().max(*free_at) + time;
+            Some(*free_at)
+        });
+        passed.max()
+    }
+
+    /// Ends all faults.
     pub fn heal(&self) {
         self.0.faults.lock().clear();
         self.changed();

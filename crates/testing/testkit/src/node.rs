@@ -176,6 +176,11 @@ impl Node {
         self.process().signal(Signal::STOP);
     }
 
+    /// Sends SIGINT, and does not wait.
+    pub(crate) fn interrupt(&self) {
+        self.process().signal(Signal::INT);
+    }
+
     /// Lets it go on (SIGCONT).
     ///
     /// # Panics

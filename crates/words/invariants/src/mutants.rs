@@ -45,6 +45,11 @@ macro_rules! catalogue {
                 (Self::M88..=Self::M100).contains(&self)
             }
 
+            /// Whether it is a bug of the planner of moves, whose seeded clusters find it.
+            pub fn is_of_balancing(self) -> bool {
+                (Self::M101..=Self::M102).contains(&self)
+            }
+
             /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
             pub fn is_of_storage(self) -> bool {
                 matches!(self, Self::M36 | Self::M44)
@@ -163,6 +168,8 @@ catalogue! {
     M98 "Two copiers write back to one topic.",
     M99 "Clients may append to a draining topic.",
     M100 "A copier that has just started moves a group's offsets back.",
+    M101 "The planner forgets the bytes that moves in progress will bring.",
+    M102 "The planner gives replicas to a degraded broker, because its load is low.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -130,7 +130,7 @@ metadata:
   annotations: {{ toJson $own.annotations }}
 spec:
   {{- include "thalweg.rolePodBasics" . | nindent 2 }}
-  # A broker waits for its turn, and then needs up to a minute to hand its partitions over.
+  # A broker waits for its turn or for its partitions to move, and then needs up to a minute to hand its partitions over.
   terminationGracePeriodSeconds: {{ add 60 (div (ternary (include "thalweg.turnWaitMs" $) 300000 (eq $role "broker")) 1000) }}
   {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "thalweg.selector" . | fromYaml)) }}
   {{- $zones := merge (dict "topologyKey" "topology.kubernetes.io/zone") $apart }}

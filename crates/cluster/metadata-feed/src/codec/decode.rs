@@ -17,7 +17,11 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
     Ok(match fact {
         Fact::ClusterCreated(fact) => Record::ClusterCreated {
             cluster_id: ClusterId(uuid_from_proto("cluster_id", &fact.cluster_id)?),
-            defaults: if fact.replicated { Defaults::Replicated } else { Defaults::Unreplicated },
+            defaults: match (fact.replicated, fact.balanced) {
+                (true, true) => Defaults::Balanced,
+                (true, false) => Defaults::Replicated,
+                (false, _) => Defaults::Unreplicated,
+            },
         },
         Fact::NodeIdAllocated(fact) => Record::NodeIdAllocated {
             dir_id: DirId(uuid_from_proto("dir_id", &fact.dir_id)?),

@@ -14,7 +14,8 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
         Record::ClusterCreated { cluster_id, defaults } => {
             Fact::ClusterCreated(proto::ClusterCreated {
                 cluster_id: uuid_to_proto(cluster_id.0),
-                replicated: *defaults == Defaults::Replicated,
+                replicated: *defaults >= Defaults::Replicated,
+                balanced: *defaults >= Defaults::Balanced,
             })
         }
         Record::NodeIdAllocated { dir_id, node_id } => {

@@ -90,6 +90,7 @@ fn one_of_each() -> Vec<Record> {
     [
         Record::ClusterCreated { cluster_id: ClusterId(uuid(9)), defaults: Defaults::Unreplicated },
         Record::ClusterCreated { cluster_id: ClusterId(uuid(9)), defaults: Defaults::Replicated },
+        Record::ClusterCreated { cluster_id: ClusterId(uuid(9)), defaults: Defaults::Balanced },
         Record::NodeIdAllocated { dir_id: DirId(uuid(1)), node_id: NodeId(7) },
         Record::NodeRegistered(registration()),
         Record::NodeRegistered(registered_before),

@@ -17,9 +17,9 @@ pub(super) const LEADER_ONLY: &str = "org.apache.kafka.common.replica.LeaderSele
 pub struct BrokerConfig {
     /// `replica.selector.class`: readers are sent to an in-sync replica in their rack (KIP-392).
     pub reads_by_rack: bool,
-    /// `leader.replication.throttled.rate`: bytes a second that this broker pushes to replicas that are catching up.
+    /// `leader.replication.throttled.rate`, or a rebalance's lower throttle: bytes a second that this broker pushes to replicas that are being added.
     pub leader_catch_up_rate: u64,
-    /// `follower.replication.throttled.rate`: bytes a second that replicas here take in while they are catching up.
+    /// `follower.replication.throttled.rate`: bytes a second that replicas here take in while they are being added.
     pub follower_catch_up_rate: u64,
     /// `thalweg.trace.slow.ms`; `None` while the trace is off.
     pub trace_slow_ms: Option<u64>,
@@ -80,9 +80,11 @@ impl BrokerConfig {
         let resolver = Resolver { image, topic: None, broker: Some(broker), settings };
         let values = Values(resolver);
         let rate = |name| u64::try_from(values.number(name)).unwrap_or(0);
+        let requested = image.rebalance().and_then(|it| it.limits.throttle);
         Self {
             reads_by_rack: values.text("replica.selector.class") == RACK_AWARE,
-            leader_catch_up_rate: rate("leader.replication.throttled.rate"),
+            leader_catch_up_rate: rate("leader.replication.throttled.rate")
+                .min(requested.unwrap_or(u64::MAX)),
             follower_catch_up_rate: rate("follower.replication.throttled.rate"),
             trace_slow_ms: u64::try_from(values.number("thalweg.trace.slow.ms")).ok(),
             upload_rate: rate("remote.log.manager.copy.max.bytes.per.second"),

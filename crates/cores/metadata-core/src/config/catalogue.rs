@@ -53,7 +53,7 @@ const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apach
 const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are written.";
 const OWN_EXPANSION_LIMIT: &str = "No effect: the decompressed size of a batch has a fixed limit.";
 const THROTTLED_UNLISTED: &str =
-    "No effect: the throttled rates apply to every replica that is catching up.";
+    "No effect: the throttled rates apply to every replica that a reassignment adds.";
 const NO_SASL_CLIENT: &str = "No effect: nodes never authenticate as SASL clients.";
 const UPLOADED_BY_SIZE: &str = "No effect: records are uploaded when an object is full, or a backup or local retention needs them.";
 
@@ -138,6 +138,9 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Maximum random time subtracted from segment.ms.";
     "segment.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), ["log.roll.ms", "log.roll.hours" * HOUR_MS], Dynamic,
         "Age at which the active segment is rolled.";
+    "thalweg.balance" Boolean Some("true"), Allowed::Any, [], Dynamic,
+        "Whether the topic's replicas and leaders may move to even out the brokers. Repairs and \
+         the relief of full disks ignore it.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), ["thalweg.durability"], Dynamic,
         "A record is committed once all in-sync replicas have it on disk (fsync) or in memory \
          (replicated).";
@@ -230,7 +233,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "fetch.max.bytes" Int Some("57671680"), Allowed::Range(1024, INT_MAX), [], ReadOnly,
         "Maximum size of a fetch response, in bytes.";
     "follower.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Bytes per second that each leader may send to this broker's out-of-sync replicas.";
+        "Bytes per second that each leader may send to replicas that a reassignment adds to this broker.";
     "group.consumer.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], Dynamic, ASSIGNED_AT_ONCE;
     "group.consumer.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
@@ -262,7 +265,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "group.min.session.timeout.ms" Int Some("6000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Minimum session timeout that a classic group member may request, in milliseconds.";
     "leader.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
-        "Total bytes per second that this broker may send to out-of-sync replicas.";
+        "Total bytes per second that this broker may send to replicas that a reassignment adds.";
     "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,
         "Security protocol of each listener.";
     "listeners" List None, Allowed::Any, [], ReadOnly,

@@ -9,7 +9,7 @@ use super::election::effective_min_isr;
 use super::{Decision, ItemResult, Policy};
 use crate::config::{self, Definition, InvalidConfig, Kind, Scope, TopicConfig};
 use crate::error::Error;
-use crate::image::{Image, Partition, Topic};
+use crate::image::{DECOMMISSION_CONFIG, Image, Partition, REBALANCE_CONFIG, Topic};
 use crate::record::{ConfigResource, Record};
 
 /// The longest group name that Kafka's messages can encode.
@@ -133,6 +133,7 @@ impl Image {
             }
         }
         if alteration.replace {
+            names.extend([REBALANCE_CONFIG, DECOMMISSION_CONFIG]);
             let others = self.configs(&resource).filter(|(name, _)| !names.contains(name));
             records.extend(others.map(|(name, _)| {
                 let (resource, name) = (resource.clone(), name.to_owned());
@@ -145,6 +146,12 @@ impl Image {
             super::reserved::check_configs(name, &records)?;
         }
         let altered = self.with(&records);
+        if let ConfigResource::Broker(id) = resource
+            && !(self.is_cordoned(id) && altered.is_cordoned(id))
+        {
+            // Lifting the cordon cancels a decommission, and a later cordon must not revive it.
+            records.extend(self.decommission_set(id, None));
+        }
         match &resource {
             ConfigResource::Group(group) => config::check_group(&altered, group, &policy.settings)?,
             _ => config::check_compaction_lags(&altered, &resource, &records, &policy.settings)?,

@@ -131,7 +131,7 @@ impl Image {
                 Decision { records, response: cluster_id }
             }
             None => {
-                let defaults = Defaults::Replicated;
+                let defaults = Defaults::Balanced;
                 let mut records =
                     vec![Record::ClusterCreated { cluster_id: new_cluster_id, defaults }];
                 records.extend(Self::first_features());
@@ -146,7 +146,7 @@ impl Image {
         if request.role != NodeRole::Broker || self.node_id_of(request.dir_id).is_some() {
             return None;
         }
-        self.nodes().filter(|node| node.role == NodeRole::Broker).find_map(|node| {
+        self.brokers().find_map(|node| {
             // The address for other nodes may be one that is handed out again, as a pod's is.
             let is_there = |endpoint: &&Endpoint| {
                 endpoint.listener != Endpoint::INTERNAL && request.endpoints.contains(endpoint)
@@ -311,7 +311,8 @@ impl Image {
         if node.is_live() {
             return Err(Error::NodeIsLive(node_id));
         }
-        let records = self.with_coordinators(vec![Record::NodeUnregistered { node_id }]);
+        let mut records = self.with_coordinators(vec![Record::NodeUnregistered { node_id }]);
+        records.extend(self.decommission_set(node_id, None));
         Ok(Decision { records, response: () })
     }
 

@@ -64,7 +64,11 @@ impl Image {
         Decision { records, response }
     }
 
-    fn reassign(&self, request: &Reassign, policy: &Policy) -> ItemResult<Option<Record>> {
+    pub(super) fn reassign(
+        &self,
+        request: &Reassign,
+        policy: &Policy,
+    ) -> ItemResult<Option<Record>> {
         let Reassign { topic, partition, target } = request;
         let (topic, old) = self.topic_partition(topic, *partition)?;
         let config = TopicConfig::resolve(self, topic.id, None, &policy.settings);
@@ -121,8 +125,23 @@ impl Partition {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
+    /// Whether a replica that is being added has yet to catch up.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.adding.iter().any(|id| !self.isr.contains(id))
+    }
+
+    /// Whether every replica that is not just being added is in sync.
+    pub(crate) fn is_in_sync_but_for_moves(&self) -> bool {
+        self.replicas.iter().all(|id| self.adding.contains(id) || self.isr.contains(id))
+    }
+
+    /// Replicas that no reassignment is removing.
+    pub(crate) fn target(&self) -> Vec<NodeId> {
+        self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
+    }
+
     /// Replicas that no reassignment is adding.
-    fn originals(&self) -> Vec<NodeId> {
+    pub(crate) fn originals(&self) -> Vec<NodeId> {
         self.replicas.iter().copied().filter(|id| !self.adding.contains(id)).collect()
     }
 
@@ -149,12 +168,10 @@ impl Partition {
         minimum: Option<u32>,
         is_live: impl Fn(NodeId) -> bool,
     ) {
-        let is_target = |id: &NodeId| !self.removing.contains(id);
-        let target: Vec<_> = self.replicas.iter().copied().filter(is_target).collect();
-        let in_sync = self.isr.iter().filter(|id| is_target(id)).count();
-        let all_added = self.adding.iter().all(|id| self.isr.contains(id));
+        let target = self.target();
+        let in_sync = self.isr.iter().filter(|id| target.contains(id)).count();
         let enough = in_sync >= effective_min_isr(minimum, target.len()) as usize;
-        if !self.is_reassigning() || !all_added || !enough {
+        if !self.is_reassigning() || self.is_copying() || !enough {
             return;
         }
         let before = self.leader_epoch;

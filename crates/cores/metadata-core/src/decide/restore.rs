@@ -10,7 +10,7 @@ use super::{Decision, PARTITIONS_PER_REQUEST_MAX, Policy};
 use crate::access::SecurityFact;
 use crate::config::{TopicConfig, check_buckets};
 use crate::error::Error;
-use crate::image::{CORDON_CONFIG, Image, Partition, Position, Topic};
+use crate::image::{CORDON_CONFIG, Image, Partition, Position, REBALANCE_CONFIG, Topic};
 use crate::placement::Placement;
 use crate::record::{ConfigResource, Record, Restoration};
 
@@ -54,7 +54,7 @@ impl Image {
         if given > PARTITIONS_PER_REQUEST_MAX {
             return Err(Error::TooManyPartitions { given, max: PARTITIONS_PER_REQUEST_MAX });
         }
-        let mut placement = Placement::new(self, seed).without(&policy.failed_brokers);
+        let mut placement = Placement::new(self, seed, policy);
         let mut image = self.with(&records);
         for topic in topics {
             records.extend(image.restore_topic(&backup, topic, &mut placement, policy)?);
@@ -101,7 +101,9 @@ impl Image {
             Record::Security(SecurityFact::SaltSecretSet(_)) if self.salt_secret().is_some() => {
                 None
             }
-            Record::ConfigSet { name, .. } if name == CORDON_CONFIG => None,
+            Record::ConfigSet { name, .. } if name == CORDON_CONFIG || name == REBALANCE_CONFIG => {
+                None
+            }
             Record::Security(_)
             | Record::ConfigSet {
                 resource: ConfigResource::Cluster | ConfigResource::Group(_),
@@ -142,7 +144,8 @@ impl Image {
         let had = topic.partitions.values().map(|it| it.replicas.len() - it.adding.len()).max();
         let factor = had.unwrap_or(1).min(placement.replication_factor_max()).max(1);
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-        let placed = super::topics::place(self, placement, topic.partitions.len(), factor)?;
+        let (count, minimum) = (topic.partitions.len(), config.min_in_sync_replicas);
+        let placed = super::topics::place(self, placement, None, count, factor, minimum)?;
         let described = records.len();
         for ((&partition, old), replicas) in topic.partitions.iter().zip(placed) {
             let is_live = |id: NodeId| self.is_live(id);

@@ -15,14 +15,12 @@ use crate::{
 };
 
 mod alter_partition;
-mod balancing;
 mod configs;
 mod coordinators;
 mod degraded;
 mod features;
 mod leaders;
 mod mirrors;
-mod moves;
 mod nodes;
 mod properties;
 mod reassignment;

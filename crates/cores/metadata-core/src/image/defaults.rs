@@ -7,13 +7,15 @@ use crate::record::NodeRole;
 pub(crate) const REPLICATION_FACTOR: i16 = 3;
 
 /// What a cluster does where no setting says otherwise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum Defaults {
     /// A topic has one replica, and leaders stay where a failover has put them. Releases up to 0.3.0 created such clusters.
     #[default]
     Unreplicated,
     /// A topic has up to three replicas, and leadership returns to the preferred leaders.
     Replicated,
+    /// The controller also moves replicas by itself. Releases after 0.4.0 create such clusters.
+    Balanced,
 }
 
 impl Image {
@@ -21,13 +23,18 @@ impl Image {
     pub(crate) fn default_replication_factor(&self) -> i16 {
         match self.defaults {
             Defaults::Unreplicated => 1,
-            Defaults::Replicated => self.within_brokers(REPLICATION_FACTOR),
+            Defaults::Replicated | Defaults::Balanced => self.within_brokers(REPLICATION_FACTOR),
         }
     }
 
     /// The default of `auto.leader.rebalance.enable`.
     pub(crate) fn returns_leaders_by_default(&self) -> bool {
-        self.defaults == Defaults::Replicated
+        self.defaults >= Defaults::Replicated
+    }
+
+    /// The default of `controller.balance.replicas`.
+    pub(crate) fn balances_by_default(&self) -> bool {
+        self.defaults >= Defaults::Balanced
     }
 
     /// Lowers a replication factor that nobody has asked for to the number of brokers that can take a replica.
@@ -37,7 +44,7 @@ impl Image {
         let brokers = self.nodes().filter(|node| {
             node.role == NodeRole::Broker
                 && !self.is_cordoned(node.id)
-                && (node.is_live() || self.defaults == Defaults::Replicated)
+                && (node.is_live() || self.defaults >= Defaults::Replicated)
         });
         replication_factor.min(i16::try_from(brokers.count()).unwrap_or(i16::MAX)).max(1)
     }

@@ -317,26 +317,35 @@ pub const KEYS: &[Key] = &[
         "controller.balance.leaders",
         Kind::Boolean,
         Default::Boolean(true),
-        "Whether the active controller moves leadership back to the preferred leaders while all \
-         replicas are in sync. [Upgraded clusters](../guides/upgrading.md) may default to \
+        "Whether the active controller moves leadership back to the preferred leader of each \
+         partition whose replicas are in sync. [Upgraded clusters](../guides/upgrading.md) may default to \
          `false`.",
     )
     .sets("auto.leader.rebalance.enable"),
     Key::new(
         "controller.balance.replicas",
         Kind::Boolean,
-        Default::Boolean(false),
-        "Whether the active controller reassigns partitions to balance all brokers, including new \
-         ones. The broker config `leader.replication.throttled.rate` throttles the reassignments. \
-         None starts while a replica is out of sync or a partition has no leader.",
+        Default::Boolean(true),
+        "Whether the active controller [moves replicas by itself](../guides/balancing.md): to new \
+         brokers, off lost brokers and filling disks, and to even out the load. Clusters created \
+         by release 0.4.0 or earlier default to `false`.",
     ),
     Key::integer(
         "controller.balance.moves_max",
         10,
         1,
         10_000,
-        "Automatic balancing starts no reassignment while this many are in progress, including \
-         manual ones.",
+        "The controller starts no reassignment while this many are in progress, including manual \
+         ones. Unless you set it, nearly empty partitions do not count, and up to 200 move at \
+         a time.",
+    ),
+    Key::integer(
+        "controller.balance.repair_delay_ms",
+        0,
+        0,
+        30 * DAY_MS,
+        "How long a broker may be down before its replicas are replaced. 0 means sixty times \
+         `controller.balance.interval_ms`, and at least a minute: 30 minutes by default.",
     ),
     Key::integer(
         "controller.balance.interval_ms",
@@ -361,7 +370,9 @@ pub const KEYS: &[Key] = &[
         0,
         30 * DAY_MS,
         "How long the broker keeps serving after SIGTERM while another broker is stopping or \
-         replicas of its partitions are out of sync. SIGINT or a second signal ends the wait.",
+         replicas of its partitions are out of sync. After SIGINT it waits only while \
+         [partitions that need it are moved](../guides/balancing.md#remove-brokers). A second \
+         signal ends the wait.",
     )
     .in_cluster_only(),
     Key::new(

@@ -14,7 +14,7 @@ use super::pace::Hurry;
 use super::{Inner, LogDir};
 use crate::error::DirFailed;
 use crate::journal::Erasing;
-use crate::layout::{DELETED_FILE_SUFFIX, DELETED_FOLDER_SUFFIX, STRAY_FOLDER_SUFFIX};
+use crate::layout::{DELETED_FILE_SUFFIX, DELETED_FOLDER_SUFFIX};
 
 /// How long a sweep waits. A busy dir reuses its files in this time, and so does not write their bytes a third time.
 const WAIT_NS: u64 = 15_000_000_000;
@@ -84,12 +84,7 @@ impl LogDir {
         Ok(self.names_in(&shared.path, DELETED_FOLDER_SUFFIX)?.is_empty())
     }
 
-    /// The directories of logs that were moved aside. Only an operator removes them. Waits for the disk.
-    pub fn stray_folders(&self) -> io::Result<Vec<String>> {
-        self.names_in(&self.inner.shared.path, STRAY_FOLDER_SUFFIX)
-    }
-
-    fn names_in(&self, folder: &Path, suffix: &str) -> io::Result<Vec<String>> {
+    pub(super) fn names_in(&self, folder: &Path, suffix: &str) -> io::Result<Vec<String>> {
         let names = self.inner.shared.fs.list(folder)?.into_iter().map(|entry| entry.name);
         Ok(names.filter(|name| name.ends_with(suffix)).collect())
     }

@@ -30,6 +30,8 @@ pub enum Note {
     Metadata,
     /// The addresses of the controllers.
     Controllers,
+    /// The logs that were moved aside and may be deleted.
+    Strays,
 }
 
 impl Note {
@@ -47,6 +49,7 @@ impl Note {
             Self::Sessions => "sessions",
             Self::Metadata => "metadata",
             Self::Controllers => "controllers",
+            Self::Strays => "strays",
         })
     }
 }
@@ -69,7 +72,7 @@ impl LogDir {
         };
         let replaced = match note {
             Note::Sessions => shared.ballast.spend_on(replace),
-            Note::Metadata | Note::Controllers => replace(),
+            Note::Metadata | Note::Controllers | Note::Strays => replace(),
         };
         replaced.map_err(|source| match note {
             // Its owner must not act on metadata that the disk does not show (C6).

@@ -59,12 +59,16 @@ impl Inner {
         }
     }
 
-    fn reclaim(&self, deleted: Deleted) {
+    pub(super) fn reclaim_throttle(&self) -> Throttle {
         let shared = Arc::clone(&self.shared);
-        let throttle = &mut Throttle::new(&self.shared, move || {
+        Throttle::new(&self.shared, move || {
             let DiskSpace { available_bytes, reserve_bytes, is_low, .. } = shared.room.space();
             (!is_low && available_bytes / 2 > reserve_bytes).then_some(u64::MAX)
-        });
+        })
+    }
+
+    fn reclaim(&self, deleted: Deleted) {
+        let throttle = &mut self.reclaim_throttle();
         match deleted {
             Deleted::Segment(segment) => segment.reclaim_deleted(throttle),
             Deleted::Folder(folder, segments) => {

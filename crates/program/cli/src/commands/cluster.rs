@@ -1,12 +1,14 @@
 //! `thalweg cluster`: nodes, quorum, and where replicas are.
 
 pub(crate) mod arguments;
+mod balance;
 mod clients;
 mod decommission;
 mod features;
 mod fit;
 mod log_dirs;
 mod nodes;
+mod older;
 mod reassign;
 mod rebalance;
 mod recover;
@@ -162,26 +164,31 @@ async fn configure(
     }
 }
 
+fn unknown_broker(node_id: i32) -> Failure {
+    Failure::Usage(format!("there is no broker {node_id}; `thalweg cluster nodes` lists them"))
+}
+
 /// The address that a broker advertises to Kafka clients.
 fn kafka_endpoint(broker: &proto::Node) -> Option<&proto::Endpoint> {
     broker.endpoints.iter().find(|endpoint| endpoint.listener == "kafka")
 }
 
-/// The partitions that have no leader, each with its replicas.
-async fn leaderless(server: &Server) -> Result<Vec<(proto::TopicPartition, Vec<i32>)>, Failure> {
+/// The partitions that have no leader.
+async fn leaderless(server: &Server) -> Result<Vec<proto::TopicPartition>, Failure> {
     let topics = thalweg_doctor::topics(&mut server.admin()).await;
     let mut found = Vec::new();
     for topic in topics.map_err(|status| server.failed(status))? {
         for one in topic.partitions.into_iter().filter(|one| one.leader < 0) {
-            let name =
-                proto::TopicPartition { topic: topic.name.clone(), partition: one.partition };
-            found.push((name, one.replicas));
+            found.push(proto::TopicPartition {
+                topic: topic.name.clone(),
+                partition: one.partition,
+            });
         }
     }
     Ok(found)
 }
 
-/// A plan leaves the replicas of dead brokers where they are, unless those are `leaving`.
+/// A plan may leave the replicas of dead brokers where they are, unless those are `leaving`.
 async fn warn_of_gone_brokers(server: &Server, leaving: &[i32]) -> Result<(), Failure> {
     for proto::Node { node_id, fenced, replica_count, .. } in describe(server).await?.nodes {
         if fenced && replica_count > 0 && !leaving.contains(&node_id) {

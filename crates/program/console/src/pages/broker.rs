@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use thalweg_doctor::Severity;
 use thalweg_notation::amounts;
+use thalweg_notation::balance::Shares;
 use thalweg_proto::admin::v1::config_resource::Resource;
 use thalweg_proto::admin::v1::{self as proto, ConfigSource};
 use thalweg_types::access::Operation;
@@ -47,13 +48,17 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         ("Disk", disk(storage)),
     ];
     let rack = Some(&node.rack).filter(|rack| !rack.is_empty()).map(|it| ("Rack", text::name(it)));
+    let shares = shares(snapshot, id);
+    let shares = [("Share of bytes", shares.bytes), ("Share of traffic", shares.traffic)];
+    let shares =
+        shares.into_iter().filter_map(|(name, it)| Some((name, cell(amounts::percent(it?)))));
     let mut found = cluster::findings_for(visit, snapshot);
     found.retain(|it| it.severity > Severity::Ok && findings::names_broker(it, id));
     let content = html! {
         (heading)
         div #broker data-live {
             @if let Some(failure) = &report.failure { (widgets::problem(failure)) }
-            (widgets::figures(figures.into_iter().chain(rack)))
+            (widgets::figures(figures.into_iter().chain(shares).chain(rack)))
             @if !found.is_empty() { ul.findings { @for finding in found.iter().take(PAGE_ROWS) { (findings::of_doctor(finding)) } } }
             (charts(&LINES, &history))
             @if let Some(disk) = snapshot.disks.get(&id) { (largest(visit, snapshot, &disk.largest)) }
@@ -96,6 +101,7 @@ pub(super) fn table(snapshot: &Snapshot) -> Markup {
     let row = |node: &proto::Node| {
         let storage = facts.storage.brokers.iter().find(|broker| broker.node_id == node.node_id);
         let rates = snapshot.traffic.of_broker(node.node_id).filter(|_| !node.fenced);
+        let shares = shares(snapshot, node.node_id);
         [
             html! { (widgets::broker_link(node.node_id)) @if !node.rack.is_empty() { " in " (text::name(&node.rack)) } },
             state(node, storage),
@@ -103,6 +109,8 @@ pub(super) fn table(snapshot: &Snapshot) -> Markup {
             disk(storage),
             text::known(rates.map(|rates| text::record_rate(rates.records))),
             text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
+            text::known(shares.bytes.map(amounts::percent)),
+            text::known(shares.traffic.map(amounts::percent)),
             cell(text::number(node.leader_count.into())),
             replicas(node),
         ]
@@ -114,6 +122,8 @@ pub(super) fn table(snapshot: &Snapshot) -> Markup {
         Text("Disk"),
         Number("Record rate"),
         Number("Byte rate"),
+        Number("Share of bytes"),
+        Number("Share of traffic"),
         Number("Leaders"),
         Number("Replicas"),
     ];
@@ -122,6 +132,10 @@ pub(super) fn table(snapshot: &Snapshot) -> Markup {
         columns,
         facts.cluster.nodes.iter().filter(|node| node.role == "broker").map(row),
     )
+}
+
+fn shares(snapshot: &Snapshot, id: i32) -> Shares {
+    snapshot.facts.known_balance().map(|it| Shares::of(id, &it.brokers)).unwrap_or_default()
 }
 
 fn state(node: &proto::Node, storage: Option<&proto::BrokerStorage>) -> Markup {

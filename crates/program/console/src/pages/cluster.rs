@@ -52,7 +52,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                     @if !snapshot.has_all_groups() { p.quiet { "The lag leaves out some groups." } }
                     section { h2 { "Brokers" } (broker::table(snapshot)) }
                     @if let Some(behind) = behind.filter(|it| !it.is_empty()) { section { h2 { "Groups that are behind" } (behind_table(&behind)) } }
-                    @if !snapshot.facts.moves.is_empty() { section { h2 { "Moves" } (moves::table(snapshot)) } }
+                    (moves::section(snapshot))
                     section { h2 { "Controllers" } (controllers(&snapshot.facts.quorum)) }
                     p.quiet {
                         "Cluster " (snapshot.facts.cluster.cluster_id) ", version " (snapshot.facts.storage.version)

@@ -1,21 +1,20 @@
-//! Brokers that have much more to do than others.
+//! Replicas and leaders that should move, and what keeps them from it. The controller's planner decides which replicas those are.
+
+use thalweg_notation::amounts::counted;
+use thalweg_proto::admin::v1 as proto;
 
 use crate::facts::Facts;
-use crate::finding::Finding;
+use crate::finding::{Finding, Severity};
 
 /// The percentage of all partitions that may be led by a replica other than the preferred leader.
 const NOT_PREFERRED_PERCENT_MAX: u32 = 10;
 
-/// How far the fullest broker may exceed the emptiest, as a percentage of the brokers' average.
-const UNEVEN_PERCENT_MAX: u32 = 20;
-
-/// A few partitions can never be spread evenly, so smaller differences are ignored.
-const UNEVEN_COUNT_MIN: u32 = 3;
-
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let before = findings.len();
     let health = facts.cluster.partitions.unwrap_or_default();
-    let elsewhere = health.not_led_by_preferred.saturating_sub(health.without_leader);
+    // A move puts its new preferred leader first long before that can lead.
+    let elsewhere =
+        health.not_led_by_preferred.saturating_sub(health.without_leader + health.reassigning);
     if elsewhere > 1 && elsewhere * 100 > health.total * NOT_PREFERRED_PERCENT_MAX {
         let total = health.total;
         findings.push(Finding::warning(
@@ -25,21 +24,55 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
              cluster, leadership returns automatically once all replicas are in sync",
         ));
     }
-    let brokers = facts.cluster.nodes.iter();
-    let brokers = brokers.filter(|node| node.role == "broker" && !node.fenced && !node.cordoned);
-    let counts: Vec<u32> = brokers.map(|node| node.replica_count).collect();
-    let (Some(most), Some(least)) = (counts.iter().max(), counts.iter().min()) else { return };
-    let mean = counts.iter().sum::<u32>() / u32::try_from(counts.len()).unwrap_or(u32::MAX);
-    let apart = most - least;
-    if apart >= UNEVEN_COUNT_MIN && apart * 100 > mean * UNEVEN_PERCENT_MAX {
-        findings.push(Finding::warning(
-            "balance",
-            format!("replicas are unbalanced: brokers hold from {least} to {most} replicas"),
-            "run `thalweg cluster rebalance` to see a plan, or enable controller.balance.replicas \
-             to rebalance automatically",
-        ));
+    let balance = match &facts.balance {
+        Some(Ok(balance)) => balance,
+        Some(Err(why)) => {
+            let what = format!("the balance of replicas was not checked: {why}");
+            return findings.push(Finding::note("balance", what, ""));
+        }
+        None => return,
+    };
+    let mut advised: Vec<_> = balance.advised.iter().collect();
+    advised.sort();
+    findings.extend(advised.into_iter().map(|(reason, count)| of_advice(balance, reason, *count)));
+    findings.extend(balance.obstacles.iter().map(of_obstacle));
+    // The planner counts moves in progress as finished.
+    if findings.len() == before && balance.moves.is_empty() && balance.waiting_count == 0 {
+        findings.push(Finding::ok("balance", "no replica or leader needs to move"));
     }
-    if findings.len() == before {
-        findings.push(Finding::ok("balance", "replicas and leaders are balanced"));
+}
+
+fn of_advice(balance: &proto::DescribeBalanceResponse, reason: &str, count: u32) -> Finding {
+    let (check, purpose) = match reason {
+        "racks" => ("racks", "to spread replicas over more racks"),
+        "disk filling" => ("disk", "to relieve disks that are filling"),
+        "broker lost" => ("balance", "off brokers that are offline"),
+        "broker stopping" | "decommission" => ("balance", "off brokers that are leaving"),
+        "leaders" => ("leaders", "to another preferred leader"),
+        _ => ("balance", "to even out the brokers"),
+    };
+    let what = format!("{} should move {purpose}", counted(count, "partition"));
+    let is_requested = reason == "decommission" || (balance.rebalancing && reason != "broker lost");
+    if balance.automatic || is_requested {
+        let advice = "the controller does this by itself; `thalweg cluster reassignments` shows \
+                      its moves";
+        return Finding::note(check, what, advice);
     }
+    let remedy = match reason {
+        "broker lost" => "start them, or run `thalweg cluster decommission ID --wait`",
+        _ => "run `thalweg cluster rebalance` to see a plan",
+    };
+    let advice = format!("{remedy}; with controller.balance.replicas, replicas move automatically");
+    Finding::warning(check, what, advice)
+}
+
+fn of_obstacle(obstacle: &proto::BalanceObstacle) -> Finding {
+    let (severity, check) = match obstacle.kind.as_str() {
+        "large partition" => (Severity::Note, "balance"),
+        "racks" => (Severity::Warning, "racks"),
+        "no room" => (Severity::Warning, "disk"),
+        _ => (Severity::Warning, "balance"),
+    };
+    let (what, advice) = obstacle.message.rsplit_once("; ").unwrap_or((&obstacle.message, ""));
+    Finding::new(severity, check, what, advice)
 }

@@ -75,9 +75,12 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
                 ids("broker", &missed),
                 agreeing(&missed, "is offline and has", "are offline and have")
             ),
-            "restart them, or scale back up if they were removed too early; if a disk is lost, \
-             run `thalweg cluster replace-broker ID`; to remove a broker permanently, run \
-             `thalweg cluster decommission ID --wait`",
+            format!(
+                "start {} again, or scale back up; if a disk is lost, \
+                 run `thalweg cluster replace-broker ID`; to remove a broker permanently, run \
+                 `thalweg cluster decommission ID --wait`",
+                amounts::counted(missed.len(), "broker")
+            ),
         ));
     }
     let empty = brokers(&|node| node.fenced && node.replica_count == 0);
@@ -92,7 +95,16 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
             "if they will not return, run `thalweg cluster unregister-broker ID`",
         ));
     }
-    let cordoned = brokers(&|node| node.cordoned && !node.fenced);
+    let idle = brokers(&|node| node.cordoned && !node.fenced && node.replica_count == 0);
+    if !idle.is_empty() {
+        findings.push(Finding::note(
+            "brokers",
+            format!("{} {} cordoned and empty", ids("broker", &idle), agreeing(&idle, "is", "are")),
+            "to give a broker load again, run `thalweg config unset broker ID cordoned.log.dirs`; \
+             to remove it, run `thalweg cluster decommission ID --wait`",
+        ));
+    }
+    let cordoned = brokers(&|node| node.cordoned && !node.fenced && node.replica_count > 0);
     if !cordoned.is_empty() {
         findings.push(Finding::note(
             "brokers",
@@ -193,6 +205,16 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
             SPACE_SCARCE_PERCENT..SPACE_LITTLE_PERCENT => Finding::warning("disk", what, advice),
             _ => Finding::ok("disk", what),
         });
+    }
+    if broker.stray_count > 0 {
+        let strays = amounts::counted(broker.stray_count, "stray replica");
+        findings.push(Finding::note(
+            "strays",
+            format!("broker {id} keeps {strays} of {}", amounts::bytes(broker.stray_bytes)),
+            "the broker deletes redundant ones after thalweg.delete.grace.ms, or when its disk \
+             fills; a *-stray folder that stays may hold records that no replica has, so check it \
+             before you delete it",
+        ));
     }
     if let Some(files) = broker.open_files_max.filter(|files| *files < OPEN_FILES_ENOUGH) {
         findings.push(Finding::warning(

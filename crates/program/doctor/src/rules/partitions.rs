@@ -1,6 +1,9 @@
 //! Partitions that cannot be read or written, or that one more failure would lose.
 
+use std::collections::BTreeSet;
+
 use thalweg_notation::amounts::counted;
+use thalweg_notation::balance;
 use thalweg_proto::admin::v1 as proto;
 
 use super::{agreeing, named};
@@ -38,7 +41,10 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         one.leader >= 0 && one.in_sync_replicas.len() < one.replicas.len()
     };
     let mut short = named_partitions(facts, is_short);
-    let moving: Vec<_> = facts.moves.iter().map(Watched::name).collect();
+    // The controller starts one move after another, so some began after the first sample.
+    let newest = facts.known_balance().map(balance::moves).unwrap_or_default().into_keys();
+    let newest = newest.map(|(topic, partition)| format!("{topic}:{partition}"));
+    let moving: BTreeSet<_> = facts.moves.iter().map(Watched::name).chain(newest).collect();
     short.retain(|name| !moving.contains(name));
     if !short.is_empty() {
         findings.push(Finding::warning(
@@ -150,8 +156,10 @@ fn moves(facts: &Facts, findings: &mut Vec<Finding>) {
              longer with --watch",
         ).naming(&standing));
     }
-    if !facts.moves.is_empty() && waiting.is_empty() && standing.is_empty() {
-        findings.push(Finding::note("moves", format!("{} in progress", facts.moves.len()), ""));
+    let watched = (!facts.moves.is_empty()).then(|| format!("{} in progress", facts.moves.len()));
+    let progress = facts.known_balance().and_then(balance::progress).or(watched);
+    if let Some(progress) = progress.filter(|_| waiting.is_empty() && standing.is_empty()) {
+        findings.push(Finding::note("moves", progress, ""));
     }
 }
 
@@ -167,7 +175,7 @@ impl Watched {
     }
 
     /// Whether the reassignment made no progress between the two samples. Unknown sizes do not count as a stall.
-    fn stands_still(&self) -> bool {
+    pub fn stands_still(&self) -> bool {
         let has_grown = match (self.first_bytes, self.second_bytes) {
             (Some(first), Some(second)) => second > first,
             _ => true,

@@ -15,6 +15,8 @@ const LAG_ENTRIES_MAX: u64 = 1_000;
 /// The leader normally hears from each voter many times a second.
 const SILENCE_MS_MAX: i64 = 5_000;
 
+const MAJORITY_ADVICE: &str = "a majority of the voters must be up and reach each other; see `thalweg cluster quorum` and their logs";
+
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let quorum = match &facts.quorum {
         Ok(quorum) => quorum,
@@ -41,16 +43,17 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     let Some(leader) = quorum.leader_id else {
-        findings.push(Finding::error(
-            CHECK,
-            "there is no active controller",
-            "a majority of the voters must be up and reach each other; see `thalweg cluster quorum` and their logs",
-        ));
+        findings.push(Finding::error(CHECK, "there is no active controller", MAJORITY_ADVICE));
         return;
     };
     let voters: Vec<_> = quorum.members.iter().filter(|member| member.voter).collect();
     // Only the active controller knows lags and when it last heard from the others.
     let is_from_leader = voters.iter().any(|voter| voter.lag.is_some());
+    // A follower that is left alone goes on naming the last active controller.
+    if !is_from_leader && matches!(facts.balance, Some(Err(_))) {
+        let what = format!("controller {leader} was the last active one, and does not respond");
+        return findings.push(Finding::error(CHECK, what, MAJORITY_ADVICE));
+    }
     let lagging: Vec<_> = voters
         .iter()
         .filter(|voter| is_from_leader && is_behind(voter, leader))

@@ -80,6 +80,7 @@ fn well() -> Facts {
         blocking: Some(Ok(Default::default())),
         bucket: Ok(Default::default()),
         mirrors: Ok(Default::default()),
+        balance: Some(Ok(Default::default())),
         moves: Vec::new(),
         watched_for: Duration::from_secs(3),
     }
@@ -140,6 +141,10 @@ fn a_voter_that_died_before_the_election_counts_as_silent() {
     };
     assert_eq!(without_progress(1), [(ERROR, "quorum")]);
     assert_eq!(without_progress(3), [], "a follower responded, which knows nobody's progress");
+    let mut alone = Facts { balance: Some(Err("silent".to_owned())), ..well() };
+    assert_eq!(troubles(&alone), []);
+    alone.quorum.as_mut().unwrap().members.iter_mut().for_each(|member| member.lag = None);
+    assert_eq!(troubles(&alone), [(ERROR, "quorum")]);
 }
 
 #[test]
@@ -247,14 +252,48 @@ fn what_is_uneven_is_told_with_the_command_that_mends_it() {
     let mut facts = well();
     facts.cluster.partitions.as_mut().unwrap().not_led_by_preferred = 2;
     assert_eq!(troubles(&facts), [(WARNING, "leaders")]);
+    let advising = |reason: &str, automatic| {
+        let advised = [(reason.to_owned(), 3)].into();
+        let balance = proto::DescribeBalanceResponse { advised, automatic, ..Default::default() };
+        Facts { balance: Some(Ok(balance)), ..well() }
+    };
+    for (reason, check) in [("balance", "balance"), ("racks", "racks"), ("disk filling", "disk")] {
+        let facts = advising(reason, false);
+        assert_eq!(troubles(&facts), [(WARNING, check)]);
+        assert!(judge(&facts).last().unwrap().advice.contains("thalweg cluster rebalance"));
+        let automatic = judge(&advising(reason, true)).pop().unwrap();
+        assert_eq!((automatic.severity, automatic.check), (Severity::Note, check));
+    }
+}
+
+#[test]
+fn balance_is_claimed_only_if_the_planner_has_nothing_to_do() {
+    let with = |balance| Facts { balance, ..well() };
+    let message = "5 GB are missing; add brokers".to_owned();
+    let obstacles =
+        vec![proto::BalanceObstacle { kind: "no room".to_owned(), message, node_ids: vec![1] }];
+    let stuck = with(Some(Ok(proto::DescribeBalanceResponse { obstacles, ..Default::default() })));
+    assert_eq!(troubles(&stuck), [(WARNING, "disk")]);
+    let busy = proto::DescribeBalanceResponse { waiting_count: 4, ..Default::default() };
+    let busy = with(Some(Ok(busy)));
+    assert!(judge(&busy).iter().any(|it| it.check == "moves" && it.what.contains("4 waiting")));
+    for facts in [stuck, busy, with(None), with(Some(Err("silent".to_owned())))] {
+        assert!(
+            !judge(&facts).iter().any(|it| (it.severity, it.check) == (Severity::Ok, "balance"))
+        );
+    }
+}
+
+#[test]
+fn stray_replicas_and_an_idle_broker_are_named() {
     let mut facts = well();
-    facts.cluster.nodes[2].replica_count = 0;
-    assert_eq!(troubles(&facts), [(WARNING, "balance")]);
-    let findings = judge(&facts);
-    let advice = &findings.iter().find(|one| one.check == "balance").unwrap().advice;
-    assert!(advice.contains("thalweg cluster rebalance"));
-    facts.cluster.nodes[2].cordoned = true;
-    assert_eq!(troubles(&facts), [], "it is meant to be empty");
+    (facts.storage.brokers[1].stray_count, facts.storage.brokers[1].stray_bytes) = (2, 300);
+    (facts.cluster.nodes[2].cordoned, facts.cluster.nodes[2].replica_count) = (true, 0);
+    let notes = judge(&facts).into_iter().filter(|it| it.severity > Severity::Ok);
+    assert_eq!(
+        Vec::from_iter(notes.map(|it| it.what)),
+        ["broker 3 is cordoned and empty", "broker 2 keeps 2 stray replicas of 300 B"]
+    );
 }
 
 #[test]

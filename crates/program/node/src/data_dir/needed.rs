@@ -3,7 +3,8 @@
 //! The directory of a removed broker stays on the disk. If a process took it for its low number, a broker that holds replicas would
 //! stay down. Only the metadata tells the two apart.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::time::Duration;
 
@@ -30,13 +31,14 @@ enum Need {
     /// It is new, or its broker was unregistered.
     None,
     Registered,
+    /// Its replicas may all be out of date, as those of a broker that was just scaled away are.
     HoldsReplicas,
+    /// It is known to have all committed records of a partition.
+    CanLead,
 }
 
 impl BrokerDir {
     /// Exchanges this directory for a free one of `pattern` that the cluster needs more. If there are others, it waits for the metadata.
-    ///
-    /// A directory that holds replicas is never given up, so processes that start together cannot all pass it over.
     pub(crate) async fn or_more_needed(
         self,
         pattern: &Path,
@@ -56,15 +58,23 @@ impl BrokerDir {
         machine.check_metadata(&feed);
         catch_up(&feed, &ControllerClient::new(controllers)).await;
 
+        let turn = wait_for_turn(pattern).await;
         let image = feed.image();
-        let holders = holders(&image);
-        let need = |meta| Need::of(meta, &image, &holders);
+        let needs = needs(&image);
+        let need = |meta: StorageMeta| {
+            let id = image.node_id_of(meta.dir_id);
+            id.and_then(|id| needs.get(&id).copied()).unwrap_or(Need::None)
+        };
         let own = self.meta.map_or(Need::None, need);
-        for wanted in [Need::HoldsReplicas, Need::Registered].into_iter().filter(|it| *it > own) {
+        let descending = [Need::CanLead, Need::HoldsReplicas, Need::Registered];
+        for wanted in descending.into_iter().filter(|it| *it > own) {
             for (_, path) in others.iter().filter(|(meta, _)| need(*meta) == wanted) {
                 if let Some(slot) = Slot::try_claim(path)? {
                     let passed_over = self.slot.path.display();
                     tracing::info!(%passed_over, "the cluster needs this data directory more");
+                    // The next process must find this one free.
+                    drop(self);
+                    drop(turn);
                     return Self::in_slot(fs, slot);
                 }
             }
@@ -73,14 +83,14 @@ impl BrokerDir {
     }
 }
 
-impl Need {
-    fn of(meta: StorageMeta, image: &Image, holders: &BTreeSet<NodeId>) -> Self {
-        match image.node_id_of(meta.dir_id) {
-            Some(id) if holders.contains(&id) => Self::HoldsReplicas,
-            Some(id) if image.node(id).is_some() => Self::Registered,
-            _ => Self::None,
-        }
+/// Lets the processes choose one at a time, until the result is dropped. Otherwise one could pass over a directory that another is
+/// about to give up. Where directories cannot be locked, they choose without turns.
+async fn wait_for_turn(pattern: &Path) -> Option<File> {
+    let first = File::open(Slot::existing(pattern).next()?).ok()?;
+    while matches!(first.try_lock(), Err(TryLockError::WouldBlock)) {
+        sleep(ASK_PAUSE).await;
     }
+    Some(first)
 }
 
 /// A directory that cannot be read is left to the process that takes it for its number, which then says what is wrong.
@@ -88,9 +98,16 @@ fn meta_in(fs: &dyn Fs, directory: &Path) -> Option<StorageMeta> {
     LogDir::meta_at(fs, &directory.join(LOGS_DIR)).ok().flatten()
 }
 
-fn holders(image: &Image) -> BTreeSet<NodeId> {
-    let partitions = image.stored_topics().flat_map(|topic| topic.partitions.values());
-    partitions.flat_map(|partition| partition.replicas.iter().copied()).collect()
+fn needs(image: &Image) -> BTreeMap<NodeId, Need> {
+    let mut needs: BTreeMap<_, _> = image.nodes().map(|it| (it.id, Need::Registered)).collect();
+    for partition in image.stored_topics().flat_map(|topic| topic.partitions.values()) {
+        for id in &partition.replicas {
+            let can_lead = partition.isr.contains(id) || partition.elr.contains(id);
+            let need = if can_lead { Need::CanLead } else { Need::HoldsReplicas };
+            needs.entry(*id).and_modify(|known| *known = need.max(*known)).or_insert(need);
+        }
+    }
+    needs
 }
 
 /// A feed replays the cluster's history, in which a removed broker still holds its replicas.

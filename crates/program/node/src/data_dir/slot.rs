@@ -57,6 +57,10 @@ impl Slot {
     }
 }
 
+pub(super) fn is_pattern(path: &Path) -> bool {
+    numbered(path).is_some()
+}
+
 fn numbered(pattern: &Path) -> Option<impl Iterator<Item = PathBuf>> {
     let pattern = pattern.to_str().filter(|pattern| pattern.contains(OPEN_NUMBER))?;
     Some((1..=NUMBER_MAX).map(|number| pattern.replace(OPEN_NUMBER, &number.to_string()).into()))

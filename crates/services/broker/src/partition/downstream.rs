@@ -23,6 +23,9 @@ pub(crate) trait Downstream: Debug + Send + Sync + 'static {
     /// Notes a partition with such a push, once until the stream calls [`Partition::end_deferral`].
     fn defer(&self, partition: Arc<Partition>);
 
+    /// A log that is being copied to the follower has grown.
+    fn extend_copy(&self, bytes: usize);
+
     /// Queues the answer to a handshake. An answer that begins a session must be queued under the partition's lock.
     ///
     /// # Errors

@@ -75,7 +75,7 @@ pub(crate) struct PartitionHub {
 #[derive(Debug, Default)]
 struct Configs {
     own: BrokerConfig,
-    /// How fast each broker's replicas may catch up.
+    /// How fast moves may copy to each broker.
     followers: HashMap<NodeId, u64>,
 }
 
@@ -135,7 +135,7 @@ impl PartitionHub {
         self.configs.store(Arc::new(Configs { own, followers }));
     }
 
-    /// A follower's rate limit while it catches up, in bytes per second.
+    /// The rate limit of moves to a follower, in bytes per second.
     pub(crate) fn follower_catch_up_rate(&self, node: NodeId) -> u64 {
         self.configs.load().followers.get(&node).copied().unwrap_or(u64::MAX)
     }
@@ -149,6 +149,10 @@ impl PartitionHub {
     /// Whether leaders should tell this broker of every commit at once.
     pub(crate) fn has_follower_reads(&self) -> bool {
         self.now().0 < self.follower_reads_until.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn clock(&self) -> &dyn Clock {
+        &*self.clock
     }
 
     /// The machine's monotonic clock, as the rules measure time.

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thalweg_record::{Batches, start_hole_at};
 use thalweg_replication_core::{
-    AlterOutcome, Fitness, Handshake, OutOfSync, PushCursor, Report, ReportRefusal, Role, Verdict,
+    AlterOutcome, Fitness, Handshake, OutOfSync, PushCursor, Replica, Report, ReportRefusal, Role,
+    Verdict,
 };
 use thalweg_rpc::Error;
 use thalweg_storage::{Chunk, ReadError, ReadSlice};
@@ -32,12 +33,22 @@ pub(super) struct Link {
     is_deferred: bool,
     /// Its next push is being read. An entry of an earlier session on the stream's list must not start that read again.
     is_reading: bool,
+    /// Set while a move adds the follower and it is far behind. Never set again in the same session.
+    copy: Option<Copying>,
+}
+
+#[derive(Debug)]
+struct Copying {
+    /// The log's size when the stream was last told of its growth.
+    log_bytes: u64,
 }
 
 /// What a stream should send next for a partition.
 #[derive(Debug)]
 pub(crate) enum NextPush {
     Nothing,
+    /// The follower gets a move's copy. Call [`Partition::next_copy`] in its turn.
+    Copy,
     Ready {
         push: OwnedPush,
         /// More is ready to be pushed.
@@ -74,6 +85,11 @@ pub(crate) struct OutOfSyncReplica {
 impl Partition {
     // ---- Inputs ----
 
+    /// Notes the replicas that a move is adding. Call it before [`Self::handle_metadata`], which admits their handshakes.
+    pub(crate) fn handle_adding(&self, adding: &[NodeId]) {
+        adding.clone_into(&mut self.inner.lock().adding);
+    }
+
     /// Handles a follower's handshake and answers it on `stream`, unless a newer stream of that follower has replaced this one.
     ///
     /// # Errors
@@ -98,6 +114,8 @@ impl Partition {
             if let Verdict::Accepted { session, ref mut log_start, .. } = answer.verdict {
                 *log_start = (*log_start).min(entered.inner.shared_start_max());
                 let (epoch, stream) = (handshake.leader_epoch, Arc::clone(stream));
+                let is_copy = entered.inner.adding.contains(&node)
+                    && is_far_behind(&entered.inner.replica, node, handshake.log_end);
                 let link = Link {
                     node,
                     epoch,
@@ -106,6 +124,7 @@ impl Partition {
                     is_listed: false,
                     is_deferred: false,
                     is_reading: false,
+                    copy: is_copy.then(|| Copying { log_bytes: self.log.size_bytes() }),
                 };
                 entered.inner.links.push(link);
             }
@@ -193,8 +212,22 @@ impl Partition {
     // ---- Outputs ----
 
     /// The next push for `stream`: at most `bytes_max` bytes, or one batch. Takes the partition off the stream's list, unless the result
-    /// has `more` or is [`NextPush::Cold`]. The caller must then list it again or call [`Self::finish_push`].
+    /// has `more` or asks for another call. With `more`, the caller must list it again.
     pub(crate) fn next_push(&self, stream: &Arc<impl Downstream>, bytes_max: usize) -> NextPush {
+        self.next_of_kind(stream, bytes_max, false)
+    }
+
+    /// The same after [`NextPush::Copy`]. Batches come as [`NextPush::Cold`] even from memory, because they are not sent at once.
+    pub(crate) fn next_copy(&self, stream: &Arc<impl Downstream>, bytes_max: usize) -> NextPush {
+        self.next_of_kind(stream, bytes_max, true)
+    }
+
+    fn next_of_kind(
+        &self,
+        stream: &Arc<impl Downstream>,
+        bytes_max: usize,
+        is_copy: bool,
+    ) -> NextPush {
         let mut inner = self.inner.lock();
         let Some(at) = inner.links.iter().position(|link| link.is_on(stream) && !link.is_reading)
         else {
@@ -203,7 +236,12 @@ impl Partition {
         let start_max = inner.shared_start_max();
         let PartitionInner { replica, links, acks, .. } = &mut *inner;
         let link = &mut links[at];
-        link.is_listed = false;
+        match (&link.copy, is_copy) {
+            (Some(_), false) => return NextPush::Copy,
+            // The copy was of an earlier session.
+            (None, true) => return NextPush::Nothing,
+            _ => link.is_listed = false,
+        }
         let Some(cursor) = replica.next_push(link.node).filter(|cursor| link.is_of(cursor)) else {
             return NextPush::Nothing;
         };
@@ -215,6 +253,10 @@ impl Partition {
             replica.handle_follower_gone(node, session);
             return NextPush::Closed { session };
         };
+        if is_copy {
+            (link.is_listed, link.is_reading) = (true, true);
+            return NextPush::Cold { cursor, slice };
+        }
         let mut batches = Vec::with_capacity(slice.chunks.len());
         for chunk in &slice.chunks {
             match chunk {
@@ -242,11 +284,22 @@ impl Partition {
         })
     }
 
-    /// Whether this follower is outside the maximal ISR. The catch-up rate limit then applies. Acknowledgements wait for it only once it is
-    /// about to join.
-    pub(crate) fn is_catching_up(&self, node: NodeId) -> bool {
+    /// Whether the pushes on this stream are a move's copy.
+    pub(crate) fn is_copied_on(&self, stream: &Arc<impl Downstream>) -> bool {
+        self.inner.lock().links.iter().any(|link| link.is_on(stream) && link.copy.is_some())
+    }
+
+    /// Whether the cursor's session goes on. If so, this broker has led ever since, and has not cut its log.
+    pub(crate) fn is_in_session(&self, stream: &Arc<impl Downstream>, cursor: &PushCursor) -> bool {
         let inner = self.inner.lock();
-        inner.replica.as_leader().is_some_and(|leader| !leader.maximal_isr().any(|id| id == node))
+        inner.replica.as_leader().is_some_and(|leader| leader.epoch() == cursor.leader_epoch)
+            && inner.links.iter().any(|link| link.is_on(stream) && link.is_of(cursor))
+    }
+
+    /// The push that [`Self::finish_push`] would return. It does not count as sent.
+    pub(crate) fn preview_push(&self, cursor: PushCursor, batches: Vec<Bytes>) -> OwnedPush {
+        let start_max = self.inner.lock().shared_start_max();
+        OwnedPush::new(cursor, start_max, batches)
     }
 
     /// As the leader: the replicas that are not in sync.
@@ -275,6 +328,10 @@ impl Partition {
         let push = OwnedPush::new(cursor, start_max, batches);
         replica.pushed(link.node, &cursor, push.end());
         acks.trace(Stage::Sent(link.node), || push.end());
+        // Producers may wait for the follower from here on.
+        link.copy.take_if(|_| {
+            push.end() >= cursor.log_end || !is_far_behind(replica, link.node, push.end())
+        });
         link.is_listed = replica.next_push(link.node).is_some();
         Some((push, link.is_listed))
     }
@@ -339,6 +396,11 @@ impl Entered<'_> {
             links.clear();
             return;
         }
+        for Link { copy, stream, .. } in links.iter_mut() {
+            let Some(Copying { log_bytes }) = copy else { continue };
+            let before = std::mem::replace(log_bytes, self.partition.log.size_bytes());
+            stream.extend_copy(usize::try_from(log_bytes.saturating_sub(before)).unwrap_or(0));
+        }
         for link in links.iter_mut().filter(|link| !link.is_listed) {
             let Some(cursor) = replica.next_push(link.node).filter(|cursor| link.is_of(cursor))
             else {
@@ -352,6 +414,14 @@ impl Entered<'_> {
             }
         }
     }
+}
+
+/// Whether a follower whose log ends at `end` is out of sync, and cannot join without further pushes (R5).
+fn is_far_behind(replica: &Replica, node: NodeId, end: Offset) -> bool {
+    replica.as_leader().is_some_and(|leader| {
+        end < leader.high_watermark().max(leader.epoch_start_offset())
+            && !leader.maximal_isr().any(|id| id == node)
+    })
 }
 
 impl Link {

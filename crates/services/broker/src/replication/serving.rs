@@ -10,6 +10,7 @@
 //! An invalid message ends its own stream with a typed error and changes nothing else (B52).
 
 mod deferred;
+mod pace;
 mod stream;
 mod throttle;
 mod window;
@@ -40,8 +41,7 @@ use super::repairs;
 use super::wire::{self, Malformed};
 use crate::hosting::Hosted;
 use crate::partition::{Downstream, PartitionHub};
-use stream::FollowerStream;
-use throttle::Throttle;
+use stream::{CopyBudget, FollowerStream};
 pub(crate) use window::PUSH_BYTES;
 
 const REPLICATE: &str = "/thalweg.internal.replication.v1.Replication/Replicate";
@@ -61,8 +61,7 @@ struct Serving {
     hub: Arc<PartitionHub>,
     hosted: Arc<Hosted>,
     feed: Feed,
-    /// This leader's catch-up rate limit, shared by all streams.
-    catch_up: Arc<Mutex<Throttle>>,
+    copy_budget: Arc<CopyBudget>,
     /// The newest stream of each follower, so at most one for each node there ever was.
     streams: Mutex<HashMap<NodeId, Arc<FollowerStream>>>,
     is_closed: AtomicBool,
@@ -74,7 +73,7 @@ impl ReplicationService {
             hub,
             hosted,
             feed,
-            catch_up: Arc::default(),
+            copy_budget: Arc::default(),
             streams: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }))
@@ -196,7 +195,7 @@ impl Serving {
             return Err(Error::new(ErrorCode::StaleBrokerEpoch, message));
         }
         let stream =
-            FollowerStream::new(node, (epoch, hello.stream), hello, &self.hub, &self.catch_up);
+            FollowerStream::new(node, (epoch, hello.stream), hello, &self.hub, &self.copy_budget);
         let mut streams = self.streams.lock();
         if self.is_closed.load(Ordering::Acquire) {
             let message = format!("node {} is shutting down", me.node);

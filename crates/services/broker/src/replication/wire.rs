@@ -2,7 +2,8 @@
 //!
 //! A message that decodes may still be invalid. [`Malformed`] names the field, and the sender's stream is closed (B52).
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
 use thalweg_log_core::EpochEnd;
 use thalweg_log_core::compaction::{Adoption, Marks};
 use thalweg_metadata_feed::codec;
@@ -10,6 +11,7 @@ use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_replication_core::{
     Fitness, Handshake, HandshakeAnswer, HandshakeRefusal, PushCursor, Report, Verdict,
 };
+use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_rpc::slices::Slices;
 use thalweg_types::{
     BrokerEpoch, DirId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId,
@@ -262,6 +264,26 @@ pub(crate) fn push_to_proto(
         high_watermark: cursor.high_watermark.0,
         log_start: cursor.log_start.0,
         log_end: cursor.log_end.0,
+    }
+}
+
+/// What a follower has received of a push that comes in parts.
+#[derive(Debug, Default)]
+pub(crate) struct PushParts(BytesMut);
+
+impl PushParts {
+    /// Returns the push once it is whole. An empty part abandons it.
+    pub(crate) fn add(&mut self, part: proto::PushPart) -> Result<Option<proto::Push>, Malformed> {
+        if part.bytes.is_empty() {
+            self.0 = BytesMut::new();
+            return Ok(None);
+        }
+        if self.0.len() + part.bytes.len() > MESSAGE_BYTES_MAX {
+            return Err(Malformed("part"));
+        }
+        self.0.extend_from_slice(&part.bytes);
+        let whole = part.is_last.then(|| std::mem::take(&mut self.0).freeze());
+        whole.map(proto::Push::decode).transpose().map_err(|_| Malformed("part"))
     }
 }
 

@@ -11,6 +11,9 @@ mod moves;
 mod peers;
 mod repairs;
 mod rig;
+mod slow_links;
+mod strays;
+mod throttles;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -329,34 +332,5 @@ async fn a_replica_whose_files_are_damaged_begins_anew_and_keeps_them_aside() {
     let names = std::fs::read_dir(logs).unwrap().map(|entry| entry.unwrap().file_name());
     let is_aside = |name: std::ffi::OsString| name.to_string_lossy().ends_with("-stray");
     assert!(names.into_iter().any(is_aside), "the damaged files are kept");
-    rig.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_catches_up_no_faster_than_it_may_and_those_in_sync_do_not_wait() {
-    let mut rig = Rig::new(3).await;
-    rig.create("large", &[1, 2, 3], 2).await;
-    rig.create("quick", &[1, 2, 3], 3).await;
-    rig.kill(3).await;
-    rig.in_sync("large", 2).await;
-    let value = vec![7; 128 << 10];
-    for _ in 0..24 {
-        rig.produce("large", &value).await;
-    }
-    // Three megabytes, of which one passes at once, take at least two seconds.
-    let rate = 1 << 20;
-    rig.configure_all("leader.replication.throttled.rate", &rate.to_string()).await;
-    rig.start(3).await;
-    let began = std::time::Instant::now();
-    let large_end = rig.log(1, "large").offsets().log_end();
-    // The in-sync partition is not throttled, although the large one is.
-    rig.in_sync("quick", 3).await;
-    let acknowledged = produce(&rig, "quick", 0..5).await;
-    assert_eq!(acknowledged.len(), 5);
-    rig.until("caught up", || rig.log(3, "large").offsets().log_end() >= large_end).await;
-    let took = began.elapsed();
-    println!("3 MiB caught up in {took:?}");
-    assert!(took > Duration::from_millis(1_500), "it was not held back: {took:?}");
-    rig.in_sync("large", 3).await;
     rig.stop().await;
 }

@@ -211,13 +211,19 @@ impl Rig {
         }
     }
 
-    /// Moves the partition to these brokers and makes the first of them its leader.
-    pub(crate) async fn move_to(&self, topic: &str, replicas: &[usize]) {
+    /// Begins to move the partition to these brokers, and returns their ids.
+    pub(crate) async fn begin_move(&self, topic: &str, replicas: &[usize]) -> Vec<NodeId> {
         let wanted: Vec<_> = replicas.iter().map(|number| node_id(self, *number)).collect();
         let target = Some(proto::NodeList { node_ids: wanted.iter().map(|id| id.0).collect() });
         let moves = vec![proto::Move { topic: topic.to_owned(), partition: 0, target }];
         let answer = self.controller_client().reassign(proto::ReassignRequest { moves }).await;
         assert_eq!(answer.unwrap().into_inner().partitions[0].error, None);
+        wanted
+    }
+
+    /// Moves the partition to these brokers and makes the first of them its leader.
+    pub(crate) async fn move_to(&self, topic: &str, replicas: &[usize]) {
+        let wanted = self.begin_move(topic, replicas).await;
         self.until("moved", || self.state(topic).replicas == wanted).await;
         self.in_sync(topic, wanted.len()).await;
         let request = proto::ElectPreferredLeadersRequest { partitions: Vec::new(), all: true };
@@ -260,7 +266,7 @@ impl Rig {
         }
     }
 
-    fn controller_client(
+    pub(crate) fn controller_client(
         &self,
     ) -> proto::controller_client::ControllerClient<tonic::transport::Channel> {
         proto::controller_client::ControllerClient::new(self.controller_channel())

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use thalweg_metadata_core::{
-    AlterPartition, Decision, Error as Refusal, Image, ItemResult, Partition, PartitionReference,
-    Reassign, Record, Sender, Staying,
+    AlterPartition, Decision, Image, ItemResult, Partition, PartitionReference, Reassign, Record,
+    Sender,
 };
 use thalweg_metadata_feed::codec::{partition_to_proto, uuid_from_proto};
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_types::{
-    BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, TopicIdPartition,
+    BrokerEpoch, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionIndex, TopicId,
+    TopicIdPartition,
 };
 use tonic::Status;
 
@@ -17,12 +18,6 @@ use super::Server;
 use super::translate::{ToDetail as _, check_count, missing, node_ids};
 use crate::drain;
 use crate::error::unreadable;
-
-/// Most moves in one plan: as many as one call can start.
-const PLANNED_MOVES_MAX: usize = 10_000;
-
-/// Most partitions for which a plan explains why they stay.
-const STAYING_MAX: usize = 1_000;
 
 // ---- Proposals and reports ------------------------------------------------------------------------------------------------------
 
@@ -127,14 +122,31 @@ pub(super) async fn reassign(
 ) -> Result<proto::ReassignResponse, Status> {
     let moves = read_moves(request)?;
     let policy = server.policy.clone();
-    let decide = move |image: &Image| Ok(image.decide_reassign(&moves, &policy));
+    let decide = move |image: &Image| {
+        let Decision { records, response } = image.decide_reassign(&moves, &policy);
+        let placed = moves
+            .iter()
+            .zip(&response)
+            .filter(|(it, result)| it.target.is_some() && result.is_ok());
+        let placed = placed.filter_map(|(it, _)| {
+            Some(TopicIdPartition {
+                topic_id: image.stored_topic_named(&it.topic)?.id,
+                partition: it.partition,
+            })
+        });
+        Ok(Decision { records, response: (placed.collect(), response) })
+    };
     let decided = drain::decide(&server.calls, &server.brokers, decide).await;
-    let (index, results) = decided.map_err(|error| server.status(error))?;
-    let partitions = results
-        .into_iter()
-        .map(|result| proto::ReassignedPartition { error: result.err().to_detail() })
-        .collect();
-    Ok(proto::ReassignResponse { partitions, index: index.0 })
+    let (index, (placed, results)) = decided.map_err(|error| server.status(error))?;
+    // This fails only if another controller has taken over, and the moves stand all the same.
+    let _held = server.balance.work(move |core, _, now| core.hold(&placed, now)).await;
+    Ok(reassigned(index, results))
+}
+
+pub(super) fn reassigned(index: LogIndex, results: Vec<ItemResult<()>>) -> proto::ReassignResponse {
+    let each =
+        results.into_iter().map(|it| proto::ReassignedPartition { error: it.err().to_detail() });
+    proto::ReassignResponse { partitions: each.collect(), index: index.0 }
 }
 
 pub(super) fn read_moves(request: proto::ReassignRequest) -> Result<Vec<Reassign>, Status> {
@@ -145,51 +157,6 @@ pub(super) fn read_moves(request: proto::ReassignRequest) -> Result<Vec<Reassign
         target: asked.target.map(|target| node_ids(target.node_ids)),
     };
     Ok(request.moves.into_iter().map(read).collect())
-}
-
-/// Planning changes nothing, but goes through the decision task to see all earlier decisions.
-pub(super) async fn plan_moves(
-    server: &Server,
-    request: proto::PlanMovesRequest,
-) -> Result<proto::PlanMovesResponse, Status> {
-    check_count(request.leaving.len())?;
-    let leaving: BTreeSet<_> = node_ids(request.leaving).into_iter().collect();
-    let moves_max = match usize::try_from(request.moves_max).unwrap_or(PLANNED_MOVES_MAX) {
-        0 => PLANNED_MOVES_MAX,
-        wanted => wanted.min(PLANNED_MOVES_MAX),
-    };
-    let seed = server.random.next_u64();
-    let planned = move |image: &Image| {
-        if let Some(unknown) = leaving.iter().find(|id| image.node(**id).is_none()) {
-            return Err(Refusal::UnknownNode(*unknown));
-        }
-        let mut plan = if leaving.is_empty() {
-            image.plan_balance(moves_max, seed)
-        } else {
-            image.plan_evacuation(&leaving, seed)
-        };
-        let mut staying = image.staying_after(&leaving, &plan);
-        staying.truncate(STAYING_MAX);
-        plan.truncate(moves_max);
-        Ok(Decision { records: Vec::new(), response: (plan, staying) })
-    };
-    let (_, (plan, staying)) =
-        server.calls.decide(planned).await.map_err(|error| server.status(error))?;
-    let planned = |step: Reassign| proto::Move {
-        topic: step.topic,
-        partition: step.partition.0,
-        target: step
-            .target
-            .map(|target| proto::NodeList { node_ids: target.iter().map(|id| id.0).collect() }),
-    };
-    let stays = |Staying { topic, partition, reason }: Staying| proto::StayingPartition {
-        partition: Some(proto::PartitionName { topic: topic.to_string(), partition: partition.0 }),
-        reason: reason.to_string(),
-    };
-    Ok(proto::PlanMovesResponse {
-        moves: plan.into_iter().map(planned).collect(),
-        staying: staying.into_iter().map(stays).collect(),
-    })
 }
 
 // ---- Elections ------------------------------------------------------------------------------------------------------------------

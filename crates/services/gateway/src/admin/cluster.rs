@@ -20,7 +20,7 @@ const PARTITIONS_MAX: usize = 10_000;
 pub(super) const BROKERS_MAX: usize = 1_000;
 
 /// Moves of one plan.
-const MOVES_MAX: u32 = 10_000;
+pub(super) const MOVES_MAX: u32 = 10_000;
 
 /// Longest time for a voter to catch up.
 const VOTER_TIME_MAX: Duration = Duration::from_secs(120);
@@ -83,10 +83,20 @@ pub(super) async fn reassign(
     request: proto::ReassignRequest,
     context: &CallContext,
 ) -> Result<proto::ReassignResponse, Error> {
-    convert::some_but_at_most("reassignments", request.reassignments.len(), PARTITIONS_MAX)?;
-    let mut partitions = Vec::with_capacity(request.reassignments.len());
-    let mut moves = Vec::with_capacity(request.reassignments.len());
-    for reassignment in request.reassignments {
+    let (partitions, moves) = moves(request.reassignments)?;
+    let answer = shared.controller_for(context, CHANGE_TIME_MAX).reassign(moves).await?;
+    shared.see(answer.index, context.deadline).await;
+    Ok(proto::ReassignResponse { results: results(partitions, answer.items) })
+}
+
+/// Checks a request's reassignments. Returns their partitions, and the moves in the controller's form.
+pub(super) fn moves(
+    reassignments: Vec<proto::Reassignment>,
+) -> Result<(Vec<proto::TopicPartition>, Vec<Reassign>), Error> {
+    convert::some_but_at_most("reassignments", reassignments.len(), PARTITIONS_MAX)?;
+    let mut partitions = Vec::with_capacity(reassignments.len());
+    let mut moves = Vec::with_capacity(reassignments.len());
+    for reassignment in reassignments {
         let partition = named(reassignment.partition)?;
         let replicas: Vec<_> = reassignment.replicas.into_iter().map(NodeId).collect();
         moves.push(Reassign {
@@ -96,14 +106,18 @@ pub(super) async fn reassign(
         });
         partitions.push(partition);
     }
-    let answer = shared.controller_for(context, CHANGE_TIME_MAX).reassign(moves).await?;
-    shared.see(answer.index, context.deadline).await;
-    let result = |(partition, result)| proto::PartitionResult {
+    Ok((partitions, moves))
+}
+
+pub(super) fn results(
+    partitions: Vec<proto::TopicPartition>,
+    outcomes: Vec<Result<(), Error>>,
+) -> Vec<proto::PartitionResult> {
+    let result = |(partition, outcome)| proto::PartitionResult {
         partition: Some(partition),
-        error: convert::detail(result),
+        error: convert::detail(outcome),
     };
-    let results = partitions.into_iter().zip(answer.items).map(result).collect();
-    Ok(proto::ReassignResponse { results })
+    partitions.into_iter().zip(outcomes).map(result).collect()
 }
 
 pub(super) async fn list_reassignments(
@@ -159,6 +173,7 @@ pub(super) async fn plan_reassignment(
     Ok(proto::PlanReassignmentResponse {
         reassignments: answer.moves.into_iter().map(planned).collect(),
         staying: answer.staying.into_iter().map(stays).collect(),
+        effects: answer.effects,
     })
 }
 

@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt as _};
 use thalweg_metadata_core::{Image, NodeRole};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_routes::BrokerStorage;
+use thalweg_routes::{BrokerStorage, ReplicaUsage};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{NodeId, TopicPartition};
 
@@ -69,12 +69,12 @@ fn described(
     clock_ahead_ms: i64,
     clock_error_ms: u64,
 ) -> proto::BrokerStorage {
-    let size = |(name, size_bytes): (TopicPartition, u64)| proto::ReplicaSize {
+    let size = |(name, usage): (TopicPartition, ReplicaUsage)| proto::ReplicaSize {
         partition: Some(proto::TopicPartition {
             topic: name.topic.to_string(),
             partition: name.partition.0,
         }),
-        size_bytes,
+        size_bytes: usage.size_bytes,
     };
     proto::BrokerStorage {
         node_id: id.0,
@@ -88,6 +88,8 @@ fn described(
         troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,
         usable_bytes: storage.usable_bytes,
+        stray_count: storage.stray_count,
+        stray_bytes: storage.stray_bytes,
         replicas: storage.replicas.into_iter().map(size).collect(),
         version: storage.version,
         clock_ahead_ms,

@@ -13,7 +13,7 @@ use thalweg_kafka::messages::describe_log_dirs::{
 use thalweg_kafka::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use thalweg_kafka::{KafkaString, RequestContext};
 use thalweg_kafka_cluster::Member as _;
-use thalweg_routes::{BrokerPort as _, BrokerStorage};
+use thalweg_routes::{BrokerPort as _, BrokerStorage, ReplicaUsage};
 use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, NodeId, TopicName};
 
@@ -88,7 +88,7 @@ fn described(
 
 fn sizes(storage: BrokerStorage, wanted: &Wanted) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<TopicName, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for (name, size_bytes) in storage.replicas {
+    for (name, ReplicaUsage { size_bytes, .. }) in storage.replicas {
         let is_wanted = wanted.as_ref().is_none_or(|wanted| {
             wanted.get(name.topic.as_str()).is_some_and(|some| some.contains(&name.partition.0))
         });
@@ -130,6 +130,7 @@ mod tests {
             topic: TopicName::new(topic).unwrap(),
             partition: PartitionIndex(index),
         };
+        let size = |size_bytes| ReplicaUsage { size_bytes, ..Default::default() };
         BrokerStorage {
             topics: Vec::new(),
             log_dir: "/data/logs".to_owned(),
@@ -140,7 +141,14 @@ mod tests {
             troubled_replicas_left_out: 0,
             total_bytes: Some(100),
             usable_bytes: None,
-            replicas: vec![(name("a", 0), 7), (name("a", 2), 8), (name("b", 1), 9)],
+            replicas: vec![
+                (name("a", 0), size(7)),
+                (name("a", 2), size(8)),
+                (name("b", 1), size(9)),
+            ],
+            reserve_bytes: None,
+            stray_count: 0,
+            stray_bytes: 0,
             version: String::new(),
             now: Timestamp(0),
             open_files_max: None,

@@ -72,6 +72,10 @@ const MESSAGES: &[(u8, Check)] = &[
     (51, round_trip::<producer::EndTransactionRequest>),
     (52, round_trip::<admin::ListTransactionsRequest>),
     (53, round_trip::<admin::AbortHangingTransactionRequest>),
+    (54, round_trip::<admin::CheckReassignmentRequest>),
+    (55, round_trip::<admin::DescribeBalanceRequest>),
+    (56, round_trip::<admin::RebalanceRequest>),
+    (57, round_trip::<admin::DecommissionRequest>),
 ];
 
 pub(super) fn message(input: &[u8]) {
@@ -272,7 +276,7 @@ fn controller_requests() -> Vec<(u8, Vec<u8>)> {
 }
 
 pub(super) fn message_seeds() -> Seeds {
-    let mut seeds: Vec<Vec<u8>> = (0..).zip(MESSAGES).map(|(number, _)| vec![number]).collect();
+    let mut seeds: Vec<Vec<u8>> = MESSAGES.iter().map(|(number, _)| vec![*number]).collect();
     let mut add = |number: u8, message: Vec<u8>| seeds.push([&[number], &message[..]].concat());
     for request in produce_requests() {
         add(0, request.encode_to_vec());

@@ -4,7 +4,7 @@ use thalweg_metadata_core::{
     AlterConfigs, AlterPartition, ConfigAlteration, ConfigChange, ConfigTarget, CreateTopic, Error,
     Heartbeat, HeartbeatAnswer, Image, Record, TopicReference,
 };
-use thalweg_metadata_core::{ElectUnclean, PartitionReference, Recover};
+use thalweg_metadata_core::{Decommission, ElectUnclean, PartitionReference, Recover};
 use thalweg_replication_core::{AlterOutcome, Proposal};
 use thalweg_types::{BrokerEpoch, Durability, Moment, PartitionIndex, TopicIdPartition, Uuid};
 
@@ -207,11 +207,11 @@ fn administer(
         }
         Admin::MinIsr { topic, min_isr } => {
             let change = set("min.insync.replicas", min_isr.to_string());
-            configure(image, policy, topic, change)
+            configure(image, policy, ConfigTarget::Topic(topic.clone()), change)
         }
         Admin::Durability { topic, durability } => {
             let change = set("thalweg.durability", spelled(*durability).to_owned());
-            configure(image, policy, topic, change)
+            configure(image, policy, ConfigTarget::Topic(topic.clone()), change)
         }
         Admin::Reassign(request) => {
             let mut decision = image.decide_reassign(std::slice::from_ref(request), policy);
@@ -222,6 +222,18 @@ fn administer(
             let request = Recover { execute: true, ..Recover::default() };
             let stocks: Vec<_> = stocks.iter().collect();
             Ok((image.decide_recover(&request, &stocks, policy)?.records, Told::Done))
+        }
+        Admin::Balance(step) => Ok((image.decide_balance(step, policy).records, Told::Done)),
+        Admin::Rebalance => {
+            Ok((image.decide_rebalance(Some(Default::default())).records, Told::Done))
+        }
+        Admin::Decommission(node) => Ok((
+            image.decide_decommission(&[*node].into(), Decommission::Empty)?.records,
+            Told::Done,
+        )),
+        Admin::Uncordon(node) => {
+            let change = ConfigChange::Delete { name: "cordoned.log.dirs".to_owned() };
+            configure(image, policy, ConfigTarget::Broker(*node), change)
         }
         Admin::Preferred => Ok((image.decide_elect_all_preferred().records, Told::Done)),
         Admin::Unclean { topic, partition_epoch, candidates } => {
@@ -248,10 +260,9 @@ fn spelled(durability: Durability) -> &'static str {
 fn configure(
     image: &Image,
     policy: &thalweg_metadata_core::Policy,
-    topic: &str,
+    target: ConfigTarget,
     change: ConfigChange,
 ) -> Result<Decided, Error> {
-    let target = ConfigTarget::Topic(topic.to_owned());
     let alteration = ConfigAlteration { target, changes: vec![change], replace: false };
     let request = AlterConfigs { resources: vec![alteration], validate_only: false };
     let mut decision = image.decide_alter_configs(&request, policy);

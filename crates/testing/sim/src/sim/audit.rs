@@ -55,7 +55,10 @@ impl Sim {
     /// V1 to V9: everything works again. Until it does, asks again; for ever is too long.
     pub(super) fn audit(&mut self) {
         let since = self.env.now - self.healed_at;
-        self.repair();
+        // The balancer must replace lost brokers alone, unless the operator's own moves wait for them.
+        if !self.plan.later.balances || self.plan.kinds.administration {
+            self.repair();
+        }
         self.create_topics();
         if since > 12 * SECOND {
             self.elect_uncleanly(true);

@@ -4,7 +4,8 @@
 
 use thalweg_invariants::Mutant;
 use thalweg_sim::{
-    Named, Totals, run_early_seed, run_named, run_restored_seed, run_seed, seeds_to_find,
+    Named, Totals, run_balanced_seed, run_early_seed, run_named, run_restored_seed, run_seed,
+    seeds_to_find,
 };
 
 /// Seeds that failed once, in the mix of then.
@@ -52,6 +53,17 @@ fn brokers_that_are_restored_from_copies_lose_nothing() {
 }
 
 #[test]
+fn the_balancer_loses_nothing_among_faults_and_replaces_lost_brokers() {
+    let mut moves = 0;
+    for seed in (1..=30).chain([395]) {
+        let report = run_balanced_seed(seed, false);
+        assert_eq!(report.violation, None, "thalweg-sim replay {seed} --balanced --trace");
+        moves += report.balancer_moves;
+    }
+    assert!(moves > 300, "only {moves} moves");
+}
+
+#[test]
 fn the_same_seed_is_the_same_run() {
     for seed in 5_000..5_020 {
         let (first, second) = (run_seed(seed, false), run_seed(seed, false));
@@ -84,6 +96,7 @@ fn every_planted_bug_is_found() {
             || bug.is_of_queues()
             || bug.is_of_tiered_storage()
             || bug.is_of_mirrors()
+            || bug.is_of_balancing()
     };
     for bug in Mutant::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
         match seeds_to_find(*bug, BUG_SEEDS_MAX) {

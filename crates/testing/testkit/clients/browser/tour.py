@@ -198,7 +198,8 @@ def watch_a_move(person: Visitor) -> None:
     target = next(broker for broker in brokers if broker != holder)
     person.run("thalweg config set cluster follower.replication.throttled.rate=300000")
     person.run(f"thalweg cluster reassign archive:0={target}")
-    expect(person.row("Moves", "archive / 0")).to_contain_text(re.compile(r"of 8\.\d+ MB\d.*s$"))
+    expect(person.row("Moves", "archive / 0")).to_contain_text(re.compile(r"manual.* of 8\.\d+ MB\d.*s$"))
+    expect(person.row("Brokers", "%")).to_have_count(3)
     person.check()
     person.run("thalweg cluster reassign --cancel archive:0; thalweg topic delete archive")
 

@@ -43,7 +43,7 @@ pub(crate) async fn consume(run: &Run, place: &Place, grpc: SocketAddr) {
 }
 
 /// Offsets and values from an offset on, and where to read on; `None` when there is no answer.
-pub(super) async fn fetch(
+pub(crate) async fn fetch(
     client: &mut ConsumerClient<Channel>,
     place: &Place,
     from: i64,

@@ -18,6 +18,9 @@ use super::{Fault, Network, Party};
 /// Bytes of one direction that are under way at a time.
 const UNDER_WAY_BYTES: usize = 64 * 1024;
 
+/// The connections on a slow link take turns with this many bytes.
+const PACKET_BYTES: usize = 9000;
+
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
 
@@ -207,7 +210,13 @@ async fn pump(
         if count == 0 {
             return to.shutdown().await.map_err(|_| Broken::Io);
         }
-        to.write_all(&buffer[..count]).await.map_err(|_| Broken::Io)?;
+        let is_limited = network.book(way, 0).is_some();
+        for part in buffer[..count].chunks(if is_limited { PACKET_BYTES } else { count }) {
+            if let Some(passed) = network.book(way, part.len()) {
+                tokio::time::sleep_until(passed).await;
+            }
+            to.write_all(part).await.map_err(|_| Broken::Io)?;
+        }
     }
 }
 

@@ -12,6 +12,7 @@ mod load;
 mod logs;
 mod nearest;
 mod quorum;
+mod scaling;
 mod shared_disk;
 mod start;
 mod supervised;

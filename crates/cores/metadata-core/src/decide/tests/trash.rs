@@ -99,7 +99,9 @@ fn replicas_in_the_trash_are_elected_and_leave_a_broker_that_is_emptied() {
     cluster.fence(NodeId(1));
     assert_eq!(cluster.image.partition_by_id(id).unwrap().leader, Some(NodeId(2)));
 
-    let plan = cluster.image.plan_evacuation(&BTreeSet::from([NodeId(1)]), 0);
+    let goal = crate::Goal { leaving: [NodeId(1)].into(), ..Default::default() };
+    let plan = cluster.image.plan(&crate::Usage::default(), &goal);
+    let plan: Vec<_> = plan.moves.iter().map(crate::Move::to_reassign).collect();
     cluster.commit(&cluster.image.decide_reassign(&plan, &cluster.policy).records);
     let moving: Vec<_> = cluster.image.reassignments().map(|it| (it.adding, it.removing)).collect();
     assert_eq!(moving, [(nodes(&[3]), nodes(&[1]))]);

@@ -3,7 +3,7 @@
 use thalweg_types::{NodeId, PartitionIndex};
 
 use crate::error::Error;
-use crate::image::Image;
+use crate::image::{Image, Topic};
 use crate::placement::Placement;
 use crate::record::NodeRole;
 
@@ -53,15 +53,17 @@ fn no_broker(image: &Image, id: NodeId) -> String {
 pub(in crate::decide) fn place(
     image: &Image,
     placement: &mut Placement,
+    grown: Option<&Topic>,
     partition_count: usize,
     replication_factor: i16,
+    min_in_sync: Option<u32>,
 ) -> Result<Vec<Vec<NodeId>>, Error> {
-    let live = placement.broker_count();
+    let live = placement.live_count();
     let factor = usize::try_from(replication_factor)
         .map_err(|_| Error::InvalidReplicationFactor(replication_factor))?;
     if factor > placement.replication_factor_max() {
-        let registered = image.nodes().filter(|node| node.role == NodeRole::Broker).count();
+        let registered = image.brokers().count();
         return Err(Error::TooFewBrokers { given: replication_factor, live, registered });
     }
-    Ok(placement.place(partition_count, factor))
+    Ok(placement.place(grown, partition_count, factor, min_in_sync))
 }

@@ -32,7 +32,7 @@ pub(super) struct Creation<'a> {
 
 impl<'a> Creation<'a> {
     pub(super) fn new(image: &Image, seed: u64, policy: &'a Policy) -> Self {
-        let placement = Placement::new(image, seed).without(&policy.failed_brokers);
+        let placement = Placement::new(image, seed, policy);
         let image = image.clone();
         let records = Vec::new();
         Self { policy, image, placement, records, partition_count: 0, folded_names: None }
@@ -50,7 +50,7 @@ impl<'a> Creation<'a> {
             vec![Record::TopicCreated { topic_id: request.new_topic_id, name: name.clone() }];
         records.extend(config_records(&self.image, request, self.policy)?);
         self.settle_remote_log(request.new_topic_id, &mut records)?;
-        let assigned = self.replicas(request)?;
+        let assigned = self.replicas(request, &records)?;
         self.reserve(assigned.len())?;
 
         // Nothing is refused from here on.
@@ -121,7 +121,11 @@ impl<'a> Creation<'a> {
     }
 
     /// Replicas of each partition, in order of index.
-    fn replicas(&mut self, request: &CreateTopic) -> ItemResult<Vec<Vec<NodeId>>> {
+    fn replicas(
+        &mut self,
+        request: &CreateTopic,
+        records: &[Record],
+    ) -> ItemResult<Vec<Vec<NodeId>>> {
         if !request.assignments.is_empty() {
             return self.assigned(request);
         }
@@ -130,7 +134,18 @@ impl<'a> Creation<'a> {
         if self.partition_count + partition_count > PARTITIONS_PER_REQUEST_MAX {
             return Err(too_many(self.partition_count + partition_count));
         }
-        assignment::place(&self.image, &mut self.placement, partition_count, replication_factor)
+        let configured = self.image.without_topics().with(records);
+        let config =
+            TopicConfig::resolve(&configured, request.new_topic_id, None, &self.policy.settings);
+        let (placement, minimum) = (&mut self.placement, config.min_in_sync_replicas);
+        assignment::place(
+            &self.image,
+            placement,
+            None,
+            partition_count,
+            replication_factor,
+            minimum,
+        )
     }
 
     fn assigned(&mut self, request: &CreateTopic) -> ItemResult<Vec<Vec<NodeId>>> {

@@ -20,12 +20,7 @@ pub(super) struct Growth<'a> {
 
 impl<'a> Growth<'a> {
     pub(super) fn new(image: &'a Image, seed: u64, policy: &'a Policy) -> Self {
-        Self {
-            image,
-            policy,
-            placement: Placement::new(image, seed).without(&policy.failed_brokers),
-            records: Vec::new(),
-        }
+        Self { image, policy, placement: Placement::new(image, seed, policy), records: Vec::new() }
     }
 
     pub(super) fn into_records(self) -> Vec<Record> {
@@ -49,8 +44,8 @@ impl<'a> Growth<'a> {
         if total > PARTITIONS_PER_REQUEST_MAX {
             return Err(Error::TooManyPartitions { given: total, max: PARTITIONS_PER_REQUEST_MAX });
         }
-        let assigned = self.replicas(topic, added, request)?;
         let config = TopicConfig::resolve(self.image, topic.id, None, &self.policy.settings);
+        let assigned = self.replicas(topic, added, request, config.min_in_sync_replicas)?;
         for (partition, replicas) in (topic.partition_count()..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);
             let minimum = config.min_in_sync_replicas;
@@ -66,10 +61,18 @@ impl<'a> Growth<'a> {
         topic: &Topic,
         added: usize,
         request: &GrowTopic,
+        minimum: Option<u32>,
     ) -> ItemResult<Vec<Vec<NodeId>>> {
         let factor = topic.replication_factor();
         if request.assignments.is_empty() {
-            return assignment::place(self.image, &mut self.placement, added, factor);
+            return assignment::place(
+                self.image,
+                &mut self.placement,
+                Some(topic),
+                added,
+                factor,
+                minimum,
+            );
         }
         let first = topic.partition_count();
         if request.assignments.len() != added {

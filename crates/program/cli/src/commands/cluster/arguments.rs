@@ -35,7 +35,7 @@ brokers that hold replicas answer, and every partition can be written.")]
     },
     /// Test all services of the cluster through gRPC and the Kafka protocol.
     Test(Test),
-    /// List nodes with their leader counts, replica counts and endpoints.
+    /// List nodes with their leader and replica counts, endpoints, and shares of the load.
     #[command(after_help = "Example:
   thalweg cluster nodes")]
     Nodes {
@@ -58,7 +58,7 @@ SENDS and RECEIVES show the client's traffic during the last few seconds.")]
         #[command(flatten)]
         output: Output,
     },
-    /// List each live broker's log directory with its used and free space.
+    /// List each live broker's log directory with its used and free space, and its stray replicas.
     #[command(after_help = "Example:
   thalweg cluster log-dirs")]
     LogDirs {
@@ -107,7 +107,7 @@ The id can never be used again.")]
     Rebalance(Rebalance),
     /// Reassign partitions to other brokers.
     Reassign(Reassign),
-    /// List reassignments in progress.
+    /// List reassignments in progress, each with its reason, progress and time left.
     #[command(after_help = "Example:
   thalweg cluster reassignments")]
     Reassignments {
@@ -264,7 +264,8 @@ pub(crate) struct Recover {
 The first broker listed for a partition is its preferred leader. --file takes
 the JSON format of Kafka's kafka-reassign-partitions:
   {\"partitions\": [{\"topic\": \"orders\", \"partition\": 0, \"replicas\": [1, 2, 3]}]}
-Old replicas keep serving until all new replicas are in sync.")]
+Old replicas keep serving until all new replicas are in sync. If any of the
+listed moves is faulty or would overfill a disk, none of them starts.")]
 pub(crate) struct Reassign {
     /// Partitions and their target brokers.
     #[arg(value_name = "TOPIC:PARTITION=ID,ID", group = "choice")]
@@ -284,7 +285,7 @@ pub(crate) struct Reassign {
     /// Cancel the reassignment of this partition; may be repeated.
     #[arg(long = "cancel", value_name = "TOPIC:PARTITION", group = "choice")]
     pub(crate) cancelled: Vec<Partition>,
-    /// Show the moves without starting them.
+    /// Check and show the moves without starting them.
     #[arg(long)]
     pub(crate) dry_run: bool,
     /// Wait for the moves to finish.
@@ -304,34 +305,30 @@ pub(crate) struct Reassign {
   thalweg cluster rebalance --execute --throttle 50MB
   thalweg cluster rebalance --cancel
 
-Without --execute, the command only shows the plan: the moves, the bytes to
-copy, the resulting balance and, with --throttle, the estimated time. With
---execute, it runs the moves a few at a time, then elects the preferred
-leaders.
+Without --execute, the command only shows the controller's plan: the moves and
+their reasons, each broker's shares before and after, and what cannot move.
 
-If the command is interrupted, moves already started continue. Run it again to
-resume, or use --cancel.
-
---throttle sets leader.replication.throttled.rate for all brokers during the
-rebalance and restores the previous value afterwards.")]
+With --execute, the controller carries out the moves and elects the preferred
+leaders, while the command shows the progress. The moves go on if the command
+is interrupted. The throttle ends with the rebalance.")]
 pub(crate) struct Rebalance {
     /// Execute the plan.
     #[arg(long)]
     pub(crate) execute: bool,
-    /// Cancel all reassignments in progress, including those not started by this command.
+    /// End the rebalance, and cancel all reassignments in progress, whoever started them.
     #[arg(long, conflicts_with_all = ["execute", "throttle", "moves"])]
     pub(crate) cancel: bool,
-    /// Maximum bytes per second that each broker sends to replicas that are catching up. Units: kB,
+    /// Maximum bytes per second that each broker sends to new replicas. Units: kB,
     /// MB, GB, KiB, MiB, GiB.
     #[arg(long, value_name = "BYTES")]
     pub(crate) throttle: Option<Rate>,
     /// Maximum number of partitions in the plan.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) moves: Option<u32>,
-    /// Maximum number of concurrent moves.
-    #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=10_000))]
-    pub(crate) at_once: u32,
-    /// Time limit for the whole rebalance. Units: ms, s, m, h, d.
+    /// Maximum number of concurrent moves [default: the controller decides].
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub(crate) at_once: Option<u32>,
+    /// How long to wait. Units: ms, s, m, h, d.
     #[arg(long, value_name = "TIME", default_value = "6h", requires = "execute")]
     pub(crate) timeout: Span,
     #[command(flatten)]
@@ -343,10 +340,10 @@ pub(crate) struct Rebalance {
   thalweg cluster decommission 4 --wait
   thalweg cluster decommission 4 5 --wait --keep-running
 
-The command starts only if enough brokers remain for every replica. It cordons
-the brokers so that they get no new replicas (cordoned.log.dirs=*; undo with
-`thalweg config unset`), then moves their replicas. It is safe to interrupt and
-run again.
+Nothing changes unless the other brokers can take every replica. The controller
+cordons the brokers (cordoned.log.dirs=*) and moves their replicas. It goes on
+if the command is interrupted. To cancel, lift the cordon with `thalweg config
+unset broker ID cordoned.log.dirs`.
 
 If a supervisor restarts stopped brokers, use --keep-running, remove the
 brokers from the supervisor, then run `thalweg cluster unregister-broker`.")]
@@ -378,7 +375,7 @@ brokers running.
 
 Run the second form afterwards. It waits until the named brokers run and the
 others have stopped. It then unregisters the others and uncordons the named
-ones. If a named broker has no replicas, it rebalances the cluster.")]
+ones. If a broker is empty or nearly so, it rebalances the cluster.")]
 pub(crate) struct Fit {
     /// The hosts that the remaining brokers advertise to Kafka clients, or HOST:PORT.
     #[arg(long, value_name = "HOST", required = true, num_args = 1.., value_delimiter = ',')]

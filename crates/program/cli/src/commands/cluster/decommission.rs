@@ -1,200 +1,191 @@
-//! `thalweg cluster decommission`: removes brokers permanently.
+//! `thalweg cluster decommission`: has the controller remove brokers permanently, and watches.
 //!
 //! ```text
-//!   may they go? ─► cordoned: nothing new ─► emptied, move by move ─► stopped in good order ─► forgotten
+//!   may they go? ─► cordoned: nothing new ─► emptied, move by move ─► stopped in good order ─► unregistered
 //! ```
-//!
-//! Every step can be repeated, so an interrupted command continues where it stopped.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
-use tokio::time::{Instant, sleep};
+use thalweg_types::ErrorCode;
+use tokio::time::Instant;
 
 use super::arguments::Decommission;
-use super::{POLL_INTERVAL, configure, describe, leaderless, reassign, stop};
+use super::balance::{self, Look, Watch};
+use super::{brokers, ids, older, unknown_broker, write_results};
 use crate::client::{Failure, Server};
-use crate::commands::topic::trash;
 use crate::output;
 
 /// Config that keeps new replicas off a broker (KIP-1066).
 pub(super) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
-/// The pause between checks for moves without a source. An election is faster, so two checks in a row tell a loss from a restart.
-const STUCK_INTERVAL: Duration = Duration::from_secs(3);
+/// How long an obstacle or a cancellation must last to end the command. An election or a broker's restart takes less.
+const HINDRANCE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Partitions that one message names.
-const NAMED_MAX: usize = 10;
+#[derive(Debug, PartialEq, Eq)]
+enum State {
+    Running,
+    Obstructed(String),
+    /// A gateway that has not seen the last step yet gives the same picture.
+    Cancelled(String),
+    Done,
+}
 
 pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), Failure> {
-    let leaving: BTreeSet<i32> = arguments.node_ids.iter().copied().collect();
-    let began = Instant::now();
-    check(server, &leaving).await?;
-    check_room(server, &leaving).await?;
-    for node_id in &leaving {
-        configure(server, *node_id, CORDON_CONFIG, Some("*")).await?;
-    }
-    if !arguments.wait {
-        let moves = plan(server, &leaving).await?;
-        let results = reassign::begin(server, &moves).await?;
-        return super::write_results(arguments.output.format, "moving", results);
-    }
-    let left = || arguments.timeout.0.saturating_sub(began.elapsed());
-    tokio::select! {
-        emptied = empty(server, &arguments, &leaving, left) => emptied?,
-        stuck = until_stuck(server, &leaving) => return Err(stuck?),
-    }
-    let mut rows = Vec::with_capacity(leaving.len());
-    for node_id in leaving {
-        if !arguments.keep_running {
-            stop::stop(server, node_id, left().max(POLL_INTERVAL)).await?;
-            stop::forget(server, node_id).await?;
-        }
-        let result = if arguments.keep_running { "empty" } else { "gone" };
-        rows.push((node_id, result));
-    }
-    let facts: Vec<_> =
-        rows.iter().map(|(id, result)| json!({ "node_id": id, "result": result })).collect();
-    let rows = rows.iter().map(|(id, result)| vec![id.to_string(), (*result).to_owned()]);
-    Ok(output::write(arguments.output.format, &facts, &["broker", "result"], rows.collect())?)
-}
-
-async fn empty(
-    server: &Server,
-    arguments: &Decommission,
-    leaving: &BTreeSet<i32>,
-    left: impl Fn() -> Duration,
-) -> Result<(), Failure> {
-    while replicas(server, leaving).await? > 0 {
-        let moves = plan(server, leaving).await?;
-        let results = reassign::begin(server, &moves).await?;
-        if let Some(refused) = results.iter().find_map(|result| result.error.clone()) {
-            return Err(Failure::refused("reassignment".to_owned(), refused));
-        }
-        if left().is_zero() {
-            let what = format!(
-                "timed out: brokers {} still hold replicas",
-                super::ids(&arguments.node_ids)
-            );
-            return Err(Failure::TimedOut(what));
-        }
-        let moved = results.into_iter().filter_map(|result| result.partition).collect();
-        reassign::wait(server, moved, left()).await?;
-        if moves.is_empty() {
-            // The remaining replicas are being moved by another reassignment.
-            sleep(POLL_INTERVAL).await;
-        }
-    }
-    Ok(())
-}
-
-/// Resolves when partitions of these brokers have no leader to be copied from. The other moves go on without the command.
-async fn until_stuck(server: &Server, leaving: &BTreeSet<i32>) -> Result<Failure, Failure> {
-    let mut before = BTreeSet::new();
-    loop {
-        let theirs = leaderless(server).await?.into_iter();
-        let theirs = theirs.filter(|(_, replicas)| replicas.iter().any(|id| leaving.contains(id)));
-        let now: BTreeSet<_> =
-            theirs.map(|(it, _)| format!("{}:{}", it.topic, it.partition)).collect();
-        let stuck: Vec<_> = now.intersection(&before).map(String::as_str).collect();
-        if !stuck.is_empty() {
-            let more = if stuck.len() > NAMED_MAX { " and more" } else { "" };
-            return Ok(Failure::Incomplete(format!(
-                "{} cannot move, because no live broker is known to have all records: {}{more}. \
-                 Start a broker that has them; or give the missing records up with `thalweg \
-                 cluster elect --unclean --all`; or lose all their records with `thalweg topic delete --now`. Then run this command again",
-                output::counted(stuck.len() as u64, "partition"),
-                stuck[..stuck.len().min(NAMED_MAX)].join(", ")
-            )));
-        }
-        before = now;
-        sleep(STUCK_INTERVAL).await;
-    }
-}
-
-/// Checks that the nodes are brokers, and that the others can take every replica, so that the command does not stop halfway.
-async fn check(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> {
-    let nodes = describe(server).await?.nodes;
-    let is_broker =
-        |id: &&i32| nodes.iter().any(|node| node.node_id == **id && node.role == "broker");
-    if let Some(unknown) = leaving.iter().find(|id| !is_broker(id)) {
-        return Err(Failure::Usage(format!(
-            "there is no broker {unknown}; `thalweg cluster nodes` lists them"
-        )));
-    }
-    let staying = nodes
-        .iter()
-        .filter(|node| node.role == "broker" && !node.fenced && !node.shutting_down)
-        .filter(|node| !node.cordoned && !leaving.contains(&node.node_id))
-        .count();
-    let request = proto::ListTopicsRequest { include_internal: true, ..Default::default() };
-    let listed =
-        server.admin().list_topics(request).await.map_err(|status| server.failed(status))?;
-    let topics = listed.into_inner().topics;
-    // A server of an earlier release has no such call, and no such topics.
-    let deleted = trash::listed(server).await.unwrap_or_default();
-    if let Some(topic) = deleted.iter().find(|topic| topic.replication_factor as usize > staying) {
-        return Err(Failure::Usage(format!(
-            "{staying} brokers would be left, but the deleted topic {} has replication factor {}: \
-             `thalweg topic delete --now --id {}` erases it, so that it cannot be restored; nothing was changed",
-            topic.name, topic.replication_factor, topic.topic_id
-        )));
-    }
-    let widest = topics.iter().max_by_key(|topic| topic.replication_factor);
-    match widest {
-        Some(topic) if topic.replication_factor as usize > staying => Err(Failure::Usage(format!(
-            "{staying} brokers would be left, but topic {} has replication factor {}: add brokers \
-             first; nothing was changed",
-            topic.name, topic.replication_factor
-        ))),
-        _ => Ok(()),
-    }
-}
-
-/// Checks that the brokers that get the replicas have room. A broker that does not report its free space is assumed to have enough.
-async fn check_room(server: &Server, leaving: &BTreeSet<i32>) -> Result<(), Failure> {
-    let (moves, sizes) = (plan(server, leaving).await?, server.partition_sizes().await?);
-    let name = |partition: &Option<proto::TopicPartition>| {
-        let partition = partition.clone().unwrap_or_default();
-        (partition.topic, partition.partition)
+    let Decommission { node_ids: mut leaving, wait, keep_running, timeout, output } = arguments;
+    leaving.sort_unstable();
+    leaving.dedup();
+    let registered: Vec<_> = brokers(server).await?.iter().map(|it| it.node_id).collect();
+    let (known, unknown): (Vec<i32>, Vec<i32>) =
+        leaving.iter().partition(|id| registered.contains(id));
+    // After the request, a plan would lack the moves that have begun.
+    let planned = match wait || known.is_empty() {
+        true => Vec::new(),
+        false => balance::plan(server, &known, 0).await?.reassignments,
     };
-    for broker in server.storage().await? {
-        let held: BTreeSet<_> = broker.replicas.iter().map(|it| name(&it.partition)).collect();
-        let arriving = moves.iter().filter(|it| it.replicas.contains(&broker.node_id));
-        let arriving = arriving.map(|it| name(&it.partition)).filter(|it| !held.contains(it));
-        let needed: u64 = arriving.filter_map(|it| sizes.get(&it)).sum();
-        // By default, a broker's reserve is at most this.
-        let reserve = broker.total_bytes.unwrap_or(0) / 20;
-        let free = broker.usable_bytes.map(|usable| usable.saturating_sub(reserve));
-        if let Some(free) = free.filter(|free| *free < needed) {
-            return Err(Failure::Usage(format!(
-                "broker {} would get {}, but has only {} to spare: add disk space or brokers first; \
-                 nothing was changed",
-                broker.node_id,
-                output::bytes(needed),
-                output::bytes(free)
-            )));
+    let remove = wait && !keep_running;
+    let is_stored = request(server, &leaving, unknown.last().copied(), remove).await?;
+    if !wait {
+        let moving = |it: proto::Reassignment| proto::PartitionResult {
+            partition: it.partition,
+            error: None,
+        };
+        let results = match is_stored {
+            true => planned.into_iter().map(moving).collect(),
+            false => older::begin_decommission(server, &leaving).await?,
+        };
+        return write_results(output.format, "moving", results);
+    }
+    if is_stored {
+        balance::within(timeout.0, &sequel(remove), watch(server, &leaving, remove)).await?;
+    } else {
+        let carried_out = older::decommission(server, &leaving, remove);
+        balance::within(timeout.0, older::SEQUEL, carried_out).await?;
+    }
+    let result = if remove { "gone" } else { "empty" };
+    let facts: Vec<_> =
+        leaving.iter().map(|id| json!({ "node_id": id, "result": result })).collect();
+    let rows = leaving.iter().map(|id| vec![id.to_string(), result.to_owned()]);
+    Ok(output::write(output.format, &facts, &["broker", "result"], rows.collect())?)
+}
+
+/// Returns false if the cluster lacks the call. Only the controller knows whether an `unknown` id is that of a broker that has gone.
+async fn request(
+    server: &Server,
+    leaving: &[i32],
+    unknown: Option<i32>,
+    remove: bool,
+) -> Result<bool, Failure> {
+    let request = proto::DecommissionRequest { node_ids: leaving.to_vec(), remove };
+    match (older::if_supported(server.answer(server.admin().decommission(request).await)), unknown)
+    {
+        (Ok(None), Some(id)) => Err(unknown_broker(id)),
+        (Err(failure), Some(id)) if failure.is(ErrorCode::BrokerIdNotRegistered) => {
+            Err(unknown_broker(id))
+        }
+        (Err(Failure::Refused { error, .. }), _)
+            if error.code == ErrorCode::InvalidReplicaAssignment =>
+        {
+            Err(Failure::Usage(error.message))
+        }
+        (answer, _) => Ok(answer?.is_some()),
+    }
+}
+
+fn sequel(remove: bool) -> String {
+    let then = if remove { ", and each broker is stopped once it is empty" } else { "" };
+    format!(
+        "the moves go on without this command{then}; to cancel, run `thalweg config unset broker \
+         ID {CORDON_CONFIG}`"
+    )
+}
+
+async fn watch(server: &Server, leaving: &[i32], remove: bool) -> Result<(), Failure> {
+    let mut watch = Watch::new(server);
+    let (mut hindered_since, mut copied_before) = (None, Vec::new());
+    loop {
+        // A new plan shows whether an obstacle is still there.
+        let look = watch.next(hindered_since.is_some()).await?;
+        let moves = look.balance.moves.iter();
+        let theirs = moves.filter(|it| it.removing.iter().any(|id| leaving.contains(id)));
+        let copied: Vec<_> = theirs.map(|it| (it.partition.clone(), it.copied_bytes)).collect();
+        let has_advanced = std::mem::replace(&mut copied_before, copied) != copied_before;
+        match state(&look, leaving, remove) {
+            State::Done => return Ok(()),
+            State::Running => hindered_since = None,
+            State::Obstructed(_) if has_advanced => hindered_since = None,
+            State::Obstructed(why) | State::Cancelled(why) => {
+                if hindered_since.get_or_insert_with(Instant::now).elapsed() > HINDRANCE_TIME_MAX {
+                    return Err(Failure::Incomplete(why));
+                }
+            }
         }
     }
-    Ok(())
 }
 
-async fn plan(
-    server: &Server,
-    leaving: &BTreeSet<i32>,
-) -> Result<Vec<proto::Reassignment>, Failure> {
-    let leaving = leaving.iter().copied().collect();
-    let request = proto::PlanReassignmentRequest { leaving, moves_max: 0 };
-    let response =
-        server.admin().plan_reassignment(request).await.map_err(|status| server.failed(status))?;
-    Ok(response.into_inner().reassignments)
+fn state(Look { balance, cluster }: &Look, leaving: &[i32], remove: bool) -> State {
+    let is_marked =
+        |id: &i32| balance.brokers.iter().any(|it| it.node_id == *id && it.decommissioning);
+    let remains = |id: &i32| {
+        cluster.nodes.iter().any(|it| it.node_id == *id && (remove || it.replica_count > 0))
+    };
+    let cancelled: Vec<_> =
+        leaving.iter().copied().filter(|id| remains(id) && !is_marked(id)).collect();
+    if !cancelled.is_empty() {
+        let noun = if cancelled.len() == 1 { "broker" } else { "brokers" };
+        return State::Cancelled(format!(
+            "the decommission of {noun} {} was cancelled",
+            ids(&cancelled)
+        ));
+    }
+    if !leaving.iter().any(is_marked) {
+        return State::Done;
+    }
+    let theirs =
+        balance.obstacles.iter().filter(|it| it.node_ids.iter().any(|id| leaving.contains(id)));
+    let messages: Vec<_> = theirs.map(|obstacle| obstacle.message.as_str()).collect();
+    if messages.is_empty() {
+        return State::Running;
+    }
+    State::Obstructed(format!(
+        "the decommission cannot finish: {}\nOnce that is mended, {}",
+        messages.join("\n"),
+        sequel(remove)
+    ))
 }
 
-/// The replicas that the leaving brokers still hold in total.
-async fn replicas(server: &Server, leaving: &BTreeSet<i32>) -> Result<u32, Failure> {
-    let nodes = describe(server).await?.nodes;
-    let leaving = nodes.iter().filter(|node| leaving.contains(&node.node_id));
-    Ok(leaving.map(|node| node.replica_count).sum())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Broker 4 with this many replicas, and an obstacle that names the broker `hindered`.
+    fn look(replica_count: u32, decommissioning: bool, hindered: i32) -> Look {
+        let mut look = Look { balance: Default::default(), cluster: Default::default() };
+        look.cluster.nodes.push(proto::Node { node_id: 4, replica_count, ..Default::default() });
+        look.balance.brokers.push(proto::BrokerLoad {
+            node_id: 4,
+            decommissioning,
+            ..Default::default()
+        });
+        let (message, node_ids) = ("5 GB are missing".to_owned(), vec![hindered]);
+        look.balance.obstacles.push(proto::BalanceObstacle {
+            message,
+            node_ids,
+            ..Default::default()
+        });
+        look
+    }
+
+    #[test]
+    fn a_decommission_is_done_only_when_its_brokers_are_empty_or_gone() {
+        let says = |state, text: &str| matches!(state, State::Obstructed(why) | State::Cancelled(why) if why.contains(text));
+        assert_eq!(state(&look(2, true, 1), &[4], false), State::Running);
+        assert_eq!(state(&look(0, true, 1), &[4, 5], true), State::Running);
+        assert_eq!(state(&look(0, false, 4), &[4], false), State::Done);
+        assert_eq!(state(&look(2, true, 4), &[5], true), State::Done, "it is unregistered");
+        assert!(says(state(&look(2, true, 4), &[4], false), "5 GB are missing"));
+        assert!(says(state(&look(2, false, 1), &[4], false), "broker 4 was cancelled"));
+        assert!(says(state(&look(0, false, 1), &[4], true), "broker 4 was cancelled"));
+    }
 }

@@ -7,10 +7,13 @@
 //! The supervisor would restart a broker that this command stopped. So it stops none, and unregisters a broker only after it has gone.
 
 use thalweg_proto::admin::v1::Node;
+use thalweg_types::ErrorCode;
 
 use super::arguments::{Decommission, Fit, Rebalance};
 use super::decommission::{self, CORDON_CONFIG};
-use super::{brokers, configure, ids, kafka_endpoint, rebalance, stop, wait_for_brokers};
+use super::{
+    balance, brokers, configure, ids, kafka_endpoint, older, rebalance, stop, wait_for_brokers,
+};
 use crate::client::{Failure, Server};
 
 pub(super) async fn run(server: &Server, arguments: Fit) -> Result<(), Failure> {
@@ -60,18 +63,27 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
     };
     let (kept, others) = split(wait_for_brokers(server, timeout.0, missing).await?, &keep);
     for broker in others {
-        // The supervisor has removed it, so it returns only as an added broker, which must take replicas.
-        if broker.cordoned {
-            configure(server, broker.node_id, CORDON_CONFIG, None).await?;
+        match unregister(server, &broker).await {
+            Ok(()) => eprintln!("thalweg: unregistered broker {}", broker.node_id),
+            // The controller also unregisters an empty broker that stays away.
+            Err(failure) if failure.is(ErrorCode::BrokerIdNotRegistered) => {}
+            Err(failure) => return Err(failure),
         }
-        stop::forget(server, broker.node_id).await?;
-        eprintln!("thalweg: unregistered broker {}", broker.node_id);
     }
     for broker in kept.iter().filter(|broker| broker.cordoned && !broker.fenced) {
         configure(server, broker.node_id, CORDON_CONFIG, None).await?;
         eprintln!("thalweg: uncordoned broker {}", broker.node_id);
     }
-    if kept.iter().all(|broker| broker.replica_count > 0 || broker.fenced) {
+    let state = older::if_supported(balance::describe(server, true).await)?;
+    let live = || kept.iter().filter(|broker| !broker.fenced).map(|broker| broker.replica_count);
+    let (least, most) = (live().min().unwrap_or_default(), live().max().unwrap_or_default());
+    // A new topic may have reached the new brokers first, so they need not be empty. Lesser differences are left alone, because
+    // supervisors run this after every change, also where balancing is off.
+    let is_uneven = match &state {
+        Some(state) => state.rebalancing || (least < most / 2 && balance::is_uneven(state)),
+        None => least < most / 2,
+    };
+    if least > 0 && !is_uneven {
         return Ok(());
     }
     let balancing = Rebalance {
@@ -79,11 +91,19 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
         cancel: false,
         throttle: None,
         moves: None,
-        at_once: 20,
+        at_once: None,
         timeout,
         output,
     };
     rebalance::run(server, balancing).await
+}
+
+async fn unregister(server: &Server, broker: &Node) -> Result<(), Failure> {
+    // The supervisor has removed it, so it returns only as an added broker, which must take replicas.
+    if broker.cordoned {
+        configure(server, broker.node_id, CORDON_CONFIG, None).await?;
+    }
+    stop::forget(server, broker.node_id).await
 }
 
 /// Splits the brokers into those named in `keep` and the others.

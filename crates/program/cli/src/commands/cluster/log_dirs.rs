@@ -25,7 +25,10 @@ pub(super) async fn run(server: &Server, format: OutputFormat) -> Result<(), Fai
             "size_bytes": size_bytes,
             "usable_bytes": broker.usable_bytes,
             "total_bytes": broker.total_bytes,
+            "stray_replicas": broker.stray_count,
+            "stray_bytes": broker.stray_bytes,
         }));
+        let strays = format!("{} ({})", broker.stray_count, output::bytes(broker.stray_bytes));
         rows.push(vec![
             broker.node_id.to_string(),
             if broker.failed { "failed" } else { "ok" }.to_owned(),
@@ -33,12 +36,13 @@ pub(super) async fn run(server: &Server, format: OutputFormat) -> Result<(), Fai
             output::bytes(size_bytes),
             output::known(broker.usable_bytes.map(output::bytes)),
             broker.log_dir,
+            output::known((broker.stray_count > 0).then_some(strays)),
         ]);
     }
     output::write(
         format,
         &facts,
-        &["broker", "state", "replicas", "size", "free", "directory"],
+        &["broker", "state", "replicas", "size", "free", "directory", "strays"],
         rows,
     )?;
     match asked - facts.len() {

@@ -1,9 +1,10 @@
 //! `thalweg cluster status | nodes | quorum`.
 
 use serde_json::json;
+use thalweg_notation::balance::{Shares, traffic};
 use thalweg_proto::admin::v1 as proto;
 
-use super::describe;
+use super::{balance, describe};
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
@@ -45,10 +46,25 @@ pub(super) async fn status(server: &Server, format: OutputFormat) -> Result<(), 
 
 pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let nodes = describe(server).await?.nodes;
-    let facts: Vec<_> = nodes.iter().map(node_facts).collect();
-    let heading =
-        ["id", "role", "state", "rack", "leads", "replicas", "out of sync", "epoch", "endpoints"];
+    let loads = balance::glance(server).await.unwrap_or_default().brokers;
+    let facts: Vec<_> = nodes.iter().map(|node| node_facts(node, &loads)).collect();
+    let mut heading = vec![
+        "id",
+        "role",
+        "state",
+        "rack",
+        "leads",
+        "replicas",
+        "out of sync",
+        "epoch",
+        "endpoints",
+    ];
+    // Scripts read the columns above by position.
+    if !loads.is_empty() {
+        heading.extend(["share of bytes", "share of traffic"]);
+    }
     let rows = nodes.iter().map(|node| {
+        let shares = Shares::of(node.node_id, &loads);
         vec![
             node.node_id.to_string(),
             node.role.clone(),
@@ -59,12 +75,16 @@ pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Fa
             node.out_of_sync_count.to_string(),
             node.broker_epoch.to_string(),
             node.endpoints.iter().map(endpoint).collect::<Vec<_>>().join(" "),
+            known(shares.bytes.map(output::percent)),
+            known(shares.traffic.map(output::percent)),
         ]
     });
     Ok(output::write(format, &facts, &heading, rows.collect())?)
 }
 
-fn node_facts(node: &proto::Node) -> serde_json::Value {
+fn node_facts(node: &proto::Node, loads: &[proto::BrokerLoad]) -> serde_json::Value {
+    let load = loads.iter().find(|load| load.node_id == node.node_id);
+    let shares = Shares::of(node.node_id, loads);
     let endpoints: Vec<_> = node
         .endpoints
         .iter()
@@ -80,6 +100,10 @@ fn node_facts(node: &proto::Node) -> serde_json::Value {
         "replicas": node.replica_count,
         "out_of_sync": node.out_of_sync_count,
         "endpoints": endpoints,
+        "size_bytes": load.map(|load| load.size_bytes),
+        "bytes_share": shares.bytes,
+        "traffic_bytes_per_second": load.map(traffic),
+        "traffic_share": shares.traffic,
     })
 }
 

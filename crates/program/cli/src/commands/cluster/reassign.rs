@@ -1,20 +1,21 @@
 //! `thalweg cluster reassign | reassignments`: starts partition reassignments, waits for them, and cancels them.
 
-use std::collections::BTreeSet;
+mod check;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal as _, stderr};
-use std::path::Path;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde::Deserialize;
 use serde_json::json;
+use thalweg_notation::balance as notation;
 use thalweg_proto::admin::v1 as proto;
-use thalweg_settings::text::{self, ReadError};
-use thalweg_types::TopicName;
+use thalweg_rpc::Error;
+use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep};
 
 use super::arguments::Reassign;
-use super::{ids, named, warn_of_gone_brokers, write_results};
+use super::{balance, ids, named, warn_of_gone_brokers, write_results};
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
@@ -23,32 +24,27 @@ use crate::output;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Moves of one call.
-const MOVES_PER_CALL: usize = 5_000;
-
-/// Largest file with moves: far more than a cluster has partitions.
-const FILE_BYTES_MAX: u64 = 64 << 20;
-
-/// Kafka's form of a list of moves.
-#[derive(Debug, Deserialize)]
-struct MovesFile {
-    partitions: Vec<MoveEntry>,
-}
-
-#[derive(Debug, Deserialize)]
-struct MoveEntry {
-    topic: String,
-    partition: i32,
-    replicas: Vec<i32>,
-}
+const MOVES_PER_CALL: usize = 10_000;
 
 pub(super) async fn run(server: &Server, arguments: Reassign) -> Result<(), Failure> {
     let format = arguments.output.format;
     let cancels = !arguments.cancelled.is_empty();
     let moves = planned(server, &arguments).await?;
+    let is_by_hand = arguments.file.is_some() || !arguments.targets.is_empty();
+    // A move that has just finished must not keep the others from being cancelled.
+    if is_by_hand || (cancels && arguments.dry_run) {
+        check::refuse_if_faulty(server, format, &moves).await?;
+    }
+    if is_by_hand && balance::glance(server).await.is_some_and(|it| it.automatic) {
+        eprintln!(
+            "thalweg: the controller balances replicas, and may move these again later, unless \
+             their topic has the config thalweg.balance=false"
+        );
+    }
     if arguments.dry_run {
         return write_plan(format, &moves);
     }
-    let results = begin(server, &moves).await?;
+    let mut results = begin(server, &moves).await?;
     let begun: Vec<_> = results
         .iter()
         .filter(|result| result.error.is_none())
@@ -61,8 +57,40 @@ pub(super) async fn run(server: &Server, arguments: Reassign) -> Result<(), Fail
     };
     if arguments.wait && !cancels {
         wait(server, begun, arguments.timeout.0).await?;
+        fail_those_elsewhere(server, &moves, &mut results).await?;
     }
     write_results(format, done, results)
+}
+
+/// A move also ends if it is cancelled or replaced. Topics that the caller may not describe are not checked.
+async fn fail_those_elsewhere(
+    server: &Server,
+    moves: &[proto::Reassignment],
+    results: &mut [proto::PartitionResult],
+) -> Result<(), Failure> {
+    let topics = thalweg_doctor::topics(&mut server.admin()).await;
+    let mut replicas = BTreeMap::new();
+    for topic in topics.map_err(|status| server.failed(status))? {
+        replicas.extend(
+            topic
+                .partitions
+                .into_iter()
+                .map(|it| ((topic.name.clone(), it.partition), it.replicas)),
+        );
+    }
+    for (wanted, result) in moves.iter().zip(results).filter(|(_, it)| it.error.is_none()) {
+        let proto::TopicPartition { topic, partition } =
+            wanted.partition.clone().unwrap_or_default();
+        if let Some(now) = replicas.get(&(topic, partition))
+            && BTreeSet::from_iter(now) != BTreeSet::from_iter(&wanted.replicas)
+        {
+            let message =
+                format!("the move was cancelled or replaced; the replicas are {}", ids(now));
+            result.error =
+                Some(Error::new(ErrorCode::NoReassignmentInProgress, message).to_detail());
+        }
+    }
+    Ok(())
 }
 
 /// Starts the reassignments, and returns a result for each.
@@ -86,24 +114,16 @@ async fn planned(
     arguments: &Reassign,
 ) -> Result<Vec<proto::Reassignment>, Failure> {
     if let Some(path) = &arguments.file {
-        return read_file(path);
+        return check::read_file(server, path).await;
     }
     if arguments.even_out || !arguments.leaving.is_empty() {
-        let request = proto::PlanReassignmentRequest {
-            leaving: arguments.leaving.clone(),
-            moves_max: arguments.moves.unwrap_or_default(),
-        };
-        let response = server
-            .admin()
-            .plan_reassignment(request)
-            .await
-            .map_err(|status| server.failed(status))?;
-        let proto::PlanReassignmentResponse { reassignments, staying } = response.into_inner();
+        let plan =
+            balance::plan(server, &arguments.leaving, arguments.moves.unwrap_or_default()).await?;
         warn_of_gone_brokers(server, &arguments.leaving).await?;
-        for line in remarks(arguments, &reassignments, &staying) {
+        for line in remarks(arguments, &plan) {
             eprintln!("thalweg: {line}");
         }
-        return Ok(reassignments);
+        return Ok(plan.reassignments);
     }
     let targets = arguments.targets.iter().map(|target| proto::Reassignment {
         partition: Some(named(&target.partition)),
@@ -125,22 +145,12 @@ async fn planned(
 }
 
 /// Why a plan does not do all that was meant.
-fn remarks(
-    arguments: &Reassign,
-    moves: &[proto::Reassignment],
-    staying: &[proto::StayingPartition],
-) -> Vec<String> {
-    let mut lines: Vec<_> = staying
-        .iter()
-        .map(|one| {
-            let proto::TopicPartition { topic, partition } =
-                one.partition.clone().unwrap_or_default();
-            format!("{topic}:{partition} is not moved: {}", one.reason)
-        })
-        .collect();
-    if moves.is_empty() && staying.is_empty() {
+fn remarks(arguments: &Reassign, plan: &proto::PlanReassignmentResponse) -> Vec<String> {
+    let obstacles = plan.effects.iter().flat_map(|it| &it.obstacles).map(|it| it.message.clone());
+    let mut lines: Vec<_> = plan.staying.iter().map(why_it_stays).chain(obstacles).collect();
+    if plan.reassignments.is_empty() && lines.is_empty() {
         lines.push(if arguments.even_out {
-            "nothing to move: replicas are already balanced across the live brokers".to_owned()
+            "nothing to move: no possible move would improve the balance".to_owned()
         } else {
             format!("nothing to move: no replica is on {}", ids(&arguments.leaving))
         });
@@ -148,29 +158,9 @@ fn remarks(
     lines
 }
 
-fn read_file(path: &Path) -> Result<Vec<proto::Reassignment>, Failure> {
-    let text = text::read(path, FILE_BYTES_MAX).map_err(|error| match error {
-        ReadError::Io(source) => Failure::File { path: path.display().to_string(), source },
-        error => Failure::Usage(format!("{}: {error}", path.display())),
-    })?;
-    let file: MovesFile = serde_json::from_str(&text)
-        .map_err(|error| Failure::Usage(format!("{}: {error}", path.display())))?;
-    let entry = |entry: MoveEntry| {
-        let MoveEntry { topic, partition, replicas } = entry;
-        let topic = TopicName::new(topic.trim()).map_err(|rule| {
-            Failure::Usage(format!("{}: topic {topic:?}: {rule}", path.display()))
-        })?;
-        if replicas.is_empty() {
-            // The server would take an empty list of replicas as a cancellation.
-            let what = format!("{}: {topic}:{partition} has no replicas", path.display());
-            return Err(Failure::Usage(what));
-        }
-        Ok(proto::Reassignment {
-            partition: Some(proto::TopicPartition { topic: topic.to_string(), partition }),
-            replicas,
-        })
-    };
-    file.partitions.into_iter().map(entry).collect()
+pub(super) fn why_it_stays(one: &proto::StayingPartition) -> String {
+    let proto::TopicPartition { topic, partition } = one.partition.clone().unwrap_or_default();
+    format!("{topic}:{partition} is not moved: {}", one.reason)
 }
 
 /// Waits until none of the partitions is being reassigned.
@@ -203,13 +193,13 @@ pub(super) async fn wait(
     }
 }
 
-pub(super) fn place(ongoing: proto::OngoingReassignment) -> (String, i32) {
+fn place(ongoing: proto::OngoingReassignment) -> (String, i32) {
     let partition = ongoing.partition.unwrap_or_default();
     (partition.topic, partition.partition)
 }
 
 /// A progress bar of the finished reassignments.
-pub(super) fn bar(total: usize) -> ProgressBar {
+fn bar(total: usize) -> ProgressBar {
     if !stderr().is_terminal() {
         return ProgressBar::hidden();
     }
@@ -230,34 +220,57 @@ pub(super) async fn ongoing(server: &Server) -> Result<Vec<proto::OngoingReassig
 }
 
 pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
-    let ongoing = ongoing(server).await?;
-    let facts: Vec<_> = ongoing
-        .iter()
-        .map(|one| {
-            let partition = one.partition.clone().unwrap_or_default();
-            json!({
-                "topic": partition.topic,
-                "partition": partition.partition,
-                "replicas": one.replicas,
-                "adding": one.adding,
-                "removing": one.removing,
-                "in_sync_replicas": one.in_sync_replicas,
-            })
-        })
-        .collect();
-    let rows = ongoing.iter().map(|one| {
-        let partition = one.partition.clone().unwrap_or_default();
-        vec![
-            partition.topic,
-            partition.partition.to_string(),
+    let state = balance::glance(server).await.unwrap_or_default();
+    let known = notation::moves(&state);
+    let (mut facts, mut rows) = (Vec::new(), Vec::new());
+    for one in ongoing(server).await? {
+        let proto::TopicPartition { topic, partition } = one.partition.unwrap_or_default();
+        let progress = known.get(&(topic.as_str(), partition));
+        let seconds_left = progress.and_then(|it| it.seconds_left);
+        facts.push(json!({
+            "topic": topic,
+            "partition": partition,
+            "replicas": one.replicas,
+            "adding": one.adding,
+            "removing": one.removing,
+            "in_sync_replicas": one.in_sync_replicas,
+            "reason": progress.map(|it| &it.reason),
+            "copied_bytes": progress.map(|it| it.copied_bytes),
+            "total_bytes": progress.map(|it| it.total_bytes),
+            "seconds_left": seconds_left,
+        }));
+        let copied =
+            progress.map(|it| [it.copied_bytes, it.total_bytes].map(output::bytes).join(" of "));
+        rows.push(vec![
+            topic.clone(),
+            partition.to_string(),
             ids(&one.replicas),
             ids(&one.adding),
             ids(&one.removing),
             ids(&one.in_sync_replicas),
-        ]
-    });
-    let heading = ["topic", "partition", "replicas", "adding", "removing", "in sync"];
-    Ok(output::write(format, &facts, &heading, rows.collect())?)
+            output::known(progress.map(|it| &it.reason)),
+            output::known(copied),
+            output::known(seconds_left.map(notation::time_left)),
+        ]);
+    }
+    let heading = [
+        "topic",
+        "partition",
+        "replicas",
+        "adding",
+        "removing",
+        "in sync",
+        "reason",
+        "copied",
+        "time left",
+    ];
+    output::write(format, &facts, &heading, rows)?;
+    // Scripts count the rows, so the rest goes to standard error.
+    let obstacles = state.obstacles.iter().map(|obstacle| obstacle.message.clone());
+    for line in notation::progress(&state).into_iter().chain(obstacles) {
+        eprintln!("thalweg: {line}");
+    }
+    Ok(())
 }
 
 /// In the form that `--file` reads.

@@ -8,7 +8,7 @@ use thalweg_metadata_core::config::DISK_LOST_CONFIG;
 use thalweg_proto::admin::v1::Node;
 
 use super::arguments::Decommission;
-use super::{brokers, configure, decommission, kafka_endpoint, wait_for_brokers};
+use super::{brokers, configure, decommission, kafka_endpoint, unknown_broker, wait_for_brokers};
 use crate::arguments::Output;
 use crate::arguments::values::Span;
 use crate::client::{Failure, Server};
@@ -22,9 +22,7 @@ pub(super) async fn run(
     let all = brokers(server).await?;
     let old = all.iter().find(|broker| broker.node_id == node_id);
     let Some((old, at)) = old.zip(old.and_then(kafka_endpoint)) else {
-        return Err(Failure::Usage(format!(
-            "there is no broker {node_id}; `thalweg cluster nodes` lists them"
-        )));
+        return Err(unknown_broker(node_id));
     };
     if !old.fenced {
         return Err(Failure::Usage(format!(

@@ -15,7 +15,7 @@ const PARTITIONS_PER_CALL: usize = 1_000;
 pub(super) async fn elect(server: &Server, arguments: &Elect) -> Result<(), Failure> {
     let accept_data_loss = arguments.accept_data_loss;
     let partitions: Vec<_> = if arguments.all {
-        leaderless(server).await?.into_iter().map(|(name, _)| name).collect()
+        leaderless(server).await?
     } else {
         arguments.partitions.iter().map(named).collect()
     };

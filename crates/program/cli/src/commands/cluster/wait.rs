@@ -39,7 +39,7 @@ pub(super) async fn run(server: &Server, time_max: Duration) -> Result<(), Failu
     }
 }
 
-fn is_final(failure: &Failure) -> bool {
+pub(super) fn is_final(failure: &Failure) -> bool {
     [ErrorCode::SaslAuthenticationFailed, ErrorCode::ClusterAuthorizationFailed]
         .into_iter()
         .any(|code| failure.is(code))

@@ -7,6 +7,8 @@
 //! A push must never precede the answer that begins its session: the follower would ignore it, and it would not be resent. So an answer is
 //! queued before its partition can be listed, and a response collects its answers after its pushes.
 
+mod copies;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,11 +26,12 @@ use thalweg_types::{BrokerEpoch, NodeId, TopicIdPartition};
 use tokio::sync::Notify;
 
 use super::deferred::DeferredCommits;
-use super::throttle::Throttle;
 use super::window::Window;
 use crate::blocking::spawn_blocking;
 use crate::partition::{Downstream, NextPush, OwnedPush, Partition, PartitionHub};
 use crate::replication::wire;
+use copies::Copies;
+pub(super) use copies::CopyBudget;
 
 /// Bytes of batches in one response, besides those read from disk. Large enough to amortize the cost of a response, and small enough that
 /// new appends do not wait long behind it.
@@ -57,7 +60,9 @@ pub(super) struct FollowerStream {
     state: Mutex<StreamState>,
     hub: Arc<PartitionHub>,
     /// Shared with the streams of all other followers.
-    leader_catch_up: Arc<Mutex<Throttle>>,
+    budget: Arc<CopyBudget>,
+    /// A follower of release 0.4.0 or earlier does not. Its copies are throttled, but not paced.
+    takes_parts: bool,
     /// As the follower last asked.
     defers_commits: AtomicBool,
     /// There may be something to send.
@@ -73,10 +78,7 @@ struct StreamState {
     deferred: DeferredCommits,
     /// Partitions that have used up their own window, and wait for the follower's acknowledgement.
     held: Vec<Arc<Partition>>,
-    /// Partitions whose follower is catching up, while the rate limit holds them back.
-    throttled: Vec<Arc<Partition>>,
-    /// This follower's catch-up rate limit.
-    catch_up: Throttle,
+    copies: Copies,
     /// Pushes that wait for their turn to be read from disk.
     unread: VecDeque<PendingRead>,
     reads: usize,
@@ -121,7 +123,7 @@ impl FollowerStream {
         number: (BrokerEpoch, u64),
         hello: &proto::Hello,
         hub: &Arc<PartitionHub>,
-        leader_catch_up: &Arc<Mutex<Throttle>>,
+        budget: &Arc<CopyBudget>,
     ) -> Self {
         let bounded =
             |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX).min(WINDOW_BYTES_MAX);
@@ -131,8 +133,7 @@ impl FollowerStream {
             listed: VecDeque::new(),
             deferred: DeferredCommits::default(),
             held: Vec::new(),
-            throttled: Vec::new(),
-            catch_up: Throttle::default(),
+            copies: Copies::default(),
             unread: VecDeque::new(),
             reads: 0,
             loaded: VecDeque::new(),
@@ -141,13 +142,14 @@ impl FollowerStream {
             end: None,
         };
         let state = Mutex::new(state);
-        let (hub, leader_catch_up) = (Arc::clone(hub), Arc::clone(leader_catch_up));
+        let (hub, budget) = (Arc::clone(hub), Arc::clone(budget));
         Self {
             node,
             number,
             state,
             hub,
-            leader_catch_up,
+            budget,
+            takes_parts: hello.takes_parts,
             defers_commits: AtomicBool::new(false),
             filled: Notify::new(),
             closing: Notify::new(),
@@ -169,9 +171,11 @@ impl FollowerStream {
         let mut state = self.state.lock();
         let taken = state.window.taken(count);
         if taken.map_err(|error| Error::invalid_request(error.to_string()))? {
+            state.copies.pace.acknowledged(count, || self.pace_time());
             let held = std::mem::take(&mut state.held);
             state.listed.extend(held);
-            let needed_room = !state.listed.is_empty() || !state.unread.is_empty();
+            let needed_room =
+                !state.listed.is_empty() || !state.unread.is_empty() || !state.copies.is_empty();
             drop(state);
             if needed_room {
                 self.filled.notify_one();
@@ -188,7 +192,7 @@ impl FollowerStream {
             state.listed.clear();
             state.deferred = DeferredCommits::default();
             state.held.clear();
-            state.throttled.clear();
+            state.copies.clear();
             state.unread.clear();
         }
         drop(state);
@@ -214,7 +218,7 @@ impl FollowerStream {
                     StreamEnd::Failed(error) => Some(Err(error)),
                 };
             }
-            let response = self.compose();
+            let response = self.compose_in_turn();
             if !response.is_empty() {
                 self.state.lock().window.sent(response.sizes);
                 return Some(Ok(response.message));
@@ -226,37 +230,30 @@ impl FollowerStream {
         }
     }
 
-    /// Time until a throttled or deferred partition is due.
+    /// Time until a copy or a deferred partition is due.
     fn wait_ms(&self) -> Option<u64> {
-        let state = self.state.lock();
-        let (deferred, has_throttled) =
-            (state.deferred.wait_ms(self.hub.now()), !state.throttled.is_empty());
-        drop(state);
-        deferred.into_iter().chain(has_throttled.then(|| self.catch_up_wait_ms())).min()
+        let mut state = self.state.lock();
+        let deferred = state.deferred.wait_ms(self.hub.now());
+        deferred.into_iter().chain(self.copy_wait_ms(&mut state)).min()
     }
 
+    /// A response with anything but copies.
     fn compose(self: &Arc<Self>) -> ResponseBuilder {
         let mut response = ResponseBuilder::default();
         // Take only one finished read: its largest possible batch plus one from the loop below is all that a follower accepts.
         while response.is_empty() {
             let Some(loaded) = self.state.lock().loaded.pop_front() else { break };
-            self.take_loaded(loaded, &mut response);
+            let unfinished = self.take_loaded(loaded, &mut response);
+            self.state.lock().listed.extend(unfinished);
         }
         // In-sync partitions still get their turn, however much was read.
         let loaded_bytes = response.bytes;
-        let is_limited = self.limits_catch_up();
-        self.take_back_throttled();
         self.list_deferred();
         while response.bytes - loaded_bytes < RESPONSE_BYTES {
             let Some(partition) = self.next_listed() else { break };
-            let is_catching_up = is_limited && partition.is_catching_up(self.node);
-            if is_catching_up && self.catch_up_wait_ms() > 0 {
-                self.state.lock().throttled.push(partition);
-                continue;
-            }
-            let before = response.bytes;
             match partition.next_push(self, PUSH_BYTES) {
                 NextPush::Nothing => {}
+                NextPush::Copy => self.queue_copy(partition),
                 NextPush::Ready { push, more } => {
                     response.push(partition.id(), push);
                     if more {
@@ -268,43 +265,11 @@ impl FollowerStream {
                 }
                 NextPush::Closed { session } => response.close(partition.id(), session),
             }
-            if is_catching_up {
-                self.pay_for_catch_up(response.bytes - before);
-            }
         }
         // Take the answers last, so that no push in this response precedes the answer that begins its session.
         response.message.answers = std::mem::take(&mut self.state.lock().answers);
         self.start_reads();
         response
-    }
-
-    fn limits_catch_up(&self) -> bool {
-        let of_leader = self.hub.configs().leader_catch_up_rate;
-        of_leader.min(self.hub.follower_catch_up_rate(self.node)) < Throttle::UNLIMITED
-    }
-
-    /// How long catch-up pushes must wait, under both the leader's and the follower's rate limit.
-    fn catch_up_wait_ms(&self) -> u64 {
-        let now = self.hub.now();
-        let of_leader = self.hub.configs().leader_catch_up_rate;
-        let of_follower = self.hub.follower_catch_up_rate(self.node);
-        let all = self.leader_catch_up.lock().wait_ms(of_leader, now);
-        all.max(self.state.lock().catch_up.wait_ms(of_follower, now))
-    }
-
-    fn pay_for_catch_up(&self, bytes: usize) {
-        self.leader_catch_up.lock().spend(bytes);
-        self.state.lock().catch_up.spend(bytes);
-    }
-
-    /// Lists the throttled partitions again once the rate limits allow it.
-    fn take_back_throttled(&self) {
-        let has_none = self.state.lock().throttled.is_empty();
-        if !has_none && self.catch_up_wait_ms() == 0 {
-            let mut state = self.state.lock();
-            let throttled = std::mem::take(&mut state.throttled);
-            state.listed.extend(throttled);
-        }
     }
 
     fn list_deferred(self: &Arc<Self>) {
@@ -330,25 +295,24 @@ impl FollowerStream {
         None
     }
 
-    fn take_loaded(self: &Arc<Self>, loaded: FinishedRead, response: &mut ResponseBuilder) {
+    /// Returns the partition if it has more to push.
+    fn take_loaded(
+        self: &Arc<Self>,
+        loaded: FinishedRead,
+        response: &mut ResponseBuilder,
+    ) -> Option<Arc<Partition>> {
         let FinishedRead { partition, cursor, batches } = loaded;
         match batches {
             Ok(batches) => {
-                let Some((push, more)) = partition.finish_push(self, cursor, batches) else {
-                    return;
-                };
-                if self.limits_catch_up() && partition.is_catching_up(self.node) {
-                    self.pay_for_catch_up(push.bytes);
-                }
+                let (push, more) = partition.finish_push(self, cursor, batches)?;
                 response.push(partition.id(), push);
-                if more {
-                    self.state.lock().listed.push_back(partition);
-                }
+                more.then_some(partition)
             }
             Err(error) => {
                 partition.handle_read_failure(self, &error);
                 // Otherwise the follower would wait for pushes indefinitely.
                 response.close(partition.id(), cursor.session);
+                None
             }
         }
     }
@@ -399,6 +363,10 @@ impl Downstream for FollowerStream {
         }
     }
 
+    fn extend_copy(&self, bytes: usize) {
+        self.state.lock().copies.pace.earn(bytes, 0);
+    }
+
     fn answer(&self, id: TopicIdPartition, answer: &HandshakeAnswer) -> Result<(), Error> {
         let answer = wire::answer_to_proto(id, answer);
         let mut state = self.state.lock();
@@ -432,8 +400,8 @@ impl ResponseBuilder {
     }
 
     fn is_empty(&self) -> bool {
-        let proto::ReplicateResponse { answers, pushes, closings } = &self.message;
-        answers.is_empty() && pushes.is_empty() && closings.is_empty()
+        let proto::ReplicateResponse { answers, pushes, closings, part } = &self.message;
+        answers.is_empty() && pushes.is_empty() && closings.is_empty() && part.is_none()
     }
 }
 

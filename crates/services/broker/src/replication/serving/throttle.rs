@@ -1,6 +1,6 @@
-//! The rate limit for replicas that are catching up: a token bucket that holds one second's worth of bytes.
+//! The rate limit for replicas that a move is adding: a token bucket that holds one second's worth of bytes.
 //!
-//! Bytes are charged after they are sent, so a batch larger than the rate gets through and the next one waits longer. In-sync replicas are
+//! Bytes are charged after they are sent, so a batch larger than the rate gets through and the next one waits longer. Other replicas are
 //! never charged or delayed.
 
 use thalweg_types::Moment;
@@ -18,7 +18,7 @@ pub(super) struct Throttle {
 
 impl Throttle {
     /// A rate at which nothing is held back.
-    pub(super) const UNLIMITED: u64 = i64::MAX.unsigned_abs();
+    const UNLIMITED: u64 = i64::MAX.unsigned_abs();
 
     /// Milliseconds until the next send at `rate` bytes per second; 0 if it may happen now.
     pub(super) fn wait_ms(&mut self, rate: u64, now: Moment) -> u64 {

@@ -58,6 +58,10 @@ impl Window {
         self.in_flight.len()
     }
 
+    pub(super) fn sent_count(&self) -> u64 {
+        self.taken_count + self.in_flight.len() as u64
+    }
+
     /// Counts a sent response with pushes of these sizes.
     pub(super) fn sent(&mut self, mut pushes: Vec<(TopicIdPartition, usize)>) {
         for (id, bytes) in &mut pushes {
@@ -70,7 +74,7 @@ impl Window {
 
     /// The follower has acknowledged its first `count` responses. Returns whether that made room.
     pub(super) fn taken(&mut self, count: u64) -> Result<bool, ImpossibleCount> {
-        let sent = self.taken_count + self.in_flight.len() as u64;
+        let sent = self.sent_count();
         if count < self.taken_count || count > sent {
             return Err(ImpossibleCount { given: count, taken: self.taken_count, sent });
         }

@@ -88,8 +88,9 @@ impl Following {
         };
         let opened = tokio::time::timeout(OPEN_PATIENCE, opening).await;
         let mut responses = opened.map_err(|_| Error::timed_out(OPEN_PATIENCE))??;
+        let mut parts = wire::PushParts::default();
         while let Some(response) = responses.try_next().await? {
-            self.receive(upstream.leader, response, &receiving.0).await?;
+            self.receive(upstream.leader, response, &mut parts, &receiving.0).await?;
         }
         Ok(())
     }
@@ -109,6 +110,7 @@ impl Following {
             window_bytes: WINDOW_BYTES,
             partition_window_bytes: PARTITION_WINDOW_BYTES,
             cluster_id: cluster,
+            takes_parts: true,
         }
     }
 
@@ -116,6 +118,7 @@ impl Following {
         &self,
         leader: NodeId,
         response: proto::ReplicateResponse,
+        parts: &mut wire::PushParts,
         progress: &ReceiveProgress,
     ) -> Result<(), Error> {
         for answer in response.answers {
@@ -130,8 +133,10 @@ impl Following {
                 partition.handle_answer(&answer);
             }
         }
-        let mut bytes = 0;
-        for push in response.pushes {
+        // The leader times the acknowledgement of a part, so that is due at once.
+        let mut bytes = if response.part.is_some() { ACKNOWLEDGE_AFTER_BYTES } else { 0 };
+        let completed = response.part.map(|part| parts.add(part)).transpose()?.flatten();
+        for push in response.pushes.into_iter().chain(completed) {
             // Count as the leader does. Otherwise its window could fill up before an acknowledgement is due.
             bytes += (PUSH_BYTES + push.batches.iter().map(Bytes::len).sum::<usize>()) as u64;
             let id = wire::id_from_proto(push.partition.clone())?;

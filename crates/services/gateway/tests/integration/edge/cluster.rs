@@ -87,6 +87,9 @@ async fn commands_about_what_cannot_be_are_refused_as_a_whole() {
         vec![step(Some(partition("orders", 0))); 10_001],
     ];
     for reassignments in moves {
+        let request = proto::CheckReassignmentRequest { reassignments: reassignments.clone() };
+        let error = Error::from(rig.admin().check_reassignment(request).await.unwrap_err());
+        assert_refused(&error, ErrorCode::InvalidRequest);
         let request = proto::ReassignRequest { reassignments };
         let error = Error::from(rig.admin().reassign(request).await.unwrap_err());
         assert_refused(&error, ErrorCode::InvalidRequest);
@@ -125,6 +128,22 @@ async fn commands_about_what_cannot_be_are_refused_as_a_whole() {
     let request = proto::PlanReassignmentRequest { leaving: Vec::new(), moves_max: 10_001 };
     let error = Error::from(rig.admin().plan_reassignment(request).await.unwrap_err());
     assert_refused(&error, ErrorCode::InvalidRequest);
+    let plain = proto::RebalanceRequest::default();
+    for request in [
+        proto::RebalanceRequest { moves_max: 10_001, ..plain },
+        proto::RebalanceRequest { at_once: 10_001, ..plain },
+        proto::RebalanceRequest { throttle_bytes_per_second: Some(0), ..plain },
+        proto::RebalanceRequest { throttle_bytes_per_second: Some(u64::MAX), ..plain },
+        proto::RebalanceRequest { cancel: true, at_once: 1, ..plain },
+    ] {
+        let error = Error::from(rig.admin().rebalance(request).await.unwrap_err());
+        assert_refused(&error, ErrorCode::InvalidRequest);
+    }
+    for node_ids in [vec![], vec![1, -1], vec![1; 1_001]] {
+        let request = proto::DecommissionRequest { node_ids, remove: false };
+        let error = Error::from(rig.admin().decommission(request).await.unwrap_err());
+        assert_refused(&error, ErrorCode::InvalidRequest);
+    }
     let request = proto::AddVoterRequest { controller_id: 0, endpoint: String::new() };
     let error = Error::from(rig.admin().add_voter(request).await.unwrap_err());
     assert_refused(&error, ErrorCode::InvalidRequest);

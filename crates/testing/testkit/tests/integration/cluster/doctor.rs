@@ -52,7 +52,7 @@ fn replicas(cluster: &Cluster) -> Vec<u64> {
 #[test]
 fn what_is_wrong_in_a_cluster_is_found_and_a_rebalance_fills_the_new_broker() {
     let _alone = alone();
-    let shape = Shape::new(3, 3, 1).coordinators(1);
+    let shape = Shape::new(3, 3, 1).coordinators(1).with("controller.balance.replicas", "false");
     let Some(mut cluster) = Cluster::prepare("doctor and rebalance", &shape) else { return };
     for party in cluster.parties() {
         // The third broker comes later.
@@ -66,8 +66,12 @@ fn what_is_wrong_in_a_cluster_is_found_and_a_rebalance_fills_the_new_broker() {
         }
     }
     run(&cluster, "topic create orders --partitions 12 --replication-factor 2").expect_success();
-    let records: String = (0..2_000).map(|n| format!("record {n}\n")).collect();
-    finish(&mut cluster.command(&["produce", "orders"]), records.as_bytes()).expect_success();
+    let records: String = (0..2_000).map(|n| format!("{n}:record\n")).collect();
+    finish(
+        &mut cluster.command(&["produce", "orders", "--key-separator", ":"]),
+        records.as_bytes(),
+    )
+    .expect_success();
     wait_for(&cluster, "ok", "partitions", true);
     let well = doctor(&cluster, "");
     for check in ["quorum", "brokers", "clock", "versions"] {
@@ -86,6 +90,10 @@ fn what_is_wrong_in_a_cluster_is_found_and_a_rebalance_fills_the_new_broker() {
     assert_eq!(plan["executed"], false);
     assert!(plan["copied_bytes"].as_u64().expect("bytes") > 0, "{plan}");
     assert!(plan["seconds"].as_u64().is_some());
+    let moves = plan["partitions"].as_array().expect("a list");
+    assert!(moves.iter().any(|one| one["reason"] == "balance"), "{plan}");
+    let share = &plan["brokers"][2]["bytes_share"];
+    assert!(share["before"] == 0.0 && share["after"].as_f64() > Some(0.0), "{plan}");
     let mut held = replicas(&cluster);
     held.sort_unstable();
     assert_eq!(held[0], 0, "nothing was moved");

@@ -44,7 +44,8 @@ fn a_broker_stops_in_its_turn_and_is_ready_when_it_has_caught_up() {
     assert!(cluster.terminate(first).success());
     let backlog = format!("{}\n", "x".repeat(999)).repeat(3000);
     finish(&mut cluster.command(&["produce", "t"]), backlog.as_bytes()).expect_success();
-    run(&cluster, "config set cluster follower.replication.throttled.rate=1000").expect_success();
+    // The backlog takes a minute on this link.
+    cluster.network().limit(first, 50_000);
 
     signal(&cluster, second, "TERM");
     wait_until("it says why it waits", || cluster.log(second).contains("is not in sync on t-0"));
@@ -52,7 +53,7 @@ fn a_broker_stops_in_its_turn_and_is_ready_when_it_has_caught_up() {
     cluster.wait_readiness(first, false, "1 have not caught up since the start");
     finish(&mut cluster.command(&["produce", "t"]), b"two are in sync\n").expect_success();
     assert!(cluster.is_running(second));
-    run(&cluster, "config unset cluster follower.replication.throttled.rate").expect_success();
+    cluster.network().limit(first, u32::MAX);
     cluster.wait_readiness(first, true, "");
     assert!(cluster.wait_end(second).success());
     signal(&cluster, third, "INT");
@@ -182,17 +183,31 @@ fn no_broker_is_emptied_onto_a_disk_that_is_too_small() {
     let Some(mut cluster) = Cluster::prepare("fit", &Shape::new(1, 2, 1).direct()) else { return };
     std::os::unix::fs::symlink(disk.path(), cluster.data_directory(Party::Broker(2))).unwrap();
     cluster.start_all();
-    let (large, small) = (cluster.id_of_broker(1), cluster.id_of_broker(2));
+    let large = cluster.id_of_broker(1);
     run(&cluster, "topic create t --partitions 1 --replication-factor 1").expect_success();
     run(&cluster, &format!("cluster reassign t:0={large} --wait")).expect_success();
     let records = format!("{}\n", "x".repeat(500_000)).repeat(140);
     finish(&mut cluster.command(&["produce", "t"]), records.as_bytes()).expect_success();
     let said = run(&cluster, &format!("cluster decommission {large} --wait")).expect_failure();
     assert!(
-        said.contains(&format!("broker {small} would get 70."))
+        said.contains(&format!("t:0 cannot leave broker {large}: 71 MB find no room"))
             && said.contains("nothing was changed"),
         "{said}"
     );
     // The small broker may be degraded by now, because its own journal fills its disk.
     assert!(brokers(&cluster).iter().all(|(state, _)| state != "cordoned"));
+}
+
+#[test]
+fn a_new_broker_gets_its_share_although_a_new_topic_has_reached_it_first() {
+    let _alone = alone();
+    let shape = Shape::new(1, 2, 1).with("controller.balance.replicas", "false");
+    let Some(mut cluster) = Cluster::prepare("fit", &shape) else { return };
+    cluster.start_together(&[Party::Controller(1), Party::Broker(1), Party::Gateway(1)]);
+    run(&cluster, "topic create old --partitions 8 --replication-factor 1").expect_success();
+    cluster.restart(Party::Broker(2));
+    run(&cluster, "topic create new --partitions 3 --replication-factor 2").expect_success();
+    let names = format!("{},{}", cluster.kafka(1), cluster.kafka(2));
+    run(&cluster, &format!("cluster fit --keep {names} --finish")).expect_success();
+    assert_eq!(brokers(&cluster), vec![("live".to_owned(), 7); 2]);
 }

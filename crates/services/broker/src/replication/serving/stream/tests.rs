@@ -288,3 +288,76 @@ fn a_deferred_commit_joins_the_push_of_another_partition() {
     partition(&fixture, 1).handle_handshake(&handshake(1), &stream).unwrap();
     assert_eq!(pushes(&stream), [(1, 0), (0, 3)]);
 }
+
+/// A stream that has one large batch for a replica that a move adds.
+async fn copying(takes_parts: bool) -> (Fixture, Arc<FollowerStream>, Arc<Partition>) {
+    let fixture = Fixture::stepped().with_clock(Arc::new(SimClock::new(Timestamp(1_000))));
+    let mut stream = stream(&fixture);
+    Arc::get_mut(&mut stream).unwrap().takes_parts = takes_parts;
+    let moving = partition_with(&fixture, 0, fixture::batch(10_000));
+    fixture.log_dir.step_flush().unwrap();
+    moving.handle_adding(&[FOLLOWER]);
+    moving.handle_handshake(&handshake(1), &stream).unwrap();
+    assert_eq!(next(&stream).await.answers.len(), 1);
+    (fixture, stream, moving)
+}
+
+async fn next(stream: &Arc<FollowerStream>) -> proto::ReplicateResponse {
+    tokio::time::timeout(Duration::from_secs(60), stream.next()).await.unwrap().unwrap().unwrap()
+}
+
+#[tokio::test]
+async fn live_records_pass_between_the_parts_of_a_copied_batch() {
+    let (fixture, stream, moving) = copying(true).await;
+    let mut parts = wire::PushParts::default();
+    assert_eq!(parts.add(next(&stream).await.part.unwrap()), Ok(None));
+    assert!(stream.compose_in_turn().is_empty(), "the first part is not acknowledged");
+
+    partition(&fixture, 1).handle_handshake(&handshake(1), &stream).unwrap();
+    assert_eq!(next(&stream).await.pushes.len(), 1);
+
+    let push = loop {
+        let sent_count = stream.state.lock().window.sent_count();
+        stream.taken(sent_count).unwrap();
+        if let Some(push) = parts.add(next(&stream).await.part.unwrap()).unwrap() {
+            break push;
+        }
+    };
+    assert_eq!(push.batches.concat().len() as u64, moving.log().size_bytes());
+    append(&moving);
+    assert_eq!(next(&stream).await.pushes.len(), 1, "it has caught up, and is live now");
+}
+
+#[tokio::test]
+async fn a_copy_outruns_the_writes_to_its_partition_whatever_the_delay() {
+    let (_fixture, stream, moving) = copying(true).await;
+    next(&stream).await.part.unwrap();
+    let batch = fixture::batch(1_000);
+    moving.append(batch.clone(), &fixture::checked(&batch), Acks::Leader, None, None).unwrap();
+    assert!(stream.compose_in_turn().message.part.unwrap().bytes.len() > batch.len());
+}
+
+#[tokio::test]
+async fn a_follower_that_takes_no_parts_gets_whole_pushes() {
+    let (_fixture, stream, _moving) = copying(false).await;
+    let response = next(&stream).await;
+    assert_eq!((response.pushes.len(), response.part), (1, None));
+}
+
+#[tokio::test]
+async fn a_deposed_leader_abandons_its_copy_and_the_next_one_arrives_whole() {
+    let (fixture, stream, moving) = copying(true).await;
+    let (mut parts, other) = (wire::PushParts::default(), partition(&fixture, 1));
+    parts.add(next(&stream).await.part.unwrap()).unwrap();
+    fixture::follow(&moving, 3, 2);
+    assert_eq!(parts.add(stream.compose_in_turn().message.part.unwrap()), Ok(None));
+    assert!(stream.state.lock().copies.is_empty());
+
+    stream.taken(2).unwrap();
+    fixture.log_dir.step_flush().unwrap();
+    other.handle_adding(&[FOLLOWER]);
+    other.handle_handshake(&handshake(1), &stream).unwrap();
+    assert_eq!(next(&stream).await.answers.len(), 1);
+    let push = parts.add(next(&stream).await.part.unwrap()).unwrap().unwrap();
+    assert_eq!(push.partition, Some(wire::id_to_proto(other.id())));
+}

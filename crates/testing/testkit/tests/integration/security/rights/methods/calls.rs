@@ -320,11 +320,12 @@ fn cluster() -> Vec<Call> {
     let rows = [
         ("Admin", describe, "DescribeStorage DescribeQuorum ListReassignments PlanReassignment"),
         ("Admin", describe, "ListClients DescribeBucket ListBackups"),
+        ("Admin", describe, "CheckReassignment DescribeBalance"),
         ("Security", describe, "ListUsers ListRules ListRoles DescribeAuthorization"),
         ("Admin", alter, "AddVoter RemoveVoter Reassign ElectPreferredLeaders UpdateFeatures"),
         ("Admin", alter, "ElectUncleanLeaders Recover AbortHangingTransaction"),
         ("Admin", alter, "CheckBucket CreateBackup RestoreCluster ReleaseHold AdoptSource"),
-        ("Admin", alter, "VerifyBackups RemoveFolder EraseDeleted"),
+        ("Admin", alter, "VerifyBackups RemoveFolder EraseDeleted Rebalance Decommission"),
         ("Security", alter, "SetPassword DeleteUser AddRules RemoveRules AlterRole"),
         ("Security", alter, "SetAuthorization"),
         ("Security", DescribeConfigs.on_cluster(), "DescribeQuotas"),

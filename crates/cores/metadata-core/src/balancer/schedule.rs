@@ -1,0 +1,329 @@
+//! Which moves of a plan start now, and which in progress are cancelled (BAL1 to BAL3).
+//!
+//! Disks and brokers change while a move waits, so each is checked again when its turn comes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use thalweg_types::{Moment, NodeId, TopicIdPartition};
+
+use super::MINUTE_MS;
+use super::roster::Roster;
+use crate::decide::ReplicaChange;
+use crate::image::{Image, Partition, Rebalance};
+use crate::placement::{FULL_PERCENT, Move, Reason, Room, Usage};
+
+/// The copies that one broker sends or receives at a time, and the default for the whole cluster.
+const COPIES_PER_BROKER_MAX: usize = 2;
+const COPIES_MAX: usize = 10;
+
+/// A smaller replica costs less to copy than to create, so it does not count as a copy.
+const COPY_BYTES_MIN: u64 = 256 << 10;
+
+/// Each move interrupts its partition briefly, so a tenth of all partitions move at a time, within these bounds.
+const MOVES_MIN: usize = 10;
+const MOVES_MAX: usize = 200;
+
+/// How long a replica stays where evening or an operator has put it.
+const REST_MS: u64 = 24 * 60 * MINUTE_MS;
+
+/// An older plan is made again, from newer measurements.
+const PLAN_AGE_MS_MAX: u64 = 60 * MINUTE_MS;
+
+/// How long a move waits for a replica that is out of sync, or for a target that is down.
+const PATIENCE_MS: u64 = MINUTE_MS;
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Schedule {
+    /// The plan's moves that have not reached their targets, and whether each has begun.
+    waiting: Vec<(Move, bool)>,
+    /// The balancer's own reassignments in progress.
+    running: BTreeMap<TopicIdPartition, Reason>,
+    resting: BTreeMap<(TopicIdPartition, NodeId), Moment>,
+    held: BTreeMap<TopicIdPartition, Moment>,
+    planned_at: Moment,
+    moved_at: Moment,
+}
+
+/// How many more reassignments may start.
+struct Slots {
+    moves_left: usize,
+    copies_left: usize,
+    copies: BTreeMap<NodeId, usize>,
+}
+
+impl Schedule {
+    pub(super) fn follow(&mut self, moves: Vec<Move>, now: Moment) {
+        self.waiting = moves.into_iter().map(|it| (it, false)).collect();
+        (self.planned_at, self.moved_at) = (now, now);
+    }
+
+    pub(super) fn drop_waiting(&mut self) {
+        self.waiting = Vec::new();
+    }
+
+    pub(super) fn end_rests(&mut self) {
+        self.resting.clear();
+    }
+
+    pub(super) fn hold(&mut self, partitions: &BTreeSet<TopicIdPartition>, now: Moment) {
+        self.held.extend(partitions.iter().map(|id| (*id, now)));
+        self.running.retain(|id, _| !partitions.contains(id));
+        self.waiting.retain(|(it, _)| !partitions.contains(&it.id));
+    }
+
+    /// Forgets what has ended. Returns whether it gave up a plan of which nothing could start.
+    pub(super) fn review(&mut self, image: &Image, now: Moment) -> bool {
+        // A move that has nothing left to copy, or no leader, waits for other brokers. Nothing should wait for it in turn.
+        let moving =
+            image.stored_partitions().filter(|(_, it)| it.is_copying() && it.leader.is_some());
+        let reasons = moving.map(|(id, state)| (id, self.reason(image, id, state)));
+        self.running = reasons.filter(|(_, reason)| *reason != Reason::Manual).collect();
+        self.waiting.retain(|(planned, _)| {
+            let is_on_the_way = |id| planned.source.contains(id) || planned.target.contains(id);
+            image.partition_by_id(planned.id).is_some_and(|state| {
+                let replicas = state.target();
+                replicas != planned.target
+                    && replicas.len() == planned.target.len()
+                    && state
+                        .replicas
+                        .iter()
+                        .all(|id| is_on_the_way(id) || state.removing.contains(id))
+            })
+        });
+        self.resting.retain(|_, since| now.ms_since(*since) < REST_MS);
+        self.held.retain(|_, since| now.ms_since(*since) < REST_MS);
+        if !self.running.is_empty() {
+            self.moved_at = now;
+        }
+        let is_stuck = self.has_waiting() && now.ms_since(self.moved_at) >= PATIENCE_MS;
+        if is_stuck || now.ms_since(self.planned_at) >= PLAN_AGE_MS_MAX {
+            self.drop_waiting();
+        }
+        is_stuck
+    }
+
+    /// Why a partition is being reassigned. If an earlier controller started that, the stored requests tell.
+    pub(super) fn reason(&self, image: &Image, id: TopicIdPartition, state: &Partition) -> Reason {
+        match self.running.get(&id) {
+            Some(reason) => *reason,
+            None if self.held.contains_key(&id) || state.adding.len() != state.removing.len() => {
+                Reason::Manual
+            }
+            None if state.removing.iter().any(|it| image.decommission(*it).is_some()) => {
+                Reason::Decommission
+            }
+            None if image.rebalance().is_none() => Reason::Manual,
+            None if state.removing.iter().any(|it| !image.is_live(*it)) => Reason::Lost,
+            None => Reason::Balance,
+        }
+    }
+
+    /// Cancels the balancer's moves to brokers that can no longer take them, and any move to a broker that is being decommissioned.
+    pub(super) fn cancel_hopeless(
+        &mut self,
+        image: &Image,
+        usage: &Usage,
+        roster: &Roster,
+        now: Moment,
+    ) -> Vec<ReplicaChange> {
+        let is_full = |id| usage.disks.get(&id).is_some_and(|disk| disk.is_above(FULL_PERCENT));
+        let unfit = image.brokers().filter(|node| {
+            node.degraded.is_some() || node.shutting_down_at.is_some() || is_full(node.id)
+        });
+        let mut unfit: BTreeSet<_> = unfit.map(|node| node.id).collect();
+        unfit.extend(roster.down_for(PATIENCE_MS, now).chain(roster.stopping().iter().copied()));
+        unfit.extend(&usage.failed);
+        let cancelled = image.stored_partitions().filter_map(|(id, state)| {
+            let is_hopeless = |broker: &NodeId| {
+                image.decommission(*broker).is_some()
+                    || (unfit.contains(broker) && self.running.contains_key(&id))
+            };
+            let (copied, hopeless) = state.adding.iter().fold((0, 0), |(copied, hopeless), it| {
+                let is_in_sync = state.isr.contains(it);
+                (
+                    copied + usize::from(is_in_sync),
+                    hopeless + usize::from(!is_in_sync && is_hopeless(it)),
+                )
+            });
+            (hopeless > 0 && state.leader.is_some()).then(|| ReplicaChange {
+                id,
+                partition_epoch: state.partition_epoch,
+                target: (copied > 0).then(|| without_unfinished_copies(state)),
+                reason: self.reason(image, id, state),
+            })
+        });
+        let cancelled: Vec<_> = cancelled.collect();
+        if !cancelled.is_empty() {
+            self.drop_waiting();
+        }
+        cancelled
+    }
+
+    /// The reassignments to start now. They are counted against the limits of `rebalance`.
+    pub(super) fn start(
+        &mut self,
+        image: &Image,
+        usage: &Usage,
+        moves_max: Option<usize>,
+        rebalance: &mut Option<Rebalance>,
+        now: Moment,
+    ) -> Vec<ReplicaChange> {
+        let is_requested = rebalance.is_some_and(|it| !it.is_automatic);
+        let at_once = rebalance.and_then(|it| usize::try_from(it.limits.at_once?).ok());
+        let mut budget = rebalance.as_mut().and_then(|it| it.limits.moves.as_mut());
+        let mut slots = Slots::new(image, usage, at_once.or(moves_max));
+        let (mut room, mut started) = (Room::new(image, usage), Vec::new());
+        self.waiting.retain_mut(|(planned, has_begun)| {
+            let Move { id, reason, .. } = *planned;
+            let budget = budget.as_deref_mut().filter(|_| !*has_begun && reason >= Reason::Racks);
+            let Some(state) = image.partition_by_id(id).filter(|_| budget != Some(&mut 0)) else {
+                return false;
+            };
+            let is_held_back =
+                reason.is_optional() && !is_requested && !state.is_in_sync_but_for_moves();
+            let may_start = state.leader.is_some()
+                || state.replicas.iter().any(|id| image.decommission(*id).is_some());
+            if !may_start || state.is_copying() || is_held_back {
+                return true;
+            }
+            // Waiting for a slot is no reason to give the plan up.
+            self.moved_at = now;
+            if slots.moves_left == 0 {
+                return true;
+            }
+            let target = next_replicas(image, state, &planned.target, &slots);
+            let added: Vec<_> =
+                target.iter().copied().filter(|it| !state.replicas.contains(it)).collect();
+            let bytes = usage.of(id).size_bytes;
+            let takes = |it: &NodeId| {
+                image.is_open(*it, usage) && room.fits(*it, bytes, reason.percent_max())
+            };
+            if !added.iter().all(takes) {
+                return false;
+            }
+            let copying = state.leader.map(|it| copying(usage, id, it, &added)).unwrap_or_default();
+            if !slots.are_free(&copying) {
+                return true;
+            }
+            slots.take(&copying);
+            for broker in added {
+                room.book(broker, bytes);
+                self.resting.extend(reason.is_optional().then_some(((id, broker), now)));
+            }
+            if let Some(budget) = budget {
+                *budget -= 1;
+            }
+            *has_begun = true;
+            self.running.insert(id, reason);
+            let partition_epoch = state.partition_epoch;
+            started.push(ReplicaChange { id, partition_epoch, target: Some(target), reason });
+            true
+        });
+        started
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.running.is_empty()
+    }
+
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &Move> {
+        self.waiting.iter().map(|(planned, _)| planned)
+    }
+
+    pub(super) fn resting(&self) -> BTreeSet<(TopicIdPartition, NodeId)> {
+        self.resting.keys().copied().collect()
+    }
+
+    pub(super) fn held(&self) -> impl Iterator<Item = TopicIdPartition> {
+        self.held.keys().copied()
+    }
+}
+
+impl Slots {
+    fn new(image: &Image, usage: &Usage, limit: Option<usize>) -> Self {
+        let tenth = (image.stored_partitions().count() / 10).clamp(MOVES_MIN, MOVES_MAX);
+        let (moves_left, copies_left) = (limit.unwrap_or(tenth), limit.unwrap_or(COPIES_MAX));
+        let mut slots = Self { moves_left, copies_left, copies: BTreeMap::new() };
+        for (id, state) in image.stored_partitions().filter(|(_, it)| it.is_copying()) {
+            let added: Vec<_> =
+                state.adding.iter().copied().filter(|it| image.is_live(*it)).collect();
+            if let Some(leader) = state.leader.filter(|_| !added.is_empty()) {
+                slots.take(&copying(usage, id, leader, &added));
+            }
+        }
+        slots
+    }
+
+    fn copies_of(&self, broker: NodeId) -> usize {
+        self.copies.get(&broker).copied().unwrap_or(0)
+    }
+
+    fn are_free(&self, copying: &[NodeId]) -> bool {
+        copying.iter().all(|it| self.copies_left > 0 && self.copies_of(*it) < COPIES_PER_BROKER_MAX)
+    }
+
+    fn take(&mut self, copying: &[NodeId]) {
+        self.moves_left = self.moves_left.saturating_sub(1);
+        self.copies_left = self.copies_left.saturating_sub(usize::from(!copying.is_empty()));
+        copying.iter().for_each(|it| *self.copies.entry(*it).or_default() += 1);
+    }
+}
+
+/// The brokers that a move keeps busy. A partition of unknown size may be large.
+fn copying(usage: &Usage, id: TopicIdPartition, leader: NodeId, added: &[NodeId]) -> Vec<NodeId> {
+    let is_small = usage.partitions.get(&id).is_some_and(|it| it.copy_bytes < COPY_BYTES_MIN);
+    if is_small || added.is_empty() { Vec::new() } else { [&[leader], added].concat() }
+}
+
+/// The replicas after one replacement on the way to `target`. There are more only if that one could not complete alone (R15).
+fn next_replicas(
+    image: &Image,
+    state: &Partition,
+    target: &[NodeId],
+    slots: &Slots,
+) -> Vec<NodeId> {
+    let mut replicas = state.target();
+    loop {
+        let leaving = (0..replicas.len()).filter(|slot| !target.contains(&replicas[*slot]));
+        let arriving = || target.iter().copied().filter(|id| !replicas.contains(id));
+        let pairs = leaving.flat_map(|slot| arriving().map(move |id| (slot, id)));
+        let best = pairs.min_by_key(|&(slot, id)| {
+            let mut after = replicas.clone();
+            after[slot] = id;
+            let loses_rack = image.rack_count(&after) < image.rack_count(&replicas);
+            (loses_rack, state.isr.contains(&replicas[slot]), slots.copies_of(id))
+        });
+        let Some((slot, id)) = best.filter(|_| arriving().count() > 1) else {
+            return target.to_vec();
+        };
+        replicas[slot] = id;
+        let in_sync =
+            replicas.iter().filter(|id| state.isr.contains(id) || !state.replicas.contains(id));
+        if in_sync.count() >= state.min_isr as usize
+            && replicas.iter().all(|id| image.node(*id).is_some())
+        {
+            return replicas;
+        }
+    }
+}
+
+/// Cancelling outright would delete the copies that are in sync already, which the partition may depend on.
+fn without_unfinished_copies(state: &Partition) -> Vec<NodeId> {
+    let mut former = state.removing.clone();
+    former.sort_by_key(|id| state.isr.contains(id));
+    let is_unfinished = |id| state.adding.contains(&id) && !state.isr.contains(&id);
+    let replicas = state.target().into_iter();
+    replicas.filter_map(|id| if is_unfinished(id) { former.pop() } else { Some(id) }).collect()
+}
+
+impl Image {
+    /// A broker that names no rack is in one of its own.
+    fn rack_count(&self, replicas: &[NodeId]) -> usize {
+        let rack = |&id| self.node(id).and_then(|node| node.rack.as_ref()).ok_or(id);
+        replicas.iter().map(rack).collect::<BTreeSet<_>>().len()
+    }
+}

@@ -1,0 +1,249 @@
+//! The moves that are needed: off brokers that go, into racks that lack a replica, and off disks that fill.
+
+use std::cmp::Reverse;
+
+use thalweg_types::NodeId;
+
+use super::layout::{Layout, Placed};
+use super::obstacle::{Obstacle, StayReason, Staying};
+use super::plan::Reason;
+use super::scales::{Scales, Subject};
+use super::usage::{FILLING_PERCENT, RELIEVED_PERCENT, TARGET_PERCENT};
+
+struct Repair<'a, 'b> {
+    layout: &'a mut Layout<'b>,
+    scales: Scales,
+}
+
+/// Replaces the replicas of leaving, lost and stopping brokers. Returns those that must stay.
+pub(super) fn replace_departing(layout: &mut Layout<'_>) -> Vec<Staying> {
+    let departs = |broker: &usize| layout.brokers[*broker].departure.is_some();
+    let partitions = largest_first(layout, |placed| placed.source.iter().any(departs));
+    let mut staying = Vec::new();
+    if !partitions.is_empty() {
+        let mut repair = Repair::new(layout);
+        staying.extend(partitions.into_iter().filter_map(|it| repair.replace_departing(it)));
+    }
+    staying.retain(|it| it.reason != StayReason::NoLeader);
+    staying.extend(layout.partitions.iter().filter_map(|it| without_leader(layout, it)));
+    staying
+}
+
+/// A partition without a leader keeps its replicas, even if their move has begun.
+fn without_leader(layout: &Layout<'_>, placed: &Placed<'_>) -> Option<Staying> {
+    let state = Some(placed.state).filter(|it| it.leader.is_none())?;
+    let goes = |id: &NodeId| layout.goal.leaving.contains(id) || layout.goal.lost.contains(id);
+    let brokers: Vec<_> = state.replicas.iter().copied().filter(goes).collect();
+    let topic = layout.topics[placed.topic].name.clone();
+    (!brokers.is_empty()).then_some(Staying {
+        id: placed.id,
+        topic,
+        brokers,
+        missing_count: 0,
+        reason: StayReason::NoLeader,
+    })
+}
+
+/// Moves replicas that share a rack to racks that have none.
+pub(super) fn spread_over_racks(layout: &mut Layout<'_>) {
+    let is_doubled = |layout: &Layout<'_>, placed: &Placed<'_>, slot: usize| {
+        placed.is_movable && layout.shares_rack(placed, slot, placed.target[slot])
+    };
+    let partitions =
+        largest_first(layout, |it| (0..it.target.len()).any(|slot| is_doubled(layout, it, slot)));
+    if partitions.is_empty() {
+        return;
+    }
+    let mut repair = Repair::new(layout);
+    for partition in partitions {
+        let replicas = &repair.layout.partitions[partition].target;
+        let gain = |slot: &usize| repair.scales.gain_of_removing(partition, replicas[*slot]);
+        let mut slots: Vec<_> = (0..replicas.len()).collect();
+        slots.sort_by(|a, b| gain(b).total_cmp(&gain(a)));
+        for slot in slots {
+            if is_doubled(repair.layout, &repair.layout.partitions[partition], slot)
+                && let Ok(broker) = repair.successor(partition, slot, Reason::Racks)
+            {
+                repair.replace(partition, slot, broker, Reason::Racks);
+            }
+        }
+    }
+}
+
+/// Moves replicas off disks that are filling. Returns what is missing if some stay too full.
+pub(super) fn relieve_disks(layout: &mut Layout<'_>) -> Option<Obstacle> {
+    let (mut overfull, mut missing_bytes) = (Vec::new(), 0);
+    for broker in 0..layout.brokers.len() {
+        let id = layout.brokers[broker].id;
+        let disk = layout.usage.disks.get(&id).filter(|disk| disk.is_above(FILLING_PERCENT));
+        let Some(mut disk) = disk.copied().filter(|_| layout.brokers[broker].is_live) else {
+            continue;
+        };
+        let leaves =
+            |it: &&Placed<'_>| it.state.replicas.contains(&id) && !it.target.contains(&broker);
+        let leaving_bytes =
+            layout.partitions.iter().filter(leaves).map(|it| it.usage.size_bytes).sum();
+        disk.used_bytes = disk.used_bytes.saturating_sub(leaving_bytes);
+        let mut partitions = largest_first(layout, |it| {
+            it.is_movable && it.usage.size_bytes > 0 && it.source.contains(&broker)
+        });
+        // A partition moves one replica at a time, so each disk is relieved sooner by partitions of its own.
+        partitions.sort_by_key(|at| layout.partitions[*at].need.is_some());
+        let mut repair = Repair::new(layout);
+        for partition in partitions {
+            let placed = &repair.layout.partitions[partition];
+            if disk.is_above(RELIEVED_PERCENT)
+                && let Some(slot) = placed.target.iter().position(|it| *it == broker)
+                && let Ok(successor) = repair.successor(partition, slot, Reason::DiskFilling)
+            {
+                disk.used_bytes = disk.used_bytes.saturating_sub(placed.usage.size_bytes);
+                repair.replace(partition, slot, successor, Reason::DiskFilling);
+            }
+        }
+        if disk.is_above(FILLING_PERCENT) {
+            overfull.push(id);
+            missing_bytes += disk.used_bytes - disk.bytes_at(RELIEVED_PERCENT);
+        }
+    }
+    (!overfull.is_empty()).then(|| Obstacle::overfull(overfull, missing_bytes))
+}
+
+/// Large replicas are placed first, while there is most room.
+fn largest_first(layout: &Layout<'_>, is_wanted: impl Fn(&Placed<'_>) -> bool) -> Vec<usize> {
+    let all = &layout.partitions;
+    let mut wanted: Vec<_> = (0..all.len()).filter(|at| is_wanted(&all[*at])).collect();
+    wanted.sort_by_key(|at| Reverse(all[*at].usage.size_bytes));
+    wanted
+}
+
+impl<'a, 'b> Repair<'a, 'b> {
+    fn new(layout: &'a mut Layout<'b>) -> Self {
+        Self { scales: Scales::new(layout, Subject::Replicas), layout }
+    }
+
+    fn replace_departing(&mut self, partition: usize) -> Option<Staying> {
+        let departing = self.departing(&self.layout.partitions[partition]);
+        let (mut stay, mut missing_count) = (None, 0);
+        for &(slot, reason) in &departing {
+            match self.successor(partition, slot, reason) {
+                Ok(broker) => self.replace(partition, slot, broker, reason),
+                Err(why) => (stay, missing_count) = (stay.or(Some(why)), missing_count + 1),
+            }
+        }
+        if let Some(why) = self.hindrance(&self.layout.partitions[partition]) {
+            for &(slot, reason) in &departing {
+                self.replace(
+                    partition,
+                    slot,
+                    self.layout.partitions[partition].source[slot],
+                    reason,
+                );
+                stay = stay.or(Some(why));
+            }
+            self.layout.partitions[partition].need = None;
+        }
+        let Placed { id, topic, source, target, .. } = &self.layout.partitions[partition];
+        let kept = departing.iter().filter(|(slot, _)| source[*slot] == target[*slot]);
+        Some(Staying {
+            reason: stay?,
+            missing_count,
+            id: *id,
+            topic: self.layout.topics[*topic].name.clone(),
+            brokers: kept.map(|(slot, _)| self.layout.brokers[source[*slot]].id).collect(),
+        })
+    }
+
+    /// The slots whose replicas must be replaced.
+    fn departing(&self, placed: &Placed<'_>) -> Vec<(usize, Reason)> {
+        let (mut departing, mut stopping, mut down) = (Vec::new(), Vec::new(), Vec::new());
+        for (slot, broker) in placed.source.iter().enumerate() {
+            let broker = &self.layout.brokers[*broker];
+            match broker.departure {
+                Some(Reason::Stopping) => stopping.push(slot),
+                Some(reason) => departing.push((slot, reason)),
+                None if !broker.is_live => down.push(slot),
+                None => {}
+            }
+        }
+        // A stopping broker may only be restarting, so no more is copied than writes need.
+        if !stopping.is_empty() {
+            let remaining = placed.source.len() - stopping.len() - down.len();
+            let missing = (placed.state.min_isr as usize).saturating_sub(remaining);
+            let slots = stopping.into_iter().chain(down).take(missing);
+            departing.extend(slots.map(|slot| (slot, Reason::Stopping)));
+        }
+        departing
+    }
+
+    /// Why a move to the partition's target could not start, or would never end.
+    fn hindrance(&self, placed: &Placed<'_>) -> Option<StayReason> {
+        let mut brokers = placed.target.iter().map(|it| &self.layout.brokers[*it]);
+        let staying =
+            brokers.clone().filter(|it| it.is_live && it.departure != Some(Reason::Stopping));
+        if placed.state.leader.is_none() {
+            // The operator may give the records up, and an unclean election then needs a live replica, even an empty one.
+            let is_wanted =
+                placed.state.replicas.iter().any(|id| self.layout.goal.leaving.contains(id));
+            let starts =
+                is_wanted && !placed.state.is_copying() && brokers.all(|it| it.is_registered);
+            (!starts).then_some(StayReason::NoLeader)
+        } else if placed.state.is_copying() {
+            Some(StayReason::BeingMoved)
+        } else if staying.count() < (placed.state.min_isr as usize).min(placed.target.len())
+            || !brokers.all(|it| it.is_registered)
+        {
+            Some(StayReason::OthersDown)
+        } else {
+            None
+        }
+    }
+
+    /// The best broker for `slot`: in a new rack, with room to spare, and lightly loaded, in that order.
+    fn successor(
+        &self,
+        partition: usize,
+        slot: usize,
+        reason: Reason,
+    ) -> Result<usize, StayReason> {
+        let (layout, placed) = (&*self.layout, &self.layout.partitions[partition]);
+        let mut brokers = layout.open.clone();
+        let mut narrow = |keeps: &dyn Fn(usize) -> bool, otherwise| {
+            brokers.retain(|broker| keeps(*broker));
+            if brokers.is_empty() { Err(otherwise) } else { Ok(()) }
+        };
+        narrow(&|it| !placed.target.contains(&it), StayReason::NoOtherBroker)?;
+        match reason {
+            Reason::Racks => {
+                narrow(&|it| !layout.shares_rack(placed, slot, it), StayReason::Racks)?
+            }
+            Reason::Decommission if self.gives_up_rack(placed, slot) => {}
+            _ => narrow(&|it| layout.keeps_racks(placed, slot, it), StayReason::Racks)?,
+        }
+        brokers.retain(|broker| layout.has_room(placed, *broker, reason.percent_max()));
+        let best = brokers.into_iter().min_by_key(|&broker| {
+            let is_tight = !layout.has_room(placed, broker, TARGET_PERCENT);
+            // Positive numbers sort like their bits.
+            let cost = self.scales.cost_of_adding(partition, broker).to_bits();
+            (layout.shares_rack(placed, slot, broker), is_tight, cost)
+        });
+        best.ok_or(StayReason::NoRoom)
+    }
+
+    /// BAL2's exception: the operator removes the last brokers that could keep the partition in as many racks.
+    fn gives_up_rack(&self, placed: &Placed<'_>, slot: usize) -> bool {
+        let layout = &*self.layout;
+        !layout.brokers.iter().enumerate().any(|(at, broker)| {
+            broker.is_registered
+                && broker.departure != Some(Reason::Decommission)
+                && !layout.shares_rack(placed, slot, at)
+                && !layout.image.is_cordoned(broker.id)
+        })
+    }
+
+    fn replace(&mut self, partition: usize, slot: usize, broker: usize, reason: Reason) {
+        let placed = &mut self.layout.partitions[partition];
+        placed.need = Some(placed.need.map_or(reason, |other| other.min(reason)));
+        self.scales.shift(partition, placed.target[slot], broker);
+        self.layout.replace(partition, slot, broker);
+    }
+}

@@ -1,0 +1,80 @@
+//! Admin calls for the controller's planner of moves.
+
+use thalweg_proto::admin::v1 as proto;
+use thalweg_rpc::{CallContext, Error};
+use thalweg_types::ErrorCode;
+
+use super::changes::CHANGE_TIME_MAX;
+use super::cluster::{self, BROKERS_MAX, MOVES_MAX};
+use crate::convert;
+use crate::shared::Shared;
+
+/// The largest throttle. A broker's configs hold signed numbers.
+const THROTTLE_MAX: u64 = i64::MAX as u64;
+
+pub(super) async fn check_reassignment(
+    shared: &Shared,
+    request: proto::CheckReassignmentRequest,
+    context: &CallContext,
+) -> Result<proto::CheckReassignmentResponse, Error> {
+    let (partitions, moves) = cluster::moves(request.reassignments)?;
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let answer = controller.check_moves(moves).await.map_err(explain_old_controller)?;
+    Ok(proto::CheckReassignmentResponse { results: cluster::results(partitions, answer.items) })
+}
+
+pub(super) async fn describe(
+    shared: &Shared,
+    request: proto::DescribeBalanceRequest,
+    context: &CallContext,
+) -> Result<proto::DescribeBalanceResponse, Error> {
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    controller.describe_balance(request).await.map_err(explain_old_controller)
+}
+
+pub(super) async fn rebalance(
+    shared: &Shared,
+    request: proto::RebalanceRequest,
+    context: &CallContext,
+) -> Result<proto::RebalanceResponse, Error> {
+    convert::at_most("moves_max", request.moves_max, MOVES_MAX)?;
+    convert::at_most("at_once", request.at_once, MOVES_MAX)?;
+    if request.throttle_bytes_per_second.is_some_and(|rate| !(1..=THROTTLE_MAX).contains(&rate)) {
+        let message = format!("throttle_bytes_per_second must be from 1 to {THROTTLE_MAX}");
+        return Err(Error::invalid_request(message).not_applied());
+    }
+    let only_cancel = proto::RebalanceRequest { cancel: true, ..Default::default() };
+    if request.cancel && request != only_cancel {
+        return Err(Error::invalid_request("with cancel, no other field may be set").not_applied());
+    }
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let index = controller.rebalance(request).await.map_err(explain_old_controller)?;
+    shared.see(index, context.deadline).await;
+    Ok(proto::RebalanceResponse {})
+}
+
+pub(super) async fn decommission(
+    shared: &Shared,
+    request: proto::DecommissionRequest,
+    context: &CallContext,
+) -> Result<proto::DecommissionResponse, Error> {
+    convert::some_but_at_most("node_ids", request.node_ids.len(), BROKERS_MAX)?;
+    if request.node_ids.iter().any(|id| *id < 1) {
+        return Err(Error::invalid_request("each of node_ids must be at least 1").not_applied());
+    }
+    let controller = shared.controller_for(context, CHANGE_TIME_MAX);
+    let index = controller.decommission(request).await.map_err(explain_old_controller)?;
+    shared.see(index, context.deadline).await;
+    Ok(proto::DecommissionResponse {})
+}
+
+/// With TLS between nodes, a controller refuses a method that it does not know as one that no role may call.
+fn explain_old_controller(error: Error) -> Error {
+    if !matches!(error.code, ErrorCode::UnsupportedVersion | ErrorCode::ClusterAuthorizationFailed)
+    {
+        return error;
+    }
+    let message = "this call needs controllers of a release after 0.4.0: finish the upgrade, or \
+                   use PlanReassignment and Reassign";
+    Error::new(ErrorCode::UnsupportedVersion, message).not_applied()
+}
