@@ -57,6 +57,8 @@ x-edge: &edge
 x-voters: &voters
   <<: *private
   THALWEG__CONTROLLER__VOTERS: 1@controller-1:9190,2@controller-2:9190,3@controller-3:9190
+  # New brokers get load within seconds. The replicas of a removed broker are replaced after sixty intervals.
+  THALWEG__CONTROLLER__BALANCE__INTERVAL_MS: "1000"
 
 x-controllers: &controllers
   <<: *private
@@ -92,7 +94,10 @@ services:
       <<: *controllers
       THALWEG__BROKER__TURN_WAIT_MS: "300000"
     # After SIGTERM a broker waits for its turn, which scripts/rolling-restart relies on. When all brokers stop at once, none would get a turn.
+    # After SIGINT it stays only while partitions that need it move to the brokers that remain, as after a lower --scale.
     stop_signal: SIGINT
+    # Either wait, and then the handover.
+    stop_grace_period: 6m
     scale: ${THALWEG_BROKERS:-3}
     volumes: [brokers:/var/lib/thalweg]
     depends_on: &quorum

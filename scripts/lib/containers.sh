@@ -153,7 +153,8 @@ wait_until() {
     done
 }
 
-is_healthy() { [ "$(docker inspect --format '{{.State.Health.Status}}' "$1")" = healthy ]; }
+health_of() { docker inspect --format '{{.State.Health.Status}}' "$1"; }
+is_healthy() { [ "$(health_of "$1")" = healthy ]; }
 
 # wait_until_healthy SERVICE...
 wait_until_healthy() {
@@ -170,6 +171,7 @@ require_whole_cluster() {
         say "the admin cannot log in, so only the containers' own health was checked" >&2
         return
     fi
-    thalweg cluster wait --timeout 45s >/dev/null ||
+    # This outlasts the minute after which the replicas of a removed broker are replaced.
+    thalweg cluster wait --timeout 2m >/dev/null ||
         fail "the cluster is not ready; if brokers are missing, scripts/scale-brokers starts them when given their former number"
 }

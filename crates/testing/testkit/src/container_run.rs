@@ -12,6 +12,7 @@ mod mirror;
 mod misfortunes;
 mod quick_start;
 mod roll;
+mod scaling;
 mod secure;
 mod sequences;
 
@@ -41,6 +42,7 @@ pub use last_release::last_release;
 pub use mirror::mirror;
 pub use misfortunes::misfortunes;
 pub use quick_start::quick_start;
+pub use scaling::scaling;
 pub use secure::secure;
 pub use sequences::sequences;
 

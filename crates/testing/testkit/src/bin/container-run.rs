@@ -10,7 +10,8 @@
 //!   compose       Compose's own commands and the scripts mean one cluster
 //!   application   the sample that includes the cluster, plain and secured
 //!   last-release  a cluster that 0.4.0 has made, under today's files
-//!   sequences     a seeded sequence of up, down, restart, kill, scale-brokers and rolling-restart
+//!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart
+//!   scaling       Compose's `--scale` from three brokers to six and back, under load
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
 //!   bucket        `make up BUCKET=1`: every other volume is lost, and the cluster is restored
 //!   mirror        `THALWEG_MIRROR=FOLDER make up`: the copier fills a topic, which is then promoted
@@ -20,8 +21,8 @@
 //!   kubernetes, kubernetes-racks, kubernetes-figures      the chart; only within `scripts/test-kubernetes`
 //! ```
 //!
-//! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `failover` runs alone, because
-//! it measures time.
+//! Without a word the parts run in two lanes at once, each with a cluster of its own: they mostly wait. Then `scaling` and `failover` run alone,
+//! because they measure time.
 
 use std::env;
 use std::io::{BufRead as _, BufReader, pipe};
@@ -43,7 +44,7 @@ fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
     let parts: Vec<String> = env::args().skip(1).collect();
     let is_well = if parts.is_empty() {
-        run_lanes() && run("failover", &image)
+        run_lanes() && run("scaling", &image) && run("failover", &image)
     } else {
         parts.iter().all(|part| run(part, &image))
     };
@@ -104,6 +105,10 @@ fn run(part: &str, image: &str) -> bool {
             container_run::compose(image);
             true
         }
+        "scaling" => {
+            container_run::scaling(image);
+            true
+        }
         "application" => {
             container_run::application(image);
             true
@@ -153,7 +158,7 @@ fn run(part: &str, image: &str) -> bool {
         }
         _ => {
             println!(
-                "no part of this name; there are: {}, failover, figures, roll",
+                "no part of this name; there are: {}, scaling, failover, figures, roll",
                 LANES.concat().join(", ")
             );
             false

@@ -54,7 +54,8 @@ const OPEN_TO_THE_CHECKER: &str = r#"
 thalweg security renew deploy/secrets/default-thalweg --client checker
 cat >>values.yaml <<END
 external: { type: NodePort, host: 10.88.0.1, ports: { kafka: 30092, grpc: 30051, http: 30080 } }
-settings: { tls.client_ca_file: /run/thalweg/ca.pem, tls.reload_interval_ms: 1000, gateway.kafka.protocol: SSL, security.open: warn }
+settings: { tls.client_ca_file: /run/thalweg/ca.pem, tls.reload_interval_ms: 1000, gateway.kafka.protocol: SSL, security.open: warn,
+  controller.balance.repair_delay_ms: 150000 }
 END
 scripts/helm-install thalweg --values values.yaml
 settled
@@ -67,7 +68,7 @@ registry subjects/numbers-value/versions --json '{"schema": "\"long\""}'
 /// Its name, what comes before the guide's block of that name, and what after. A step that begins with `!` has no block.
 type Step = (&'static str, &'static str, &'static str);
 
-const STEPS: [Step; 9] = [
+const STEPS: [Step; 11] = [
     ("restart", "", "settled"),
     (
         "upgrade",
@@ -94,6 +95,8 @@ const STEPS: [Step; 9] = [
            [ "$(brokers '$3 == "live"')" = 5 ]"#,
         r#"settled; [ "$(brokers 1)" = 3 ]; [ "$(kubectl get pvc --no-headers | grep -c broker)" = 5 ]"#,
     ),
+    ("kubectl-up", "", r#"soon '[ "$(brokers "\$6 > 10")" = 5 ]'; settled"#),
+    ("kubectl-down", "", r#"settled; [ "$(brokers 1)" = 3 ]"#),
     (
         "lost-volume",
         r#"kubectl delete pvc data-thalweg-broker-1 --wait=false; kubectl delete pod thalweg-broker-1

@@ -2,14 +2,16 @@
 //! cause has gone, without anybody touching it.
 
 use std::process::Command;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use crate::containers::{Containers, docker};
 use crate::grpcurl::Grpcurl;
 use crate::process::{finish, finish_within};
+use crate::wait::wait_until;
 
 /// Longest wait for a line in a log, or for a state of a container.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -33,6 +35,7 @@ const RECORDS_MAX: usize = 400;
 pub fn misfortunes(containers: &Containers) {
     containers.up(&[]);
     scaled_away_by_compose(containers);
+    scaled_beside_unwell_brokers(containers);
     no_route_to_controllers(containers);
     no_quorum(containers);
     id_given_twice(containers);
@@ -46,9 +49,40 @@ fn scaled_away_by_compose(containers: &Containers) {
     let scale = ["up", "--detach", "--no-recreate", "--no-deps", "--scale", "broker=2", "broker"];
     containers.run_script("compose", &scale).expect_success();
     let said = containers.run_script("scale-brokers", &["2"]).expect_failure();
+    assert!(said.contains("replication factor 3"), "{said}");
+    let said = containers.thalweg(&["cluster", "wait", "--timeout", "1s"]).expect_failure();
     assert!(said.contains("Start 1 broker beside the 2 that run"), "{said}");
     containers.run_script("scale-brokers", &["3"]).expect_success();
     containers.thalweg(&["topic", "delete", "left"]).expect_success();
+}
+
+/// Of three brokers, one comes back with a full disk and one without a network. New brokers take over, and those two are the ones to go.
+fn scaled_beside_unwell_brokers(containers: &Containers) {
+    eprintln!("scaling beside a full and a dead broker");
+    containers.thalweg(&["topic", "create", "helped", "--partitions", "6"]).expect_success();
+    let file = NamedTempFile::new().expect("a file");
+    let path = file.path().to_str().expect("it is UTF-8");
+    let brokers = containers.of("broker");
+    let faults = [
+        "environment: [THALWEG__BROKER__DISK_RESERVE_BYTES=1000000000000000]",
+        "network_mode: none",
+    ];
+    for (broker, fault) in brokers.iter().zip(faults) {
+        docker(&["rm", "--force", broker]);
+        fs::write(path, format!("services: {{ broker: {{ {fault} }} }}")).expect("it is ours");
+        let up = ["--file", path, "up", "--detach", "--no-recreate", "--no-deps", "broker"];
+        containers.run_script("compose", &up).expect_success();
+    }
+    let nodes = || containers.thalweg(&["cluster", "nodes"]).expect_success();
+    wait_until("a disk is full", || nodes().contains("disk full"));
+
+    let said = containers.run_script("scale-brokers", &["5"]).expect_failure();
+    assert!(said.contains("the other brokers have all replicas now"), "{said}");
+    containers.up(&[("broker", 3)]);
+    let nodes = nodes();
+    let are_live = nodes.lines().filter(|it| it.contains(" broker ")).map(|it| it.contains("live"));
+    assert_eq!(Vec::from_iter(are_live), [true; 3], "{nodes}");
+    containers.thalweg(&["topic", "delete", "helped"]).expect_success();
 }
 
 /// A container beside those of the compose file; removed when dropped.
@@ -231,7 +265,9 @@ fn node_of(grpcurl: &Grpcurl, host: &str) -> Value {
 
 fn create_on(grpcurl: &Grpcurl, topic: &str, node: &Value) {
     let assignments = json!([{ "partition": 0, "replicas": [node] }]);
-    let wanted = json!({ "topics": [{ "name": topic, "assignments": assignments }] });
+    let configs = json!({ "thalweg.balance": "false" });
+    let topic = json!({ "name": topic, "assignments": assignments, "configs": configs });
+    let wanted = json!({ "topics": [topic] });
     let created = grpcurl.call("thalweg.admin.v1.Admin/CreateTopics", &wanted);
     assert!(created["topics"][0]["error"].is_null(), "{created}");
 }

@@ -1,5 +1,6 @@
 //! The README's four steps and docs/guides/quickstart.md, typed word for word, on this machine's usual ports; and that nothing is left when it says so.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -91,15 +92,26 @@ fn four_steps(clone: &Checkout) {
     greet_without_the_leader(&script("README.md", "greetings"), |text| clone.run(text));
 
     step("scale");
-    let nodes = clone.run(&format!("{CLI} cluster nodes --output json"));
-    let nodes: Vec<Value> = serde_json::from_str(&nodes).expect("it is JSON");
-    let is_loaded = |node: &&Value| node["state"] == "live" && node["replicas"].as_u64() > Some(0);
-    assert_eq!(nodes.iter().filter(is_loaded).count(), 5, "{nodes:?}");
+    wait_repeatable("each of five brokers has its share of the topic", || {
+        let described = clone.run(&format!("{CLI} topic describe events --output json"));
+        is_spread(&serde_json::from_str(&described).expect("it is JSON"))
+    });
 
     let begun = Instant::now();
     eprintln!("{}", step("test"));
     let took = begun.elapsed();
     assert_in_time!(took < TEST_TIME_MAX, "the cross-service test took {took:?}");
+}
+
+/// Whether each of five brokers leads a partition, and has about six of the topic's thirty replicas in sync.
+fn is_spread(described: &Value) -> bool {
+    let partitions = described[0]["partitions"].as_array().expect("a list");
+    let mut counts = BTreeMap::<_, usize>::new();
+    for id in partitions.iter().filter_map(|it| it["in_sync_replicas"].as_array()).flatten() {
+        *counts.entry(id.as_i64()).or_default() += 1;
+    }
+    let leads = |id| partitions.iter().any(|partition| partition["leader"].as_i64() == id);
+    counts.len() == 5 && counts.iter().all(|(id, count)| (5..=7).contains(count) && leads(*id))
 }
 
 /// Each round writes a greeting by HTTP and reads all, and then does the same by gRPC.

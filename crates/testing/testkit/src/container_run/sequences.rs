@@ -16,6 +16,10 @@ const STARTS: [&str; 3] = [
     "docker compose up --detach; docker compose run --rm cli cluster wait",
 ];
 
+/// A broker that Compose has removed stays registered until its replicas are replaced.
+const UNTIL_NONE_IS_GONE: &str =
+    "while scripts/thalweg cluster nodes | grep 'broker  *gone'; do sleep 2; done";
+
 /// # Panics
 /// When a command fails, or one of the three promises is broken.
 pub fn sequences(image: &str, seed: u64, steps: u64) {
@@ -79,11 +83,10 @@ fn choose(dice: &mut Dice, brokers: &mut usize) -> String {
         5 => format!("{kill_one}; {start}"),
         6 => "scripts/rolling-restart".to_owned(),
         10 => {
-            *brokers = 5;
-            format!(
-                "echo THALWEG_BROKERS=5 >>.env; {}; {CLI} cluster rebalance --execute",
-                STARTS[0]
-            )
+            *brokers = pick(dice, &[3, 5]);
+            // `cluster wait` would not wait for brokers that have yet to register.
+            let start = pick(dice, &STARTS[..2]);
+            format!("echo THALWEG_BROKERS={brokers} >>.env; {start}; {UNTIL_NONE_IS_GONE}")
         }
         kind => {
             *brokers = pick(dice, &[3, 3, 4, 5]);
