@@ -219,6 +219,7 @@ fn an_identity_of_another_length_is_refused() {
         fact: Some(proto::record::Fact::ClusterCreated(proto::ClusterCreated {
             cluster_id: Bytes::from_static(&[1; 15]),
             replicated: true,
+            balanced: true,
         })),
     };
     let refused = DecodeError::Invalid { field: "cluster_id", value: "15 bytes".to_owned() };
