@@ -165,11 +165,14 @@ impl Balancer {
         if is_check || !self.schedule.has_waiting() {
             self.plan_repairs(image, acts, rebalance, now);
         }
-        if self.schedule.is_idle() && (acts || rebalance.is_some()) {
+        if self.schedule.is_idle()
+            && self.roster.stopping().is_empty()
+            && (acts || rebalance.is_some())
+        {
             self.plan_evening(image, rebalance, now);
         }
         let usage = self.meter.usage();
-        let mut changes = self.schedule.cancel_hopeless(image, usage, &self.roster, now);
+        let mut changes = self.schedule.cancel(image, usage, &self.roster, now);
         changes.extend(self.schedule.start(
             image,
             usage,
@@ -287,11 +290,17 @@ impl Balancer {
 
     // What operators see ----------------------------------------------------------------------------------------------------------
 
-    /// The moves that the cluster calls for, whether or not the balancer may make them now.
+    /// The moves that the cluster calls for, whether or not the balancer may make them now. It leaves out those that must rest for a day.
     pub fn advise(&mut self, image: &Image, now: Moment) -> Plan {
         self.roster.count_replicas(image, now);
         let (goal, many_down) = self.repair_goal(image, true, now);
-        let mut plan = image.plan(self.usage(), &Goal { evening: Evening::IfUneven, ..goal });
+        let (resting, held) = (self.schedule.resting(), self.schedule.held().collect());
+        let mut goal = Goal { evening: Evening::IfUneven, ..goal };
+        // Without the switch, the advice is to request a rebalance, which ends all rests.
+        if self.settings.is_automatic(image) {
+            goal = Goal { resting, held, ..goal };
+        }
+        let mut plan = image.plan(self.usage(), &goal);
         plan.obstacles.extend(many_down);
         plan
     }

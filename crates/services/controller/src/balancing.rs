@@ -227,7 +227,7 @@ fn log_step(done: &Balanced) {
             }
             None => tracing::warn!(
                 %topic, %partition, reason,
-                "reassignment cancelled: its target broker is full, degraded, down or leaving"
+                "reassignment cancelled: a repair goes first, or its target broker is full, degraded, down or leaving"
             ),
         }
     }

@@ -119,7 +119,8 @@ impl Schedule {
     }
 
     /// Cancels the balancer's moves to brokers that can no longer take them, and any move to a broker that is being decommissioned.
-    pub(super) fn cancel_hopeless(
+    /// Optional copies also give way to a stopping or lost broker's repairs, because they may take hours.
+    pub(super) fn cancel(
         &mut self,
         image: &Image,
         usage: &Usage,
@@ -133,9 +134,13 @@ impl Schedule {
         let mut unfit: BTreeSet<_> = unfit.map(|node| node.id).collect();
         unfit.extend(roster.down_for(PATIENCE_MS, now).chain(roster.stopping().iter().copied()));
         unfit.extend(&usage.failed);
+        let is_urgent = self.waiting().any(|it| it.reason <= Reason::Lost);
         let cancelled = image.stored_partitions().filter_map(|(id, state)| {
+            let gives_way = self.running.get(&id).is_some_and(|reason| reason.is_optional())
+                && (is_urgent || state.isr.iter().any(|it| roster.stopping().contains(it)));
             let is_hopeless = |broker: &NodeId| {
-                image.decommission(*broker).is_some()
+                gives_way
+                    || image.decommission(*broker).is_some()
                     || (unfit.contains(broker) && self.running.contains_key(&id))
             };
             let (copied, hopeless) = state.adding.iter().fold((0, 0), |(copied, hopeless), it| {

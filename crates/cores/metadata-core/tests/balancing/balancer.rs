@@ -285,6 +285,44 @@ fn a_move_is_cancelled_if_its_target_fills_degrades_or_stays_down() {
 }
 
 #[test]
+fn a_slow_rebalance_gives_way_to_repairs_and_then_goes_on() {
+    for reason in [Reason::Stopping, Reason::Lost] {
+        let mut cluster = busy("----", Balancing { moves_max: Some(1), ..AUTOMATIC });
+        cluster.add("--");
+        (0..3).for_each(|_| drop(cluster.tick(30)));
+        assert_eq!(cluster.copies, [(Reason::Balance, 100 * MB)]);
+        if reason == Reason::Stopping {
+            cluster.stopping = ids(&[1, 2]);
+        } else {
+            cluster.kill(1);
+            cluster.tick(1);
+            cluster.tick(AUTOMATIC.repair_delay_ms / 1_000);
+        }
+        (0..2).for_each(|_| drop(cluster.tick(1)));
+        assert_eq!((cluster.moving(), cluster.copies[1].0), (1, reason));
+
+        cluster.stopping.clear();
+        cluster.run(20);
+        let counts = cluster.replicas("t");
+        assert!(counts.iter().all(|it| it.abs_diff(36 / counts.len()) <= 1), "{counts:?}");
+    }
+}
+
+#[test]
+fn a_cancelled_move_keeps_its_copies_that_are_in_sync() {
+    let mut cluster = busy("---", Balancing::MANUAL);
+    cluster.add("--");
+    cluster.reassign(&[move_to("t", 0, &[1, 4, 5])]);
+    cluster.kill(5);
+    cluster.catch_up(|| true);
+    cluster.kill(2);
+    cluster.commit(cluster.image.decide_decommission(&ids(&[5]), Decommission::Empty).unwrap());
+    cluster.tick(1);
+    let (_, state) = cluster.image.stored_partitions().next().unwrap();
+    assert_eq!(state.replicas, ids::<Vec<_>>(&[1, 4, 3]));
+}
+
+#[test]
 fn what_an_operator_has_cancelled_or_placed_is_not_undone_at_once() {
     let mut cluster = busy("---", AUTOMATIC);
     cluster.add("-");
@@ -301,6 +339,7 @@ fn what_an_operator_has_cancelled_or_placed_is_not_undone_at_once() {
     );
     cluster.run(30);
     assert_eq!(cluster.replicas("t"), [12, 12, 12, 0]);
+    assert_eq!(cluster.balancer.advise(&cluster.image, cluster.now).moves, []);
     cluster.tick(24 * 3_600);
     cluster.run(5);
     assert_eq!(cluster.replicas("t"), [9; 4]);

@@ -104,13 +104,18 @@ fn run_balancer(seed: u64) -> Result<(), &'static str> {
     let (mut cluster, settings) =
         (dice.cluster(), Balancing { repair_delay_ms: 60_000, ..AUTOMATIC });
     let (failover, mut arrived, mut idle) = (dice.below(12), BTreeSet::new(), 0);
+    let mut gave_way = false;
     for round in 0..1_000 {
         let before = cluster.clone();
         if round == 0 || round == failover {
             cluster.fail_over(settings);
             arrived.clear();
+            // The new controller waits for the repair delay again.
+            gave_way = false;
         }
         let (done, mut replayed) = (cluster.tick(30), before);
+        let repairs = done.changed.iter().any(|(_, reason)| *reason == Reason::Lost);
+        ensure(!std::mem::take(&mut gave_way) || repairs, "a repair follows a cancelled copy")?;
         for (request, reason) in &done.changed {
             let source = replayed
                 .image
@@ -118,8 +123,12 @@ fn run_balancer(seed: u64) -> Result<(), &'static str> {
                 .unwrap()
                 .replicas
                 .clone();
-            let target = request.target.as_ref().ok_or("nothing needs cancelling")?;
             replayed.reassign(std::slice::from_ref(request));
+            let Some(target) = &request.target else {
+                ensure(*reason == Reason::Balance, "only copies for balance are cancelled")?;
+                gave_way = true;
+                continue;
+            };
             check_move(&replayed, &source, target, if *reason <= Reason::Racks { 90 } else { 75 })?;
             let state = replayed.image.partition(&request.topic, request.partition).unwrap();
             ensure(state.adding.len() <= 1, "BAL3: one replica at a time")?;

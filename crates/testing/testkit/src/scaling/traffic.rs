@@ -27,8 +27,7 @@ use crate::load::{block_on, channel, tail};
 /// Each partition of a skewed load gets one batch in this time.
 pub(super) const PACE: Duration = Duration::from_secs(2);
 
-/// As in `thalweg cluster test`, a write has failed if it is not acknowledged in time. Until then it is repeated after retriable errors,
-/// because on a slow link a new leader takes over with writes still in flight.
+/// As in `thalweg cluster test`, a write has failed if it is not acknowledged in time.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -54,6 +53,14 @@ struct Writer {
     batch: Bytes,
     /// When it writes within each [`PACE`]; it then also reads the batch. `None`: it only writes, without a pause.
     phase: Option<Duration>,
+    retries: Retries,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retries {
+    None,
+    /// On a saturated link, a leader cannot get its last writes to its successor in the time that a handover may take.
+    AfterRetriableErrors,
 }
 
 impl Traffic {
@@ -73,7 +80,8 @@ impl Traffic {
             let batch = filling(BACKLOG_BATCH_BYTES);
             for place in &large {
                 for _ in 0..=dice.below(3) {
-                    write(&channel, place, &batch).await.expect("the large topic is filled");
+                    let written = write(&channel, place, &batch, Retries::None).await;
+                    written.expect("the large topic is filled");
                 }
             }
         });
@@ -85,6 +93,7 @@ impl Traffic {
             place,
             batch: filling(bytes_per_second * PACE.as_secs() * weight / total),
             phase: Some(dice.milliseconds_below(PACE.as_secs() * 1000)),
+            retries: Retries::None,
         });
         Self::start(grpc, writers.collect())
     }
@@ -94,7 +103,12 @@ impl Traffic {
     /// # Panics
     /// When the topic cannot be created.
     pub fn flood(grpc: SocketAddr, topic: &str, partition_count: u32) -> Self {
-        let writer = |place| Writer { place, batch: filling(FLOOD_BATCH_BYTES), phase: None };
+        let writer = |place| Writer {
+            place,
+            batch: filling(FLOOD_BATCH_BYTES),
+            phase: None,
+            retries: Retries::AfterRetriableErrors,
+        };
         Self::start(grpc, create(grpc, topic, partition_count).into_iter().map(writer).collect())
     }
 
@@ -135,14 +149,14 @@ impl Drop for Traffic {
 
 impl Writer {
     async fn run(self, channel: Channel, shared: Arc<Shared>) {
-        let Self { place, batch, phase } = self;
+        let Self { place, batch, phase, retries } = self;
         let mut consumer = ConsumerClient::new(channel.clone());
         sleep(phase.unwrap_or_default()).await;
         let mut ticks = interval(PACE);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         ticks.tick().await;
         while !shared.stopped.load(Ordering::Acquire) {
-            match write(&channel, &place, &batch).await {
+            match write(&channel, &place, &batch, retries).await {
                 Ok(offset) => {
                     shared.acknowledged_bytes.fetch_add(batch.len() as u64, Ordering::Relaxed);
                     if phase.is_none() {
@@ -176,7 +190,12 @@ fn create(grpc: SocketAddr, name: &str, partition_count: u32) -> Vec<Place> {
 }
 
 /// Returns the offset.
-async fn write(channel: &Channel, place: &Place, batch: &Bytes) -> Result<i64, String> {
+async fn write(
+    channel: &Channel,
+    place: &Place,
+    batch: &Bytes,
+    retries: Retries,
+) -> Result<i64, String> {
     let records = vec![Record { value: Some(batch.clone()), ..Default::default() }];
     let request = ProduceRequest {
         topic: place.topic.clone(),
@@ -195,7 +214,7 @@ async fn write(channel: &Channel, place: &Place, batch: &Bytes) -> Result<i64, S
                 },
                 Err(status) => Error::from(status),
             };
-            if !error.retriable {
+            if retries == Retries::None || !error.retriable {
                 return Err(error.to_string());
             }
             eprintln!("a write to {place} is repeated: {error}");
