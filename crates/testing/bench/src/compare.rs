@@ -8,6 +8,7 @@ mod ceilings;
 mod clients;
 mod cloud_volume;
 mod disk;
+pub(crate) mod paths;
 mod queues;
 mod table;
 mod turn;
@@ -33,6 +34,19 @@ const COMPILER_SHARE_MAX: f64 = 0.05;
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Compare {
     #[command(flatten)]
+    contest: Contest,
+    /// Multiplies all amounts and the warm-up; 0.1 gives a first impression.
+    #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
+    scale: f64,
+    /// The file system on the slow disk.
+    #[arg(long, default_value = "ext4", value_parser = ["ext4", "xfs"])]
+    file_system: String,
+}
+
+/// The systems, loads and rounds of a comparison.
+#[derive(Debug, Clone, Args)]
+struct Contest {
+    #[command(flatten)]
     site: Site,
     /// Another `thalweg` program to measure by turns, with default settings.
     #[arg(long, value_name = "PROGRAM")]
@@ -43,18 +57,12 @@ pub(crate) struct Compare {
     /// Run only the workloads whose printed name contains this text. Repeat it to add more.
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
-    /// Multiplies all amounts and the warm-up; 0.1 gives a first impression.
-    #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
-    scale: f64,
-    /// The file system on the slow disk.
-    #[arg(long, default_value = "ext4", value_parser = ["ext4", "xfs"])]
-    file_system: String,
     /// Number of runs per system and workload.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
 }
 
-impl Compare {
+impl Contest {
     fn systems(&self) -> Vec<System> {
         let mut systems = system::with_defaults(&self.site);
         systems.retain(|system| system.is_ours() || !self.without_kafka);
@@ -96,20 +104,20 @@ struct Run<'a> {
 
 /// Prints each table when it is complete, and each round's figures on standard error. What fails does not stop the rest.
 pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
-    let cases = select(cases::all(), &arguments.only)?;
-    let systems = arguments.systems();
-    let clients = Clients::prepare(&arguments.site)?;
+    let cases = select(cases::all(), &arguments.contest.only)?;
+    let systems = arguments.contest.systems();
+    let clients = Clients::prepare(&arguments.contest.site)?;
     let mut run = Run { arguments, systems, clients, failure_count: 0 };
     println!(
         "Medians of {} rounds (least-most), at scale {}. CPU time is the servers', without a JIT compiler's. Disk bytes are the whole \
          device's.\n",
-        arguments.rounds, arguments.scale
+        arguments.contest.rounds, arguments.scale
     );
     for cases in cases.chunk_by(|a, b| a.group.stage == b.group.stage) {
         let stage = cases[0].group.stage;
         let outcome = match stage {
             Stage::SlowDisk => run.on_slow_disk(cases),
-            _ => run.on(&arguments.site, stage, cases),
+            _ => run.on(&arguments.contest.site, stage, cases),
         };
         run.note(cases[0].group.title, outcome);
     }
@@ -118,7 +126,7 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
 
 impl Run<'_> {
     fn on_slow_disk(&mut self, cases: &[Case]) -> Result<(), Error> {
-        let site = &self.arguments.site;
+        let site = &self.arguments.contest.site;
         match SlowDisk::make(site, self.arguments.scale, &self.arguments.file_system) {
             Ok(disk) => self.on(&site.on(disk.path()), Stage::SlowDisk, cases),
             Err(error) => {
@@ -130,7 +138,7 @@ impl Run<'_> {
 
     /// Starts the systems, warms them up and measures the cases, which all belong to the stage.
     fn on(&mut self, site: &Site, stage: Stage, cases: &[Case]) -> Result<(), Error> {
-        let Compare { rounds, scale, .. } = *self.arguments;
+        let Compare { contest: Contest { rounds, .. }, scale, .. } = *self.arguments;
         let ceilings = match stage {
             Stage::OneNode => Some(Ceilings::of_machine(site.volume(), scale, rounds)?),
             Stage::ThreeNodes => None,
@@ -188,7 +196,7 @@ impl Run<'_> {
     /// All rounds of the cases of one group.
     fn measure(&mut self, contenders: &mut [Contender], cases: &[Case]) -> Table {
         let mut table = Table::new(contenders.iter().map(|contender| contender.name));
-        let rounds = self.arguments.rounds as usize;
+        let rounds = self.arguments.contest.rounds as usize;
         for round in 0..rounds {
             for index in turns(round, contenders.len()) {
                 let contender = &mut contenders[index];

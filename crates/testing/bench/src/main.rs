@@ -39,6 +39,7 @@ mod usage;
   thalweg-bench compare --thalweg target/release/thalweg --kafka-jars target/kafka/libs --rounds 5
   thalweg-bench compare --kafka-jars target/kafka/libs --only backlog --scale 0.1 --rounds 1
   thalweg-bench compare --kafka-jars target/kafka/libs --baseline old/thalweg --only 'slow disk'
+  thalweg-bench paths --kafka-jars target/kafka/libs --baseline old/thalweg --only '256 callers'
   thalweg-bench chart docs/reference/performance.md docs/reference/speed.svg")]
 struct Cli {
     #[command(subcommand)]
@@ -53,6 +54,8 @@ enum Command {
     Fetch(Fetch),
     /// Run systems side by side, by turns, and print medians and ratios as Markdown.
     Compare(compare::Compare),
+    /// The same for clusters of three replicas, by gRPC and Kafka's protocol through the edge.
+    Paths(compare::paths::Paths),
     /// Draw the tables of `compare` in a Markdown page as a bar chart.
     Chart {
         /// The Markdown page to read.
@@ -185,6 +188,7 @@ fn main() -> ExitCode {
         Command::Produce(arguments) => ("produce", produce::run(&arguments).map(print("produce"))),
         Command::Fetch(arguments) => ("fetch", fetch::run(&arguments).map(print("fetch"))),
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
+        Command::Paths(arguments) => ("paths", compare::paths::run(&arguments)),
         Command::Chart { page, svg } => ("chart", chart::run(&page, &svg).map_err(Into::into)),
         Command::TieredStorage(arguments) => ("tiered-storage", tiered_storage::run(&arguments)),
     };

@@ -10,7 +10,7 @@ mod thalweg;
 
 use std::path::{Path, PathBuf};
 
-use cluster::Cluster;
+pub(crate) use cluster::Cluster;
 pub(crate) use process::Process;
 pub(crate) use servers::Servers;
 pub(crate) use single::Running;

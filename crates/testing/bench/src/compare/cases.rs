@@ -12,10 +12,10 @@ use super::clients::{Payload, RECORD_BYTES, Sending};
 use super::disk;
 use super::table::{Figure, Readings};
 use super::turn::{Spent, Turn};
-use super::{Stage, cloud_volume, queues, touch, turns};
+use super::{Stage, cloud_volume, queues, touch};
 use crate::error::Error;
 use crate::system::Process;
-use crate::{Fetch, Place, Produce, Protocol, connections, fetch, kafka, produce};
+use crate::{Fetch, Place, Produce, connections, fetch, kafka, produce};
 
 pub(super) const PARTITIONS: i32 = 12;
 const FEW_PARTITIONS: i32 = 3;
@@ -79,7 +79,6 @@ pub(super) fn all() -> Vec<Case> {
         case(batches, "full speed, large batches", |turn| {
             Ok(full_speed(turn, FEW_PARTITIONS, 600_000, Payload::Text, LARGE_BATCHES)?.1)
         }),
-        case(one("protocols"), "gRPC", protocols),
         case(one("queues"), "queue, 1 partition, 1 worker", |turn| queues::work_off(turn, 1, 1)),
         case(one("queues"), "queue, 16 partitions, 8 workers", queues::with_and_without_order),
         case(one("queues"), "queue, 64 partitions, 32 workers", |turn| {
@@ -215,7 +214,7 @@ fn java_consumer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
 /// Each reads the whole backlog with our load generator, which costs so little that the server is the limit.
 fn thin_readers(turn: &mut Turn<'_>, count: u32) -> Result<Readings, Error> {
     let (topic, records) = backlog(turn)?;
-    let fetching = fetching(turn.place(Protocol::Kafka, &topic, PARTITIONS));
+    let fetching = fetching(turn.place(&topic, PARTITIONS));
     let (_, spent) = turn.reading(|| {
         connections::run(count, None, |_, start| {
             start.go();
@@ -241,10 +240,10 @@ fn cold_reader(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let watched = Produce {
         batch_bytes: RECORD_BYTES as u32,
         rate: Some(RATE),
-        ..Produce::at_full_speed(turn.place(Protocol::Kafka, &topic, 1), turn.scaled(2 * RATE))
+        ..Produce::at_full_speed(turn.place(&topic, 1), turn.scaled(2 * RATE))
     };
     let p99_ms = || Ok::<_, Error>(produce::run(&watched)?.answered_ms(0.99).unwrap_or(f64::NAN));
-    let place = turn.place(Protocol::Kafka, &cold, 1);
+    let place = turn.place(&cold, 1);
     let directories = turn.contender.site.directories_of(&cold);
     disk::drop_from_page_cache(&directories)?;
     let alone = p99_ms()?;
@@ -294,7 +293,7 @@ pub(super) fn beside<T>(
 fn many_partitions(turn: &mut Turn<'_>) -> Result<Option<(Place, u64)>, Error> {
     const MANY: i32 = 1000;
     const TOPIC: &str = "many";
-    let place = turn.place(Protocol::Kafka, TOPIC, MANY);
+    let place = turn.place(TOPIC, MANY);
     if turn.round.is_some() && turn.contender.many_partitions_records.is_none() {
         turn.contender.servers.make_topic(TOPIC, MANY)?;
         let producing = Produce::at_full_speed(place.clone(), turn.scaled(512 << 20));
@@ -313,57 +312,16 @@ fn many_partitions_together(turn: &mut Turn<'_>) -> Result<Readings, Error> {
 /// Each fetch names one partition, so no server can know what comes next.
 fn many_partitions_in_turn(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let Some((place, _)) = many_partitions(turn)? else {
-        return transfer(turn, Protocol::Kafka).map(|_| Vec::new());
+        // The warm-up makes the same requests to a topic with few partitions.
+        let topic = turn.new_topic(PARTITIONS)?;
+        let place = turn.place(&topic, PARTITIONS);
+        produce::run(&Produce::at_full_speed(place.clone(), turn.scaled(512 << 20)))?;
+        return fetch::run(&fetching(place)).map(|_| Vec::new());
     };
     let (fetched, spent) = turn.reading(|| fetch::run(&fetching(place)))?;
     // Asking for the ends of so many partitions is not part of the rate.
     let seconds = fetched.elapsed.as_secs_f64();
     Ok(delivered(fetched.tally.bytes as f64, &Spent { seconds, ..spent }))
-}
-
-/// Our load generator writes a new topic and reads it back, over one connection. Returns MB/s and CPU s/GB of both.
-fn transfer(turn: &mut Turn<'_>, protocol: Protocol) -> Result<[f64; 4], Error> {
-    let topic = turn.new_topic(PARTITIONS)?;
-    let (place, bytes) = (turn.place(protocol, &topic, PARTITIONS), turn.scaled(512 << 20));
-    touch(bytes);
-    let producing = Produce::at_full_speed(place.clone(), bytes);
-    let (produced, writing) = turn.writing(|| produce::run(&producing))?;
-    let (fetched, reading) = turn.reading(|| fetch::run(&fetching(place)))?;
-    let gigabytes = produced.tally.bytes as f64 / 1e9;
-    Ok([
-        produced.megabytes_per_second(),
-        writing.cpu_seconds / gigabytes,
-        fetched.megabytes_per_second(),
-        reading.cpu_seconds / gigabytes,
-    ])
-}
-
-const TRANSFER: [Figure; 4] = [
-    Figure { name: "produce MB/s", ..WRITE_RATE },
-    Figure { name: "produce CPU s/GB", ..WRITE_CPU },
-    Figure { name: "fetch MB/s", ..READ_RATE },
-    Figure { name: "fetch CPU s/GB", ..READ_CPU },
-];
-
-fn protocols(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    const RATIOS: [&str; 4] = [
-        "produce MB/s ÷ the Kafka protocol's",
-        "produce CPU ÷ the Kafka protocol's",
-        "fetch MB/s ÷ the Kafka protocol's",
-        "fetch CPU ÷ the Kafka protocol's",
-    ];
-    if !turn.contender.is_ours {
-        return Ok(Vec::new());
-    }
-    let mut both = [[0.0; 4]; 2];
-    for index in turns(turn.round.unwrap_or(0), 2) {
-        let protocol = [Protocol::Grpc, Protocol::Kafka][index];
-        both[index] = transfer(turn, protocol)?;
-    }
-    let [grpc, kafka] = both;
-    let pair =
-        |at: usize| [(TRANSFER[at], grpc[at]), (Figure::new(RATIOS[at], 2), grpc[at] / kafka[at])];
-    Ok((0..RATIOS.len()).flat_map(pair).collect())
 }
 
 fn mebibytes(bytes: u64) -> f64 {

@@ -13,7 +13,7 @@ use super::disk::{SLOW_BYTES_PER_SECOND, Traffic};
 use super::table::{Figure, Readings};
 use super::turn::Turn;
 use crate::error::Error;
-use crate::{Place, Produce, Protocol, produce};
+use crate::{Place, Produce, produce};
 
 pub(super) fn one_producer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     java_producers(turn, 1, PARTITIONS, &[])
@@ -30,7 +30,7 @@ pub(super) fn large_batches(turn: &mut Turn<'_>) -> Result<Readings, Error> {
 /// Our load generator has the batches in flight that three default producers may have. They would use up a small machine, and it does not.
 pub(super) fn thin_producers(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let topic = turn.new_topic(PARTITIONS)?;
-    let place = turn.place(Protocol::Kafka, &topic, PARTITIONS);
+    let place = turn.place(&topic, PARTITIONS);
     let place = Place { connections: PARTITIONS.unsigned_abs(), ..place };
     let bytes = turn.scaled(BACKLOG_RECORDS * RECORD_BYTES);
     let load =

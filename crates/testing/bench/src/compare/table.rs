@@ -22,7 +22,7 @@ pub(super) struct Table {
 }
 
 struct Row {
-    case: &'static str,
+    case: String,
     figure: Figure,
     /// By system, then by round. A round that failed is missing.
     values: Vec<BTreeMap<usize, f64>>,
@@ -53,18 +53,12 @@ impl Table {
         Self { systems: systems.into_iter().collect(), rows: Vec::new() }
     }
 
-    pub(super) fn add(
-        &mut self,
-        case: &'static str,
-        system: usize,
-        round: usize,
-        readings: &Readings,
-    ) {
+    pub(super) fn add(&mut self, case: &str, system: usize, round: usize, readings: &Readings) {
         for &(figure, value) in readings.iter().filter(|(_, value)| value.is_finite()) {
-            let known = self.rows.iter().position(|row| (row.case, row.figure) == (case, figure));
+            let known = self.rows.iter().position(|row| row.case == case && row.figure == figure);
             let index = known.unwrap_or_else(|| {
                 let values = vec![BTreeMap::new(); self.systems.len()];
-                self.rows.push(Row { case, figure, values });
+                self.rows.push(Row { case: case.to_owned(), figure, values });
                 self.rows.len() - 1
             });
             self.rows[index].values[system].insert(round, value);
@@ -77,7 +71,7 @@ impl Table {
             let cells = self.rows.iter().map(|row| cell(row).unwrap_or_default());
             [name.to_owned(), "---".to_owned()].into_iter().chain(cells).collect::<Vec<_>>()
         };
-        let mut cases = column(title, &|row| Some(row.case.to_owned()));
+        let mut cases = column(title, &|row| Some(row.case.clone()));
         for index in (3..cases.len()).rev() {
             if cases[index] == cases[index - 1] {
                 cases[index].clear();

@@ -10,7 +10,7 @@ use super::disk::Traffic;
 use crate::error::Error;
 use crate::system::{Servers, Site, System};
 use crate::usage::{self, Sample};
-use crate::{Place, Protocol, kafka};
+use crate::{Place, kafka};
 
 /// Servers have finished a load's writes when they write less than this in one window. It covers the second that the segment writer may
 /// wait for more records.
@@ -33,10 +33,10 @@ pub(super) struct Contender {
     topic_count: u32,
 }
 
-/// CPU seconds of all of a system's processes so far.
+/// CPU seconds of some processes so far.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cpu {
-    serving: f64,
+    pub(super) serving: f64,
     compiling: f64,
 }
 
@@ -77,11 +77,7 @@ impl Contender {
     }
 
     pub(super) fn cpu(&self) -> Cpu {
-        let samples: Vec<_> = self.servers.pids().into_iter().filter_map(Sample::take).collect();
-        Cpu {
-            serving: samples.iter().map(Sample::serving_seconds).sum(),
-            compiling: samples.iter().map(Sample::compiler_seconds).sum(),
-        }
+        Cpu::of(self.servers.pids())
     }
 
     pub(super) fn resident_bytes(&self) -> u64 {
@@ -101,6 +97,14 @@ impl Contender {
 }
 
 impl Cpu {
+    pub(super) fn of(pids: impl IntoIterator<Item = u32>) -> Self {
+        let samples: Vec<_> = pids.into_iter().filter_map(Sample::take).collect();
+        Self {
+            serving: samples.iter().map(Sample::serving_seconds).sum(),
+            compiling: samples.iter().map(Sample::compiler_seconds).sum(),
+        }
+    }
+
     pub(super) fn compiler_share_since(self, before: Self) -> f64 {
         let compiling = self.compiling - before.compiling;
         compiling / (compiling + self.serving - before.serving).max(1e-9)
@@ -129,12 +133,8 @@ impl<'a> Turn<'a> {
     }
 
     /// For our own load generator, over one connection to a single node.
-    pub(super) fn place(&self, protocol: Protocol, topic: &str, partitions: i32) -> Place {
-        let address = match &self.contender.servers {
-            Servers::One(running) => running.address(protocol),
-            Servers::Three(cluster) => cluster.address(),
-        };
-        Place { protocol, partitions, ..Place::first_partition(address, topic) }
+    pub(super) fn place(&self, topic: &str, partitions: i32) -> Place {
+        Place { partitions, ..Place::first_partition(self.address(), topic) }
     }
 
     pub(super) fn new_topic(&mut self, partitions: i32) -> Result<String, Error> {
@@ -183,22 +183,24 @@ impl<'a> Turn<'a> {
         Ok((outcome, Spent { seconds, cpu_seconds, disk }))
     }
 
-    /// Deletes the topics, and waits until that is no burden on the next turn.
     pub(super) fn end(self) -> Result<(), Error> {
-        let site = &self.contender.site;
-        // Apache Kafka and earlier releases keep no deleted topics, so their answer does not matter.
-        let _ = kafka::set_config(
-            self.address(),
-            kafka::Resource::Cluster,
-            "thalweg.delete.grace.ms",
-            "0",
-        );
-        self.topics.iter().try_for_each(|topic| kafka::delete_topic(self.address(), topic))?;
-        wait_until("the removal of deleted topics", || {
-            self.topics.iter().all(|topic| site.directories_of(topic).is_empty())
-        });
-        site.flush()
+        delete_topics(&self.contender.site, self.address(), &self.topics)
     }
+}
+
+/// Waits until the deletion is no burden on the next turn.
+pub(super) fn delete_topics(
+    site: &Site,
+    address: SocketAddr,
+    topics: &[String],
+) -> Result<(), Error> {
+    // Apache Kafka and earlier releases keep no deleted topics, so their answer does not matter.
+    let _ = kafka::set_config(address, kafka::Resource::Cluster, "thalweg.delete.grace.ms", "0");
+    topics.iter().try_for_each(|topic| kafka::delete_topic(address, topic))?;
+    wait_until("the removal of deleted topics", || {
+        topics.iter().all(|topic| site.directories_of(topic).is_empty())
+    });
+    site.flush()
 }
 
 fn wait_until(awaited: &str, mut is_over: impl FnMut() -> bool) {

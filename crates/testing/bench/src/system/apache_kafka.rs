@@ -26,6 +26,8 @@ pub(super) struct Node<'a> {
     pub(super) id: usize,
     pub(super) broker: SocketAddr,
     pub(super) controller: SocketAddr,
+    /// A further listener for clients, with the certificate of [`Site::secret`].
+    pub(super) tls: Option<SocketAddr>,
     pub(super) voters: &'a [SocketAddr],
     pub(super) data: PathBuf,
 }
@@ -34,7 +36,13 @@ impl Node<'_> {
     /// Writes the settings and formats a new data directory. Returns the command that starts the node.
     pub(super) fn prepare(&self, jars: &Path, site: &Site) -> Result<Command, Error> {
         let properties = site.file(&format!("kafka-{}.properties", self.id));
-        fs::write(&properties, self.properties())?;
+        let mut text = self.properties();
+        if self.tls.is_some() {
+            let (store, read) = (site.secret("kafka.pem"), |name| fs::read(site.secret(name)));
+            fs::write(&store, [read("server.key")?, read("server.pem")?].concat())?;
+            text += &format!("ssl.keystore.type=PEM\nssl.keystore.location={}\n", store.display());
+        }
+        fs::write(&properties, text)?;
         let classes = format!("{}/*", jars.display());
         let mut command = Command::new("java");
         // A compiler thread that ended would take its CPU time with it, which then counts as serving.
@@ -59,14 +67,15 @@ impl Node<'_> {
     fn properties(&self) -> String {
         let Self { id, broker, controller, .. } = self;
         let (voters, data) = (voter_list(self.voters), self.data.display());
+        let tls = self.tls.map(|address| format!(",SSL://{address}")).unwrap_or_default();
         let mut text = format!(
             "process.roles=broker,controller\n\
              node.id={id}\n\
              controller.quorum.voters={voters}\n\
-             listeners=PLAINTEXT://{broker},CONTROLLER://{controller}\n\
-             advertised.listeners=PLAINTEXT://{broker}\n\
+             listeners=PLAINTEXT://{broker}{tls},CONTROLLER://{controller}\n\
+             advertised.listeners=PLAINTEXT://{broker}{tls}\n\
              controller.listener.names=CONTROLLER\n\
-             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT\n\
              log.dirs={data}\n\
              log.segment.delete.delay.ms=100\n\
              log.initial.task.delay.ms=100\n"

@@ -1,6 +1,7 @@
 //! A system that runs with three brokers on this machine.
 //!
 //! Thalweg has seven processes: three controllers, three brokers and a coordinator. Kafka has three, each both broker and controller.
+//! With an [`Edge`], Thalweg also has two gateways behind an edge, and a third behind an edge of its own for TLS.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
-use super::thalweg::Services;
+use super::thalweg::{Listeners, Services};
 use super::{Server, Site, System, apache_kafka};
 use crate::error::Error;
 use crate::kafka::{self, Connection, Leaders};
@@ -17,12 +18,27 @@ use crate::kafka::{self, Connection, Leaders};
 /// Also the number of controllers, and the replication factor.
 const BROKER_COUNT: usize = 3;
 
+/// Three gateways and two edges.
+const EDGE_PROCESS_COUNT: usize = 5;
+
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// All processes are killed when it is dropped.
 pub(crate) struct Cluster {
-    processes: Vec<Process>,
+    /// Each after its name, such as `broker-1`.
+    processes: Vec<(String, Process)>,
     brokers: Vec<SocketAddr>,
+    gateways: Vec<SocketAddr>,
+    edge: Option<Edge>,
+}
+
+/// Where clients connect. Apache Kafka has no edge, so there these are a broker's Kafka listeners.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Edge {
+    pub(crate) kafka: SocketAddr,
+    pub(crate) grpc: SocketAddr,
+    /// As `grpc`, with TLS.
+    pub(crate) tls: SocketAddr,
 }
 
 #[derive(Default)]
@@ -30,20 +46,37 @@ struct Plan {
     /// Each node's command, after the name of its log.
     nodes: Vec<(String, Command)>,
     brokers: Vec<SocketAddr>,
+    /// Their Kafka listeners.
+    gateways: Vec<SocketAddr>,
+    edge: Option<Edge>,
 }
 
 impl Cluster {
     /// Starts on empty directories, and waits until every broker lists all three.
     pub(crate) fn start(site: &Site, system: &System) -> Result<Self, Error> {
         site.renew_data()?;
-        let Plan { nodes, brokers } = match &system.server {
-            Server::Thalweg { program, settings } => Plan::thalweg(site, program, settings)?,
-            Server::Kafka { jars } => Plan::kafka(site, jars)?,
+        Self::launch(site, system, false)
+    }
+
+    pub(crate) fn start_with_edge(site: &Site, system: &System) -> Result<Self, Error> {
+        site.renew_data()?;
+        let mut init = Command::new(&site.thalweg);
+        init.args(["security", "init", "--host=127.0.0.1"]).arg(site.secret(""));
+        Process::spawn(init, site.file("certificates.log"))?.finish()?;
+        Self::launch(site, system, true)
+    }
+
+    fn launch(site: &Site, system: &System, has_edge: bool) -> Result<Self, Error> {
+        let Plan { nodes, brokers, gateways, edge } = match &system.server {
+            Server::Thalweg { program, settings } => {
+                Plan::thalweg(site, program, settings, has_edge)?
+            }
+            Server::Kafka { jars } => Plan::kafka(site, jars, has_edge)?,
         };
-        let mut cluster = Self { processes: Vec::new(), brokers };
+        let mut cluster = Self { processes: Vec::new(), brokers, gateways, edge };
         for (name, command) in nodes {
             let process = Process::spawn(command, site.file(&format!("{name}.log")))?;
-            cluster.processes.push(process);
+            cluster.processes.push((name, process));
         }
         let logs = site.file("*.log").display().to_string();
         let not_ready = || Error::NotReady(system.name, START_SECONDS_MAX, logs.clone());
@@ -51,16 +84,26 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Makes a topic with a replica on each broker, and waits until all replicas are in sync.
-    pub(crate) fn make_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Error> {
-        let configs = [("min.insync.replicas", "2")];
+    /// Makes a topic with a replica on each broker, and waits until all replicas are in sync and all gateways know it.
+    pub(crate) fn make_topic(
+        &mut self,
+        topic: &str,
+        partitions: i32,
+        configs: &[(&str, &str)],
+    ) -> Result<(), Error> {
+        let configs = [&[("min.insync.replicas", "2")], configs].concat();
         let mut connection = Connection::open(self.brokers[0])?;
         kafka::create_topic(&mut connection, topic, partitions, BROKER_COUNT as i16, &configs)?;
-        self.retry(|cluster| cluster.leaders(topic)?.await_serving(topic))
+        self.retry(|cluster| {
+            for gateway in &cluster.gateways {
+                kafka::metadata(*gateway, Some(topic))?;
+            }
+            cluster.leaders(topic)?.await_serving(topic)
+        })
     }
 
     /// Fails unless the topic has all its replicas in sync, and its leaders on as many brokers as possible.
-    fn leaders(&self, topic: &str) -> Result<Leaders, Error> {
+    pub(crate) fn leaders(&self, topic: &str) -> Result<Leaders, Error> {
         let ask =
             |broker| Leaders::checked(topic, &kafka::metadata(broker, Some(topic))?, BROKER_COUNT);
         // A broker that has fallen behind may also have old metadata, so all are asked.
@@ -76,7 +119,18 @@ impl Cluster {
     }
 
     pub(crate) fn pids(&self) -> impl Iterator<Item = u32> {
-        self.processes.iter().map(Process::pid)
+        self.roles().map(|(_, pid)| pid)
+    }
+
+    /// Each process's role, such as `broker`, and its id.
+    pub(crate) fn roles(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.processes
+            .iter()
+            .map(|(name, process)| (name.split('-').next().unwrap_or(name), process.pid()))
+    }
+
+    pub(crate) fn edge(&self) -> Option<Edge> {
+        self.edge
     }
 
     fn is_formed(&self) -> bool {
@@ -92,7 +146,7 @@ impl Cluster {
     fn retry(&mut self, attempt: impl Fn(&Self) -> Result<(), Error>) -> Result<(), Error> {
         let started = Instant::now();
         loop {
-            self.processes.iter_mut().try_for_each(Process::check_running)?;
+            self.processes.iter_mut().try_for_each(|(_, process)| process.check_running())?;
             match attempt(self) {
                 Err(_) if started.elapsed().as_secs() < START_SECONDS_MAX => thread::sleep(PAUSE),
                 outcome => return outcome,
@@ -102,8 +156,13 @@ impl Cluster {
 }
 
 impl Plan {
-    fn thalweg(site: &Site, program: &Path, settings: &[(String, String)]) -> Result<Self, Error> {
-        const PROCESS_COUNT: usize = 2 * BROKER_COUNT + 1;
+    fn thalweg(
+        site: &Site,
+        program: &Path,
+        settings: &[(String, String)],
+        has_edge: bool,
+    ) -> Result<Self, Error> {
+        const PROCESS_COUNT: usize = 2 * BROKER_COUNT + 1 + EDGE_PROCESS_COUNT;
         let addresses = free_addresses::<{ 3 * PROCESS_COUNT }>()?;
         let (listeners, _) = addresses.as_chunks();
         let (controllers, others) = listeners.split_at(BROKER_COUNT);
@@ -124,17 +183,46 @@ impl Plan {
         }
         let command = services.coordinator(coordinator);
         plan.nodes.push(("coordinator".to_owned(), command));
+        if has_edge {
+            plan.add_edge(site, &services, *others.last_chunk().expect("they were counted"));
+        }
         Ok(plan)
     }
 
-    fn kafka(site: &Site, jars: &Path) -> Result<Self, Error> {
-        let addresses = free_addresses::<{ 2 * BROKER_COUNT }>()?;
-        let (brokers, voters) = addresses.split_at(BROKER_COUNT);
-        let mut plan = Self::default();
+    fn add_edge(
+        &mut self,
+        site: &Site,
+        services: &Services<'_>,
+        listeners: [Listeners; EDGE_PROCESS_COUNT],
+    ) {
+        let [first, second, secure, edge @ [kafka, grpc, _], secure_edge @ [_, tls, _]] = listeners;
+        let mut secure_gateway = services.gateway(secure, kafka);
+        secure_gateway.env("THALWEG__GATEWAY__GRPC__PROTOCOL", "SSL");
+        secure_gateway.env("THALWEG__TLS__CERTIFICATE_FILE", site.secret("server.pem"));
+        secure_gateway.env("THALWEG__TLS__KEY_FILE", site.secret("server.key"));
+        let nodes = [
+            ("gateway-1", services.gateway(first, kafka)),
+            ("gateway-2", services.gateway(second, kafka)),
+            ("gateway-tls", secure_gateway),
+            ("edge", services.edge(edge, &[first, second])),
+            ("edge-tls", services.edge(secure_edge, &[secure])),
+        ];
+        self.nodes.extend(nodes.map(|(name, command)| (name.to_owned(), command)));
+        self.gateways.extend([first, second, secure].map(|[kafka, ..]| kafka));
+        self.edge = Some(Edge { kafka, grpc, tls });
+    }
+
+    fn kafka(site: &Site, jars: &Path, has_edge: bool) -> Result<Self, Error> {
+        let addresses = free_addresses::<{ 3 * BROKER_COUNT }>()?;
+        let (brokers, others) = addresses.split_at(BROKER_COUNT);
+        let (voters, secure) = others.split_at(BROKER_COUNT);
+        let edge = has_edge.then_some(Edge { kafka: brokers[0], grpc: brokers[0], tls: secure[0] });
+        let mut plan = Self { edge, ..Self::default() };
         for (id, (&broker, &controller)) in (1..).zip(brokers.iter().zip(voters)) {
             let name = format!("kafka-{id}");
             let data = site.data().join(&name);
-            let node = apache_kafka::Node { id, broker, controller, voters, data };
+            let tls = has_edge.then_some(secure[id - 1]);
+            let node = apache_kafka::Node { id, broker, controller, tls, voters, data };
             plan.nodes.push((name, node.prepare(jars, site)?));
             plan.brokers.push(broker);
         }

@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 
 use super::{Cluster, Running, Site, System};
-use crate::Protocol;
 use crate::error::Error;
 
 pub(crate) enum Servers {
@@ -24,14 +23,14 @@ impl Servers {
     pub(crate) fn make_topic(&mut self, topic: &str, partitions: i32) -> Result<(), Error> {
         match self {
             Self::One(running) => running.make_topic(topic, partitions),
-            Self::Three(cluster) => cluster.make_topic(topic, partitions),
+            Self::Three(cluster) => cluster.make_topic(topic, partitions, &[]),
         }
     }
 
     /// Of a Kafka listener.
     pub(crate) fn address(&self) -> SocketAddr {
         match self {
-            Self::One(running) => running.address(Protocol::Kafka),
+            Self::One(running) => running.address(),
             Self::Three(cluster) => cluster.address(),
         }
     }

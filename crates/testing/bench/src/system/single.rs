@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use super::process::{Process, START_SECONDS_MAX, free_addresses};
 use super::{Server, Site, System, apache_kafka, thalweg};
 use crate::error::Error;
-use crate::{Protocol, kafka};
+use crate::kafka;
 
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -34,8 +34,15 @@ impl Running {
             }
             Server::Kafka { jars } => {
                 let [broker, controller, _] = addresses;
-                apache_kafka::Node { id: 1, broker, controller, voters: &[controller], data }
-                    .prepare(jars, site)?
+                apache_kafka::Node {
+                    id: 1,
+                    broker,
+                    controller,
+                    voters: &[controller],
+                    data,
+                    tls: None,
+                }
+                .prepare(jars, site)?
             }
         };
         let started = Instant::now();
@@ -46,12 +53,12 @@ impl Running {
     /// Waits until the server has started and serves the new topic.
     pub(crate) fn make_topic(&self, topic: &str, partitions: i32) -> Result<(), Error> {
         loop {
-            let made = kafka::Connection::open(self.address(Protocol::Kafka)).and_then(
-                |mut connection| kafka::create_topic(&mut connection, topic, partitions, 1, &[]),
-            );
+            let made = kafka::Connection::open(self.address()).and_then(|mut connection| {
+                kafka::create_topic(&mut connection, topic, partitions, 1, &[])
+            });
             match made {
                 Ok(()) => {
-                    return kafka::Connection::open(self.address(Protocol::Kafka))?
+                    return kafka::Connection::open(self.address())?
                         .await_partitions(topic, partitions);
                 }
                 Err(_) if self.started.elapsed().as_secs() < START_SECONDS_MAX => {
@@ -62,12 +69,9 @@ impl Running {
         }
     }
 
-    pub(crate) fn address(&self, protocol: Protocol) -> SocketAddr {
-        let [kafka, grpc, _http] = self.addresses;
-        match protocol {
-            Protocol::Kafka => kafka,
-            Protocol::Grpc => grpc,
-        }
+    /// Of its Kafka listener.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.addresses[0]
     }
 
     pub(crate) fn pid(&self) -> u32 {

@@ -105,6 +105,11 @@ impl Site {
         self.volume().join("data")
     }
 
+    /// A file of `thalweg security init`.
+    pub(crate) fn secret(&self, name: &str) -> PathBuf {
+        self.data().join("secrets").join(name)
+    }
+
     /// A directory on the data's file system.
     pub(crate) fn volume(&self) -> &Path {
         self.volume.as_ref().unwrap_or(&self.work)

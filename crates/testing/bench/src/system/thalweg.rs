@@ -49,6 +49,28 @@ impl Services<'_> {
         self.kafka_service("coordinator", listeners)
     }
 
+    /// It advertises the edge's Kafka listener.
+    pub(super) fn gateway(&self, listeners: Listeners, edge: SocketAddr) -> Command {
+        let mut command = self.kafka_service("gateway", listeners);
+        command.env("THALWEG__GATEWAY__KAFKA__ADVERTISED_PORT", edge.port().to_string());
+        command
+    }
+
+    pub(super) fn edge(
+        &self,
+        listeners @ [kafka, ..]: Listeners,
+        gateways: &[Listeners],
+    ) -> Command {
+        let mut command = self.service("edge", listeners);
+        command.args(["--kafka-address", &kafka.to_string()]);
+        command.env("THALWEG__EDGE__HTTP__ADDRESS", "127.0.0.1:0");
+        for (index, protocol) in ["KAFKA", "GRPC", "HTTP"].into_iter().enumerate() {
+            let addresses: Vec<_> = gateways.iter().map(|it| it[index].to_string()).collect();
+            command.env(format!("THALWEG__EDGE__{protocol}__GATEWAYS"), addresses.join(","));
+        }
+        command
+    }
+
     fn kafka_service(&self, name: &str, listeners @ [kafka, ..]: Listeners) -> Command {
         let controllers: Vec<_> = self.voters.iter().map(SocketAddr::to_string).collect();
         let mut command = self.service(name, listeners);
@@ -60,7 +82,12 @@ impl Services<'_> {
     fn service(&self, name: &str, [_, grpc, http]: Listeners) -> Command {
         let mut command = Command::new(self.program);
         command.envs(variables(self.settings));
-        command.args([name, "--internal-address", &grpc.to_string()]);
+        let flag = if matches!(name, "gateway" | "edge") {
+            "--grpc-address"
+        } else {
+            "--internal-address"
+        };
+        command.args([name, flag, &grpc.to_string()]);
         command.args(["--http-address", &http.to_string()]);
         command
     }

@@ -1,0 +1,95 @@
+//! The rows of the table. Each is a load on a path.
+
+use std::fmt;
+
+use crate::error::Error;
+
+/// How the client reaches Thalweg. It always reaches Apache Kafka directly, with Kafka's protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Path {
+    Grpc,
+    GrpcTls,
+    GrpcStream,
+    KafkaProtocol,
+    /// The only one that does not go through the edge.
+    Brokers,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    One,
+    Callers,
+    Bulk,
+    Backlog,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Row(pub(super) Path, pub(super) Load);
+
+const DEFAULT: [Row; 9] = [
+    Row(Path::Grpc, Load::One),
+    Row(Path::Grpc, Load::Callers),
+    Row(Path::GrpcTls, Load::Callers),
+    Row(Path::GrpcStream, Load::Callers),
+    Row(Path::Grpc, Load::Bulk),
+    Row(Path::Grpc, Load::Backlog),
+    Row(Path::GrpcTls, Load::Backlog),
+    Row(Path::KafkaProtocol, Load::Backlog),
+    Row(Path::GrpcStream, Load::Backlog),
+];
+
+/// Texts choose among all loads on all paths.
+pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
+    if texts.is_empty() {
+        return Ok(DEFAULT.to_vec());
+    }
+    // Subscribe comes last, because its group creates the offsets topic, which would burden later rows.
+    let paths = [Path::Grpc, Path::GrpcTls, Path::KafkaProtocol, Path::Brokers, Path::GrpcStream];
+    let loads = [Load::One, Load::Callers, Load::Bulk, Load::Backlog];
+    crate::compare::select(loads.map(|load| paths.map(|path| Row(path, load))).concat(), texts)
+}
+
+impl Load {
+    /// For the client.
+    pub(super) fn arguments(self) -> &'static [&'static str] {
+        match self {
+            Self::One => &["-callers=1", "-call-records=1"],
+            Self::Callers => &["-callers=256", "-call-records=1"],
+            Self::Bulk => &["-callers=8", "-call-records=500"],
+            Self::Backlog => &["-call-records=0"],
+        }
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(path, load) = *self;
+        let path = match path {
+            Path::Grpc => "gRPC",
+            Path::GrpcTls => "gRPC with TLS",
+            Path::GrpcStream if load == Load::Backlog => "Subscribe",
+            Path::GrpcStream => "ProduceStream",
+            Path::KafkaProtocol => "Kafka protocol",
+            Path::Brokers => "brokers",
+        };
+        let load = match load {
+            Load::One => "one caller",
+            Load::Callers => "256 callers",
+            Load::Bulk => "500 records a call",
+            Load::Backlog => "backlog",
+        };
+        write!(f, "{path}, {load}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_row_can_be_selected_alone() {
+        for row in select(&[String::new()]).unwrap().into_iter().chain(DEFAULT) {
+            assert_eq!(select(&[row.to_string()]).unwrap(), [row]);
+        }
+    }
+}
