@@ -75,7 +75,7 @@ controller:
 broker:
   # The number of brokers. With `racks`, it is the number in each rack.
   count: 3
-  # Availability zones. Each gets brokers of its own, and a partition's replicas are spread over them.
+  # Availability zones. Each gets brokers and gateways of its own, and a partition's replicas are spread over them.
   racks: []
   # The label that names a node's rack. Empty: a rack's brokers may run on any node, so replicas can share a node.
   rackLabel: topology.kubernetes.io/zone
@@ -107,7 +107,10 @@ coordinator:
   volumeMounts: []
 
 gateway:
+  # With `broker.racks`, each rack gets an equal share, rounded up.
   count: 2
+  # Whether each of `broker.racks` has gateways of its own, which keeps clients' traffic in their zone.
+  perRack: true
   resources: { requests: { cpu: 250m, memory: 512Mi }, limits: { memory: 1Gi } }
   nodeSelector: {}
   tolerations: []

@@ -1,41 +1,18 @@
-//! How often the client asks for memory. A count is the same on a slow, loaded machine, as times are not.
-
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
+//! How often the client asks for memory.
 
 use futures_util::StreamExt as _;
 use thalweg_client::codec::Json;
 use thalweg_client::{Client, Position, Topic};
 use thalweg_test_broker::{Call, TestBroker};
+use thalweg_testkit::allocations;
 
 const RECORDS: u64 = 20_000;
 
 /// For a batch that is a request of its own: its ticket and handle, the request's pieces and future, and the decoded response. 14 were measured.
 const ALLOCATIONS_PER_BATCH_MAX: u64 = 17;
 
-thread_local! {
-    static ALLOCATIONS: Cell<u64> = const { Cell::new(0) };
-}
-
-struct Counting;
-
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
-
-#[expect(unsafe_code, reason = "an allocator is unsafe by its trait; this one only counts")]
-// SAFETY: every call goes to the system allocator with the caller's own arguments. The default `realloc` calls `alloc`.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: as promised by the caller.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as promised by the caller.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
+static ALLOCATOR: allocations::Counting = allocations::Counting;
 
 /// The client has this thread for itself, and the broker runs on another.
 #[test]
@@ -53,7 +30,7 @@ fn the_producer_allocates_for_batches_and_not_for_records() {
         producer.partition_count(&topic).await.unwrap();
 
         for way in ["warming up", "send", "burst"] {
-            let before = (ALLOCATIONS.get(), broker.calls(Call::Produce));
+            let before = (allocations::count(), broker.calls(Call::Produce));
             let mut burst = way.ne("send").then(|| producer.burst());
             for key in 0..RECORDS {
                 let record = topic.record(&key, &value).header("h", "1");
@@ -65,7 +42,7 @@ fn the_producer_allocates_for_batches_and_not_for_records() {
             drop(burst);
             producer.flush().await.unwrap();
 
-            let allocations = ALLOCATIONS.get() - before.0;
+            let allocations = allocations::count() - before.0;
             let batches = broker.calls(Call::Produce) - before.1;
             println!("{way}: {allocations} allocations for {batches} batches");
             assert!(batches < RECORDS / 500);
@@ -96,7 +73,7 @@ fn the_consumer_allocates_for_fetches_and_polls_and_not_for_records() {
         let mut consumer = client.reader().partitions(&from).build().await.unwrap();
 
         for way in ["warming up", "poll", "stream"] {
-            let (before, mut count) = (ALLOCATIONS.get(), 0);
+            let (before, mut count) = (allocations::count(), 0);
             consumer.control().seek(&from[0].0, Position::Earliest).unwrap();
             if way == "stream" {
                 count = consumer
@@ -109,7 +86,7 @@ fn the_consumer_allocates_for_fetches_and_polls_and_not_for_records() {
             while count < RECORDS as usize {
                 count += consumer.poll().await.unwrap().len();
             }
-            let allocations = ALLOCATIONS.get() - before;
+            let allocations = allocations::count() - before;
             println!("{way}: {allocations} allocations for {count} records");
             assert!(way == "warming up" || allocations < RECORDS / 40);
         }

@@ -4,6 +4,9 @@
 //! coordinators. A client of a gateway sees only gateways, each as the leader of a share of the partitions. Replica and ISR lists name
 //! brokers in both views, because they show where the records are, and some clients wait until these lists are complete.
 //!
+//! A gateway with a rack names only gateways of that rack as leaders, so that a client's records stay in the zone that it has reached. It
+//! still lists all gateways, so that the client survives the loss of that zone. All gateways agree on the coordinators, whatever their racks.
+//!
 //! Until the cluster [has stand-ins](Image::has_stand_ins), coordinators are shown beside the brokers, and gateways under their node ids.
 
 use std::borrow::Cow;
@@ -37,6 +40,8 @@ pub struct View<'a> {
     /// In order of id, the fenced ones included.
     nodes: Vec<Listed<'a>>,
     is_gateways: bool,
+    /// The live gateways that are shown as leaders.
+    near: Vec<NodeId>,
 }
 
 impl<'a> View<'a> {
@@ -56,7 +61,7 @@ impl<'a> View<'a> {
         let apart = apart.filter(|_| !image.has_stand_ins()).collect::<Vec<_>>();
         nodes.extend(apart);
         nodes.sort_by_key(|node| node.id);
-        Self { image, listener, me, own_id: me, nodes, is_gateways: false }
+        Self { image, listener, me, own_id: me, nodes, is_gateways: false, near: Vec::new() }
     }
 
     /// Gateways only. The one that answers is among them even if the others do not know it yet. Those behind one address are shown as one
@@ -72,14 +77,7 @@ impl<'a> View<'a> {
             all.iter_mut().for_each(|node| node.id = node.id_of_address());
             all.sort_by_key(|node| (node.id, node.fenced));
             all.dedup_by_key(|node| node.id);
-            return Self {
-                image,
-                listener,
-                me: me.id_of_address(),
-                own_id,
-                nodes: all,
-                is_gateways: true,
-            };
+            return Self::of_gateways(image, listener, &me, me.id_of_address(), all);
         }
         all.sort_by_key(|node| node.id);
         let mut nodes: Vec<Listed<'a>> = Vec::with_capacity(all.len());
@@ -89,8 +87,22 @@ impl<'a> View<'a> {
             }
         }
         let shown = nodes.iter().find(|node| !node.fenced && node.is_at_address_of(&me));
-        let me = shown.map_or(me.id, |node| node.id);
-        Self { image, listener, me, own_id, nodes, is_gateways: true }
+        let shown = shown.map_or(me.id, |node| node.id);
+        Self::of_gateways(image, listener, &me, shown, nodes)
+    }
+
+    /// Clients know the gateway `own` as `me`. That node may have another's rack, if gateways of several racks share its address.
+    fn of_gateways(
+        image: &'a Image,
+        listener: &'a str,
+        own: &Listed<'a>,
+        me: NodeId,
+        nodes: Vec<Listed<'a>>,
+    ) -> Self {
+        let live = nodes.iter().filter(|node| !node.fenced);
+        let near = live.filter(|node| own.rack.is_none() || node.rack == own.rack || node.id == me);
+        let near = near.map(|node| node.id).collect();
+        Self { image, listener, me, own_id: own.id, nodes, is_gateways: true, near }
     }
 
     pub fn image(&self) -> &'a Image {
@@ -165,7 +177,8 @@ impl<'a> View<'a> {
                 .is_ok()
                 .then_some(leader);
         }
-        self.stand_in_for_partition(TopicIdPartition { topic_id: topic, partition: index })
+        let id = TopicIdPartition { topic_id: topic, partition: index };
+        pick(key_of(id), self.near.iter().copied())
     }
 
     /// The node that a client sees as the coordinator for this partition of an internal topic. Among brokers that is the partition's
@@ -204,23 +217,20 @@ impl<'a> View<'a> {
 
     fn stand_in_for_keys_of(&self, id: TopicIdPartition) -> Option<NodeId> {
         let partition = self.image.topic_by_id(id.topic_id)?.partitions.get(&id.partition)?;
-        self.leader(id.topic_id, id.partition, partition)
-            .or_else(|| self.stand_in_for_partition(id))
+        if !self.is_gateways
+            && let Some(leader) = self.leader(id.topic_id, id.partition, partition)
+        {
+            return Some(leader);
+        }
+        self.stand_in_for(key_of(id))
     }
 
     fn stand_in_for_node(&self, node: NodeId) -> Option<NodeId> {
         self.stand_in_for(u64::from(node.0.unsigned_abs()))
     }
 
-    fn stand_in_for_partition(&self, id: TopicIdPartition) -> Option<NodeId> {
-        let (high, low) = halves(id.topic_id);
-        self.stand_in_for(high ^ low.rotate_left(32) ^ u64::from(id.partition.0.unsigned_abs()))
-    }
-
-    /// Picks a live node for `key` by rendezvous hashing. Every node picks the same one, and keeps it when other nodes leave.
     fn stand_in_for(&self, key: u64) -> Option<NodeId> {
-        let weight = |node: &&Listed<'_>| mix(mix(key) ^ u64::from(node.id.0.unsigned_abs()));
-        self.live_nodes().max_by_key(weight).map(|node| node.id)
+        pick(key, self.live_nodes().map(|node| node.id))
     }
 }
 
@@ -249,9 +259,15 @@ impl<'a> Listed<'a> {
     }
 }
 
-fn halves(topic: TopicId) -> (u64, u64) {
-    let id = u128::from_be_bytes(*topic.0.as_bytes());
-    ((id >> 64) as u64, id as u64)
+/// Picks a node for `key` by rendezvous hashing. Every node picks the same one, and keeps it when other nodes leave.
+fn pick(key: u64, nodes: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+    nodes.max_by_key(|node| mix(mix(key) ^ u64::from(node.0.unsigned_abs())))
+}
+
+fn key_of(id: TopicIdPartition) -> u64 {
+    let topic = u128::from_be_bytes(*id.topic_id.0.as_bytes());
+    let (high, low) = ((topic >> 64) as u64, topic as u64);
+    high ^ low.rotate_left(32) ^ u64::from(id.partition.0.unsigned_abs())
 }
 
 /// Spreads every bit over all of them (the finalizer of SplitMix64).
@@ -264,7 +280,7 @@ fn mix(value: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use thalweg_metadata_core::{Endpoint, Registration};
 
@@ -379,6 +395,54 @@ mod tests {
         let of = |id: i32| leaders_by_7.values().filter(|leader| **leader == NodeId(id)).count();
         assert_eq!(of(7) + of(8), 300, "a fenced gateway leads nothing");
         assert!((100..200).contains(&of(7)), "{}", of(7));
+    }
+
+    fn in_racks() -> [Registration; 5] {
+        let racks = [(7, Some("a")), (8, Some("a")), (9, Some("a")), (10, Some("b")), (11, None)];
+        racks.map(|(id, rack)| Registration { rack: rack.map(Into::into), ..gateway(id, id == 9) })
+    }
+
+    fn view_of(image: &Image, me: i32) -> View<'_> {
+        let me = Listed::of(image.node(NodeId(me)).unwrap(), "kafka").unwrap();
+        View::through_gateways(image, "kafka", me)
+    }
+
+    /// The gateways that lead any partition for the clients of `me`.
+    fn leading(image: &Image, me: i32) -> BTreeSet<i32> {
+        let (view, topic) = (view_of(image, me), image.topic("many").unwrap());
+        let leaders = topic.partitions.iter().map(|(index, it)| view.leader(topic.id, *index, it));
+        leaders.map(|leader| view.registered_id(leader.unwrap()).0).collect()
+    }
+
+    #[test]
+    fn a_gateway_names_leaders_in_its_own_rack_and_lists_all_gateways() {
+        let old = sample::with_nodes(&[("many", 99)], &in_racks());
+        for image in [sample::with_stand_ins(old.clone()), old] {
+            assert_eq!(leading(&image, 7), BTreeSet::from([7, 8]));
+            assert_eq!(leading(&image, 10), BTreeSet::from([10]));
+            assert_eq!(leading(&image, 11), BTreeSet::from([7, 8, 10, 11]));
+            assert_eq!(view_of(&image, 10).live_nodes().count(), 4);
+        }
+    }
+
+    #[test]
+    fn an_address_that_several_racks_share_leads_for_each_of_them() {
+        let mut gateways = in_racks();
+        for gateway in &mut gateways {
+            gateway.endpoints[0].host = "edge".to_owned();
+        }
+        let image = sample::with_stand_ins(sample::with_nodes(&[("many", 9)], &gateways));
+        for me in [7, 10, 11] {
+            assert_eq!(leading(&image, me), BTreeSet::from([me]));
+        }
+    }
+
+    #[test]
+    fn one_gateway_of_all_racks_lists_a_group() {
+        let nodes = [&[sample::coordinator(6, false)][..], &in_racks()].concat();
+        let image = sample::with_stand_ins(sample::coordinated(1, &nodes));
+        let lists = |me: &i32| view_of(&image, *me).lists(NodeId(6), CoordinatorKey::Group("g"));
+        assert_eq!([7, 8, 10, 11].into_iter().filter(lists).count(), 1);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //!  produce ──► lane (a partition's batches, in order) ──► link (one stream of appends to a broker) ──► broker
 //!                 ▲                                          │
 //!                 └── refused, not applied: waits for newer metadata, then all of them go again, in order
-//!  fetch ────► split by leader ──► one call to each ──► merged in the order of the call
+//!  fetch ────► split by broker ──► one fetch stream to each ──► merged in the order of the call
 //!  marker ───► one stream of markers to each broker, sent again after a leader change
 //! ```
 //!
@@ -48,6 +48,7 @@ use crate::maintenance::MaintenanceCall;
 use crate::port::BrokerPort;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 use appends::Appends;
+pub use fetch::Origin;
 pub use log::LeaderLog;
 use markers::Markers;
 use nodes::Nodes;
@@ -61,6 +62,8 @@ const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct RoutedOptions {
     pub dialer: Dialer,
+    /// See [`BrokerPort::rack`].
+    pub rack: Option<String>,
     /// Limit on the unanswered batches of all producers. One broker's batches may use half of what the other brokers leave free.
     pub append_bytes_max: usize,
     /// How long to wait for a former leader's responses to the batches in flight. After that their outcome is unknown, or they are resent
@@ -74,6 +77,7 @@ impl Default for RoutedOptions {
     fn default() -> Self {
         Self {
             dialer: Dialer::default(),
+            rack: None,
             append_bytes_max: 256 * 1024 * 1024,
             drain_time_max: Duration::from_secs(1),
             leader_wait_max: Duration::from_secs(10),
@@ -88,6 +92,7 @@ pub struct RoutedBrokers {
     appends: Appends,
     markers: Markers,
     reads: Reads,
+    rack: Option<String>,
 }
 
 impl RoutedBrokers {
@@ -105,7 +110,7 @@ impl RoutedBrokers {
         let nodes = Arc::new(nodes);
         let appends = Appends::start(feed.clone(), Arc::clone(&nodes), options);
         let reads = Reads::new(feed.clone(), nodes, options.leader_wait_max);
-        Self { feed, appends, markers: Markers::default(), reads }
+        Self { feed, appends, markers: Markers::default(), reads, rack: options.rack.clone() }
     }
 
     /// Like [`BrokerPort::produce`]. With a topic id, it never appends to another topic of the same name.
@@ -175,6 +180,17 @@ impl BrokerPort for RoutedBrokers {
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error> {
         let topic_ids = vec![None; call.partitions.len()];
         Ok(fetch::fetch(&self.reads, call, topic_ids, None).await)
+    }
+
+    fn give_back(&self, fetched: FetchedPartition, next: Offset) {
+        if let (Ok(mut rest), Some(origin)) = (fetched.result, fetched.origin) {
+            rest.advance(next);
+            self.reads.nodes.kept.put_back((origin.log, next), rest, origin.expiries);
+        }
+    }
+
+    fn rack(&self) -> Option<&str> {
+        self.rack.as_deref()
     }
 
     async fn list_offset(

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use thalweg_kafka::fetch::{Bounds, Wanted};
 use thalweg_proto::admin::v1::{ReplicaStatus, TopicTraffic};
-use thalweg_record::Batches;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    AbortedRange, Acks, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicName,
-    TopicPartition,
+    Acks, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition,
 };
 
+use crate::brokers::Origin;
+use crate::fetched::Fetched;
 use crate::transactions::Transaction;
 
 /// One batch for one partition.
@@ -62,20 +62,8 @@ pub struct FetchedPartition {
     pub topic: TopicName,
     pub partition: PartitionIndex,
     pub result: Result<Fetched, Error>,
-}
-
-/// The result of reading one partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fetched {
-    pub high_watermark: Offset,
-    pub last_stable_offset: Offset,
-    pub log_start_offset: Offset,
-    /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
-    pub batches: Vec<Bytes>,
-    /// For `read_committed`: the aborted transactions that have records in `batches`, by first offset.
-    pub aborted: Vec<AbortedRange>,
-    /// The replica that a Kafka reader should use instead (KIP-392); then there are no batches. Routed fetches never set it.
-    pub read_at: Option<NodeId>,
+    /// Set if its records can be [given back](crate::BrokerPort::give_back).
+    pub origin: Option<Origin>,
 }
 
 /// A broker's log directory at one moment.
@@ -155,22 +143,4 @@ pub struct ListedOffset {
 pub struct EpochEnd {
     pub epoch: LeaderEpoch,
     pub end_offset: Offset,
-}
-
-impl Fetched {
-    /// The offset after its last batch; `None` without batches.
-    pub fn end_offset(&self) -> Option<Offset> {
-        let last_of =
-            |slice: &Bytes| Batches::new(slice).flatten().last().map(|(header, _)| header);
-        self.batches.iter().rev().find_map(last_of).map(|header| header.next_offset())
-    }
-
-    /// Keeps the first `count` slices, and the aborted transactions that reach into them.
-    pub(crate) fn truncate(&mut self, count: usize) {
-        self.batches.truncate(count);
-        if !self.aborted.is_empty() {
-            let end = self.end_offset();
-            self.aborted.retain(|range| end.is_some_and(|end| range.first_offset < end));
-        }
-    }
 }

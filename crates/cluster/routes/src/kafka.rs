@@ -19,7 +19,8 @@ use thalweg_types::{
     TopicPartition, TransactionProtocol,
 };
 
-use crate::calls::{Fetched, ListedOffset, OffsetQuery};
+use crate::calls::{ListedOffset, OffsetQuery};
+use crate::fetched::Fetched;
 use crate::transactions::{PartitionProducers, ProducerStatus, Transaction};
 
 /// First version of Produce whose client knows TRANSACTION_ABORTABLE (KIP-890).

@@ -14,7 +14,7 @@
 //! | topic | modules |
 //! |---|---|
 //! | appends, and their order through retries | `brokers::appends::lanes` |
-//! | fetches | `brokers::reads` |
+//! | fetches | `brokers::fetch` |
 //! | records of share groups | `brokers::share` |
 //! | verifying transactional batches | `verification` |
 //! | Kafka calls meant for coordinators | `relay` |
@@ -23,6 +23,7 @@ mod brokers;
 mod calls;
 mod coordinators;
 mod errors;
+mod fetched;
 pub mod kafka;
 pub mod maintenance;
 mod port;
@@ -32,12 +33,13 @@ mod transactions;
 mod verification;
 pub mod wire;
 
-pub use brokers::{LeaderLog, RoutedBrokers, RoutedOptions};
+pub use brokers::{LeaderLog, Origin, RoutedBrokers, RoutedOptions};
 pub use calls::{
-    BrokerStorage, EpochEnd, FetchCall, FetchPartition, Fetched, FetchedPartition, ListedOffset,
+    BrokerStorage, EpochEnd, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced, ReplicaUsage,
 };
 pub use coordinators::RoutedCoordinators;
+pub use fetched::Fetched;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
 pub use relay::Relay;
 pub use target::Target;

@@ -14,7 +14,7 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, Marker, NodeId,
+    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, Marker, NodeId, Offset,
     PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
@@ -39,6 +39,15 @@ pub trait BrokerPort: Send + Sync + 'static {
     /// Reads from several partitions, waiting for `min_bytes` at most `max_wait`. An error of one partition is in its place in the
     /// answer (and ends the wait); answers come in the order of the call.
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error>;
+
+    /// Takes back a result of which the reader has used only the records before `next`, so that a fetch from there need not move the rest
+    /// again. A broker in this process has no use for it.
+    fn give_back(&self, _fetched: FetchedPartition, _next: Offset) {}
+
+    /// This node's rack. Clients' records pass through here, so it counts for more than a client's own.
+    fn rack(&self) -> Option<&str> {
+        None
+    }
 
     /// Finds an offset; `None` if no record matches.
     async fn list_offset(

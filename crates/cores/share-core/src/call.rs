@@ -105,6 +105,7 @@ impl ShareError {
                 | Code::BrokerNotAvailable
                 | Code::NetworkException
                 | Code::RequestTimedOut
+                | Code::ThrottlingQuotaExceeded
                 | Code::CoordinatorNotAvailable
                 | Code::CoordinatorLoadInProgress
                 | Code::NotCoordinator

@@ -5,7 +5,7 @@ mod messages;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,10 +16,10 @@ use thalweg_kafka::messages::{
 };
 use thalweg_kafka::{KafkaString, RequestContext};
 use thalweg_share_core::{
-    Acknowledgements, FetchBudget, Leaders, SessionEnd, ShareAnswer, ShareCall, ShareError,
-    ShareMemberId,
+    AckType, Acknowledgements, FetchBudget, Leaders, SessionEnd, ShareAnswer, ShareCall,
+    ShareError, ShareMemberId,
 };
-use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
+use thalweg_types::{ErrorCode, GroupId, Offset, TopicIdPartition};
 use tokio::sync::{self, oneshot};
 use tokio::time::Instant;
 
@@ -38,6 +38,9 @@ const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// The delay before answering that the node has too many sessions. Without it, the client would repeat its request in a tight loop.
 const SESSION_LIMIT_PAUSE: Duration = Duration::from_millis(500);
 
+/// How often a drain looks whether the clients have finished.
+const DRAIN_PAUSE: Duration = Duration::from_millis(20);
+
 /// The special session epochs with which a client opens and closes its session.
 const INITIAL_EPOCH: i32 = 0;
 const FINAL_EPOCH: i32 = -1;
@@ -51,6 +54,8 @@ pub struct Sessions(Arc<Table>);
 struct Table {
     leaders: Arc<dyn Leaders>,
     open: Mutex<HashMap<Key, Entry>>,
+    /// The node stops, so no more records are acquired.
+    is_draining: AtomicBool,
     partition_count: Arc<AtomicUsize>,
 }
 
@@ -63,6 +68,8 @@ struct Entry {
 
 struct Session {
     fetcher: ShareFetcher,
+    /// Offsets that were acquired and not acknowledged. Expired locks stay in the count, which only makes a drain take its full time.
+    unacknowledged: u64,
     /// How many partitions this session has added to `partition_count`.
     counted_partitions: usize,
     partition_count: Arc<AtomicUsize>,
@@ -70,7 +77,12 @@ struct Session {
 
 impl Sessions {
     pub fn new(leaders: Arc<dyn Leaders>) -> Self {
-        Self(Arc::new(Table { leaders, open: Mutex::default(), partition_count: Arc::default() }))
+        Self(Arc::new(Table {
+            leaders,
+            open: Mutex::default(),
+            is_draining: AtomicBool::new(false),
+            partition_count: Arc::default(),
+        }))
     }
 
     /// Returns a function that counts the open sessions. It holds only a weak reference, because metrics outlive the node and must not keep
@@ -78,6 +90,21 @@ impl Sessions {
     pub fn counter(&self) -> impl Fn() -> usize + Send + Sync + use<> {
         let table = Arc::downgrade(&self.0);
         move || table.upgrade().map_or(0, |table| table.open.lock().len())
+    }
+
+    /// Acquires no more records, and returns when the clients have acknowledged theirs. The caller bounds the wait.
+    pub async fn drain(&self) {
+        self.0.is_draining.store(true, Ordering::SeqCst);
+        let sessions: Vec<_> =
+            self.0.open.lock().values().map(|it| Arc::downgrade(&it.session)).collect();
+        for session in sessions {
+            while let Some(session) = session.upgrade() {
+                if session.lock().await.unacknowledged == 0 {
+                    break;
+                }
+                tokio::time::sleep(DRAIN_PAUSE).await;
+            }
+        }
     }
 
     /// The records are charged to `memory` until they are sent.
@@ -162,6 +189,15 @@ impl Sessions {
                 }),
             ));
         }
+        let acks = acknowledgements.iter().flat_map(|it| &it.acks);
+        for ack in acks.filter(|ack| ack.kind != AckType::Renew) {
+            session.unacknowledged =
+                session.unacknowledged.saturating_sub(offset_count(ack.first, ack.last));
+        }
+        let is_held_back = !budget.is_full() && self.0.is_draining.load(Ordering::SeqCst);
+        if is_held_back {
+            budget = FetchBudget::default();
+        }
         if epoch == FINAL_EPOCH {
             acknowledgements.extend(session.session_ends(member_id, SessionEnd::Closed));
         }
@@ -180,6 +216,13 @@ impl Sessions {
             .for_each(|((_, result), outcome)| *result = outcome);
         let answer =
             session.wait_for_records(context, leaders, (member_id, budget), until, answer).await;
+        let ranges = answer.acquisitions.iter().flat_map(|it| &it.1).flat_map(|it| &it.ranges);
+        session.unacknowledged += ranges.map(|it| offset_count(it.first, it.last)).sum::<u64>();
+        drop(session);
+        if is_held_back {
+            // An answer at once would make the client ask in a tight loop.
+            context.hurry.interrupt_share(tokio::time::sleep_until(until)).await;
+        }
         Ok((acknowledged, answer))
     }
 
@@ -218,6 +261,7 @@ impl Sessions {
         let partition_count = Arc::clone(&self.0.partition_count);
         let session = Arc::new(sync::Mutex::new(Session {
             fetcher: ShareFetcher::new(key.0.clone(), key.1.0),
+            unacknowledged: 0,
             counted_partitions: 0,
             partition_count,
         }));
@@ -247,7 +291,13 @@ async fn end_broken_session(
         open.get(&key).filter(|entry| Arc::ptr_eq(&entry.session, &session))?;
         open.remove(&key);
     }
-    let acknowledgements = session.lock().await.session_ends(key.1, SessionEnd::Broken).collect();
+    let session = session.lock().await;
+    // After a drain, the member's only records are those that it has acquired through another node since.
+    if session.unacknowledged == 0 && table.is_draining.load(Ordering::SeqCst) {
+        return None;
+    }
+    let acknowledgements = session.session_ends(key.1, SessionEnd::Broken).collect();
+    drop(session);
     table.leaders.share(ShareCall { group: key.0, acknowledgements, acquire: None }).await;
     Some(())
 }
@@ -314,6 +364,10 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.partition_count.fetch_sub(self.counted_partitions, Ordering::Relaxed);
     }
+}
+
+fn offset_count(first: Offset, last: Offset) -> u64 {
+    last.0.abs_diff(first.0).saturating_add(1)
 }
 
 fn key_of(group: Option<KafkaString>, member: Option<KafkaString>) -> Result<Key, ShareError> {

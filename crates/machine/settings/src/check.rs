@@ -5,7 +5,7 @@ use std::path::Path;
 
 use config::{Value, ValueKind};
 
-use crate::catalogue::{Key, Kind};
+use crate::catalogue::{Default, Key, Kind};
 use crate::endpoint::{Endpoints, Voters, is_host};
 use crate::listeners::{Listeners, Protocol, network};
 use crate::sasl::is_location;
@@ -61,7 +61,9 @@ pub(crate) fn value(key: &Key, raw: &Value) -> Result<Checked, String> {
         }
         (kind, ValueKind::String(text)) => {
             let text = tidied(kind, text);
-            text_fits(kind, text).then(|| Checked::Text(text.to_owned()))
+            let is_optional_list = kind == Kind::Endpoints && key.default == Default::Text("");
+            let fits = text_fits(kind, text) || is_optional_list && text.is_empty();
+            fits.then(|| Checked::Text(text.to_owned()))
         }
         _ => None,
     };

@@ -258,6 +258,7 @@ pub struct Grpc {
     pub connections_max: usize,
     pub connections_per_ip_max: usize,
     pub calls_max: usize,
+    pub streams_max: usize,
     pub request_bytes_max: usize,
 }
 
@@ -268,6 +269,7 @@ pub struct Edge {
     pub kafka: EdgeListener,
     pub grpc: EdgeListener,
     pub http: EdgeListener,
+    pub fallback_drain_ms: u64,
     /// Of each listener.
     pub connections_max: usize,
     pub proxy_header: bool,
@@ -280,6 +282,8 @@ pub struct EdgeListener {
     pub address: SocketAddr,
     #[serde(deserialize_with = "endpoints")]
     pub gateways: Vec<HostPort>,
+    #[serde(deserialize_with = "endpoints")]
+    pub fallback_gateways: Vec<HostPort>,
 }
 
 /// The node that keeps groups, their offsets, and transactions.

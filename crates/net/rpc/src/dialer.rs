@@ -1,6 +1,7 @@
 //! How a node opens connections to other nodes.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_tls::Role;
@@ -12,6 +13,7 @@ use tower::BoxError;
 use crate::channel::{InvalidEndpoint, address_of, connected_by, tuned, uri};
 use crate::nodes::NodeTls;
 use crate::simulation::{self, Io};
+use crate::traffic::{Meter, Metered, Purpose, Traffic};
 
 /// A name may still point to an address that nobody has any more, where nothing answers. So the first attempts are short, and each looks the
 /// name up again. The last one has the rest of the caller's time.
@@ -19,12 +21,29 @@ const EARLY_ATTEMPTS: [Duration; 2] = [Duration::from_secs(1); 2];
 
 /// Opens connections to other nodes. The default opens plain ones, which a [`simulation`] takes over. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Dialer(Option<NodeTls>);
+pub struct Dialer {
+    tls: Option<NodeTls>,
+    traffic: Option<Traffic>,
+    meter: Option<Arc<Meter>>,
+}
 
 impl Dialer {
     /// With mutual TLS, or plain without it.
     pub fn new(tls: Option<NodeTls>) -> Self {
-        Self(tls)
+        Self { tls, traffic: None, meter: None }
+    }
+
+    /// Sets where [`counting`](Self::counting) counts. Without it, nothing is counted.
+    #[must_use]
+    pub fn with_traffic(self, traffic: Traffic) -> Self {
+        Self { traffic: Some(traffic), ..self }
+    }
+
+    /// A dialer whose connections count their bytes. This takes a lock, so call it for a connection and not for a message.
+    #[must_use]
+    pub fn counting(&self, purpose: Purpose, peer_rack: Option<&str>) -> Self {
+        let meter = |traffic: &Traffic| traffic.meter(purpose, peer_rack.unwrap_or_default());
+        Self { meter: self.traffic.as_ref().map(meter), ..self.clone() }
     }
 
     /// A channel to `host:port`, as from [`channel`](crate::channel()). With TLS, the node there must prove that it has `role`.
@@ -37,10 +56,12 @@ impl Dialer {
     }
 
     pub(crate) async fn connect(&self, address: &str, role: Role) -> Result<Box<dyn Io>, BoxError> {
-        match &self.0 {
-            None => Ok(plain(address).await?),
-            Some(tls) => Box::pin(tls.connect(address, role)).await,
-        }
+        let io = match &self.tls {
+            None => plain(address).await?,
+            Some(tls) => Box::pin(tls.connect(address, role)).await?,
+        };
+        let Some(meter) = self.meter.clone() else { return Ok(io) };
+        Ok(Box::new(Metered { io, meter }))
     }
 }
 

@@ -22,6 +22,9 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 /// Records of one error that have a message, which is many times the size of a small record.
 pub const RECORD_MESSAGES_MAX: usize = 10;
 
+/// A node is starting, stopping or cut off. That passes, although Kafka's table does not call the code retriable.
+const NODE_AWAY: ErrorCode = ErrorCode::BrokerNotAvailable;
+
 /// What went wrong with a call, or with one partition of it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error {
@@ -68,7 +71,7 @@ impl Error {
         Self {
             code,
             outcome: code.outcome(),
-            retriable: code.is_retriable(),
+            retriable: code.is_retriable() || code == NODE_AWAY,
             message,
             status: None,
             leader: None,

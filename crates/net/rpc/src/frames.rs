@@ -14,6 +14,8 @@
 //!   kind 3  a sign of life, empty
 //! ```
 //!
+//! A broker has a second such service, its fetch stream, which has a preface of its own ([`Purpose`]).
+//!
 //! There is no flow control besides TCP's. Connections count towards the server's limits, but do not pass the [`stack`](crate::stack).
 //! Between nodes with TLS, all of this is inside it, and only a node that may call the service's gRPC method is served.
 
@@ -37,11 +39,12 @@ use crate::dialer::Dialer;
 use crate::error::Error;
 use crate::limits::CONNECT_TIMEOUT;
 use crate::simulation::Io;
+use receiving::Buffer;
 pub use sending::Sender;
 pub(crate) use serving::Acceptor;
 
-/// HTTP/2 begins with "P", and TLS with 0x16.
-const PREFACE: &[u8; 16] = b"THALWEG-FRAMES/1";
+/// Every preface begins with it. HTTP/2 begins with "P", and TLS with 0x16.
+const FIRST_BYTE: u8 = b'T';
 
 const ERROR: u8 = 2;
 const SIGN_OF_LIFE: u8 = 3;
@@ -51,6 +54,24 @@ const TICK: Duration = Duration::from_secs(3);
 
 /// A frozen peer is noticed within 15 seconds, as over gRPC.
 const SILENT_TICKS_MAX: u32 = 5;
+
+/// Selects one of a server's services. A server declines a purpose that it does not know.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Replication at a broker, and calls at a coordinator.
+    Main,
+    /// A broker's fetch stream.
+    Fetches,
+}
+
+impl Purpose {
+    fn preface(self) -> &'static [u8; 16] {
+        match self {
+            Self::Main => b"THALWEG-FRAMES/1",
+            Self::Fetches => b"THALWEG-FETCH/01",
+        }
+    }
+}
 
 /// A connection on which both ends have sent the preface.
 pub struct Connection {
@@ -71,10 +92,21 @@ pub async fn connect(
     address: &str,
     role: Role,
 ) -> Result<Option<Connection>, Error> {
+    connect_for(Purpose::Main, dialer, address, role).await
+}
+
+/// Like [`connect`], to any of the server's services.
+pub async fn connect_for(
+    purpose: Purpose,
+    dialer: &Dialer,
+    address: &str,
+    role: Role,
+) -> Result<Option<Connection>, Error> {
     let connecting = async {
         let dialed = dialer.connect(address, role).await;
         let mut io = dialed.map_err(|error| broken(&error).not_applied())?;
-        let is_accepted = write_preface(&mut io).await.is_ok() && reads_preface(&mut io).await;
+        let is_accepted = write_preface(&mut io, purpose).await.is_ok()
+            && read_preface(&mut io).await == Some(purpose);
         Ok(is_accepted.then(|| Connection { io, caller: None }))
     };
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
@@ -92,12 +124,20 @@ impl Connection {
         self,
         message_bytes_max: usize,
     ) -> (Messages<M>, Sender) {
-        self.split_by(message_bytes_max, receiving::decode)
+        self.split_by(message_bytes_max, Buffer::Shared, receiving::decode)
+    }
+
+    /// The same for messages that may be held for long. Each has memory of its own, so a small one does not keep a large buffer alive.
+    pub fn split_lasting<M: Message + Default + 'static>(
+        self,
+        message_bytes_max: usize,
+    ) -> (Messages<M>, Sender) {
+        self.split_by(message_bytes_max, Buffer::PerMessage, receiving::decode)
     }
 
     /// The same at the called end, which bounds what a request takes in memory as a gRPC server does.
     pub fn split_requests<M: Decode>(self, message_bytes_max: usize) -> (Messages<M>, Sender) {
-        self.split_by(message_bytes_max, |payload| {
+        self.split_by(message_bytes_max, Buffer::Shared, |payload| {
             let refuse = |why: &str| Error::invalid_request(format!("malformed message: {why}"));
             M::decode_request(payload, None).map_err(|status| refuse(status.message()))
         })
@@ -106,30 +146,34 @@ impl Connection {
     fn split_by<M: Send + 'static>(
         self,
         message_bytes_max: usize,
+        buffer: Buffer,
         read: receiving::Read<M>,
     ) -> (Messages<M>, Sender) {
         let (reading, writing) = tokio::io::split(self.io);
         let (receiving, received_all) = oneshot::channel();
         (
-            receiving::messages(reading, message_bytes_max, receiving, read),
+            receiving::messages(reading, message_bytes_max, buffer, receiving, read),
             Sender::new(writing, received_all),
         )
     }
 }
 
-async fn write_preface(io: &mut impl Io) -> io::Result<()> {
-    io.write_all(PREFACE).await?;
+async fn write_preface(io: &mut impl Io, purpose: Purpose) -> io::Result<()> {
+    io.write_all(purpose.preface()).await?;
     io.flush().await
 }
 
 /// Stops at the first wrong byte: another protocol may send fewer bytes and then wait.
-async fn reads_preface(io: &mut impl Io) -> bool {
-    for expected in PREFACE {
-        if io.read_u8().await.ok() != Some(*expected) {
-            return false;
+async fn read_preface(io: &mut impl Io) -> Option<Purpose> {
+    let mut read = Vec::new();
+    loop {
+        read.push(io.read_u8().await.ok()?);
+        let mut known = [Purpose::Main, Purpose::Fetches].into_iter();
+        let purpose = known.find(|it| it.preface().starts_with(&read))?;
+        if read.len() == purpose.preface().len() {
+            return Some(purpose);
         }
     }
-    true
 }
 
 /// A pause of this process counts as one tick, however long it was.

@@ -35,6 +35,7 @@ mod server;
 pub mod simulation;
 pub mod slices;
 pub mod stack;
+mod traffic;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
 pub use context::{CLIENT_ID_HEADER, CallContext, ClientId, REGISTRY_CODE_HEADER, context_of};
@@ -48,5 +49,7 @@ pub use limits::{
 pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
 pub use routes::{GrpcService, Routes};
 pub use server::{Server, ServerHandle, ServerOptions};
+pub use stack::admission::StreamLimit;
 pub use stack::observe::{CallObserver, NoObserver};
 pub use thalweg_tls::{NodeIdentity, Role};
+pub use traffic::{Purpose, RackTraffic, Traffic};

@@ -20,12 +20,17 @@ pub const HEADER_LIST_BYTES_MAX: u32 = 16 * 1024;
 /// Up to this size a server still reads a list, so that it can refuse the call with the cause. HTTP/2 itself can only answer 431.
 pub(crate) const HEADER_LIST_READ_BYTES_MAX: u32 = 64 * 1024;
 
-/// Calls that one connection may have open at a time. A client with more waiting calls needs more connections.
+/// Calls that one connection may have open at a time, streams included. A client's library queues further ones, so a burst is not refused,
+/// and cannot take all places of the server. A client with more waiting calls needs more connections.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
 
-/// Streams a client may open and reset before the server has looked at them, and resets the server itself may owe to a client's
-/// mistakes; beyond that the connection is closed (CVE-2023-44487, CVE-2025-8671).
-pub(crate) const PENDING_RESETS_MAX: usize = 64;
+/// Calls that a client may open and cancel before the server has looked at them; beyond that the connection is closed (CVE-2023-44487). A
+/// server that wakes from a pause finds every call that timed out meanwhile, so this allows a full connection several times over.
+pub(crate) const PENDING_RESETS_MAX: usize = 4 * STREAMS_PER_CONNECTION_MAX as usize;
+
+/// Resets that the server may owe to a client's mistakes in the whole life of a connection (CVE-2025-8671). Honest clients cause them too:
+/// when many streams end together, each message that crosses the end of its stream counts.
+pub(crate) const PROVOKED_RESETS_MAX: usize = 16 * STREAMS_PER_CONNECTION_MAX as usize;
 
 /// How often a silent connection is asked whether the other end still lives, and how long the answer may take. A frozen peer is
 /// noticed within 15 seconds.

@@ -2,13 +2,15 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
+use thalweg_env::discardable;
 use thalweg_login::Policy;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
@@ -78,7 +80,26 @@ impl AsyncWrite for Proxied {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(context, slices)
+        // Records of the backlog cache leave without a copy.
+        let Some(uncopied) = slices.iter().position(|it| discardable::is_sendable(it)) else {
+            return Pin::new(&mut self.socket).poll_write_vectored(context, slices);
+        };
+        let has_bytes = |slices: &[IoSlice<'_>]| slices.iter().any(|it| !it.is_empty());
+        let (socket, before, after) = (&self.socket, &slices[..uncopied], &slices[uncopied + 1..]);
+        let send = || {
+            if has_bytes(before) {
+                discardable::send_before(socket.as_fd(), before)
+            } else {
+                discardable::send(socket.as_fd(), &slices[uncopied], has_bytes(after))
+            }
+        };
+        loop {
+            ready!(socket.poll_write_ready(context))?;
+            match socket.try_io(Interest::WRITABLE, send) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                sent => return Poll::Ready(sent),
+            }
+        }
     }
 
     fn is_write_vectored(&self) -> bool {

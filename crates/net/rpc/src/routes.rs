@@ -1,6 +1,6 @@
 //! From the name in a call's path to the service that answers it.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -11,8 +11,8 @@ use http::{Request, Response};
 use thalweg_types::ErrorCode;
 use tonic::body::Body;
 use tonic::server::NamedService;
+use tower::Service;
 use tower::util::BoxCloneSyncService;
-use tower::{Service, ServiceExt as _};
 
 use crate::error::Error;
 use crate::frames;
@@ -24,7 +24,7 @@ pub type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, Infall
 /// Services by their full names, such as `thalweg.producer.v1.Producer`. A call for any other name is refused as unimplemented.
 #[derive(Debug, Clone, Default)]
 pub struct Routes {
-    services: Arc<HashMap<&'static str, Route>>,
+    services: Arc<BTreeMap<&'static str, Route>>,
     pub(crate) frames: Option<frames::Acceptor>,
 }
 
@@ -52,7 +52,7 @@ impl Routes {
         self.with_route(service, true)
     }
 
-    /// Serves each connection that speaks [`frames`] by a task of its own. A server has one such service at most.
+    /// Serves each connection that speaks [`frames`] by a task of its own.
     /// A node needs the permission for the gRPC `method`, given by its path.
     #[must_use]
     pub fn with_frames<F: Future<Output = ()> + Send + 'static>(
@@ -60,8 +60,20 @@ impl Routes {
         method: &'static str,
         serve: impl Fn(frames::Connection) -> F + Send + Sync + 'static,
     ) -> Self {
-        let acceptor = frames::Acceptor::new(method, move |connection| serve(connection).boxed());
-        Self { frames: Some(acceptor), ..self }
+        self.with_frames_for(frames::Purpose::Main, method, serve)
+    }
+
+    /// The same for any purpose. A server has at most one service for each.
+    #[must_use]
+    pub fn with_frames_for<F: Future<Output = ()> + Send + 'static>(
+        mut self,
+        purpose: frames::Purpose,
+        method: &'static str,
+        serve: impl Fn(frames::Connection) -> F + Send + Sync + 'static,
+    ) -> Self {
+        let acceptor = self.frames.get_or_insert_default();
+        acceptor.add(purpose, method, move |connection| serve(connection).boxed());
+        self
     }
 
     fn with_route<S: CallService + NamedService + Sync>(
@@ -98,7 +110,7 @@ impl Service<Request<Body>> for Routes {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         match self.services.get(service_name(request.uri().path())) {
-            Some(route) => route.service.clone().oneshot(request).boxed(),
+            Some(route) => route.service.clone().call(request),
             None => {
                 let message = format!("unknown gRPC service: {}", request.uri().path());
                 let error = Error::new(ErrorCode::UnsupportedVersion, message);

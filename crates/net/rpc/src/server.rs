@@ -19,13 +19,15 @@ use tonic::transport::server::{Connected, TcpIncoming};
 use crate::accept::{Connection, Gate};
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX, KEEP_ALIVE_INTERVAL,
-    KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
+    KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, PROVOKED_RESETS_MAX, STREAM_WINDOW_BYTES,
+    STREAMS_PER_CONNECTION_MAX,
 };
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::nodes::NodeTls;
 use crate::proxied;
 use crate::routes::{GrpcService, Routes};
 use crate::simulation::Io;
+use crate::stack::admission::StreamLimit;
 use crate::stack::observe::{CallObserver, NoObserver};
 use crate::stack::{self, StackOptions};
 
@@ -44,8 +46,10 @@ pub struct ServerOptions {
     pub connections_max: usize,
     /// The same for one IP address.
     pub connections_per_ip_max: usize,
-    /// Calls at work at a time on all connections together, streams included. The same for each service that is counted apart.
+    /// Calls at work at a time on all connections together. The same for each service that is counted apart.
     pub calls_max: usize,
+    /// `None`: streams count as calls.
+    pub streams: Option<StreamLimit>,
     /// Memory for request messages of more than a few kilobytes, of all calls together. One message may have half of what is left.
     pub request_bytes_max: usize,
     /// Longest time until an answer must have begun.
@@ -81,6 +85,7 @@ impl Default for ServerOptions {
             connections_max: 10_000,
             connections_per_ip_max: usize::MAX,
             calls_max: 8_192,
+            streams: None,
             // Eight of the largest messages at a time, or some thousand of the usual ones.
             request_bytes_max: 256 * 1024 * 1024,
             // The longest wait a request may ask for (five minutes) and some time to answer.
@@ -164,6 +169,7 @@ impl Server {
     ) -> ServerHandle {
         let stack_options = StackOptions {
             calls_max: self.options.calls_max,
+            streams: self.options.streams,
             call_time_max: self.options.call_time_max,
             request_bytes_max: self.options.request_bytes_max,
         };
@@ -199,7 +205,7 @@ fn builder() -> tonic::transport::Server {
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .http2_max_header_list_size(HEADER_LIST_READ_BYTES_MAX)
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .http2_max_local_error_reset_streams(Some(PENDING_RESETS_MAX))
+        .http2_max_local_error_reset_streams(Some(PROVOKED_RESETS_MAX))
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
 }
@@ -216,9 +222,14 @@ impl ServerHandle {
         self.service.clone()
     }
 
+    /// Closes the port, and tells clients to make new calls elsewhere (GOAWAY). Open calls go on, and so does [`Self::service`].
+    pub fn stop_accepting(&self) {
+        let _ = self.stop.send(true);
+    }
+
     /// Stops accepting, lets calls finish for as long as the options allow, then breaks off what is left.
     pub async fn shutdown(mut self) {
-        let _ = self.stop.send(true);
+        self.stop_accepting();
         if tokio::time::timeout(self.drain_time_max, &mut self.task).await.is_err() {
             let _ = self.close.send(true);
             // Connections now fail at their next read; a second is ample.
@@ -233,3 +244,6 @@ impl Drop for ServerHandle {
         let _ = self.close.send(true);
     }
 }
+
+#[cfg(test)]
+mod tests;

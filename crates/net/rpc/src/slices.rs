@@ -10,15 +10,14 @@
 use std::collections::VecDeque;
 use std::marker::PhantomData;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
-use futures_util::{Stream, StreamExt as _};
+use futures_util::Stream;
 use http::header::{CONTENT_TYPE, TE};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, Version};
-use http_body::{Body as _, Frame};
+use http::{HeaderValue, Method, Request, Response, Uri, Version};
+use http_body::Body as _;
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint};
+use thalweg_proto::stubs::slices::put_prefix;
 use thalweg_proto::stubs::{self, Decode};
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -27,101 +26,12 @@ use tower::{Service as _, ServiceExt as _};
 
 use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX};
 
+pub use thalweg_proto::stubs::slices::Slices;
+pub(crate) use thalweg_proto::stubs::slices::{MESSAGE, PREFIX_BYTES};
+
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// Before each message: whether it is compressed (0 or 1), and its length.
-pub(crate) const PREFIX_BYTES: usize = 5;
-
-/// The first byte of the prefix of an uncompressed message.
-pub(crate) const MESSAGE: u8 = 0;
-
-/// A payload below this is copied: a frame and a write of its own would cost more.
-const COPIED_BYTES_MAX: usize = 8 * 1024;
-
 // ---- Sending -----------------------------------------------------------------------------------------------------------------------
-
-/// The bytes of a message, in pieces.
-#[derive(Debug, Default)]
-pub struct Slices {
-    done: Vec<Bytes>,
-    done_bytes: usize,
-    /// The bytes copied since the last piece that was added without a copy.
-    open: BytesMut,
-}
-
-impl Slices {
-    /// A copy of a message.
-    pub fn of(message: &impl Message) -> Self {
-        let mut slices = Self::default();
-        slices.put_message(message);
-        slices
-    }
-
-    /// Appends the fields of a message.
-    pub fn put_message(&mut self, message: &impl Message) {
-        self.open.reserve(message.encoded_len());
-        message.encode(&mut self.open).expect("the buffer grows");
-    }
-
-    /// Appends a field of type `bytes`.
-    pub fn put_bytes(&mut self, tag: u32, payload: Bytes) {
-        self.put_head(tag, payload.len());
-        self.put_slice(payload);
-    }
-
-    /// Appends a field that is a message.
-    pub fn put_nested(&mut self, tag: u32, message: Self) {
-        self.put_head(tag, message.len());
-        for slice in message.into_slices() {
-            self.put_slice(slice);
-        }
-    }
-
-    fn put_head(&mut self, tag: u32, bytes: usize) {
-        encode_key(tag, WireType::LengthDelimited, &mut self.open);
-        encode_varint(bytes as u64, &mut self.open);
-    }
-
-    fn put_slice(&mut self, slice: Bytes) {
-        if slice.len() < COPIED_BYTES_MAX {
-            return self.open.extend_from_slice(&slice);
-        }
-        self.close();
-        self.done_bytes += slice.len();
-        self.done.push(slice);
-    }
-
-    fn close(&mut self) {
-        if !self.open.is_empty() {
-            self.done_bytes += self.open.len();
-            self.done.push(self.open.split().freeze());
-        }
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.done_bytes + self.open.len()
-    }
-
-    fn into_slices(mut self) -> Vec<Bytes> {
-        self.close();
-        self.done
-    }
-
-    /// Prepends the kind and the length, which tells the reader where the message ends.
-    pub(crate) fn framed(self, kind: u8) -> Vec<Bytes> {
-        let mut framed = Self::default();
-        put_prefix(kind, self.len(), &mut framed.open);
-        for slice in self.into_slices() {
-            framed.put_slice(slice);
-        }
-        framed.into_slices()
-    }
-}
-
-fn put_prefix(kind: u8, bytes: usize, target: &mut BytesMut) {
-    target.put_u8(kind);
-    target.put_u32(u32::try_from(bytes).unwrap_or(u32::MAX));
-}
 
 /// The one request message of a call whose answer is sliced.
 pub async fn read_request<M: Decode>(request: Request<Body>) -> Result<M, Status> {
@@ -134,51 +44,7 @@ pub fn response<S>(messages: S) -> Response<Body>
 where
     S: Stream<Item = Result<Slices, Status>> + Send + 'static,
 {
-    let body = Sending { messages: messages.boxed(), present: VecDeque::new(), is_over: false };
-    let mut response = Response::new(Body::new(body));
-    response.headers_mut().insert(CONTENT_TYPE, GRPC);
-    response
-}
-
-struct Sending {
-    messages: futures_util::stream::BoxStream<'static, Result<Slices, Status>>,
-    present: VecDeque<Bytes>,
-    is_over: bool,
-}
-
-impl http_body::Body for Sending {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        loop {
-            if let Some(slice) = self.present.pop_front() {
-                return Poll::Ready(Some(Ok(Frame::data(slice))));
-            }
-            if self.is_over {
-                return Poll::Ready(None);
-            }
-            let status = match ready!(self.messages.poll_next_unpin(cx)) {
-                Some(Ok(message)) if message.len() <= MESSAGE_BYTES_MAX => {
-                    self.present = message.framed(MESSAGE).into();
-                    continue;
-                }
-                Some(Ok(message)) => {
-                    let bytes = message.len();
-                    Status::out_of_range(format!("the message is too large to send: {bytes} bytes"))
-                }
-                Some(Err(status)) => status,
-                None => Status::ok(""),
-            };
-            self.is_over = true;
-            let mut trailers = HeaderMap::new();
-            status.add_header(&mut trailers)?;
-            return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
-        }
-    }
+    stubs::slices::response(messages, MESSAGE_BYTES_MAX)
 }
 
 // ---- Receiving ---------------------------------------------------------------------------------------------------------------------

@@ -10,7 +10,8 @@
 //! 6. [`mirror`]: answers are compressed as requests are;
 //! 7. the routes to the services.
 //!
-//! No layer fails: each answers with a typed [`Error`] instead of calling the one below.
+//! No layer fails: each answers with a typed [`Error`] instead of calling the one below. No layer or service waits to become ready
+//! either, so a layer calls the next one directly. Cloning it for each call would touch counters that all threads share.
 
 pub mod admission;
 mod body;
@@ -81,6 +82,7 @@ type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + 
 #[derive(Debug, Clone)]
 pub(crate) struct StackOptions {
     pub(crate) calls_max: usize,
+    pub(crate) streams: Option<admission::StreamLimit>,
     pub(crate) call_time_max: Duration,
     pub(crate) request_bytes_max: usize,
 }
@@ -108,7 +110,7 @@ pub(crate) fn around(
         .layer(DetailLayer)
         .layer(RolesLayer)
         .layer(IdentifyLayer)
-        .layer(AdmissionLayer::new(options.calls_max, routes.apart()))
+        .layer(AdmissionLayer::new(options.calls_max, routes.apart()).with_streams(options.streams))
         .layer(DeadlineLayer::new(options.call_time_max))
         .layer(IntakeLayer::new(options.request_bytes_max))
         .layer(MirrorLayer)

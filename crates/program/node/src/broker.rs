@@ -32,7 +32,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use super::{bucket, kafka, log_dir, nodes};
+use super::{bucket, kafka, log_dir, nodes, rack_metrics};
 
 /// How long a stopping broker waits for other brokers to take over leadership of its partitions.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(20);
@@ -78,7 +78,8 @@ impl Composition for Broker {
         let logs = logs.or_more_needed(&settings.broker.data_dir, controllers, &machine).await?;
         let nodes = nodes::start(settings, SERVICE, Some(&logs.path), &machine.registry)?;
         let events = LogEvents::new();
-        let controllers = controllers_through(Dialer::new(nodes.clone()), endpoints(settings))?;
+        let dialer = rack_metrics::dialer(nodes.clone(), &settings.broker.rack, &machine.registry);
+        let controllers = controllers_through(dialer, endpoints(settings))?;
         controllers.learn(&remembered_voters(&*machine.fs, &logs.path));
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
@@ -106,7 +107,7 @@ impl Composition for Broker {
         machine.check_broker(&broker);
         machine.check_replicas(&broker);
         let (gateways, streams) = InternalService::new(Arc::clone(&broker));
-        let routes = broker.replication_service().add_to(Routes::new().with(gateways));
+        let routes = broker.replication_service().add_to(gateways.add_to(Routes::new()));
         let internal = Server::new(ServerOptions { nodes, ..ServerOptions::default() })
             .serve_on(listener, routes)?;
         let backend = kafka::backend(&broker, coordinators, &machine);

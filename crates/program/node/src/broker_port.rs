@@ -118,7 +118,7 @@ impl BrokerPort for LocalBroker {
         let answer = call.partitions.into_iter().zip(results).map(|(wanted, result)| {
             let at = TopicPartition { topic: wanted.topic, partition: wanted.partition };
             let result = result.map_err(|error| self.unreadable(&error, &at));
-            FetchedPartition { topic: at.topic, partition: at.partition, result }
+            FetchedPartition { topic: at.topic, partition: at.partition, result, origin: None }
         });
         Ok(answer.collect())
     }

@@ -17,7 +17,7 @@ use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_routes::{RoutedBrokers, RoutedOptions};
-use thalweg_rpc::{Dialer, Routes, Server, ServerHandle, ServerOptions};
+use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_types::{DirId, LogIndex, Uuid};
 use tokio::net::TcpListener;
@@ -31,6 +31,7 @@ use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
+use super::rack_metrics;
 
 /// How long a stopping coordinator waits for others to take over its partitions.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -63,8 +64,9 @@ impl Composition for Coordinator {
         announce("internal", listener.local_addr()?)?;
         operations.announce(announce)?;
 
-        let controllers =
-            controllers_through(Dialer::new(nodes.clone()), self::endpoints(settings))?;
+        let dialer =
+            rack_metrics::dialer(nodes.clone(), &settings.coordinator.rack, &machine.registry);
+        let controllers = controllers_through(dialer, self::endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         machine.know_users(&feed);

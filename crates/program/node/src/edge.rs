@@ -2,6 +2,7 @@
 //!
 //! Each connection is forwarded unchanged to the ready gateway that has the fewest connections from this process. The edge knows no protocol and
 //! keeps no state. Gateways may come and go behind one host name that resolves to all of them, as in container networks and cluster DNS.
+//! Fallback gateways, such as those of other zones, get connections only while no own gateway is ready.
 //!
 //! ```text
 //!   addresses bound ─► served; a client that comes while no gateway is there waits a little, and is let go
@@ -21,7 +22,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use forward::{Forwarder, Gateways, Metrics, Serving};
+use forward::{Forwarder, Gateways, Hosts, Metrics, Serving};
 
 /// How long open connections may go on at shutdown. The edge cannot see whether a request is in progress, so it simply waits.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(5);
@@ -39,7 +40,8 @@ impl Composition for Edge {
         let settings = &loaded.settings;
         let machine = Machine::new(settings, SERVICE)?;
         let edge = &settings.edge;
-        let serving = Serving::new(&edge.http.gateways, &edge.kafka.gateways);
+        let serving = Serving::new(&edge.http.gateways, &edge.kafka.gateways)
+            .and(&edge.http.fallback_gateways, &edge.kafka.fallback_gateways);
         let listeners = [
             ("kafka", bind("Kafka", &edge.kafka).await?, &edge.kafka, Serving::default()),
             ("grpc", bind("gRPC", &edge.grpc).await?, &edge.grpc, Serving::default()),
@@ -56,7 +58,11 @@ impl Composition for Edge {
         let mut forwarders = Vec::with_capacity(listeners.len());
         for (name, listener, settings, serving) in listeners {
             announce(name, listener.local_addr()?)?;
-            let hosts = settings.gateways.clone();
+            let hosts = Hosts {
+                own: settings.gateways.clone(),
+                fallback: settings.fallback_gateways.clone(),
+                fallback_drain_time: Duration::from_millis(edge.fallback_drain_ms),
+            };
             let gateways = Gateways::new(name, hosts, serving, edge.proxy_header, metrics.clone());
             check(&machine, name, gateways.are_reached());
             forwarders.push(Forwarder::start(listener, gateways, edge.connections_max));

@@ -6,7 +6,7 @@
 //!
 //! It keeps no state, so any number of gateways can serve one cluster. Without the metadata it waits, and its
 //! readiness check says why. Clients are refused meanwhile, so that they or the edge try another gateway.
-//! Kafka clients see the gateways that are registered, so a stopping gateway unregisters first.
+//! Kafka clients see the gateways that are registered, so a stopping gateway unregisters as soon as its consumers have finished.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use thalweg_console::Console;
 use thalweg_controller_client::{NodeSession, SessionOptions};
 use thalweg_gateway::{
     Advertised, GatewayHandle, GatewayOptions, KafkaBackend, KafkaOptions, KafkaParts, Metrics,
-    Parts, register_cluster_metrics,
+    Parts, ShareSessions, register_cluster_metrics, stream_limit,
 };
 use thalweg_kafka::listener::{Bound, ListenerHandle};
 use thalweg_metadata_core::{Endpoint, NodeRole, StaticConfigs};
@@ -25,7 +25,7 @@ use thalweg_metadata_feed::{Feed, FeedOptions, controllers_through};
 use thalweg_routes::{
     BrokerPort, CoordinatorPort, RoutedBrokers, RoutedCoordinators, RoutedOptions,
 };
-use thalweg_rpc::{Dialer, LeaderChannel, ServerOptions};
+use thalweg_rpc::{LeaderChannel, ServerOptions};
 use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_tls::Application;
 use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};
@@ -42,9 +42,13 @@ use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
+use super::rack_metrics;
 
 /// How long a stopping gateway waits for the controllers to unregister it. Otherwise its session expires by itself.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Acknowledgements are awaited for this part of the time that a shutdown may take. The limits of the later steps fit into the rest.
+const DRAIN_DIVISOR: u32 = 3;
 
 /// How long HTTP is served after the Kafka port has closed. The edge notices that meanwhile, and busy clients move to another gateway.
 const HTTP_LINGER: Duration = Duration::from_millis(300);
@@ -59,7 +63,9 @@ pub(super) struct Gateway {
     gateway: GatewayHandle,
     audit: Writer,
     operations: Operations,
+    share_sessions: ShareSessions,
     stop_delay: Duration,
+    drain_time_max: Duration,
 }
 
 const SERVICE: Service = Service::Gateway;
@@ -78,14 +84,19 @@ impl Composition for Gateway {
         announce("grpc", grpc.local_addr()?)?;
         operations.announce(announce)?;
 
-        let controllers = controllers_through(Dialer::new(nodes), endpoints(settings))?;
+        let dialer = rack_metrics::dialer(nodes, &settings.gateway.rack, &machine.registry);
+        let controllers = controllers_through(dialer, endpoints(settings))?;
         let feed = Feed::start(controllers.clone(), FeedOptions::default());
         machine.check_metadata(&feed);
         machine.know_users(&feed);
         // This cannot fail, because the feed runs as long as it is held here.
         let _ = feed.wait_for(LogIndex(1)).await;
 
-        let routed = RoutedOptions { dialer: controllers.dialer(), ..RoutedOptions::default() };
+        let routed = RoutedOptions {
+            dialer: controllers.dialer(),
+            rack: rack(settings),
+            ..RoutedOptions::default()
+        };
         let brokers = Arc::new(RoutedBrokers::new(feed.clone(), routed));
         let client = audit::controller(&machine, controllers.clone());
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), client.clone()));
@@ -109,6 +120,7 @@ impl Composition for Gateway {
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let backend = KafkaBackend::new(parts, kafka_options(settings, configs));
         kafka::count_share_sessions(&machine, backend.share_session_count());
+        let share_sessions = backend.share_sessions();
         let grpc = listen(settings, grpc)?;
         let cluster = Cluster {
             controller: controllers,
@@ -125,7 +137,19 @@ impl Composition for Gateway {
             kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;
         Operations::started(&machine);
         let stop_delay = Duration::from_millis(settings.gateway.stop_delay_ms);
-        Ok(Self { session, kafka, console, gateway, audit, operations, stop_delay })
+        let drain_time_max =
+            Duration::from_millis(settings.operations.shutdown_timeout_ms) / DRAIN_DIVISOR;
+        Ok(Self {
+            session,
+            kafka,
+            console,
+            gateway,
+            audit,
+            operations,
+            share_sessions,
+            stop_delay,
+            drain_time_max,
+        })
     }
 
     async fn failed(&self) -> String {
@@ -139,6 +163,10 @@ impl Composition for Gateway {
 
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
+        // The members of gRPC clients live only as long as the registration, so they finish first.
+        let share_sessions = timeout(self.drain_time_max, self.share_sessions.drain());
+        let _ = tokio::join!(self.gateway.drain(self.drain_time_max), share_sessions);
+        tracing::debug!("consumers drained");
         // From now on, Kafka clients see only the other gateways.
         if timeout(LEAVE_TIME_MAX, self.session.leave()).await.is_err() {
             tracing::warn!("controller did not confirm the gateway's shutdown in time");
@@ -243,6 +271,7 @@ pub(super) async fn serve(
         connections_max: grpc.connections_max,
         connections_per_ip_max: grpc.connections_per_ip_max,
         calls_max: grpc.calls_max,
+        streams: Some(stream_limit(grpc.streams_max)),
         request_bytes_max: grpc.request_bytes_max,
         ..ServerOptions::default()
     };

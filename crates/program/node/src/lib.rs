@@ -31,6 +31,7 @@ mod node;
 mod nodes;
 mod operations;
 pub mod process;
+mod rack_metrics;
 pub mod signals;
 mod standalone;
 mod tls;

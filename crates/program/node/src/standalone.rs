@@ -13,6 +13,7 @@
 //! register the port it will really have, and clients that connect early wait instead of being refused.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use thalweg_audit::Writer;
@@ -43,10 +44,15 @@ use super::node::{Announce, Composition};
 use super::operations::Operations;
 use super::{broker, bucket, console, controller, gateway, http_api, kafka, log_dir, nodes};
 
+/// Acknowledgements are awaited for this part of the time that a shutdown may take. By default, the broker can then still close its logs
+/// within the ten seconds that `docker stop` allows.
+const DRAIN_DIVISOR: u32 = 6;
+
 /// Everything that runs.
 pub(super) struct Standalone {
     console: Option<Console>,
     gateway: GatewayHandle,
+    drain_time_max: Duration,
     kafka: ListenerHandle,
     faults: Option<Faults>,
     coordination: Coordination,
@@ -168,7 +174,13 @@ impl Standalone {
         let console = console::start(settings, &gateway, &feed, &machine, &operations);
         Operations::started(&machine);
         let coordination = Coordination { coordinator, session, streams, between };
+        // A node for tests does not wait for clients that a test has left behind.
+        let drain_time_max = match machine.faults {
+            Some(_) => Duration::ZERO,
+            None => Duration::from_millis(settings.operations.shutdown_timeout_ms) / DRAIN_DIVISOR,
+        };
         Ok(Self {
+            drain_time_max,
             console,
             gateway,
             kafka,
@@ -192,6 +204,7 @@ impl Composition for Standalone {
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
         drop(self.console);
+        self.gateway.drain(self.drain_time_max).await;
         self.gateway.shutdown().await;
         tracing::debug!("gateway stopped");
         self.faults.inspect(Faults::stop);

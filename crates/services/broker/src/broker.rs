@@ -277,11 +277,16 @@ impl Broker {
         memory: Option<&FetchMemory>,
     ) -> Vec<Result<Fetched, FetchError>> {
         let fetched = fetch(call, memory).await;
+        self.count_fetch(call, &fetched);
+        fetched
+    }
+
+    pub(crate) fn count_fetch(&self, call: &FetchCall, fetched: &[Result<Fetched, FetchError>]) {
         self.metrics.fetches.inc();
         let bytes: usize =
             fetched.iter().flatten().flat_map(|one| &one.batches).map(|slice| slice.len()).sum();
         self.metrics.bytes_out.inc_by(bytes as u64);
-        for (asked, fetched) in call.partitions.iter().zip(&fetched) {
+        for (asked, fetched) in call.partitions.iter().zip(fetched) {
             // A gateway asks for one byte to learn the age of a group's next record. That does not count as a read of the topic.
             if let (Ok(partition), Ok(fetched), 2..) =
                 (&asked.target, fetched, asked.wanted.max_bytes)
@@ -289,7 +294,6 @@ impl Broker {
                 partition.count_out(&fetched.batches, asked.wanted.offset);
             }
         }
-        fetched
     }
 
     /// A producer id that was never handed out before.

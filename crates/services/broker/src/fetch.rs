@@ -116,6 +116,37 @@ pub async fn fetch(
     answer(call, memory, scan).await
 }
 
+/// Like [`fetch`], but it never waits for records. It only starts the loads from a remote log.
+pub(crate) async fn fetch_at_once(
+    call: &FetchCall,
+    memory: Option<&FetchMemory>,
+) -> Vec<Result<Fetched, FetchError>> {
+    answer(call, memory, scan(call, call.bounds.max_bytes, None)).await
+}
+
+/// What a fetch would return, without the records.
+pub(crate) fn fetch_offsets(
+    asked: &FetchPartition,
+    replicas: &Replicas,
+) -> Result<Fetched, FetchError> {
+    view_of(asked, replicas).map(|(_, view)| without_records(&view))
+}
+
+/// Returns when a partition has records, an error or a higher high watermark, or when the call's wait is over.
+pub(crate) async fn await_change(call: &FetchCall, high_watermark: Offset) {
+    let deadline = Instant::now() + call.bounds.max_wait;
+    let registration = ReaderRegistration::new(&call.partitions);
+    let is_unchanged = |asked: &FetchPartition| {
+        view_of(asked, &call.replicas).is_ok_and(|(_, view)| {
+            view.offsets.high_watermark() <= high_watermark
+                && readable_end(&view, call.bounds.isolation) <= asked.wanted.offset
+        })
+    };
+    while call.partitions.iter().all(is_unchanged)
+        && timeout_at(deadline, registration.reader.notified()).await.is_ok()
+    {}
+}
+
 /// Returns when the readable end is beyond `end`, or this broker no longer leads.
 pub(crate) async fn await_records(
     partition: Arc<Partition>,
@@ -286,15 +317,13 @@ fn scan(call: &FetchCall, max_bytes: usize, reader: Option<&Arc<Notify>>) -> Sca
     scan
 }
 
-fn scan_partition(
-    FetchPartition { target, wanted }: &FetchPartition,
-    call: &FetchCall,
-    max_bytes: usize,
-    bytes_so_far: usize,
-    reader: Option<&Arc<Notify>>,
-) -> Result<PartitionScan, FetchError> {
+/// Fails unless this replica may serve the reader at its offset.
+fn view_of<'a>(
+    FetchPartition { target, wanted }: &'a FetchPartition,
+    replicas: &Replicas,
+) -> Result<(&'a Partition, View), FetchError> {
     let partition = target.as_ref().map_err(Clone::clone)?;
-    let view = if call.replicas.followers_too {
+    let view = if replicas.followers_too {
         partition.any_view(wanted.reader_epoch)?
     } else {
         partition.view(wanted.reader_epoch)?
@@ -306,6 +335,17 @@ fn scan_partition(
     if wanted.offset < start || wanted.offset > end {
         return Err(FetchError::OutOfRange { offset: wanted.offset, start, end });
     }
+    Ok((partition, view))
+}
+
+fn scan_partition(
+    asked: &FetchPartition,
+    call: &FetchCall,
+    max_bytes: usize,
+    bytes_so_far: usize,
+    reader: Option<&Arc<Notify>>,
+) -> Result<PartitionScan, FetchError> {
+    let ((partition, view), wanted) = (view_of(asked, &call.replicas)?, asked.wanted);
     let preferred = &call.replicas.preferred;
     if view.is_leaders
         && !preferred.is_empty()
@@ -427,14 +467,18 @@ fn load(
             },
         }
     }
-    Ok(Fetched {
+    Ok(Fetched { batches, aborted, read_at, ..without_records(&view) })
+}
+
+fn without_records(view: &View) -> Fetched {
+    Fetched {
         high_watermark: view.offsets.high_watermark(),
         last_stable_offset: view.offsets.last_stable(),
         log_start_offset: view.start,
-        batches,
-        aborted,
-        read_at,
-    })
+        batches: Vec::new(),
+        aborted: Vec::new(),
+        read_at: None,
+    }
 }
 
 /// Reads the ranges from disk into their partitions' results. A slice with a file range has no other chunk, so the order is kept.

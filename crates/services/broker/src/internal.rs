@@ -27,8 +27,9 @@ use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_proto::mirror::v1 as mirror;
 use thalweg_routes::wire;
+use thalweg_rpc::frames::Purpose;
 use thalweg_rpc::nodes::role_of;
-use thalweg_rpc::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, slices};
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, slices};
 use thalweg_share_core::Leaders as _;
 use thalweg_types::LogIndex;
 use tokio::sync::watch;
@@ -73,6 +74,26 @@ impl InternalService {
             .max_decoding_message_size(REQUEST_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         (Self { calls, generated }, InternalStreams(close))
+    }
+
+    /// Adds the service, and the fetch stream.
+    pub fn add_to(self, routes: Routes) -> Routes {
+        let calls = self.calls.clone();
+        routes.with(self).with_frames_for(Purpose::Fetches, wire::fetch::PATH, move |connection| {
+            fetch::stream::serve(calls.clone(), connection)
+        })
+    }
+}
+
+impl InternalCalls {
+    async fn wait_for_share(&self, request: proto::AwaitShareRequest) -> Result<(), Error> {
+        let partitions =
+            request.partitions.into_iter().map(Some).map(wire::share::decode_partition);
+        let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
+        let (group, wait) =
+            (request.group.as_str().into(), Duration::from_millis(request.max_wait_ms.into()));
+        self.broker.share_partitions.await_share(&group, &partitions, wait).await;
+        Ok(())
     }
 }
 
@@ -136,7 +157,7 @@ impl proto::broker_server::Broker for InternalCalls {
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
         let resolved = fetch::resolve(&self.broker, request.into_inner())?;
-        let pieces = fetch::pieces(Arc::clone(&self.broker), Arc::clone(&self.memory), resolved);
+        let pieces = fetch::pieces(self.clone(), resolved);
         Ok(Response::new(pieces.boxed()))
     }
 
@@ -363,14 +384,9 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<proto::AwaitShareRequest>,
     ) -> Result<Response<proto::AwaitShareResponse>, Status> {
-        let proto::AwaitShareRequest { group, partitions, max_wait_ms } = request.into_inner();
-        let partitions = partitions
-            .into_iter()
-            .map(|at| wire::share::decode_partition(Some(at)))
-            .collect::<Result<Vec<_>, _>>()?;
-        let (group, mut closing) = (group.as_str().into(), self.closing.clone());
+        let mut closing = self.closing.clone();
         tokio::select! {
-            () = self.broker.share_partitions.await_share(&group, &partitions, Duration::from_millis(max_wait_ms.into())) => {}
+            waited = self.wait_for_share(request.into_inner()) => waited?,
             _ = closing.wait_for(|is_closing| *is_closing) => {}
         }
         Ok(Response::new(proto::AwaitShareResponse {}))

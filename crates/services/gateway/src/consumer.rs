@@ -9,15 +9,16 @@ pub(crate) mod fuzzing;
 mod offsets;
 mod reading;
 mod search;
-mod sliced;
 mod starts;
 mod stream;
 mod subscribe;
+mod unlisted;
 
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -25,7 +26,6 @@ use crate::registry::Registry;
 use crate::shared::Shared;
 
 pub(crate) use commit::check_commit;
-pub(crate) use sliced::Sliced;
 pub(crate) use stream::unreadable;
 pub(crate) use subscribe::too_late;
 
@@ -37,12 +37,13 @@ impl proto::consumer_server::Consumer for ConsumerService {
     async fn fetch(
         &self,
         request: Request<proto::FetchRequest>,
-    ) -> Result<Response<proto::FetchResponse>, Status> {
+    ) -> Result<Response<Encoded<proto::FetchResponse>>, Status> {
         let context = context_of(&request);
         Ok(Response::new(fetch::fetch(&self.0, request.into_inner(), &context).await?))
     }
 
-    type FetchStreamStream = BoxStream<'static, Result<proto::FetchStreamResponse, Status>>;
+    type FetchStreamStream =
+        BoxStream<'static, Result<Encoded<proto::FetchStreamResponse>, Status>>;
 
     async fn fetch_stream(
         &self,
@@ -85,7 +86,7 @@ impl proto::consumer_server::Consumer for ConsumerService {
         Ok(Response::new(commit::committed(&self.0, request.into_inner(), &context).await?))
     }
 
-    type SubscribeStream = BoxStream<'static, Result<proto::SubscribeResponse, Status>>;
+    type SubscribeStream = BoxStream<'static, Result<Encoded<proto::SubscribeResponse>, Status>>;
 
     async fn subscribe(
         &self,

@@ -98,6 +98,7 @@ pub(crate) async fn ask_as(
                 }
             },
             Ok(Err(error)) if error.retriable && error.outcome == Outcome::NotApplied => error,
+            Ok(Err(error)) if error.retriable && is_repeatable(&request) => error,
             Ok(Err(error)) => break error,
         };
         if Instant::now() + COORDINATOR_PAUSE >= refusals_until {
@@ -106,6 +107,11 @@ pub(crate) async fn ask_as(
         sleep(COORDINATOR_PAUSE).await;
     };
     Err(if may_be_applied { error.outcome_unknown() } else { error })
+}
+
+/// Whether a call may be sent again although its answer was lost.
+fn is_repeatable(request: &Request) -> bool {
+    !changes_something(request) || matches!(request, Request::ShareGroupHeartbeat(_))
 }
 
 fn changes_something(request: &Request) -> bool {

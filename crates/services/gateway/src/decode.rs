@@ -2,6 +2,10 @@
 //!
 //! Payloads of uncompressed batches are handed out as slices of the batch's own bytes. Those of compressed ones are slices of one
 //! buffer per batch. [`Hidden`] batches are left out, unless markers are asked for, and the position moves past them.
+//!
+//! Records that only pass through to a consumer are not decoded into messages: the [`Transcoder`] writes their protobuf encoding.
+
+mod transcode;
 
 use bytes::{Bytes, BytesMut};
 use thalweg_proto::common::v1::Header;
@@ -13,6 +17,7 @@ use thalweg_types::{CompressionType, Offset};
 use crate::convert;
 
 pub(crate) use thalweg_client_core::Hidden;
+pub(crate) use transcode::{Transcoded, Transcoder};
 
 /// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 32;
@@ -78,12 +83,12 @@ pub(crate) async fn decode(
         }
         Form::Records => as_records(&batches, hidden, from, budget_bytes),
     };
-    result.map_err(|error| {
-        Error::new(
-            error.code(),
-            format!("cannot decode the stored batch at or after offset {from}: {error}"),
-        )
-    })
+    result.map_err(|error| undecodable(from, &error))
+}
+
+fn undecodable(from: Offset, error: &BatchError) -> Error {
+    let message = format!("cannot decode the stored batch at or after offset {from}: {error}");
+    Error::new(error.code(), message)
 }
 
 /// Whether decoding would hold up the other calls of a thread.

@@ -102,6 +102,11 @@ impl KafkaBackend {
         self.share_sessions.counter()
     }
 
+    /// A stopping gateway drains these.
+    pub fn share_sessions(&self) -> thalweg_share::Sessions {
+        self.share_sessions.clone()
+    }
+
     fn node_id(&self) -> NodeId {
         if let Standing::Held(registered) = &*self.parts.standing.borrow() {
             self.last_node_id.store(registered.node_id.0, Ordering::Relaxed);

@@ -23,6 +23,7 @@
 //! | group lag and its diagnosis | `groups::lag`, `groups::diagnose::rules` |
 //! | transactions over gRPC | `producer::transactions`; for operators `transactions` |
 //! | the permissions that each method needs | `rights::table` |
+//! | what streams do when the gateway stops | `drain` |
 //! | quotas | `throttle` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
@@ -33,9 +34,11 @@ mod consumer;
 mod convert;
 mod coordinators;
 mod decode;
+mod drain;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod groups;
+mod idle_workers;
 mod kafka;
 mod metrics;
 mod mirror;
@@ -56,5 +59,6 @@ mod turns;
 pub use cluster_metrics::register_cluster_metrics;
 pub use kafka::{Advertised, KafkaBackend, KafkaOptions, KafkaParts};
 pub use metrics::Metrics;
-pub use service::{Gateway, GatewayHandle, GatewayOptions, StartError};
+pub use service::{Gateway, GatewayHandle, GatewayOptions, StartError, stream_limit};
 pub use shared::Parts;
+pub use thalweg_share::Sessions as ShareSessions;

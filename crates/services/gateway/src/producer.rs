@@ -1,7 +1,7 @@
 //! The Producer service: requests to batches, batches to brokers, answers back.
 //!
 //! ```text
-//! request ─► order (checked words) ─► topic known, or created if asked ─► plan (batches by partition) ─► brokers ─► answer
+//! request (read) ─► order (checked) ─► topic known, or created if asked ─► plan (batches by partition) ─► sharing ─► brokers ─► answer
 //! ```
 
 mod batches;
@@ -11,6 +11,8 @@ pub(crate) mod fuzzing;
 mod identity;
 mod order;
 mod plan;
+mod request;
+mod sharing;
 mod stream;
 pub(crate) mod token;
 mod topics;
@@ -18,6 +20,7 @@ mod transaction_errors;
 mod transactions;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
@@ -25,20 +28,34 @@ use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::shared::Shared;
+use delivery::Sharer;
+use request::Unread;
+use sharing::Sharing;
 use token::Ahead;
 
 /// Implements `thalweg.producer.v1.Producer`.
-pub(crate) struct ProducerService(pub(crate) Arc<Shared>);
+pub(crate) struct ProducerService {
+    shared: Arc<Shared>,
+    sharing: Arc<Sharing>,
+}
+
+impl ProducerService {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { sharing: Sharing::new(Arc::clone(&shared.broker)), shared }
+    }
+}
 
 #[tonic::async_trait]
 impl proto::producer_server::Producer for ProducerService {
     async fn produce(
         &self,
-        request: Request<proto::ProduceRequest>,
+        request: Request<Unread>,
     ) -> Result<Response<proto::ProduceResponse>, Status> {
         let context = context_of(&request);
-        let plan = plan::plan(&self.0, request.into_inner(), &context, Ahead::NoStream).await?;
-        let answer = delivery::deliver(Arc::clone(&self.0), plan, Arc::new(context)).await?;
+        let request = request::read(request.into_inner())?;
+        let plan = plan::plan(&self.shared, request, &context, Ahead::Nothing).await?;
+        let sharer = Sharer { sharing: &self.sharing, has_waited: &AtomicBool::new(false) };
+        let answer = delivery::deliver(&self.shared, plan, &context, Some(sharer)).await?;
         Ok(Response::new(answer))
     }
 
@@ -46,10 +63,11 @@ impl proto::producer_server::Producer for ProducerService {
 
     async fn produce_stream(
         &self,
-        request: Request<Streaming<proto::ProduceRequest>>,
+        request: Request<Streaming<Unread>>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
         let context = context_of(&request);
-        let answers = stream::answers(Arc::clone(&self.0), request.into_inner(), context);
+        let (shared, sharing) = (Arc::clone(&self.shared), Arc::clone(&self.sharing));
+        let answers = stream::answers(shared, sharing, request.into_inner(), context);
         Ok(Response::new(answers))
     }
 
@@ -58,7 +76,7 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<proto::InitProducerRequest>,
     ) -> Result<Response<proto::InitProducerResponse>, Status> {
         let context = context_of(&request);
-        Ok(Response::new(identity::init(&self.0, request.into_inner(), &context).await?))
+        Ok(Response::new(identity::init(&self.shared, request.into_inner(), &context).await?))
     }
 
     async fn add_offsets(
@@ -66,7 +84,7 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<proto::AddOffsetsRequest>,
     ) -> Result<Response<proto::AddOffsetsResponse>, Status> {
         let context = context_of(&request);
-        transactions::add_offsets(&self.0, request.into_inner(), &context).await?;
+        transactions::add_offsets(&self.shared, request.into_inner(), &context).await?;
         Ok(Response::new(proto::AddOffsetsResponse {}))
     }
 
@@ -75,6 +93,6 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<proto::EndTransactionRequest>,
     ) -> Result<Response<proto::EndTransactionResponse>, Status> {
         let context = context_of(&request);
-        Ok(Response::new(transactions::end(&self.0, request.into_inner(), &context).await?))
+        Ok(Response::new(transactions::end(&self.shared, request.into_inner(), &context).await?))
     }
 }

@@ -9,7 +9,8 @@ use futures_util::future::BoxFuture;
 use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
 use thalweg_login::Authenticator;
-use thalweg_metadata_core::Endpoint;
+use thalweg_metadata_core::{Endpoint, NodeRole};
+use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
 use thalweg_proto::admin::v1::admin_server::AdminServer;
 use thalweg_proto::consumer::v1::consumer_server::ConsumerServer;
@@ -20,6 +21,7 @@ use thalweg_proto::registry::v1::registry_server::RegistryServer;
 use thalweg_proto::security::v1::security_server::SecurityServer;
 use thalweg_rpc::{
     GrpcService, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, Server, ServerHandle, ServerOptions,
+    StreamLimit,
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -28,7 +30,8 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::admin::AdminService;
-use crate::consumer::{ConsumerService, Sliced};
+use crate::consumer::ConsumerService;
+use crate::drain::Drain;
 use crate::groups::lag_monitor;
 use crate::mirror::{self, MirrorService};
 use crate::producer::ProducerService;
@@ -43,6 +46,17 @@ use crate::throttle::throttled;
 /// The reflection service also lists itself.
 const REFLECTION_NAMES: [&str; 2] =
     ["grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
+
+/// Counts the streams of the public services apart from their calls.
+pub fn stream_limit(count_max: usize) -> StreamLimit {
+    let paths = &[
+        "/thalweg.consumer.v1.Consumer/FetchStream",
+        "/thalweg.consumer.v1.Consumer/Subscribe",
+        "/thalweg.producer.v1.Producer/ProduceStream",
+        "/thalweg.queue.v1.Queue/Receive",
+    ];
+    StreamLimit { paths, count_max }
+}
 
 /// What a gateway allows.
 #[derive(Debug, Clone)]
@@ -81,6 +95,8 @@ pub struct GatewayHandle {
     local_addr: SocketAddr,
     server: ServerHandle,
     services: Routes,
+    feed: Feed,
+    drain: Arc<Drain>,
     stopping: watch::Sender<bool>,
     health: HealthReporter,
     service_names: Vec<&'static str>,
@@ -143,7 +159,17 @@ impl Gateway {
             health.set_service_status(*name, ServingStatus::Serving).await;
         }
         let server = Server::new(options.server).observer(metrics).serve_on(listener, routes)?;
-        Ok(GatewayHandle { local_addr, server, services, stopping, health, service_names })
+        let (feed, drain) = (shared.feed.clone(), Arc::clone(&shared.drain));
+        Ok(GatewayHandle {
+            local_addr,
+            server,
+            services,
+            feed,
+            drain,
+            stopping,
+            health,
+            service_names,
+        })
     }
 }
 
@@ -163,15 +189,35 @@ impl GatewayHandle {
         self.server.service()
     }
 
+    /// Lets the streams of groups and queues finish: they wait up to `wait_max` for acknowledgements, commit, and end. Call it before
+    /// [`Self::shutdown`], while the gateway is still registered.
+    pub async fn drain(&self, wait_max: Duration) {
+        self.report_not_serving().await;
+        let has_successor = self.feed.with_image(|image| {
+            image.nodes().filter(|node| node.role == NodeRole::Gateway && node.is_live()).count()
+                > 1
+        });
+        // A client that has finished must not come back here while others still work. But the last gateway keeps its port open for the
+        // calls that belong to such work.
+        if has_successor {
+            self.server.stop_accepting();
+        }
+        self.drain.run(wait_max, has_successor).await;
+    }
+
     /// Reports itself as not serving, ends its streams, stops accepting, lets calls finish for a while, then breaks off the rest.
     pub async fn shutdown(self) {
+        self.report_not_serving().await;
+        // Nobody listens if there never was a stream.
+        let _ = self.stopping.send(true);
+        self.server.shutdown().await;
+    }
+
+    async fn report_not_serving(&self) {
         self.health.set_service_status("", ServingStatus::NotServing).await;
         for name in &self.service_names {
             self.health.set_service_status(*name, ServingStatus::NotServing).await;
         }
-        // Nobody listens if there never was a stream.
-        let _ = self.stopping.send(true);
-        self.server.shutdown().await;
     }
 }
 
@@ -181,7 +227,7 @@ fn services(
     registry: Arc<Registry>,
     authenticator: Option<Authenticator>,
 ) -> Routes {
-    let producer = ProducerServer::new(ProducerService(Arc::clone(shared)))
+    let producer = ProducerServer::new(ProducerService::new(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
         .accept_compressed(Gzip)
@@ -194,7 +240,6 @@ fn services(
         .accept_compressed(Zstd)
         .send_compressed(Zstd)
         .send_compressed(Gzip);
-    let consumer = Sliced { generated: consumer, shared: Arc::clone(shared) };
     let queue = QueueServer::new(QueueService(Arc::clone(shared)))
         .accept_compressed(Gzip)
         .accept_compressed(Zstd)

@@ -15,6 +15,8 @@ use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
+use crate::drain::Drain;
+use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
 use crate::turns::Turns;
 
@@ -56,6 +58,8 @@ pub(crate) struct Shared {
     pub(crate) rotation: Rotation,
     /// A user's filters run on at most half of the processors, so that producers keep the others.
     pub(crate) search_threads: Turns,
+    pub(crate) idle_workers: IdleWorkers,
+    pub(crate) drain: Arc<Drain>,
     /// True once streams shall come to an end.
     pub(crate) stopping: watch::Receiver<bool>,
 }
@@ -79,6 +83,8 @@ impl Shared {
             leader_wait_max,
             rotation: Rotation::default(),
             search_threads: Turns::with_spare((processors() / 2).max(1)),
+            idle_workers: IdleWorkers::default(),
+            drain: Arc::default(),
             stopping,
         }
     }
@@ -141,5 +147,5 @@ pub(crate) fn unknown_topic(topic: &TopicName) -> Error {
 
 /// What a stream ends with when its gateway stops.
 pub(crate) fn stopping_error() -> Error {
-    Error::new(ErrorCode::BrokerNotAvailable, "this gateway is shutting down")
+    Error::new(ErrorCode::BrokerNotAvailable, "this gateway is shutting down; connect again")
 }

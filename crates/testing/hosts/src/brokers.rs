@@ -175,7 +175,7 @@ async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Re
     let logs = (broker.node_id(), Arc::downgrade(&disk.dir));
     seen.logs.lock().insert(name.to_owned(), logs);
     let (service, streams) = InternalService::new(Arc::clone(&broker));
-    let routes = broker.replication_service().add_to(Routes::new().with(service));
+    let routes = broker.replication_service().add_to(service.add_to(Routes::new()));
     let incoming = network::listen(PORT).await.map_err(|error| other(&error))?;
     let internal = Server::new(ServerOptions::default()).serve_incoming(incoming, routes);
     let random = Arc::new(SeededRandom::new(simulation::entropy()));

@@ -184,16 +184,25 @@ pub(crate) fn parse_ack(line: &str) -> (usize, i64) {
 
 /// The system's kcat on a broker, or a recorded skip of the test.
 pub fn kcat(kafka: SocketAddr, test: &str) -> Option<Command> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let Some(program) =
-        std::env::split_paths(&path).map(|folder| folder.join("kcat")).find(|file| file.exists())
-    else {
-        skip(test, "no kcat: run scripts/install-test-clients");
-        return None;
-    };
-    let mut command = Command::new(program);
+    let mut command = system_tool("kcat", test)?;
     command.args(["-b", &kafka.to_string()]);
     Some(command)
+}
+
+/// The system's `ss`, which lists sockets, or a recorded skip of the test.
+pub fn ss(test: &str) -> Option<Command> {
+    system_tool("ss", test)
+}
+
+fn system_tool(name: &str, test: &str) -> Option<Command> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let Some(program) =
+        std::env::split_paths(&path).map(|folder| folder.join(name)).find(|file| file.exists())
+    else {
+        skip(test, &format!("no {name}: run scripts/install-test-clients"));
+        return None;
+    };
+    Some(Command::new(program))
 }
 
 /// A script of `clients/browser` that drives Debian's Chromium, or a recorded skip of the test.

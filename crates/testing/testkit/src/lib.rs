@@ -5,6 +5,7 @@
 //! other people's client libraries behind small command-line programs (`clients/README.md`). A tool that is not installed makes its test [skip](skip()) with a recorded reason, or fail where nothing may be
 //! skipped.
 
+pub mod allocations;
 mod apache_kafka;
 mod client;
 pub mod cluster;
@@ -46,7 +47,8 @@ pub mod wire;
 
 pub use apache_kafka::ApacheKafka;
 pub use client::{
-    Client, Library, browser, clients_directory, helm, kcat, promtool, sample_program, syslog_ng,
+    Client, Library, browser, clients_directory, helm, kcat, promtool, sample_program, ss,
+    syslog_ng,
 };
 pub use cluster::{Cluster, Shape};
 pub use cluster_loop::{Plan, Trouble, cluster_loop, under_load};

@@ -8,7 +8,18 @@ use std::collections::BTreeMap;
 use prost_build::{Comments, Method, Service, ServiceGenerator};
 
 /// Requests that come in frames only (`rpc/src/frames.rs`), each with its package.
-const FRAMED: &[(&str, &str)] = &[("thalweg.internal.coordinator.v1", "NumberedCalls")];
+const FRAMED: &[(&str, &str)] = &[
+    ("thalweg.internal.broker.v1", "FetchStreamRequest"),
+    ("thalweg.internal.coordinator.v1", "NumberedCalls"),
+];
+
+/// Messages with records, which a server reads and writes by itself (`src/stubs/raw.rs`).
+const UNDECODED: &[&str] = &[".thalweg.producer.v1.ProduceRequest"];
+const ENCODED: &[&str] = &[
+    ".thalweg.consumer.v1.FetchResponse",
+    ".thalweg.consumer.v1.FetchStreamResponse",
+    ".thalweg.consumer.v1.SubscribeResponse",
+];
 
 /// The generator. Services share messages, and each message may get its codec only once.
 pub(crate) struct Stubs {
@@ -111,20 +122,26 @@ match call.path() {{
 
 fn trait_method(method: &Method) -> String {
     let Method { name, proto_name, input_type, output_type, .. } = method;
-    let request = if method.client_streaming {
-        format!("tonic::Streaming<super::{input_type}>")
-    } else {
-        format!("super::{input_type}")
-    };
+    let (mut request, mut output) =
+        (format!("super::{input_type}"), format!("super::{output_type}"));
+    if UNDECODED.contains(&&*method.input_proto_type) {
+        request = format!("crate::stubs::Undecoded<{request}>");
+    }
+    if method.client_streaming {
+        request = format!("tonic::Streaming<{request}>");
+    }
+    if is_encoded(method) {
+        output = format!("crate::stubs::Encoded<{output}>");
+    }
     let (stream, response) = if method.server_streaming {
         let stream = format!(
             "/// The responses of `{proto_name}`.
-type {proto_name}Stream: futures_util::Stream<Item = Result<super::{output_type}, tonic::Status>> + Send + 'static;
+type {proto_name}Stream: futures_util::Stream<Item = Result<{output}, tonic::Status>> + Send + 'static;
 "
         );
         (stream, format!("Self::{proto_name}Stream"))
     } else {
-        (String::new(), format!("super::{output_type}"))
+        (String::new(), output)
     };
     let comments = documentation(&method.comments);
     format!(
@@ -134,12 +151,17 @@ type {proto_name}Stream: futures_util::Stream<Item = Result<super::{output_type}
 
 fn arm(service: &Service, method: &Method) -> String {
     let typed = format!("|service, request| service.{}(request)", method.name);
-    let handler = if method.client_streaming || method.server_streaming {
+    let handler = if method.client_streaming || method.server_streaming || is_encoded(method) {
         typed
     } else {
         format!("|service, request| crate::stubs::decode_and_call(service, request, {typed})")
     };
-    format!("    {:?} => call.{}({handler}),\n", path(service, method), kind(method))
+    let suffix = if is_encoded(method) { "_encoded" } else { "" };
+    format!("    {:?} => call.{}{suffix}({handler}),\n", path(service, method), kind(method))
+}
+
+fn is_encoded(method: &Method) -> bool {
+    ENCODED.contains(&&*method.output_proto_type)
 }
 
 /// The function of `Client` and of `Call` that makes this kind of call.

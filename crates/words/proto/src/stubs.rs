@@ -7,7 +7,9 @@
 mod client;
 pub(crate) mod codec;
 mod cost;
+mod raw;
 mod server;
+pub mod slices;
 
 use futures_util::future::BoxFuture;
 use tonic::{Response, Status};
@@ -15,6 +17,7 @@ use tonic::{Response, Status};
 pub use client::{Client, Transport};
 pub use codec::Decode;
 pub use cost::{DECODED_BYTES_MAX, RequestMemory};
+pub use raw::{Encoded, Undecoded};
 pub(crate) use server::decode_and_call;
 pub use server::{Answer, Call, Dispatch, Server, requests};
 

@@ -92,6 +92,44 @@ impl BatchBuilder {
         value: Option<&[u8]>,
         headers: &[RecordHeader<'_>],
     ) -> Result<(), BatchError> {
+        self.begin_record(
+            timestamp,
+            field_bytes(key) + field_bytes(value) + headers_bytes(headers),
+        )?;
+        put_field(&mut self.bytes, key);
+        put_field(&mut self.bytes, value);
+        varint::put_i64(&mut self.bytes, headers.len() as i64);
+        for header in headers {
+            put_field(&mut self.bytes, Some(header.key));
+            put_field(&mut self.bytes, header.value);
+        }
+        Ok(())
+    }
+
+    /// Appends the records of an uncompressed batch that another builder has finished. They keep their timestamps. Their keys, values and
+    /// headers are copied without being read. After an error, some of the records may have been appended.
+    pub fn push_batch(&mut self, batch: &[u8]) -> Result<(), BatchError> {
+        let header = BatchHeader::parse(batch)?;
+        if header.attributes.compression() != Some(CompressionType::None) {
+            return Err(BatchError::Codec(header.attributes.codec()));
+        }
+        let mut rest = batch.get(HEADER_BYTES..).unwrap_or_default();
+        for index in 0..header.record_count {
+            let (timestamp, content) = take_record(&mut rest, header.base_timestamp)
+                .ok_or(BatchError::Record { index, rule: "it is malformed" })?;
+            self.begin_record(timestamp, content.len())?;
+            self.bytes.extend_from_slice(content);
+        }
+        Ok(())
+    }
+
+    /// Counts a record and writes it up to its key. The caller adds the other `content_bytes`.
+    #[inline]
+    fn begin_record(
+        &mut self,
+        timestamp: Timestamp,
+        content_bytes: usize,
+    ) -> Result<(), BatchError> {
         let next_count =
             self.record_count.checked_add(1).ok_or(BatchError::Full("2^31 - 1 records"))?;
         let base = if self.record_count == 0 { timestamp } else { self.base_timestamp };
@@ -102,9 +140,7 @@ impl BatchBuilder {
         let body_bytes = 1
             + varint::size_bytes(timestamp_delta)
             + varint::size_bytes(i64::from(self.record_count))
-            + field_bytes(key)
-            + field_bytes(value)
-            + headers_bytes(headers);
+            + content_bytes;
         let body_length = length(body_bytes)?;
         length(self.bytes.len().saturating_add(body_bytes).saturating_add(5))?;
 
@@ -113,13 +149,6 @@ impl BatchBuilder {
         self.bytes.extend_from_slice(&[0]);
         varint::put_i64(&mut self.bytes, timestamp_delta);
         varint::put_i32(&mut self.bytes, self.record_count);
-        put_field(&mut self.bytes, key);
-        put_field(&mut self.bytes, value);
-        varint::put_i32(&mut self.bytes, length(headers.len())?);
-        for header in headers {
-            put_field(&mut self.bytes, Some(header.key));
-            put_field(&mut self.bytes, header.value);
-        }
         self.base_timestamp = base;
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.record_count = next_count;
@@ -191,6 +220,15 @@ impl BatchBuilder {
         put(&mut self.bytes, at::CRC, &crc.to_be_bytes());
         Ok(self.bytes)
     }
+}
+
+/// Takes a record off the front of `rest`. Returns its timestamp, and its bytes from the key on.
+fn take_record<'a>(rest: &mut &'a [u8], base: Timestamp) -> Option<(Timestamp, &'a [u8])> {
+    let length = usize::try_from(varint::take_i32(rest)?).ok()?;
+    let (_attributes, mut body) = rest.split_off(..length)?.split_first()?;
+    let timestamp = base.0.checked_add(varint::take_i64(&mut body)?)?;
+    let _offset_delta = varint::take_i32(&mut body)?;
+    Some((Timestamp(timestamp), body))
 }
 
 fn put(batch: &mut [u8], position: usize, field: &[u8]) {

@@ -258,6 +258,7 @@ impl<'a> Headers<'a> {
 impl<'a> Iterator for Headers<'a> {
     type Item = RecordHeader<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<RecordHeader<'a>> {
         self.count = self.count.checked_sub(1)?;
         take_header(&mut self.rest)

@@ -30,6 +30,14 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{ (first .).Release.Name }}-broker{{ with last . }}-{{ . }}{{ end }}
 {{- end }}
 
+{{/* The racks that have gateways of their own, as a YAML list. It is empty if the values place the gateways in another way. */}}
+{{- define "thalweg.gatewayRacks" -}}
+{{- $rackLabel := dig "rackLabel" "topology.kubernetes.io/zone" .Values.broker -}}
+{{- $isPlaced := or (hasKey .Values.gateway.nodeSelector $rackLabel) (hasKey .Values.settings "gateway.rack") -}}
+{{- range .Values.gateway.env }}{{ $isPlaced = or $isPlaced (eq .name "THALWEG__GATEWAY__RACK") }}{{ end -}}
+{{- if and .Values.broker.racks (dig "perRack" true .Values.gateway) (not $isPlaced) }}{{ toYaml .Values.broker.racks }}{{ end -}}
+{{- end }}
+
 {{/* What each broker advertises to clients, as a YAML list. */}}
 {{- define "thalweg.brokerHosts" -}}
 {{- range $rack := default (list "") .Values.broker.racks }}

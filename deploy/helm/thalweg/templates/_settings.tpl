@@ -45,6 +45,9 @@
     "gateway.kafka.advertised_host" (printf "%s.%s" $name $domain))
 -}}
 {{- $settings := merge $all (get $own $role) -}}
+{{- if and (eq $role "gateway") (index . 2) -}}
+  {{- $_ := set $settings "gateway.rack" (index . 2) -}}
+{{- end -}}
 {{- $kafkaProtocol := printf "%s.kafka.protocol" $role -}}
 {{- if ne $role "controller" -}}
   {{- $_ := set $settings "cluster.controllers" (join "," $controllers) -}}

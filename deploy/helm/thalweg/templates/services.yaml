@@ -1,4 +1,5 @@
 {{- $gateway := list . "gateway" -}}
+{{- $hasRacks := include "thalweg.gatewayRacks" . -}}
 # Where clients inside Kubernetes connect.
 apiVersion: v1
 kind: Service
@@ -6,6 +7,9 @@ metadata:
   name: {{ .Release.Name }}
   labels: {{- include "thalweg.labels" $gateway | nindent 4 }}
 spec:
+  {{- if $hasRacks }}
+  trafficDistribution: PreferClose
+  {{- end }}
   selector: {{- include "thalweg.selector" $gateway | nindent 4 }}
   ports:
     - { name: kafka, port: 9092 }
@@ -41,6 +45,9 @@ metadata:
 spec:
   type: {{ .type }}
   externalTrafficPolicy: {{ default "Cluster" .trafficPolicy }}
+  {{- if $hasRacks }}
+  trafficDistribution: PreferClose
+  {{- end }}
   {{- with .sourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}

@@ -95,6 +95,8 @@ impl Appends {
         })?;
         let waiting = Waiting { shared, ticket };
         if let Ok(verdict) = timeout_at(deadline, &mut verdict).await {
+            // The batch has left its lane, so there is nothing to take back.
+            std::mem::forget(waiting);
             return verdict.unwrap_or_else(|_| Err(closed()));
         }
         if let Some(error) = waiting.give_up(false) {
@@ -176,8 +178,13 @@ impl Shared {
         node: NodeId,
         image: &Image,
     ) -> Result<LinkId, Error> {
+        let index = image.position().index;
+        if let Some(link) = lanes.confirmed_link(node, index) {
+            return Ok(link);
+        }
         let (endpoint, client) = self.nodes.appends(image, node)?;
         if let Some(link) = lanes.link_to(node, &endpoint) {
+            lanes.confirm_link(link, index);
             return Ok(link);
         }
         let start = |id| -> AbortHandle {

@@ -43,7 +43,7 @@ impl LeaderLog {
     /// Committed batches from `offset` on; the first may begin before it, and may exceed `max_bytes`.
     pub async fn read(&self, offset: Offset, max_bytes: usize) -> Result<Vec<Bytes>, Error> {
         let image = self.brokers.feed.image();
-        let channel = self.brokers.reads.nodes.fetches(&image, leader(&image, &self.at)?)?;
+        let channel = self.brokers.reads.nodes.channel(&image, leader(&image, &self.at)?)?;
         let target = Target { at: self.at.clone(), topic_id: None };
         let wanted = Wanted { offset, max_bytes, reader_epoch: LeaderEpoch::NONE };
         Ok(fetch_once(channel, &target, wanted).await?.batches)

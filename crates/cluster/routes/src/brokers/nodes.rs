@@ -1,63 +1,57 @@
 //! Connections to brokers, by node: made when they are needed, dropped when the metadata names another address.
 //!
-//! Appends and reads use separate connections, so that neither waits behind the other's bytes. Reads use several, because a connection
-//! carries at most a few thousand calls, and each waiting reader is a call. A thread with its own runtime, such as a thread of the Kafka
-//! listener, has its own connections for fetches, so that records arrive on the thread that forwards them.
+//! Appends, fetches and other calls use separate connections, so that none waits behind another's bytes. A thread with its own runtime,
+//! such as a thread of the Kafka listener, has its own fetch stream, so that records arrive on the thread that forwards them.
 
-use std::collections::HashMap;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use thalweg_metadata_core::{Endpoint, Image};
+use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::broker::v1::broker_client::BrokerClient;
-use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role};
+use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Purpose, Role};
 use thalweg_types::NodeId;
 use tokio::runtime::{self, Handle, RuntimeFlavor};
-use tokio::time::Instant;
 use tonic::transport::Channel;
 
+use super::fetch::{Kept, Link, Session, Way};
 use crate::errors;
 
 pub(super) type Client = BrokerClient<Channel>;
 
-/// After a broker has timed out, calls do not wait for it during this time.
-const SILENCE_REMEMBERED: Duration = Duration::from_secs(5);
-
-/// Connections to one broker for reads, used in turn. A thread with its own connections has the same number.
+/// Connections to one broker for calls, used in turn, because each carries only a limited number of them.
 const READ_CONNECTIONS: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Nodes {
     /// The runtime of all shared connections. A caller's own runtime may end earlier.
     pub(super) runtime: Handle,
+    pub(super) kept: Arc<Kept>,
     dialer: Dialer,
     /// Leads to the only broker, in this process. It replaces every connection.
     local: Option<Channel>,
-    known: Mutex<HashMap<NodeId, Known>>,
+    known: Mutex<BTreeMap<NodeId, Known>>,
 }
 
 #[derive(Debug)]
 struct Known {
     endpoint: String,
+    rack: Option<String>,
     appends: Client,
-    reads: Turns,
-    /// By the runtime they live on.
-    own: HashMap<runtime::Id, Turns>,
-    silent_until: Option<Instant>,
-}
-
-/// Connections that take turns.
-#[derive(Debug)]
-struct Turns {
-    channels: Vec<Channel>,
-    /// Which of them is next.
+    reads: Vec<Channel>,
+    /// Which of `reads` was used last.
     turn: usize,
+    /// Each with the runtime that it lives on.
+    links: Vec<(runtime::Id, Link)>,
 }
 
 impl Nodes {
     /// Must be called within a tokio runtime.
     pub(super) fn new(dialer: Dialer, local: Option<Channel>) -> Self {
-        Self { runtime: Handle::current(), dialer, local, known: Mutex::default() }
+        let runtime = Handle::current();
+        let kept = Arc::new(Kept::new(runtime.clone()));
+        Self { runtime, kept, dialer, local, known: Mutex::default() }
     }
 
     /// To append at a broker, and the address behind it.
@@ -65,41 +59,43 @@ impl Nodes {
         self.with(image, id, |known| (known.endpoint.clone(), known.appends.clone()))
     }
 
-    /// To read from a broker.
+    /// For any other call to a broker.
     pub(super) fn reads(&self, image: &Image, id: NodeId) -> Result<Client, Error> {
-        self.with(image, id, |known| client(known.reads.next()))
+        self.channel(image, id).map(client)
+    }
+
+    /// The same without the generated client.
+    pub(super) fn channel(&self, image: &Image, id: NodeId) -> Result<Channel, Error> {
+        self.with(image, id, |known| {
+            known.turn = (known.turn + 1) % known.reads.len();
+            known.reads[known.turn].clone()
+        })
     }
 
     /// To fetch records from a broker. Must be called within a tokio runtime.
-    pub(super) fn fetches(&self, image: &Image, id: NodeId) -> Result<Channel, Error> {
+    pub(super) fn session(
+        &self,
+        feed: &Feed,
+        image: &Image,
+        id: NodeId,
+    ) -> Result<Arc<Session>, Error> {
         let here = Handle::current();
-        self.with(image, id, |known| match here.runtime_flavor() {
-            RuntimeFlavor::CurrentThread if self.local.is_none() => {
-                known.own(&self.dialer, here.id())
+        let is_own = here.runtime_flavor() == RuntimeFlavor::CurrentThread && self.local.is_none();
+        let runtime = if is_own { &here } else { &self.runtime };
+        self.with(image, id, |known| {
+            let link = known.links.iter().find(|(home, _)| *home == runtime.id());
+            if let Some((_, link)) = link.filter(|(_, link)| !link.session.is_closed()) {
+                return Arc::clone(&link.session);
             }
-            _ => Ok(known.reads.next()),
-        })?
-    }
-
-    /// The broker did not answer in the time it was given.
-    pub(super) fn note_silence(&self, id: NodeId) {
-        if let Some(known) = self.known.lock().get_mut(&id) {
-            known.silent_until = Some(Instant::now() + SILENCE_REMEMBERED);
-        }
-    }
-
-    /// The broker answered.
-    pub(super) fn note_answer(&self, id: NodeId) {
-        if let Some(known) = self.known.lock().get_mut(&id) {
-            known.silent_until = None;
-        }
-    }
-
-    /// Whether it was silent lately.
-    pub(super) fn is_silent(&self, id: NodeId) -> bool {
-        let known = self.known.lock();
-        let silent_until = known.get(&id).and_then(|known| known.silent_until);
-        silent_until.is_some_and(|until| Instant::now() < until)
+            known.links.retain(|(_, link)| !link.session.is_closed());
+            let dialer = self.dialer.counting(Purpose::Fetch, known.rack.as_deref());
+            let address = self.local.is_none().then(|| (dialer, known.endpoint.clone()));
+            let way = Way { address, channels: known.reads.clone() };
+            let link = Link::open(runtime, feed.clone(), Arc::clone(&self.kept), way);
+            let session = Arc::clone(&link.session);
+            known.links.push((runtime.id(), link));
+            session
+        })
     }
 
     /// Drops the connections to nodes that are not registered any more.
@@ -117,50 +113,26 @@ impl Nodes {
             Some(_) => String::new(),
             None => internal_endpoint(image, id)?,
         };
+        let rack = image.node(id).and_then(|node| node.rack.as_deref());
         let mut known = self.known.lock();
-        if let Some(known) = known.get_mut(&id).filter(|known| known.endpoint == endpoint) {
+        let is_current =
+            |known: &&mut Known| known.endpoint == endpoint && known.rack.as_deref() == rack;
+        if let Some(known) = known.get_mut(&id).filter(is_current) {
             return Ok(take(known));
         }
         let _connections_live_there = self.runtime.enter();
-        let mut made = Known::new(&self.dialer, endpoint, self.local.as_ref())?;
+        let open = |purpose| match &self.local {
+            Some(local) => Ok(local.clone()),
+            None => connection(&self.dialer.counting(purpose, rack), &endpoint),
+        };
+        let appends = client(open(Purpose::Produce)?);
+        let reads =
+            (0..READ_CONNECTIONS).map(|_| open(Purpose::Fetch)).collect::<Result<_, _>>()?;
+        let rack = rack.map(str::to_owned);
+        let mut made = Known { endpoint, rack, appends, reads, turn: 0, links: Vec::new() };
         let taken = take(&mut made);
         known.insert(id, made);
         Ok(taken)
-    }
-}
-
-impl Known {
-    fn new(dialer: &Dialer, endpoint: String, local: Option<&Channel>) -> Result<Self, Error> {
-        let (appends, reads) = match local {
-            Some(local) => {
-                (client(local.clone()), Turns { channels: vec![local.clone()], turn: 0 })
-            }
-            None => (client(connection(dialer, &endpoint)?), Turns::new(dialer, &endpoint)?),
-        };
-        Ok(Self { appends, reads, own: HashMap::new(), endpoint, silent_until: None })
-    }
-
-    /// The next connection of the runtime within which this is called.
-    fn own(&mut self, dialer: &Dialer, here: runtime::Id) -> Result<Channel, Error> {
-        if let Some(own) = self.own.get_mut(&here) {
-            return Ok(own.next());
-        }
-        let mut own = Turns::new(dialer, &self.endpoint)?;
-        let next = own.next();
-        self.own.insert(here, own);
-        Ok(next)
-    }
-}
-
-impl Turns {
-    fn new(dialer: &Dialer, endpoint: &str) -> Result<Self, Error> {
-        let channels = (0..READ_CONNECTIONS).map(|_| connection(dialer, endpoint));
-        Ok(Self { channels: channels.collect::<Result<_, _>>()?, turn: 0 })
-    }
-
-    fn next(&mut self) -> Channel {
-        self.turn = (self.turn + 1) % self.channels.len();
-        self.channels[self.turn].clone()
     }
 }
 

@@ -112,16 +112,20 @@ impl Leaders for RoutedBrokers {
         let wait = if is_any_leaderless { wait.min(RETRY_PAUSE) } else { wait };
         let max_wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let waits = parts.into_iter().map(|Part { route: (node, at), items }| {
-            let client = self.reads.nodes.reads(&image, node);
+            let session = self.reads.nodes.session(&self.feed, &image, node);
             let request = proto::AwaitShareRequest {
                 group: group.to_string(),
                 partitions: items,
                 max_wait_ms,
             };
             async move {
-                let Ok(mut client) = client else { return };
+                let waiting = async {
+                    let declined = session.ok()?.await_share(request).await.err()?;
+                    Box::pin(self.client(node).ok()?.await_share(declined)).await.ok()
+                };
                 tokio::select! {
-                    _ = client.await_share(request) => {}
+                    biased;
+                    _ = waiting => {}
                     () = self.reads.moved(&at, node) => {}
                 }
             }

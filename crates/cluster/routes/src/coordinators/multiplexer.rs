@@ -24,10 +24,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::wire::multiplexed::{CALL_BYTES_MAX, CALLS_MAX, CALLS_PER_FRAME_MAX};
 
 /// These have small answers, and the coordinator bounds their wait. That matters because they cannot be withdrawn.
-const APIS: [ApiKey; 8] = [
+const APIS: [ApiKey; 9] = [
     ApiKey::OffsetCommit,
     ApiKey::Heartbeat,
     ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
     ApiKey::AddPartitionsToTxn,
     ApiKey::AddOffsetsToTxn,
     ApiKey::TxnOffsetCommit,

@@ -1,22 +1,30 @@
 //! A fetch and its answer as protobuf messages. The answer travels in pieces, and its records are never copied.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_kafka::fetch::{Bounds, Wanted};
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_rpc::Error;
 use thalweg_rpc::slices::Slices;
-use thalweg_types::{AbortedRange, LeaderEpoch, Offset, ProducerId};
+use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_types::{AbortedRange, ErrorCode, LeaderEpoch, Offset, ProducerId};
 
 use super::{decode_isolation, decode_refusal, decode_target, encode_isolation, encode_refusal};
-use crate::calls::Fetched;
+use crate::fetched::Fetched;
 use crate::target::Target;
 
 /// The gRPC method. Both sides bypass the generated code, which would copy the records.
 pub const PATH: &str = "/thalweg.internal.broker.v1.Broker/Fetch";
 
-const PARTITIONS_MAX: usize = 10_000;
+/// Unanswered reads on one fetch stream. Further ones wait at the caller.
+pub const READS_MAX: usize = 4096;
+/// Watches on one fetch stream. Readers share them, so this limits partitions and not readers.
+pub const WATCHES_MAX: usize = 262_144;
+/// Share waits on one fetch stream.
+pub const SHARE_WAITS_MAX: usize = 65_536;
+
+pub(crate) const PARTITIONS_MAX: usize = 10_000;
 const WAIT_MS_MAX: u32 = 300_000;
 
 /// A message is sent once it holds so much: large enough that its framing does not count, small enough to be encoded while the one
@@ -113,11 +121,92 @@ pub fn sliced(piece: proto::FetchResponse) -> Slices {
     message
 }
 
+/// The pieces of an answer on a fetch stream, at least one. Each is a `StreamAnswer`, whose partitions are those of a `FetchResponse`.
+pub fn encode_answer(
+    number: u64,
+    result: Result<Vec<proto::FetchResponse>, Error>,
+) -> VecDeque<Slices> {
+    let mut refusal = result.as_ref().err().map(encode_refusal);
+    let mut pieces: VecDeque<_> = result.unwrap_or_default().into_iter().map(sliced).collect();
+    let count = pieces.len().max(1);
+    pieces.resize_with(count, Slices::default);
+    for (index, piece) in pieces.iter_mut().enumerate() {
+        let (has_more, refusal) = (index + 1 < count, refusal.take());
+        piece.put_message(&proto::StreamAnswer {
+            partitions: Vec::new(),
+            number,
+            has_more,
+            refusal,
+        });
+    }
+    pieces
+}
+
+/// Adds such a piece to a `FetchStreamResponse`.
+pub fn put_answer(response: &mut Slices, piece: Slices) {
+    const ANSWERS: u32 = 1;
+    response.put_nested(ANSWERS, piece);
+}
+
+/// An answer while its pieces arrive.
+#[derive(Debug)]
+pub(crate) struct Assembly {
+    count: usize,
+    results: Vec<Option<Result<Fetched, Error>>>,
+    left_bytes: usize,
+}
+
+impl Assembly {
+    /// For a request of so many partitions and bytes.
+    pub(crate) fn new(count: usize, max_bytes: usize) -> Self {
+        Self { count, results: Vec::new(), left_bytes: max_bytes.saturating_add(MESSAGE_BYTES_MAX) }
+    }
+
+    /// Returns the results with the last piece.
+    pub(crate) fn add(
+        &mut self,
+        piece: proto::StreamAnswer,
+    ) -> Option<Vec<Result<Fetched, Error>>> {
+        match piece.refusal {
+            Some(refusal) => self.fail(decode_refusal(refusal).not_applied()),
+            None => self.extend(piece.partitions),
+        }
+        (!piece.has_more).then(|| self.finish())
+    }
+
+    pub(crate) fn extend(&mut self, partitions: Vec<proto::FetchedPartition>) {
+        self.results.resize(self.count, None);
+        for partition in partitions {
+            let bytes: usize = partition.batches.iter().map(Bytes::len).sum();
+            let Some(left_bytes) = self.left_bytes.checked_sub(bytes) else {
+                return self.fail(invalid_response("far more data than requested"));
+            };
+            self.left_bytes = left_bytes;
+            let Some(result) = self.results.get_mut(partition.index as usize) else {
+                return self.fail(invalid_response("a partition that was not requested"));
+            };
+            decode_piece(result, partition);
+        }
+    }
+
+    /// The results in the order of the request.
+    pub(crate) fn finish(&mut self) -> Vec<Result<Fetched, Error>> {
+        self.results.resize(self.count, None);
+        let missing = || Err(invalid_response("no result for a requested partition"));
+        self.results.drain(..).map(|result| result.unwrap_or_else(missing)).collect()
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.results = vec![Some(Err(error)); self.count];
+    }
+}
+
+fn invalid_response(what: &str) -> Error {
+    Error::new(ErrorCode::UnknownServerError, format!("a broker returned {what}")).not_applied()
+}
+
 /// Adds a piece to what is known of a partition.
-pub(crate) fn decode_piece(
-    answer: &mut Option<Result<Fetched, Error>>,
-    piece: proto::FetchedPartition,
-) {
+fn decode_piece(answer: &mut Option<Result<Fetched, Error>>, piece: proto::FetchedPartition) {
     if let Some(refusal) = piece.refusal {
         *answer = Some(Err(decode_refusal(refusal).not_applied()));
         return;
@@ -181,14 +270,14 @@ impl Pieces {
         };
         let mut batches: Vec<Bytes> = Vec::new();
         for slice in fetched.batches {
-            self.present_bytes += slice.len();
-            batches.push(slice);
             if self.present_bytes >= PIECE_BYTES {
                 self.present.push(partition(std::mem::take(&mut batches)));
                 self.flush();
             }
+            self.present_bytes += slice.len();
+            batches.push(slice);
         }
-        // The partition's offsets are always sent, even without records or right after a full piece.
+        // The partition's offsets are always sent, even without records.
         self.present.push(partition(batches));
     }
 
@@ -208,7 +297,7 @@ impl Pieces {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_types::{ErrorCode, IsolationLevel};
+    use thalweg_types::IsolationLevel;
 
     use super::*;
 
@@ -244,10 +333,15 @@ mod tests {
         let results = [Ok(fetched), Err(Error::from(ErrorCode::OffsetOutOfRange))];
         let pieces = encode_response(results.clone());
         assert_eq!(pieces.len(), 2);
-        let mut answers = [None, None];
-        for piece in pieces.into_iter().flat_map(|piece| piece.partitions) {
-            decode_piece(&mut answers[piece.index as usize], piece);
-        }
-        assert!(answers == results.map(Some));
+        let mut assembly = Assembly::new(2, PIECE_BYTES);
+        let added = encode_answer(7, Ok(pieces)).into_iter().map(|piece| {
+            let mut message = Slices::default();
+            put_answer(&mut message, piece);
+            let mut response: proto::FetchStreamResponse =
+                prost::Message::decode(&message.framed(0).concat()[5..]).unwrap();
+            assert_eq!(response.answers[0].number, 7);
+            assembly.add(response.answers.remove(0))
+        });
+        assert!(added.eq([None, Some(results.to_vec())]));
     }
 }

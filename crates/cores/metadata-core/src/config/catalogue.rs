@@ -385,7 +385,7 @@ pub(super) const BROKER: &[Definition] = configs! {
          in milliseconds.";
     "replica.selector.class" String None, Allowed::OneOf(SELECTORS), [], Dynamic,
         "With RackAwareReplicaSelector, consumers fetch from an in-sync replica in their \
-         client.rack.";
+         client.rack. That is the default in clusters created after release 0.4.0.";
     "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
     "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
     "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;

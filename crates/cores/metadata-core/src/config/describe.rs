@@ -2,6 +2,7 @@
 
 use thalweg_types::{NodeId, TopicId};
 
+use super::broker::RACK_AWARE;
 use super::definition::{Definition, Kind, Scope, Synonym};
 use super::{StaticConfigs, broker_config, broker_configs, topic_configs};
 use crate::image::{Image, Node};
@@ -247,6 +248,9 @@ impl Resolver<'_> {
             }
             "auto.leader.rebalance.enable" => {
                 Some(self.image.returns_leaders_by_default().to_string())
+            }
+            "replica.selector.class" => {
+                self.image.reads_by_rack_by_default().then(|| RACK_AWARE.to_owned())
             }
             _ => None,
         }

@@ -14,7 +14,7 @@ pub enum Defaults {
     Unreplicated,
     /// A topic has up to three replicas, and leadership returns to the preferred leaders.
     Replicated,
-    /// The controller also moves replicas by itself. Releases after 0.4.0 create such clusters.
+    /// The controller also moves replicas by itself, and consumers may read in their rack. Releases after 0.4.0 create such clusters.
     Balanced,
 }
 
@@ -37,6 +37,11 @@ impl Image {
         self.defaults >= Defaults::Balanced
     }
 
+    /// Whether the default of `replica.selector.class` is the selector that goes by racks.
+    pub(crate) fn reads_by_rack_by_default(&self) -> bool {
+        self.defaults >= Defaults::Balanced
+    }
+
     /// Lowers a replication factor that nobody has asked for to the number of brokers that can take a replica.
     ///
     /// A replicated cluster counts a broker that is down. Otherwise a topic that is created during a restart would lack a replica for good.
@@ -47,5 +52,23 @@ impl Image {
                 && (node.is_live() || self.defaults >= Defaults::Replicated)
         });
         replication_factor.min(i16::try_from(brokers.count()).unwrap_or(i16::MAX)).max(1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_types::NodeId;
+
+    use super::*;
+    use crate::config::{BrokerConfig, StaticConfigs};
+
+    #[test]
+    fn only_new_clusters_read_by_rack_without_a_selector() {
+        let reads_by_rack = |defaults| {
+            let image = Image { defaults, ..Image::default() };
+            BrokerConfig::resolve(&image, NodeId(1), &StaticConfigs::default()).reads_by_rack
+        };
+        let ages = [Defaults::Unreplicated, Defaults::Replicated, Defaults::Balanced];
+        assert_eq!(ages.map(reads_by_rack), [false, false, true]);
     }
 }

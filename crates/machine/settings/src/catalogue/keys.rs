@@ -111,7 +111,9 @@ pub const KEYS: &[Key] = &[
         30 * SECOND_MS,
         SECOND_MS,
         HOUR_MS,
-        "Time limit for a clean shutdown. After it, the process exits with an error.",
+        "Time limit for a clean shutdown. After it, the process exits with an error. A gateway \
+         waits a third of it for the acknowledgements of its gRPC consumers, and a standalone node \
+         a sixth.",
     ),
     Key::new(
         "tls.certificate_file",
@@ -851,7 +853,8 @@ pub const KEYS: &[Key] = &[
         "gateway.rack",
         Kind::Name,
         Default::Text(""),
-        "Rack of the gateway, as reported to Kafka clients.",
+        "Rack of the gateway. It reads from replicas in that rack, and sends Kafka clients to the \
+         gateways there. See [zones](../guides/zones.md).",
     )
     .in_cluster_only(),
     Key::integer(
@@ -935,7 +938,7 @@ pub const KEYS: &[Key] = &[
         1,
         1_000_000,
         "Maximum concurrent HTTP API requests and, separately, event streams. Further ones get \
-         status 429. Each also counts against `gateway.grpc.calls_max`.",
+         status 429. Each also counts against `gateway.grpc.calls_max` or `streams_max`.",
     ),
     Key::integer(
         "gateway.group_lag_interval_ms",
@@ -1073,8 +1076,16 @@ pub const KEYS: &[Key] = &[
         8192,
         1,
         1_000_000,
-        "Maximum concurrent calls, including streams. Further calls are rejected immediately with \
-         RESOURCE_EXHAUSTED.",
+        "Maximum concurrent calls, not counting streams. Further calls are rejected immediately \
+         with RESOURCE_EXHAUSTED.",
+    ),
+    Key::integer(
+        "gateway.grpc.streams_max",
+        16_384,
+        1,
+        1_000_000,
+        "Maximum open streams of FetchStream, Subscribe, Receive and ProduceStream together. \
+         Further streams are rejected immediately with RESOURCE_EXHAUSTED.",
     ),
     Key::integer(
         "gateway.grpc.request_bytes_max",
@@ -1100,6 +1111,14 @@ pub const KEYS: &[Key] = &[
     )
     .in_cluster_only(),
     Key::new(
+        "edge.kafka.fallback_gateways",
+        Kind::Endpoints,
+        Default::Text(""),
+        "Kafka listeners that are used only while none of `edge.kafka.gateways` is ready, such as \
+         those in [other zones](../guides/zones.md).",
+    )
+    .in_cluster_only(),
+    Key::new(
         "edge.grpc.address",
         Kind::Address,
         Default::Text("127.0.0.1:50051"),
@@ -1114,6 +1133,13 @@ pub const KEYS: &[Key] = &[
     )
     .in_cluster_only(),
     Key::new(
+        "edge.grpc.fallback_gateways",
+        Kind::Endpoints,
+        Default::Text(""),
+        "The gRPC listeners of the fallback gateways.",
+    )
+    .in_cluster_only(),
+    Key::new(
         "edge.http.address",
         Kind::Address,
         Default::Text("127.0.0.1:8081"),
@@ -1125,6 +1151,22 @@ pub const KEYS: &[Key] = &[
         Kind::Endpoints,
         Default::Text("gateway:8080"),
         "The gateways' HTTP listeners, resolved like `edge.kafka.gateways`.",
+    )
+    .in_cluster_only(),
+    Key::new(
+        "edge.http.fallback_gateways",
+        Kind::Endpoints,
+        Default::Text(""),
+        "The HTTP listeners of the fallback gateways.",
+    )
+    .in_cluster_only(),
+    Key::integer(
+        "edge.fallback_drain_ms",
+        60 * SECOND_MS,
+        100,
+        24 * HOUR_MS,
+        "Time over which the edge closes its connections to fallback gateways, once one of its \
+         own gateways is ready again.",
     )
     .in_cluster_only(),
     Key::integer(

@@ -73,6 +73,18 @@ impl FetchMemory {
         take(&self.bytes).or_else(express).map(Lease::of)
     }
 
+    /// Adds to a lease, on the same terms. A small answer that has skipped the queue cannot grow.
+    pub fn try_grow(&self, lease: &mut Lease, bytes: usize) -> bool {
+        let Some(more) = self.try_take(bytes) else { return false };
+        let is_regular = |it: &OwnedSemaphorePermit| Arc::ptr_eq(it.semaphore(), &self.bytes);
+        match (&mut lease.permit, more.permit) {
+            (Some(held), Some(more)) if is_regular(held) && is_regular(&more) => held.merge(more),
+            (Some(_), more) => return more.is_none(),
+            (held, more) => *held = more,
+        }
+        true
+    }
+
     /// Takes memory for an answer, waiting in line if there is none.
     pub async fn take(&self, bytes: usize) -> Lease {
         if bytes == 0 {
@@ -137,6 +149,16 @@ mod tests {
     use super::*;
 
     const MIB: usize = 1024 * 1024;
+
+    #[test]
+    fn a_lease_grows_within_the_budget_and_returns_all_of_it() {
+        let (memory, mut large, mut small) =
+            (FetchMemory::new(2 * MIB), Lease::default(), Lease::default());
+        assert_eq!([MIB, MIB, 1].map(|it| memory.try_grow(&mut large, it)), [true, true, false]);
+        assert_eq!([1, 1].map(|it| memory.try_grow(&mut small, it)), [true, false]);
+        drop(large);
+        assert!(memory.try_take(2 * MIB).is_some());
+    }
 
     #[tokio::test]
     async fn the_more_is_taken_the_less_one_answer_may_be_and_small_ones_still_fit() {

@@ -9,13 +9,20 @@ use thalweg_types::{
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-use super::{Error, LeaderHint, MESSAGE_BYTES_MAX, RecordError, codes, cut};
+use super::{Error, LeaderHint, MESSAGE_BYTES_MAX, NODE_AWAY, RecordError, codes, cut};
 
 /// Names the type inside the `Any`, as protobuf's convention wants it.
 const DETAIL_TYPE_URL: &str = "type.googleapis.com/thalweg.common.v1.ErrorDetail";
 
 /// A status travels in headers, of which some libraries take only 8 KiB.
 const RECORDS_IN_STATUS_MAX: usize = 500;
+
+/// How the library begins its messages about an answer that ended too early. These have no source.
+const CUT_SHORT: [&str; 3] = [
+    "Unexpected EOF decoding stream",
+    "Missing response message",
+    "protocol error: missing grpc-status",
+];
 
 /// The well-known `google.rpc.Status`: three fields every gRPC library knows.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -94,9 +101,12 @@ fn was_never_sent(status: &Status) -> bool {
 }
 
 /// Whether the connection broke, which the library reports with generic codes. A status sent by the peer has no local source error.
+///
+/// `ResourceExhausted` with a source is HTTP/2's ENHANCE_YOUR_CALM, which says nothing about the size of a message.
 fn is_from_the_connection(status: &Status) -> bool {
-    matches!(status.code(), Code::Unknown | Code::Internal)
-        && std::error::Error::source(status).is_some()
+    matches!(status.code(), Code::Unknown | Code::Internal | Code::ResourceExhausted)
+        && (std::error::Error::source(status).is_some()
+            || CUT_SHORT.iter().any(|start| status.message().starts_with(start)))
 }
 
 /// `None` also for details of another system, or garbage: then the status stands for itself.
@@ -147,7 +157,8 @@ pub(super) fn from_detail(detail: proto::ErrorDetail) -> Error {
     Error {
         code,
         outcome,
-        retriable: detail.retriable,
+        // Nodes up to release 0.4.0 do not always set the flag for this code.
+        retriable: detail.retriable || code == NODE_AWAY,
         message,
         status: None,
         leader,

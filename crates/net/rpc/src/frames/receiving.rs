@@ -15,10 +15,21 @@ use crate::slices::{MESSAGE, PREFIX_BYTES};
 /// Holds any usual message. Only the part that gets used is resident.
 const BUFFER_BYTES: usize = 2 << 20;
 
+/// Holds many small messages. Of a large one, at most this much is copied.
+const SMALL_BUFFER_BYTES: usize = 8 << 10;
+
+/// Where the messages lie.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Buffer {
+    Shared,
+    PerMessage,
+}
+
 struct Receiving {
     io: ReadHalf<Box<dyn Io>>,
     /// Reused from its start once the messages in it are dropped.
     buffer: BytesMut,
+    placement: Buffer,
     message_bytes_max: usize,
     ticks: Interval,
     _receiving: oneshot::Sender<()>,
@@ -30,12 +41,19 @@ pub(super) type Read<M> = fn(Bytes) -> Result<M, Error>;
 pub(super) fn messages<M: Send + 'static>(
     io: ReadHalf<Box<dyn Io>>,
     message_bytes_max: usize,
+    placement: Buffer,
     receiving: oneshot::Sender<()>,
     read: Read<M>,
 ) -> Messages<M> {
-    let buffer = BytesMut::with_capacity(BUFFER_BYTES);
-    let receiving =
-        Receiving { io, buffer, message_bytes_max, ticks: ticks(), _receiving: receiving };
+    let buffer = BytesMut::new();
+    let receiving = Receiving {
+        io,
+        buffer,
+        placement,
+        message_bytes_max,
+        ticks: ticks(),
+        _receiving: receiving,
+    };
     let next = move |mut receiving: Box<Receiving>| async move {
         Ok(receiving.next(read).await?.map(|message| (message, receiving)))
     };
@@ -61,7 +79,10 @@ impl Receiving {
         // Many small frames can come from one read.
         tokio::task::consume_budget().await;
         if self.buffer.is_empty() {
-            self.buffer.reserve(BUFFER_BYTES);
+            self.buffer.reserve(match self.placement {
+                Buffer::Shared => BUFFER_BYTES,
+                Buffer::PerMessage => SMALL_BUFFER_BYTES,
+            });
             if self.read().await? == 0 {
                 return Ok(None);
             }
@@ -74,6 +95,9 @@ impl Receiving {
                 self.message_bytes_max
             )));
         }
+        if self.placement == Buffer::PerMessage {
+            return Ok(Some((kind, self.read_apart(bytes).await?)));
+        }
         self.fill(bytes).await?;
         let payload = self.buffer.split_to(bytes).freeze();
         if bytes > BUFFER_BYTES {
@@ -81,6 +105,16 @@ impl Receiving {
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         Ok(Some((kind, payload)))
+    }
+
+    /// Reads the rest of a message straight into memory of exactly its size.
+    async fn read_apart(&mut self, bytes: usize) -> Result<Bytes, Error> {
+        let mut payload = BytesMut::with_capacity(bytes);
+        payload.extend_from_slice(&self.buffer[..bytes.min(self.buffer.len())]);
+        self.buffer.advance(payload.len());
+        let shared = std::mem::replace(&mut self.buffer, payload);
+        self.fill(bytes).await?;
+        Ok(std::mem::replace(&mut self.buffer, shared).freeze())
     }
 
     async fn fill(&mut self, bytes: usize) -> Result<(), Error> {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _};
 use tokio::sync::Semaphore;
 
-use super::{Connection, PREFACE, reads_preface, write_preface};
+use super::{Connection, FIRST_BYTE, Purpose, read_preface, write_preface};
 use crate::accept::Connection as Admitted;
 use crate::limits::CONNECT_TIMEOUT;
 use crate::nodes::permissions;
@@ -17,8 +17,17 @@ use crate::simulation::Io;
 /// Bounds the memory for unfinished messages, one on each connection. Further peers fall back to gRPC.
 pub(super) const CONNECTIONS_MAX: usize = 128;
 
-#[derive(Clone)]
+/// Each thread of a gateway's Kafka listener has a fetch stream of its own.
+const FETCH_CONNECTIONS_MAX: usize = 2048;
+
+#[derive(Clone, Default)]
 pub(crate) struct Acceptor {
+    services: Vec<Service>,
+}
+
+#[derive(Clone)]
+struct Service {
+    purpose: Purpose,
     /// The gRPC method whose job frames do, and whose permissions they have.
     method: &'static str,
     serve: Arc<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
@@ -26,11 +35,17 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) fn new(
+    pub(crate) fn add(
+        &mut self,
+        purpose: Purpose,
         method: &'static str,
         serve: impl Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync + 'static,
-    ) -> Self {
-        Self { method, serve: Arc::new(serve), places: Arc::new(Semaphore::new(CONNECTIONS_MAX)) }
+    ) {
+        let places = Arc::new(Semaphore::new(match purpose {
+            Purpose::Main => CONNECTIONS_MAX,
+            Purpose::Fetches => FETCH_CONNECTIONS_MAX,
+        }));
+        self.services.push(Service { purpose, method, serve: Arc::new(serve), places });
     }
 
     /// Serves the connections that speak frames, and returns the others.
@@ -47,7 +62,7 @@ impl Acceptor {
 
     async fn sort<IO: Io>(self, connection: io::Result<Admitted<IO>>) -> Option<Admitted<IO>> {
         let mut connection = connection.ok()?;
-        if connection.peek().await.ok()? != PREFACE[0] {
+        if connection.peek().await.ok()? != FIRST_BYTE {
             return Some(connection);
         }
         let caller = connection.node();
@@ -57,16 +72,18 @@ impl Acceptor {
 
     async fn accept(self, mut connection: Connection) {
         let Connection { io, caller } = &mut connection;
-        if tokio::time::timeout(CONNECT_TIMEOUT, reads_preface(io)).await != Ok(true) {
+        let Ok(Some(purpose)) = tokio::time::timeout(CONNECT_TIMEOUT, read_preface(io)).await
+        else {
             return;
-        }
-        let permitted = caller.map_or(Ok(()), |node| permissions::check(node.role, self.method));
-        let Ok(_place) = self.places.try_acquire() else { return };
-        if write_preface(io).await.is_err() {
+        };
+        let Some(service) = self.services.iter().find(|it| it.purpose == purpose) else { return };
+        let permitted = caller.map_or(Ok(()), |node| permissions::check(node.role, service.method));
+        let Ok(_place) = service.places.try_acquire() else { return };
+        if write_preface(io, purpose).await.is_err() {
             return;
         }
         match permitted {
-            Ok(()) => (self.serve)(connection).await,
+            Ok(()) => (service.serve)(connection).await,
             Err(refusal) => {
                 let (_, sender) = connection.split::<()>(0);
                 sender.send_all(futures_util::stream::iter([Err(refusal)])).await;

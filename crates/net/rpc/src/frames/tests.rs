@@ -75,6 +75,30 @@ async fn a_server_without_frames_declines() {
 }
 
 #[tokio::test]
+async fn a_server_serves_only_the_purposes_that_it_has() {
+    let routes = Routes::new().with_frames("/any.Service/Method", |_| async {});
+    let both = routes.clone().with_frames_for(Purpose::Fetches, "/any.Service/Other", echo);
+    let ((_old, old), (_new, new), dialer) = (serve(routes), serve(both), Dialer::default());
+    assert!(connect_for(Purpose::Fetches, &dialer, &old, Role::Broker).await.unwrap().is_none());
+    let connection = connect_for(Purpose::Fetches, &dialer, &new, Role::Broker).await;
+    assert_echoes(connection.unwrap().unwrap(), &[5]).await;
+}
+
+#[tokio::test]
+async fn lasting_messages_share_no_memory() {
+    for pipe_bytes in [7, 1 << 20] {
+        let (client, server) = tokio::io::duplex(pipe_bytes);
+        tokio::spawn(echo(over(server)));
+        let sent =
+            [3, 8_170, 30_000, 1].map(|size| (0..=250).cycle().take(size).collect::<Bytes>());
+        let (messages, sender) = over(client).split_lasting::<Bytes>(BYTES_MAX);
+        tokio::spawn(sender.send_all(stream::iter(sent.clone()).map(message).map(Ok)));
+        let received: Vec<_> = messages.try_collect().await.unwrap();
+        assert!(received == sent && received.iter().all(Bytes::is_unique));
+    }
+}
+
+#[tokio::test]
 async fn connections_are_limited_and_end_with_the_server() {
     let (server, address) = serve(Routes::new().with_frames("/any.Service/Method", echo));
     let mut open = Vec::new();

@@ -4,9 +4,9 @@
 //! the caller learns within a round trip that it should slow down or go elsewhere, and the calls inside keep their speed.
 //!
 //! A service may have its own limit ([`Routes::with_apart`](crate::Routes::with_apart)), so that calls that wait for its calls cannot keep
-//! them out.
+//! them out. So may streams ([`StreamLimit`]), which are mostly idle.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,19 +15,28 @@ use http::{Request, Response};
 use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Layer, Service};
 
 use super::{Answer, CallService, HEALTH_PATH, body, refusal};
 use crate::error::Error;
 use crate::routes::service_name;
+
+/// A limit of their own for the methods whose calls stay open.
+#[derive(Debug, Clone, Copy)]
+pub struct StreamLimit {
+    /// Each as `/package.Service/Method`.
+    pub paths: &'static [&'static str],
+    pub count_max: usize,
+}
 
 /// Shared by all connections of a server.
 #[derive(Debug, Clone)]
 pub struct AdmissionLayer {
     places: Arc<Semaphore>,
     /// Of services that have their own, by name.
-    apart: Arc<HashMap<&'static str, Arc<Semaphore>>>,
+    apart: Arc<BTreeMap<&'static str, Arc<Semaphore>>>,
     calls_max: usize,
+    streams: Option<(StreamLimit, Arc<Semaphore>)>,
 }
 
 /// Admits calls to the service below.
@@ -44,19 +53,32 @@ impl AdmissionLayer {
         let calls_max = calls_max.clamp(1, Semaphore::MAX_PERMITS);
         let places = || Arc::new(Semaphore::new(calls_max));
         let apart = apart.map(|name| (name, places())).collect();
-        Self { places: places(), apart: Arc::new(apart), calls_max }
+        Self { places: places(), apart: Arc::new(apart), calls_max, streams: None }
     }
 
-    fn places_for(&self, path: &str) -> &Arc<Semaphore> {
-        self.apart.get(service_name(path)).unwrap_or(&self.places)
+    /// Counts streams apart from calls.
+    #[must_use]
+    pub fn with_streams(self, limit: Option<StreamLimit>) -> Self {
+        let places = |count: usize| Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)));
+        Self { streams: limit.map(|limit| (limit, places(limit.count_max))), ..self }
     }
 
-    fn refuse(&self) -> Response<Body> {
-        let message = format!(
-            "the server is busy: it has reached its limit of {} concurrent requests",
-            self.calls_max
-        );
-        refusal(Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied())
+    /// A place for one call of the method with this path.
+    fn admit(&self, path: &str) -> Result<OwnedSemaphorePermit, Error> {
+        let (places, count_max, what) = match &self.streams {
+            Some((limit, places)) if limit.paths.contains(&path) => {
+                (places, limit.count_max, "open streams")
+            }
+            _ => {
+                let places = self.apart.get(service_name(path)).unwrap_or(&self.places);
+                (places, self.calls_max, "concurrent requests")
+            }
+        };
+        Arc::clone(places).try_acquire_owned().map_err(|_| {
+            let message =
+                format!("the server is busy: it has reached its limit of {count_max} {what}");
+            Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied()
+        })
     }
 }
 
@@ -78,15 +100,15 @@ impl<S: CallService> Service<Request<Body>> for Admission<S> {
     }
 
     fn call(&mut self, request: Request<Body>) -> Answer {
-        let inner = self.inner.clone();
         if request.uri().path().starts_with(HEALTH_PATH) {
-            return Box::pin(inner.oneshot(request));
+            return Box::pin(self.inner.call(request));
         }
-        match Arc::clone(self.layer.places_for(request.uri().path())).try_acquire_owned() {
+        match self.layer.admit(request.uri().path()) {
             Ok(place) => {
-                Box::pin(async move { Ok(body::guard(inner.oneshot(request).await?, place)) })
+                let answer = self.inner.call(request);
+                Box::pin(async move { Ok(body::guard(answer.await?, place)) })
             }
-            Err(_) => Box::pin(std::future::ready(Ok(self.layer.refuse()))),
+            Err(error) => Box::pin(std::future::ready(Ok(refusal(error)))),
         }
     }
 }

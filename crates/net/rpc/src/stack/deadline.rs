@@ -12,7 +12,7 @@ use std::time::Duration;
 use http::{HeaderMap, Request, Response};
 use tokio::time::{Instant, timeout};
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Layer, Service};
 
 use super::{Answer, CallService, refusal};
 use crate::deadline::Deadline;
@@ -69,9 +69,9 @@ impl<S: CallService> Service<Request<Body>> for DeadlineBound<S> {
             Ok(None) => (Deadline::NEVER, self.call_time_max),
         };
         request.extensions_mut().insert(deadline);
-        let inner = self.inner.clone();
+        let answer = self.inner.call(request);
         Box::pin(async move {
-            match timeout(limit, inner.oneshot(request)).await {
+            match timeout(limit, answer).await {
                 Ok(answer) => answer,
                 Err(_) => Ok(refusal(Error::timed_out(limit))),
             }

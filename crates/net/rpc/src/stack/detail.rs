@@ -6,10 +6,10 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 
 use http::{Request, Response};
-use thalweg_panics::{contained, planted};
+use thalweg_panics::{contain, contained, planted};
 use tonic::Status;
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Layer, Service};
 
 use super::{Answer, CallService, refusal};
 use crate::error::Error;
@@ -41,13 +41,12 @@ impl<S: CallService> Service<Request<Body>> for Detailed<S> {
     }
 
     fn call(&mut self, request: Request<Body>) -> Answer {
-        let inner = self.inner.clone();
+        let begun = contain(|| {
+            planted(request.uri().path());
+            self.inner.call(request)
+        });
         Box::pin(async move {
-            let inner = inner.map_request(|request: Request<Body>| {
-                planted(request.uri().path());
-                request
-            });
-            let response = match contained(pin!(inner.oneshot(request))).await {
+            let response = match async { contained(pin!(begun?)).await }.await {
                 Ok(response) => response?,
                 Err(panicked) => return Ok(refusal(panicked.into())),
             };

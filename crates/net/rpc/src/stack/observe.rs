@@ -10,7 +10,7 @@ use thalweg_types::Caller;
 use tokio::time::Instant;
 use tonic::Code;
 use tonic::body::Body;
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Layer, Service};
 use tracing::{Instrument as _, Span};
 
 use super::{Answer, CallService, body};
@@ -77,11 +77,11 @@ impl<S: CallService> Service<Request<Body>> for Observed<S> {
 
     fn call(&mut self, request: Request<Body>) -> Answer {
         let mut call = Call::begin(&request, Arc::clone(&self.observer));
-        let inner = self.inner.clone();
         let span = call.span.clone();
+        let answer = span.in_scope(|| self.inner.call(request));
         Box::pin(
             async move {
-                let response = inner.oneshot(request).await?;
+                let response = answer.await?;
                 call.head(response.headers());
                 Ok(body::guard(response, call))
             }

@@ -4,13 +4,13 @@
 use std::convert::Infallible;
 use std::task::{Context, Poll};
 
-use futures_util::future::{Either, Ready, ready};
+use futures_util::future::{Either, ready};
 use http::{Request, Response};
 use thalweg_tls::NodeIdentity;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use super::{CallService, refusal};
+use super::{Answer, CallService, refusal};
 use crate::nodes::permissions;
 
 #[derive(Debug, Clone, Copy)]
@@ -33,7 +33,7 @@ impl<S> Layer<S> for RolesLayer {
 impl<S: CallService> Service<Request<Body>> for Permitted<S> {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;
+    type Future = Either<S::Future, Answer>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(context)
@@ -43,7 +43,7 @@ impl<S: CallService> Service<Request<Body>> for Permitted<S> {
         let node = request.extensions().get::<NodeIdentity>();
         match node.map_or(Ok(()), |node| permissions::check(node.role, request.uri().path())) {
             Ok(()) => Either::Left(self.inner.call(request)),
-            Err(error) => Either::Right(ready(Ok(refusal(error)))),
+            Err(error) => Either::Right(Box::pin(ready(Ok(refusal(error))))),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use thalweg_proto::producer::v1 as producer;
+use thalweg_proto::stubs::{Decode as _, Undecoded};
 use thalweg_types::{Caller, ErrorCode, Outcome};
 use tokio::sync::Notify;
 use tokio_stream::wrappers::ReceiverStream;
@@ -39,8 +40,10 @@ impl Drop for CountDrop {
 impl Producer for Probe {
     async fn produce(
         &self,
-        request: tonic::Request<producer::ProduceRequest>,
+        request: tonic::Request<Undecoded<producer::ProduceRequest>>,
     ) -> Result<tonic::Response<producer::ProduceResponse>, Status> {
+        let (bytes, memory) = (request.get_ref().bytes.clone(), request.extensions().get());
+        producer::ProduceRequest::decode_request(bytes, memory)?;
         self.callers.lock().unwrap().push(context_of(&request).caller);
         let left = deadline_of(&request).remaining().as_millis().to_string();
         Ok(tonic::Response::new(producer::ProduceResponse {
@@ -54,7 +57,7 @@ impl Producer for Probe {
 
     async fn produce_stream(
         &self,
-        request: tonic::Request<Streaming<producer::ProduceRequest>>,
+        request: tonic::Request<Streaming<Undecoded<producer::ProduceRequest>>>,
     ) -> Result<tonic::Response<Self::ProduceStreamStream>, Status> {
         let (answers, stream) = tokio::sync::mpsc::channel(1);
         tokio::spawn(async move {
@@ -221,6 +224,7 @@ async fn init_producer_within(grpc_timeout: &str) -> (Error, Arc<Probe>) {
     let routes = Routes::new().with(ProducerServer::from_arc(Arc::clone(&probe)));
     let options = StackOptions {
         calls_max: 8,
+        streams: None,
         call_time_max: Duration::from_secs(60),
         request_bytes_max: 1 << 20,
     };

@@ -1,6 +1,7 @@
 //! Forwards connections: chooses a gateway, and then copies bytes in both directions.
 
 mod carry;
+mod fallback;
 mod serving;
 
 use std::collections::HashMap;
@@ -10,6 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -25,6 +28,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use carry::{Pipes, carry_both};
+use fallback::Fallbacks;
 pub(super) use serving::Serving;
 
 /// Gateways are on the same network, so one that does not connect quickly is down.
@@ -44,6 +48,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Clone, Default)]
 pub(super) struct Metrics {
     open: Family<Listener, Gauge>,
+    fallback: Family<Listener, Gauge>,
     unreachable: Family<Listener, Counter>,
 }
 
@@ -61,6 +66,11 @@ impl Metrics {
             metrics.open.clone(),
         );
         registry.register(
+            "edge_connections_fallback",
+            "Open connections forwarded to fallback gateways",
+            metrics.fallback.clone(),
+        );
+        registry.register(
             "edge_connections_unreachable",
             "Connections closed because no gateway accepted them",
             metrics.unreachable.clone(),
@@ -69,17 +79,27 @@ impl Metrics {
     }
 }
 
+/// The names of a listener's gateways. They are looked up for every connection: each stands for as many gateways as it has addresses.
+#[derive(Debug)]
+pub(super) struct Hosts {
+    pub(super) own: Vec<HostPort>,
+    /// These may include the own ones, as a name for all gateways does.
+    pub(super) fallback: Vec<HostPort>,
+    pub(super) fallback_drain_time: Duration,
+}
+
 /// The gateways behind one listener.
 #[derive(Debug)]
 pub(super) struct Gateways {
     listener: Listener,
-    hosts: Vec<HostPort>,
+    hosts: Hosts,
     serving: Serving,
     /// Each connection begins with a PROXY header.
     names_client: bool,
     /// Connections to each, those being made included.
     open: Mutex<HashMap<SocketAddr, usize>>,
     are_reached: Arc<AtomicBool>,
+    fallbacks: Fallbacks,
     pipes: Pipes,
     metrics: Metrics,
 }
@@ -88,13 +108,13 @@ pub(super) struct Gateways {
 struct Counted {
     gateways: Arc<Gateways>,
     address: SocketAddr,
+    is_fallback: bool,
 }
 
 impl Gateways {
-    /// `hosts` are looked up for every connection: each stands for as many gateways as it has addresses.
     pub(super) fn new(
         name: &'static str,
-        hosts: Vec<HostPort>,
+        hosts: Hosts,
         serving: Serving,
         names_client: bool,
         metrics: Metrics,
@@ -108,6 +128,7 @@ impl Gateways {
             names_client,
             open,
             are_reached,
+            fallbacks: Fallbacks::default(),
             pipes: Pipes::default(),
             metrics,
         })
@@ -141,20 +162,30 @@ impl Gateways {
     async fn connect_once(self: &Arc<Self>) -> io::Result<(TcpStream, Counted)> {
         let mut last =
             io::Error::new(io::ErrorKind::NotFound, "no gateway address could be resolved");
-        let mut unready = Vec::new();
-        for (host, address) in self.by_connections(self.addresses().await?) {
-            if !self.serving.includes(host, address).await {
-                unready.push(address);
-                continue;
-            }
-            match self.connect_to(address).await {
-                Ok(connected) => return Ok(connected),
-                Err(error) => last = error,
+        let (mut tried, mut unready) = (Vec::new(), Vec::new());
+        for (hosts, is_fallback) in [(&self.hosts.own, false), (&self.hosts.fallback, true)] {
+            let found = addresses(hosts).await.unwrap_or_else(|error| {
+                last = error;
+                Vec::new()
+            });
+            for (host, address) in self.by_connections(found) {
+                if tried.contains(&address) {
+                    continue;
+                }
+                tried.push(address);
+                if !self.serving.includes(host, address).await {
+                    unready.push((address, is_fallback));
+                    continue;
+                }
+                match self.count(address, is_fallback).connect().await {
+                    Ok(connected) => return Ok(connected),
+                    Err(error) => last = error,
+                }
             }
         }
         // If no gateway is ready, one of them can at least say why.
-        for address in unready {
-            match self.connect_to(address).await {
+        for (address, is_fallback) in unready {
+            match self.count(address, is_fallback).connect().await {
                 Ok(connected) => return Ok(connected),
                 Err(error) => last = error,
             }
@@ -162,37 +193,67 @@ impl Gateways {
         Err(last)
     }
 
-    async fn connect_to(self: &Arc<Self>, address: SocketAddr) -> io::Result<(TcpStream, Counted)> {
-        let counted = self.count(address);
-        Ok((timeout(CONNECT_TIME_MAX, TcpStream::connect(address)).await??, counted))
-    }
-
-    /// The addresses of all hosts. A host that cannot be resolved does not keep the others from being used.
-    async fn addresses(&self) -> io::Result<Vec<(&HostPort, SocketAddr)>> {
-        let (mut found, mut failed) = (Vec::new(), None);
-        for host in &self.hosts {
-            match lookup_host((host.host.as_str(), host.port)).await {
-                Ok(addresses) => found.extend(addresses.map(|address| (host, address))),
-                Err(error) => failed = Some(error),
+    /// Whether a new connection would go to an own gateway. All are tried at once, because a lost one takes a second to fail.
+    async fn is_own_ready(&self) -> bool {
+        let mut probes = FuturesUnordered::new();
+        for (host, address) in addresses(&self.hosts.own).await.unwrap_or_default() {
+            probes.push(async move {
+                self.serving.includes(host, address).await && dial(address).await.is_ok()
+            });
+        }
+        while let Some(is_ready) = probes.next().await {
+            if is_ready {
+                return true;
             }
         }
-        match failed {
-            Some(error) if found.is_empty() => Err(error),
-            _ => Ok(found),
-        }
+        false
     }
 
     fn by_connections<T>(&self, mut addresses: Vec<(T, SocketAddr)>) -> Vec<(T, SocketAddr)> {
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         addresses.sort_by_key(|(_, address)| open.get(address).copied().unwrap_or(0));
-        addresses.dedup_by_key(|(_, address)| *address);
         addresses
     }
 
-    fn count(self: &Arc<Self>, address: SocketAddr) -> Counted {
+    fn count(self: &Arc<Self>, address: SocketAddr, is_fallback: bool) -> Counted {
         *self.open.lock().unwrap_or_else(PoisonError::into_inner).entry(address).or_default() += 1;
         self.metrics.open.get_or_create(&self.listener).inc();
-        Counted { gateways: Arc::clone(self), address }
+        self.metrics.fallback.get_or_create(&self.listener).inc_by(is_fallback.into());
+        Counted { gateways: Arc::clone(self), address, is_fallback }
+    }
+}
+
+/// The addresses of all hosts. A host that cannot be resolved does not keep the others from being used.
+async fn addresses(hosts: &[HostPort]) -> io::Result<Vec<(&HostPort, SocketAddr)>> {
+    let (mut found, mut failed) = (Vec::new(), None);
+    for host in hosts {
+        match lookup_host((host.host.as_str(), host.port)).await {
+            Ok(addresses) => found.extend(addresses.map(|address| (host, address))),
+            Err(error) => failed = Some(error),
+        }
+    }
+    match failed {
+        Some(error) if found.is_empty() => Err(error),
+        _ => Ok(found),
+    }
+}
+
+async fn dial(address: SocketAddr) -> io::Result<TcpStream> {
+    timeout(CONNECT_TIME_MAX, TcpStream::connect(address)).await?
+}
+
+impl Counted {
+    async fn connect(self) -> io::Result<(TcpStream, Self)> {
+        Ok((dial(self.address).await?, self))
+    }
+
+    /// Returns when the client should connect again, to get a nearer gateway.
+    async fn unwanted(&self) {
+        if self.is_fallback {
+            self.gateways.fallbacks.turn_to_close().await;
+        } else {
+            std::future::pending::<()>().await;
+        }
     }
 }
 
@@ -205,7 +266,9 @@ impl Drop for Counted {
                 open.remove(&self.address);
             }
         }
-        self.gateways.metrics.open.get_or_create(&self.gateways.listener).dec();
+        let Gateways { metrics, listener, .. } = &*self.gateways;
+        metrics.open.get_or_create(listener).dec();
+        metrics.fallback.get_or_create(listener).dec_by(self.is_fallback.into());
     }
 }
 
@@ -227,8 +290,10 @@ impl Forwarder {
         let accepting = tokio::spawn(essential("the edge's listener", async move {
             let mut connections = JoinSet::new();
             let forever = accept(&listener, &gateways, connections_max, &mut connections);
+            let drain_time = gateways.hosts.fallback_drain_time;
             tokio::select! {
                 () = forever => {}
+                () = gateways.fallbacks.drain(drain_time, || gateways.is_own_ready()) => {}
                 _ = stopped => {}
             }
             connections
@@ -276,15 +341,16 @@ async fn accept(
     }
 }
 
-async fn pass_on(client: TcpStream, gateways: &Arc<Gateways>) -> io::Result<()> {
-    let (mut gateway, _counted) = gateways.connect().await?;
+async fn pass_on(mut client: TcpStream, gateways: &Arc<Gateways>) -> io::Result<()> {
+    let (mut gateway, counted) = gateways.connect().await?;
     // Both ends write whole messages.
     client.set_nodelay(true)?;
     gateway.set_nodelay(true)?;
     if gateways.names_client {
         gateway.write_all(&proxy::header(client.peer_addr()?, client.local_addr()?)).await?;
     }
-    carry_both(&client, &gateway, &gateways.pipes, SILENCE_TIME_MAX).await
+    carry_both(&mut client, &mut gateway, &gateways.pipes, SILENCE_TIME_MAX, counted.unwanted())
+        .await
 }
 
 #[cfg(test)]

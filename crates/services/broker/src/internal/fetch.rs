@@ -1,20 +1,24 @@
-//! One fetch of a gateway, answered in pieces.
+//! The fetches of other nodes, answered in pieces. They come on a [`stream`], or each as a gRPC call.
 //!
 //! Records are slices of the tail or of buffers read from disk. A piece is sent when the gateway has taken the previous one. Unsent records
 //! count against one memory budget for all gateways.
 
-use std::sync::Arc;
+mod outbox;
+pub(super) mod stream;
 
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{FutureExt as _, Stream};
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_routes::wire;
+use thalweg_routes::{Fetched, wire};
 use thalweg_rpc::Error;
-use thalweg_types::TopicPartition;
+use thalweg_types::{ErrorCode, TopicPartition};
 use tonic::Status;
 
-use super::convert;
+use super::{InternalCalls, convert};
 use crate::broker::Broker;
-use crate::fetch::{FetchCall, FetchMemory, FetchPartition, Replicas};
+use crate::error::FetchError;
+use crate::fetch::{FetchCall, FetchPartition, Replicas};
+
+type Pieces = Vec<proto::FetchResponse>;
 
 /// A validated fetch whose partitions have been looked up.
 pub(super) struct Resolved {
@@ -39,17 +43,34 @@ pub(super) fn resolve(broker: &Broker, request: proto::FetchRequest) -> Result<R
 
 /// The response stream. Polling it starts the fetch, and dropping it cancels the fetch.
 pub(super) fn pieces(
-    broker: Arc<Broker>,
-    memory: Arc<FetchMemory>,
+    InternalCalls { broker, memory, mut closing }: InternalCalls,
     fetch: Resolved,
 ) -> impl Stream<Item = Result<proto::FetchResponse, Status>> + Send {
-    stream::once(async move {
-        let results = broker.fetch_within(&fetch.call, Some(&memory)).await;
-        let results = results
-            .into_iter()
-            .zip(&fetch.names)
-            .map(|(result, at)| result.map_err(|error| convert::unreadable(&broker, &error, at)));
-        stream::iter(wire::fetch::encode_response(results)).map(Ok)
-    })
-    .flatten()
+    let answering = async move {
+        let pieces = tokio::select! {
+            biased;
+            results = broker.fetch_within(&fetch.call, Some(&memory)) => {
+                fetch.encode(&broker, results).into_iter().map(Ok).collect()
+            }
+            _ = closing.wait_for(|is_closing| *is_closing) => {
+                let error = Error::new(ErrorCode::BrokerNotAvailable, "the broker is shutting down");
+                vec![Err(error.not_applied().into())]
+            }
+        };
+        futures_util::stream::iter(pieces)
+    };
+    answering.flatten_stream()
+}
+
+impl Resolved {
+    fn encode(
+        &self,
+        broker: &Broker,
+        results: impl IntoIterator<Item = Result<Fetched, FetchError>>,
+    ) -> Pieces {
+        let results = results.into_iter().zip(&self.names);
+        wire::fetch::encode_response(
+            results.map(|(result, at)| result.map_err(|it| convert::unreadable(broker, &it, at))),
+        )
+    }
 }

@@ -21,7 +21,7 @@ use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_proto::internal::replication::v1::replication_client::ReplicationClient;
 use thalweg_rpc::frames::{self, Messages};
 use thalweg_rpc::slices::Slices;
-use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role};
+use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Purpose, Role};
 use thalweg_types::{ErrorCode, NodeId};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -94,8 +94,8 @@ async fn open(
     leader: NodeId,
     requests: impl Stream<Item = proto::ReplicateRequest> + Send + 'static,
 ) -> Result<Messages<proto::ReplicateResponse>, Error> {
-    let Some(connection) = frames::connect(dialer, &address(image, leader)?, Role::Broker).await?
-    else {
+    let (counting, address) = (counting(dialer, image, leader), address(image, leader)?);
+    let Some(connection) = frames::connect(&counting, &address, Role::Broker).await? else {
         let responses = client(dialer, image, leader)?.replicate(requests).await?.into_inner();
         tracing::info!(%leader, "leader does not accept frames; replicating over gRPC");
         return Ok(responses.err_into().boxed());
@@ -111,10 +111,14 @@ pub(super) fn client(
     image: &Image,
     node: NodeId,
 ) -> Result<ReplicationClient<Channel>, Error> {
-    let channel = dialer
+    let channel = counting(dialer, image, node)
         .channel(&address(image, node)?, Role::Broker)
         .map_err(|error| Error::new(ErrorCode::BrokerNotAvailable, error.to_string()))?;
     Ok(ReplicationClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+}
+
+fn counting(dialer: &Dialer, image: &Image, node: NodeId) -> Dialer {
+    dialer.counting(Purpose::Replication, image.node(node).and_then(|node| node.rack.as_deref()))
 }
 
 fn address(image: &Image, node: NodeId) -> Result<String, Error> {

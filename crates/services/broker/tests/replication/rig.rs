@@ -126,7 +126,7 @@ impl Rig {
             Transport::Frames => broker.replication_service().add_to(Routes::new()),
             Transport::Grpc => Routes::new().with(broker.replication_service().into_server()),
         };
-        let internal = Server::new(server).serve_on(listener, routes.with(service)).unwrap();
+        let internal = Server::new(server).serve_on(listener, service.add_to(routes)).unwrap();
         let controller = Some(controller);
         let node = Node { broker, registry, log_dir: kept, controller, internal, streams };
         self.nodes.insert(number, node);

@@ -4,14 +4,16 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, Fetched, FetchedPartition, Wanted};
+use thalweg_proto::stubs::Encoded;
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Wanted};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
+use super::fetched::{InHand, Piece, with_pieces};
 use super::reading::read;
 use super::starts::{self, Start};
 use crate::convert;
-use crate::decode::{self, Form, Hidden};
+use crate::decode::Form;
 use crate::shared::Shared;
 
 pub(super) const PARTITIONS_MAX: usize = 10_000;
@@ -30,7 +32,7 @@ pub(super) async fn fetch(
     shared: &Shared,
     request: proto::FetchRequest,
     context: &CallContext,
-) -> Result<proto::FetchResponse, Error> {
+) -> Result<Encoded<proto::FetchResponse>, Error> {
     let form = Form::from_wire(request.format)?;
     let isolation = convert::isolation_level(request.isolation_level)?;
     let max_bytes = bytes_or("max_bytes", request.max_bytes, ANSWER_BYTES_DEFAULT)?;
@@ -45,10 +47,7 @@ pub(super) async fn fetch(
             Err(error) => failed.push((place, partition, error)),
         }
     }
-    let positions: Vec<Offset> =
-        partitions.iter().map(|partition| partition.wanted.offset).collect();
-    let limits: Vec<usize> =
-        partitions.iter().map(|partition| partition.wanted.max_bytes).collect();
+    let wanted: Vec<Wanted> = partitions.iter().map(|partition| partition.wanted).collect();
 
     let remaining = context.deadline.remaining();
     let margin = (remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX);
@@ -72,16 +71,25 @@ pub(super) async fn fetch(
     };
 
     let mut budget = Budget { left_bytes: max_bytes as usize, is_used: false };
-    let mut answers = Vec::with_capacity(fetched.len());
-    for ((fetched, from), limit) in fetched.into_iter().zip(positions).zip(limits) {
-        shared.metrics.fetched_bytes.inc_by(size_bytes(&fetched) as u64);
-        answers.push(answer(form, fetched, from, limit, &mut budget).await);
+    let mut pieces = Vec::with_capacity(fetched.len());
+    for (fetched, wanted) in fetched.into_iter().zip(wanted) {
+        let bytes = size_bytes(&fetched);
+        shared.metrics.fetched_bytes.inc_by(bytes as u64);
+        let whole = (bytes > 0).then(|| fetched.clone());
+        let FetchedPartition { topic, partition, result, .. } = fetched;
+        let hand = InHand::new(FetchPartition { topic, partition, wanted }, result, form);
+        let piece = budget.take(hand).await;
+        // Decoded records take more room than their batches, so the response may end before the batches do.
+        if let Some(whole) = whole.filter(|_| piece.answer.error.is_none()) {
+            shared.broker.give_back(whole, Offset(piece.answer.next_offset));
+        }
+        pieces.push(piece);
     }
-    for (place, FetchPartition { topic, partition, .. }, error) in failed {
-        let failure = FetchedPartition { topic, partition, result: Err(error) };
-        answers.insert(place, answer(form, failure, Offset::NONE, 0, &mut budget).await);
+    for (place, mut partition, error) in failed {
+        partition.wanted.offset = Offset::NONE;
+        pieces.insert(place, InHand::new(partition, Err(error), form).blank());
     }
-    Ok(proto::FetchResponse { partitions: answers })
+    Ok(with_pieces(&proto::FetchResponse::default(), pieces))
 }
 
 /// The bytes left in the response for the remaining partitions.
@@ -91,70 +99,23 @@ struct Budget {
     is_used: bool,
 }
 
-async fn answer(
-    form: Form,
-    fetched: FetchedPartition,
-    from: Offset,
-    limit_bytes: usize,
-    budget: &mut Budget,
-) -> proto::FetchedPartition {
-    let FetchedPartition { topic, partition, result } = fetched;
-    let blank = proto::FetchedPartition {
-        topic: topic.to_string(),
-        partition: partition.0,
-        next_offset: from.0,
-        ..Default::default()
-    };
-    let failed =
-        |error: Error, blank| proto::FetchedPartition { error: Some(error.to_detail()), ..blank };
-    let fetched = match result {
-        Ok(fetched) => fetched,
-        Err(error) => return failed(error, blank),
-    };
-    let answered = with_positions(blank, &fetched);
-    if budget.is_used && budget.left_bytes == 0 {
-        return answered;
-    }
-    let bytes_max = budget.left_bytes.min(limit_bytes);
-    let hidden = Hidden::new(fetched.aborted);
-    match decode::decode(form, fetched.batches, &hidden, from, bytes_max).await {
-        // The first record, once decompressed, exceeds the remaining budget, and the response has other records already.
-        Ok(decoded) if budget.is_used && decoded.bytes > budget.left_bytes => {
-            budget.left_bytes = 0;
-            answered
+impl Budget {
+    async fn take(&mut self, mut hand: InHand) -> Piece {
+        let mut blank = hand.blank();
+        if hand.is_empty() || (self.is_used && self.left_bytes == 0) {
+            return blank;
         }
-        Ok(decoded) => {
-            budget.left_bytes = budget.left_bytes.saturating_sub(decoded.bytes);
-            budget.is_used |= decoded.bytes > 0;
-            with_load(answered, decoded)
+        let bytes_max = self.left_bytes.min(hand.partition.wanted.max_bytes);
+        let piece = hand.answer(bytes_max, usize::MAX).await;
+        if piece.answer.error.is_some() {
+            blank.answer.error = piece.answer.error;
+            return blank;
         }
-        Err(error) => failed(error, answered),
-    }
-}
-
-/// Adds what is known of the partition.
-pub(super) fn with_positions(
-    answer: proto::FetchedPartition,
-    fetched: &Fetched,
-) -> proto::FetchedPartition {
-    proto::FetchedPartition {
-        high_watermark: fetched.high_watermark.0,
-        last_stable_offset: fetched.last_stable_offset.0,
-        log_start_offset: fetched.log_start_offset.0,
-        ..answer
-    }
-}
-
-/// Adds records or batches.
-pub(super) fn with_load(
-    answer: proto::FetchedPartition,
-    decoded: decode::Decoded,
-) -> proto::FetchedPartition {
-    proto::FetchedPartition {
-        next_offset: decoded.next_offset.map_or(answer.next_offset, |next| next.0),
-        records: decoded.records,
-        batches: decoded.batches,
-        ..answer
+        // The first record, once decompressed, may exceed what the other partitions have left.
+        let fits = !self.is_used || piece.bytes <= self.left_bytes;
+        self.left_bytes = self.left_bytes.saturating_sub(piece.bytes);
+        self.is_used |= piece.bytes > 0;
+        if fits { piece } else { blank }
     }
 }
 

@@ -1,161 +1,144 @@
 //! The batches that one fetch returned for one partition, handed out piece by piece.
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_record::Batches;
+use thalweg_proto::stubs::Encoded;
+use thalweg_proto::stubs::slices::Slices;
 use thalweg_routes::{FetchPartition, Fetched};
 use thalweg_rpc::Error;
-use thalweg_types::Offset;
 
-use super::fetch::with_positions;
-use crate::decode::{self, Form, Hidden};
+use crate::decode::{self, Form, Hidden, Transcoded, Transcoder};
+
+/// The number of `partitions` in `FetchResponse`, `FetchStreamResponse` and `SubscribeRecords`.
+const PARTITIONS_TAG: u32 = 1;
+/// The numbers of `FetchedPartition.batches` and `SubscribeResponse.records`.
+const BATCHES_TAG: u32 = 9;
+const SUBSCRIBED_TAG: u32 = 5;
 
 pub(super) struct InHand {
     /// Its offset is where the next piece begins.
     pub(super) partition: FetchPartition,
-    form: Form,
-    result: Result<Fetched, Error>,
-    hidden: Hidden,
-    /// Not yet decoded; for records, one batch each.
-    batches: VecDeque<Bytes>,
-    /// Of the batch that was decoded last.
-    records: VecDeque<proto::Record>,
-    /// Where that batch ends.
-    records_end: Offset,
+    /// What every piece says about the partition.
+    head: proto::FetchedPartition,
+    left: Left,
+}
+
+enum Left {
+    Records(Transcoder),
+    Batches(Form, Vec<Bytes>, Hidden),
+    Nothing,
 }
 
 /// One partition's share of a message.
+#[derive(Default)]
 pub(super) struct Piece {
+    /// Without its records or batches.
     pub(super) answer: proto::FetchedPartition,
     /// The size of its records or batches.
     pub(super) bytes: usize,
+    /// Of its records. Empty for batches.
+    pub(super) offsets: Vec<i64>,
     /// Where they end; `None` if there are none. Only hidden batches and gaps lie between there and the next offset.
     pub(super) records_end: Option<i64>,
+    records: Bytes,
+    batches: Vec<Bytes>,
 }
 
 impl InHand {
     pub(super) fn new(
         partition: FetchPartition,
-        mut result: Result<Fetched, Error>,
+        result: Result<Fetched, Error>,
         form: Form,
     ) -> Self {
-        let records_end = partition.wanted.offset;
-        let aborted = result.as_mut().map(|fetched| std::mem::take(&mut fetched.aborted));
-        let hidden = Hidden::new(aborted.unwrap_or_default());
-        let empty = Self {
-            partition,
-            form,
-            result,
-            hidden,
-            batches: VecDeque::new(),
-            records: VecDeque::new(),
-            records_end,
+        let mut head = proto::FetchedPartition {
+            topic: partition.topic.to_string(),
+            partition: partition.partition.0,
+            ..Default::default()
         };
-        let split = match &empty.result {
-            Ok(fetched) if form == Form::Records => split(&fetched.batches),
-            Ok(fetched) => Ok(fetched.batches.iter().cloned().collect()),
-            Err(error) => Err(error.clone()),
+        let fetched = match result {
+            Ok(fetched) => fetched,
+            Err(error) => {
+                head.error = Some(error.to_detail());
+                return Self { partition, head, left: Left::Nothing };
+            }
         };
-        match split {
-            Ok(batches) => Self { batches, ..empty },
-            Err(error) => Self { result: Err(error), ..empty },
-        }
+        head.high_watermark = fetched.high_watermark.0;
+        head.last_stable_offset = fetched.last_stable_offset.0;
+        head.log_start_offset = fetched.log_start_offset.0;
+        let (hidden, from) = (Hidden::new(fetched.aborted), partition.wanted.offset);
+        let left = match form {
+            _ if fetched.batches.is_empty() => Left::Nothing,
+            Form::Records => Left::Records(Transcoder::new(fetched.batches, hidden, from)),
+            Form::Batches | Form::BatchesAndMarkers => Left::Batches(form, fetched.batches, hidden),
+        };
+        Self { partition, head, left }
     }
 
     /// Everything has been taken out.
     pub(super) fn is_empty(&self) -> bool {
-        self.batches.is_empty() && self.records.is_empty()
+        matches!(self.left, Left::Nothing)
+    }
+
+    /// A piece without records, which leaves the reader where it is.
+    pub(super) fn blank(&self) -> Piece {
+        let next_offset = self.partition.wanted.offset.0;
+        let answer = proto::FetchedPartition { next_offset, ..self.head.clone() };
+        Piece { answer, ..Piece::default() }
     }
 
     /// The next piece, of about `budget_bytes` and at most so many decoded records. At least one batch or record, if there is one.
     pub(super) async fn answer(&mut self, budget_bytes: usize, records_max: usize) -> Piece {
-        let mut answer = proto::FetchedPartition {
-            topic: self.partition.topic.to_string(),
-            partition: self.partition.partition.0,
-            ..Default::default()
-        };
-        let (mut bytes, mut records_end) = (0, None);
-        if let Ok(fetched) = &self.result {
-            answer = with_positions(answer, fetched);
-            let filled = match self.form {
-                Form::Records => {
-                    self.fill_records(&mut answer, budget_bytes, records_max).await.map(|bytes| {
-                        (bytes, answer.records.last().map(|record| record.offset.saturating_add(1)))
-                    })
+        match std::mem::replace(&mut self.left, Left::Nothing) {
+            Left::Records(mut transcoder) => {
+                let Transcoded { encoded, offsets, bytes, error } =
+                    transcoder.take(budget_bytes, records_max).await;
+                self.partition.wanted.offset = transcoder.next_offset;
+                self.head.error = error.as_ref().map(Error::to_detail);
+                if !transcoder.is_empty() {
+                    self.left = Left::Records(transcoder);
                 }
-                Form::Batches | Form::BatchesAndMarkers => self.fill_batches(&mut answer).await,
-            };
-            match filled {
-                Ok(filled) => (bytes, records_end) = filled,
-                Err(error) => self.fail(error),
+                let records_end = offsets.last().map(|last| last.saturating_add(1));
+                Piece { bytes, offsets, records_end, records: encoded.into(), ..self.blank() }
             }
-        }
-        answer.error = self.result.as_ref().err().map(Error::to_detail);
-        answer.next_offset = self.partition.wanted.offset.0;
-        Piece { answer, bytes, records_end }
-    }
-
-    async fn fill_records(
-        &mut self,
-        answer: &mut proto::FetchedPartition,
-        budget_bytes: usize,
-        records_max: usize,
-    ) -> Result<usize, Error> {
-        let mut used_bytes = 0;
-        loop {
-            while let Some(record) = self.records.front() {
-                let bytes = decode::charged_bytes(record);
-                let is_full =
-                    used_bytes + bytes > budget_bytes || answer.records.len() >= records_max;
-                if used_bytes > 0 && is_full {
-                    return Ok(used_bytes);
-                }
-                used_bytes += bytes;
-                self.partition.wanted.offset =
-                    Offset(record.offset).checked_add(1).unwrap_or(self.records_end);
-                answer.records.extend(self.records.pop_front());
-            }
-            self.partition.wanted.offset = self.partition.wanted.offset.max(self.records_end);
-            let Some(batch) = self.batches.pop_front() else { return Ok(used_bytes) };
-            let from = self.partition.wanted.offset;
-            let decoded =
-                decode::decode(Form::Records, vec![batch], &self.hidden, from, usize::MAX).await?;
-            self.records = decoded.records.into();
-            self.records_end = decoded.next_offset.unwrap_or(from);
+            Left::Batches(form, batches, hidden) => self.batches(form, batches, &hidden).await,
+            Left::Nothing => self.blank(),
         }
     }
 
-    /// All of them: the brokers were asked for as many as fit. Returns their size and their end.
-    async fn fill_batches(
-        &mut self,
-        answer: &mut proto::FetchedPartition,
-    ) -> Result<(usize, Option<i64>), Error> {
-        let batches = std::mem::take(&mut self.batches).into();
+    /// All of them: the brokers were asked for as many as fit.
+    async fn batches(&mut self, form: Form, batches: Vec<Bytes>, hidden: &Hidden) -> Piece {
         let from = self.partition.wanted.offset;
-        let decoded = decode::decode(self.form, batches, &self.hidden, from, usize::MAX).await?;
+        let decoded = decode::decode(form, batches, hidden, from, usize::MAX).await;
+        self.head.error = decoded.as_ref().err().map(Error::to_detail);
+        let decoded = decoded.unwrap_or_default();
         self.partition.wanted.offset = decoded.next_offset.unwrap_or(from);
-        answer.batches = decoded.batches;
-        Ok((decoded.bytes, decoded.batches_end.map(|end| end.0)))
-    }
-
-    fn fail(&mut self, error: Error) {
-        self.result = Err(error);
-        self.batches.clear();
-        self.records.clear();
+        let records_end = decoded.batches_end.map(|end| end.0);
+        Piece { bytes: decoded.bytes, records_end, batches: decoded.batches, ..self.blank() }
     }
 }
 
-fn split(batches: &[Bytes]) -> Result<VecDeque<Bytes>, Error> {
-    let mut single = VecDeque::new();
-    for bytes in batches {
-        for batch in Batches::new(bytes) {
-            let (_, batch) = batch.map_err(|error| {
-                Error::new(error.code(), format!("cannot decode a stored batch: {error}"))
-            })?;
-            single.push_back(bytes.slice_ref(batch));
-        }
+/// Encodes `message` with the pieces as its `partitions`. Their records and batches are not copied, unless they are small.
+pub(super) fn with_pieces<M: prost::Message + Default>(
+    message: &M,
+    pieces: Vec<Piece>,
+) -> Encoded<M> {
+    let mut encoded = Encoded::of(message);
+    for Piece { answer, records, batches, .. } in pieces {
+        let mut partition = Slices::of(&answer);
+        partition.put_slice(records);
+        batches.into_iter().for_each(|batch| partition.put_bytes(BATCHES_TAG, batch));
+        encoded.0.put_nested(PARTITIONS_TAG, partition);
     }
-    Ok(single)
+    encoded
+}
+
+/// The message that brings records to a subscriber.
+pub(super) fn subscribed(
+    pieces: Vec<Piece>,
+    charged_bytes: u64,
+) -> Encoded<proto::SubscribeResponse> {
+    let records = proto::SubscribeRecords { charged_bytes, ..Default::default() };
+    let mut response = Encoded::of(&proto::SubscribeResponse::default());
+    response.0.put_nested(SUBSCRIBED_TAG, with_pieces(&records, pieces).0);
+    response
 }

@@ -7,7 +7,7 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::Offset;
 
 use super::fetch;
-use crate::decode::{self, Hidden};
+use crate::decode::{self, Hidden, Transcoder};
 
 /// Checks the partitions of a request: each once, nothing negative.
 pub fn check_fetch(request: proto::FetchRequest) {
@@ -21,8 +21,11 @@ pub fn check_fetch(request: proto::FetchRequest) {
     assert!(partitions.iter().all(|one| one.wanted.offset.0 >= 0 && one.wanted.max_bytes > 0));
 }
 
-/// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget.
+/// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget. The
+/// transcoder writes the same records.
 pub fn decode_records(batches: &[Bytes], from: Offset, budget_bytes: usize) {
+    let mut transcoder = Transcoder::new(batches.to_vec(), Hidden::default(), from);
+    let transcoded = transcoder.take_here(budget_bytes, usize::MAX);
     let Ok(decoded) = decode::as_records(batches, &Hidden::default(), from, budget_bytes) else {
         return;
     };
@@ -30,5 +33,10 @@ pub fn decode_records(batches: &[Bytes], from: Offset, budget_bytes: usize) {
     assert!(decoded.bytes <= budget_bytes || decoded.records.len() <= 1);
     if let (Some(last), Some(next)) = (decoded.records.last(), decoded.next_offset) {
         assert!(last.offset < next.0, "the last record {} is before {next}", last.offset);
+    }
+    // Where batches overlap, which they never do in a log, the transcoder skips the offsets that it has passed.
+    if decoded.records.iter().map(|record| record.offset).eq(transcoded.offsets) {
+        let message = proto::FetchedPartition { records: decoded.records, ..Default::default() };
+        assert_eq!(transcoded.encoded, prost::Message::encode_to_vec(&message));
     }
 }

@@ -7,13 +7,63 @@ use thalweg_routes::{FetchCall, FetchedPartition};
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{Caller, TopicName};
+use tokio::time::sleep;
 
 use super::fetch::size_bytes;
 use crate::rights::Refused;
-use crate::shared::Shared;
+use crate::shared::{Shared, stopping_error};
 
-/// One result for each partition, in the order of the call.
+/// A waiting reader's permissions are checked when the metadata changes, but at most this often.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
+
+/// One result for each partition, in the order of the call. The wait for records ends if the client loses a permission, or
+/// the gateway stops.
 pub(super) async fn read(
+    shared: &Shared,
+    caller: &Caller,
+    mut call: FetchCall,
+) -> Result<Vec<FetchedPartition>, Error> {
+    if let Some(rack) = shared.broker.rack() {
+        rack.clone_into(&mut call.rack);
+    }
+    if call.bounds.max_wait > CHECK_PAUSE {
+        // An empty answer would bring the client straight back.
+        if *shared.stopping.borrow() {
+            return Err(stopping_error());
+        }
+        tokio::select! {
+            biased;
+            fetched = read_allowed(shared, caller, call.clone()) => return fetched,
+            revoked = revoked(shared, caller, &call) => revoked?,
+            () = shared.stopped() => {}
+        }
+        call.bounds.max_wait = Duration::ZERO;
+    }
+    read_allowed(shared, caller, call).await
+}
+
+/// Returns when the client may no longer read one of the topics, and fails when it is no longer admitted.
+async fn revoked(shared: &Shared, caller: &Caller, call: &FetchCall) -> Result<(), Error> {
+    let mut changed = shared.feed.changed();
+    changed.mark_unchanged();
+    loop {
+        let left_ms = caller.identity.end.map(|end| end.0.saturating_sub(shared.clock.now().0));
+        let left = Duration::from_millis(left_ms.unwrap_or(0).max(0).unsigned_abs());
+        tokio::select! {
+            biased;
+            Ok(()) = changed.changed() => {}
+            () = sleep(left), if left_ms.is_some() => {}
+            else => std::future::pending().await,
+        }
+        let rights = shared.authorizer.admit(caller)?;
+        if !call.partitions.iter().all(|it| rights.allows(Read.on_topic(it.topic.as_str()))) {
+            return Ok(());
+        }
+        sleep(CHECK_PAUSE).await;
+    }
+}
+
+async fn read_allowed(
     shared: &Shared,
     caller: &Caller,
     mut call: FetchCall,
@@ -26,6 +76,7 @@ pub(super) async fn read(
             topic: asked.topic.clone(),
             partition: asked.partition,
             result: Err(error),
+            origin: None,
         },
     );
     if !refused.is_empty() {

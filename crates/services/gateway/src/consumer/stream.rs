@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::stubs::Encoded;
 use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
@@ -24,7 +25,8 @@ use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
 
 use super::credit::Credit;
-use super::fetched::{InHand, Piece};
+use super::fetched::{InHand, with_pieces};
+use super::unlisted::Unlisted;
 use super::{fetch, reading, starts};
 use crate::convert;
 use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
@@ -41,7 +43,7 @@ const MESSAGES_WAITING_MAX: usize = 2;
 /// Pause before brokers are asked again when no leader answers for a partition.
 const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
 
-type Messages = mpsc::Sender<Result<proto::FetchStreamResponse, Status>>;
+type Messages = mpsc::Sender<Result<Encoded<proto::FetchStreamResponse>, Status>>;
 
 /// The messages of one stream. The work is done in a task of its own until the client is gone, the deadline has passed, or nothing
 /// is left to follow.
@@ -49,9 +51,10 @@ pub(super) fn records(
     shared: Arc<Shared>,
     requests: Streaming<proto::FetchStreamRequest>,
     context: CallContext,
-) -> BoxStream<'static, Result<proto::FetchStreamResponse, Status>> {
+) -> BoxStream<'static, Result<Encoded<proto::FetchStreamResponse>, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
     let task = tokio::spawn(async move {
+        let mut unlisted = Unlisted::default();
         let result = tokio::select! {
             biased;
             () = messages.closed() => return,
@@ -60,10 +63,15 @@ pub(super) fn records(
                 ErrorCode::RequestTimedOut,
                 "the stream's deadline has passed",
             ).not_applied()),
-            result = follow(&shared, &context.caller, requests, &messages) => result,
+            result = follow(&shared, &context.caller, requests, &messages, &mut unlisted) => result,
         };
         if let Err(error) = result {
-            // The send fails only if the client has disconnected.
+            // The sends fail only if the client has disconnected.
+            if error == stopping_error()
+                && let Some(last) = unlisted.into_message()
+            {
+                let _ = messages.send(Ok(Encoded::of(&last))).await;
+            }
             let _ = messages.send(Err(error.into())).await;
         }
     });
@@ -75,6 +83,7 @@ async fn follow(
     caller: &Caller,
     mut requests: Streaming<proto::FetchStreamRequest>,
     messages: &Messages,
+    unlisted: &mut Unlisted,
 ) -> Result<(), Error> {
     let Some(first) = requests.message().await.map_err(unreadable)? else { return Ok(()) };
     let Some(Message::Start(start)) = first.message else {
@@ -82,7 +91,7 @@ async fn follow(
     };
     let mut grants = Grants { requests, credit: Credit::new(start.credit_bytes)?, is_final: false };
     grants.credit.begin_waiting();
-    let mut reader = Reader::start(shared, caller, start).await?;
+    let mut reader = Reader::start(shared, caller, start, unlisted).await?;
     loop {
         if reader.is_done() || !grants.available().await? {
             return Ok(());
@@ -98,12 +107,12 @@ async fn follow(
             }
             continue;
         }
+        // The place comes first, so that a stop cannot drop a message whose partitions count as listed.
+        let Ok(place) = messages.reserve().await else { return Ok(()) };
         reader.withhold_forbidden(shared.authorizer.admit(caller)?);
-        if let Some(message) = reader.next_message().await {
-            grants.credit.charge(message.charged_bytes);
-            if messages.send(Ok(message)).await.is_err() {
-                return Ok(());
-            }
+        if let Some((message, charged_bytes)) = reader.next_message(unlisted).await {
+            grants.credit.charge(charged_bytes);
+            place.send(Ok(message));
         }
     }
 }
@@ -164,6 +173,8 @@ struct Reader {
     min_bytes: usize,
     max_bytes: usize,
     max_wait: Duration,
+    /// The last fetch found nothing to send.
+    is_idle: bool,
     /// The partitions to fetch next. A partition with unsent data is left out and rejoins at the back, so each gets to be filled first.
     partitions: Vec<FetchPartition>,
     in_hand: VecDeque<InHand>,
@@ -176,6 +187,7 @@ impl Reader {
         shared: &Shared,
         caller: &Caller,
         start: proto::FetchStreamStart,
+        unlisted: &mut Unlisted,
     ) -> Result<Self, Error> {
         let min_bytes = convert::at_most("min_bytes", start.min_bytes, fetch::BYTES_MAX)?.max(1);
         let max_bytes = fetch::bytes_or("max_bytes", start.max_bytes, MESSAGE_BYTES_DEFAULT)?;
@@ -191,12 +203,18 @@ impl Reader {
             min_bytes: min_bytes.min(max_bytes) as usize,
             max_bytes: max_bytes as usize,
             max_wait: Duration::from_millis(max_wait_ms.into()),
+            is_idle: false,
             partitions: Vec::new(),
             in_hand: VecDeque::new(),
             leaderless: HashMap::new(),
         };
         let starts = fetch::partitions(start.partitions)?;
-        for (partition, found) in starts::resolve(shared, caller, starts, reader.isolation).await? {
+        let looked_up: Vec<_> = starts.iter().map(|start| start.query.is_some()).collect();
+        let resolved = starts::resolve(shared, caller, starts, reader.isolation).await?;
+        for ((partition, found), is_looked_up) in resolved.into_iter().zip(looked_up) {
+            if is_looked_up && found.is_ok() {
+                unlisted.add(&partition);
+            }
             match found {
                 Ok(()) => reader.partitions.push(partition),
                 Err(error) => {
@@ -220,14 +238,15 @@ impl Reader {
         grants: &mut Grants,
     ) -> Result<Option<Vec<FetchedPartition>>, Error> {
         let max_bytes = self.max_bytes.min(grants.credit.left_bytes().max(1));
+        // Once the client's wait has passed, the next record is sent at once. Only a missing leader still needs a look at the time.
+        let (min_bytes, max_wait) = if self.is_idle || self.min_bytes == 1 {
+            (1, self.max_wait.max(shared.leader_wait_max / 2))
+        } else {
+            (self.min_bytes.min(max_bytes), self.max_wait)
+        };
         let call = FetchCall {
             partitions: self.partitions.clone(),
-            bounds: Bounds {
-                min_bytes: self.min_bytes.min(max_bytes),
-                max_bytes,
-                max_wait: self.max_wait,
-                isolation: self.isolation,
-            },
+            bounds: Bounds { min_bytes, max_bytes, max_wait, isolation: self.isolation },
             rack: self.rack.clone(),
         };
         let mut asking = std::pin::pin!(reading::read(shared, caller, call));
@@ -252,6 +271,7 @@ impl Reader {
                 self.in_hand.push_back(InHand::new(partition, fetched.result, self.form));
             }
         }
+        self.is_idle = self.in_hand.is_empty();
     }
 
     /// Whether the result is a leader error that has lasted less than `wait_max`. The reader then continues as if there were no new
@@ -279,16 +299,19 @@ impl Reader {
         }
     }
 
-    /// Builds the next message from the fetched data. `None` if there is nothing to send.
-    async fn next_message(&mut self) -> Option<proto::FetchStreamResponse> {
-        let mut message = proto::FetchStreamResponse::default();
+    /// Builds the next message from the fetched data, and returns it with its charge. `None` if there is nothing to send.
+    async fn next_message(
+        &mut self,
+        unlisted: &mut Unlisted,
+    ) -> Option<(Encoded<proto::FetchStreamResponse>, u64)> {
+        let mut pieces = Vec::new();
         let mut used_bytes = 0;
         while used_bytes < self.max_bytes
             && let Some(hand) = self.in_hand.front_mut()
         {
             let from = hand.partition.wanted.offset;
-            let Piece { answer, mut bytes, .. } =
-                hand.answer(self.max_bytes - used_bytes, usize::MAX).await;
+            let piece = hand.answer(self.max_bytes - used_bytes, usize::MAX).await;
+            let (answer, mut bytes) = (&piece.answer, piece.bytes);
             if bytes == 0 && answer.next_offset > from.0 {
                 // Only hidden batches: a client that reads up to an offset must learn that it is there. It is not free, because clients
                 // grant what they were charged, and a grant of 0 is an error.
@@ -302,11 +325,13 @@ impl Reader {
             }
             used_bytes += bytes;
             if answer.error.is_some() || bytes > 0 {
-                message.partitions.push(answer);
+                pieces.push(piece);
             }
         }
-        message.charged_bytes = used_bytes as u64;
-        (!message.partitions.is_empty()).then_some(message)
+        pieces.iter().for_each(|piece| unlisted.remove(&piece.answer));
+        let charged_bytes = used_bytes as u64;
+        let message = proto::FetchStreamResponse { charged_bytes, ..Default::default() };
+        (!pieces.is_empty()).then(|| (with_pieces(&message, pieces), charged_bytes))
     }
 }
 
@@ -319,6 +344,8 @@ pub(super) fn is_about_leader(error: &Error) -> bool {
             | ErrorCode::NetworkException
             | ErrorCode::RequestTimedOut
             | ErrorCode::OffsetNotAvailable
+            | ErrorCode::ReplicaNotAvailable
+            | ErrorCode::ThrottlingQuotaExceeded
     )
 }
 
@@ -378,6 +405,7 @@ mod tests {
             min_bytes: 1,
             max_bytes: 1_000,
             max_wait: Duration::ZERO,
+            is_idle: false,
             partitions: (0..4).map(partition).collect(),
             in_hand: VecDeque::new(),
             leaderless: (2..4).map(|index| (name(index), Instant::now())).collect(),
@@ -392,10 +420,12 @@ mod tests {
             topic: asked.topic,
             partition: asked.partition,
             result,
+            origin: None,
         });
         reader.take(fetched.collect(), Duration::MAX);
         assert_eq!(reader.leaderless.keys().collect::<Vec<_>>(), [&name(2)]);
-        let message = reader.next_message().await.unwrap();
+        let message =
+            reader.next_message(&mut Unlisted::default()).await.unwrap().0.decode().unwrap();
         let told = message.partitions.iter().map(|one| (one.partition, one.error.is_some()));
         assert_eq!(told.collect::<Vec<_>>(), [(0, false), (1, true)]);
         let next = reader.partitions.iter().map(|one| (one.partition.0, one.wanted.offset.0));

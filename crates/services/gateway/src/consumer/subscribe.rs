@@ -22,11 +22,11 @@ mod slots;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, TryStreamExt as _};
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
@@ -35,6 +35,7 @@ use tonic::{Status, Streaming};
 
 use super::credit::Credit;
 use super::stream::unreadable;
+use crate::drain::LAST_COMMIT_WAIT_MAX;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::responses_of;
 use holding::Holding;
@@ -46,17 +47,14 @@ use session::Session;
 /// Messages made but not yet taken by the connection: one on its way, one ready.
 const MESSAGES_WAITING_MAX: usize = 2;
 
-/// Timeout of the final commit after the client has disconnected.
-const LAST_COMMIT_WAIT_MAX: Duration = Duration::from_secs(5);
-
-type Messages = mpsc::Sender<Result<proto::SubscribeResponse, Status>>;
+type Messages = mpsc::Sender<Result<Encoded<proto::SubscribeResponse>, Status>>;
 
 /// The messages of one stream. The member leaves when the stream ends, however it ends.
 pub(super) fn records(
     shared: Arc<Shared>,
     requests: Streaming<proto::SubscribeRequest>,
     context: CallContext,
-) -> BoxStream<'static, Result<proto::SubscribeResponse, Status>> {
+) -> BoxStream<'static, Result<Encoded<proto::SubscribeResponse>, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
     let task = tokio::spawn(async move {
         if let Err(error) = subscribe(shared, requests, context, &messages).await {
@@ -89,6 +87,7 @@ async fn subscribe(
     let credit = Credit::new(start.credit_bytes)?;
     let options = Options::from_wire(start, Arc::clone(&context.caller))?;
     options.check_rights(shared.rights(&context)?)?;
+    let draining = shared.drain.enter().ok_or_else(stopping_error)?;
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
@@ -98,16 +97,22 @@ async fn subscribe(
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),
         () = context.deadline.passed() => Err(too_late()),
+        () = draining.overdue() => Err(stopping_error()),
         error = holding.ended() => Err(error),
-        result = session.run(&mut requests, messages) => result,
+        result = session.run(&mut requests, messages, &draining) => result,
     };
     // Commit once more, so that the client's last acknowledgements are not lost.
-    match timeout(LAST_COMMIT_WAIT_MAX, session.commit(false)).await {
+    match timeout(LAST_COMMIT_WAIT_MAX, session.commit_last()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(group, %error, "subscriber's final offset commit failed"),
         Err(_) => tracing::debug!(group, "subscriber's final offset commit timed out"),
     }
-    session.into_membership().leave().await;
+    let membership = session.into_membership();
+    if draining.has_successor() && result == Err(stopping_error()) {
+        membership.hand_over().await;
+    } else {
+        membership.leave().await;
+    }
     result
 }
 

@@ -1,7 +1,11 @@
 //! Batches to records, and as they are.
 
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+
 use super::*;
-use thalweg_record::{BatchBuilder, control_batch, stamp};
+use thalweg_record::{BatchBuilder, RecordHeader, control_batch, stamp};
 use thalweg_types::{
     AbortedRange, CoordinatorEpoch, LeaderEpoch, Marker, ProducerEpoch, ProducerId, Sequence,
     Timestamp, TransactionProtocol, TransactionResult,
@@ -137,6 +141,7 @@ async fn aborted_batches_and_markers_are_left_out_of_every_piece_in_both_forms()
             decode(Form::Records, piece.clone(), &hidden, from, usize::MAX).await.unwrap();
         assert_eq!(offsets(&records), kept.iter().map(|at| *at as i64).collect::<Vec<_>>());
         assert_eq!(records.next_offset, next);
+        assert_transcoded_as_generated(&piece, &hidden, from, 50);
 
         let batches = decode(Form::Batches, piece, &hidden, from, usize::MAX).await.unwrap();
         let expected: Vec<u8> = kept.iter().flat_map(|at| log[*at].to_vec()).collect();
@@ -145,4 +150,75 @@ async fn aborted_batches_and_markers_are_left_out_of_every_piece_in_both_forms()
         assert_eq!(batches.batches_end, kept.last().map(|at| Offset(*at as i64 + 1)));
         assert_eq!(batches.next_offset, next);
     }
+}
+
+/// Takes the log piece by piece, and compares each piece with what the generated encoder makes of the decoded records.
+fn assert_transcoded_as_generated(log: &[Bytes], hidden: &Hidden, from: Offset, budget: usize) {
+    let mut transcoder = Transcoder::new(log.to_vec(), hidden.clone(), from);
+    while !transcoder.is_empty() {
+        let from = transcoder.next_offset;
+        let decoded = as_records(log, hidden, from, budget).unwrap();
+        let taken = transcoder.take_here(budget, usize::MAX);
+        assert!(taken.error.is_none(), "{taken:?}");
+        assert_eq!((taken.offsets, taken.bytes), (offsets(&decoded), decoded.bytes));
+        assert_eq!(transcoder.next_offset, decoded.next_offset.unwrap_or(from));
+        assert_eq!(transcoder.is_empty(), !decoded.is_cut);
+        let message = proto::FetchedPartition { records: decoded.records, ..Default::default() };
+        assert_eq!(taken.encoded, prost::Message::encode_to_vec(&message));
+    }
+}
+
+/// Null, empty, or with a length of one to three bytes.
+fn any_field() -> impl Strategy<Value = Option<Vec<u8>>> {
+    let length = prop_oneof![4 => 0..3_usize, 4 => 90..140_usize, 1 => 16_300..16_400_usize];
+    option::of((any::<u8>(), length).prop_map(|(byte, length)| vec![byte; length]))
+}
+
+/// Its header keys need not be UTF-8.
+fn any_batch() -> impl Strategy<Value = BytesMut> {
+    let headers = vec((vec(any::<u8>(), 0..4), any_field()), 0..3);
+    let time = prop_oneof![-1..2_i64, 0..1_i64 << 50];
+    let compression = prop_oneof![Just(CompressionType::None), Just(CompressionType::Lz4)];
+    let records = vec((time, any_field(), any_field(), headers), 1..6);
+    (compression, records).prop_map(|(compression, records)| {
+        let mut builder = BatchBuilder::new(compression);
+        for (time, key, value, headers) in records {
+            let headers =
+                headers.iter().map(|(key, it)| RecordHeader { key, value: it.as_deref() });
+            let headers: Vec<_> = headers.collect();
+            builder.push(Timestamp(time), key.as_deref(), value.as_deref(), &headers).unwrap();
+        }
+        builder.finish().unwrap()
+    })
+}
+
+proptest! {
+    #[test]
+    fn the_transcoder_writes_the_bytes_of_the_generated_encoder(
+        mut batches in vec(any_batch(), 1..5),
+        base in prop_oneof![Just(0), 0..1_i64 << 60],
+        epoch in -1..3_i32,
+        skipped in 0..8_i64,
+        budget in prop_oneof![0..2_000_usize, Just(usize::MAX)],
+    ) {
+        for (batch, number) in batches.iter_mut().zip(0..) {
+            stamp(batch, Offset(base + 5 * number), LeaderEpoch(epoch));
+        }
+        let log: Vec<Bytes> = batches.chunks(2).map(|run| run.concat().into()).collect();
+        assert_transcoded_as_generated(&log, &Hidden::default(), Offset(base + skipped), budget);
+    }
+}
+
+#[tokio::test]
+async fn the_transcoder_gives_the_records_before_a_damaged_batch_and_then_ends() {
+    let damaged = batch(CompressionType::Zstd, 1_000, 5);
+    let damaged = damaged.slice(..damaged.len() - 7);
+    let log = vec![batch(CompressionType::None, 0, 1_000), damaged];
+    assert!(is_heavy(&log));
+    let mut transcoder = Transcoder::new(log, Hidden::default(), Offset(995));
+    assert_eq!(transcoder.take(usize::MAX, 2).await.offsets, [995, 996]);
+    let rest = transcoder.take(usize::MAX, usize::MAX).await;
+    assert_eq!(rest.offsets, [997, 998, 999]);
+    assert_eq!(rest.error.unwrap().code, thalweg_types::ErrorCode::CorruptMessage);
+    assert!(transcoder.is_empty());
 }

@@ -9,7 +9,7 @@ use thalweg_kafka::fetch::{Bounds, Call, Session, Topic, Wanted};
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::kafka::{partition_data, refused_partition};
-use thalweg_routes::{FetchCall, FetchPartition, Target};
+use thalweg_routes::{BrokerPort as _, FetchCall, FetchPartition, Target};
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use super::KafkaBackend;
@@ -40,7 +40,7 @@ pub(super) async fn fetch(
         Ok(exchange) => exchange,
         Err(response) => return response,
     };
-    let rack = request.rack_id.to_string();
+    let rack = backend.parts.brokers.rack().unwrap_or(&request.rack_id).to_owned();
     drop(request);
     let session = exchange.session();
     resolve(backend, context, session);
@@ -66,8 +66,8 @@ fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Sessi
     });
 }
 
-/// Returns a result for every partition, in the order of the session. If the reader names its rack (`client.rack`), the gateway reads from
-/// replicas in that rack. The reader sees only gateways, so it cannot be redirected to those replicas.
+/// Returns a result for every partition, in the order of the session. The gateway reads from replicas in `rack`, which is its own or else
+/// the reader's (`client.rack`). The reader sees only gateways, so it cannot be redirected to those replicas.
 async fn read(
     backend: &KafkaBackend,
     reading: &Reading,

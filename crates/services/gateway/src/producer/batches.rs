@@ -1,25 +1,21 @@
 //! Records to batches: one for each partition they go to, or several where one would be too large.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use thalweg_client_core::partitioner;
-use thalweg_proto::common::v1::Header;
-use thalweg_proto::producer::v1 as proto;
-use thalweg_record::{BatchBuilder, BatchError, BatchHeader, HEADER_BYTES, RecordHeader};
+use thalweg_record::{BatchBuilder, BatchError, BatchHeader, HEADER_BYTES};
 use thalweg_rpc::Error;
 use thalweg_types::{
     CompressionType, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
 };
 
 use super::order::{Load, Order};
+use super::request::{Entry, Records};
 use super::token::Turn;
 use super::topics;
 use crate::shared::Shared;
 
-const HEADERS_MAX: usize = 1_000;
-const HEADER_KEY_BYTES_MAX: usize = 32 * 1024;
+const HEADERS_MAX: u32 = 1_000;
+const HEADER_KEY_BYTES_MAX: u32 = 32 * 1024;
 
 /// Up to this size, compressing inline is cheaper than handing the work to another thread. Above it, compressing would delay the other
 /// calls on this thread.
@@ -28,6 +24,9 @@ const COMPRESS_INLINE_BYTES_MAX: usize = 64 * 1024;
 /// The most that a record takes in a batch besides its key, value and headers, and the same for each header.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 36;
 const HEADER_OVERHEAD_BYTES_MAX: usize = 10;
+
+/// A record's fields take about as much in a batch as in the request. This is for its length, its offset and its timestamp.
+const RECORD_GROWTH_BYTES_LIKELY: usize = 16;
 
 /// One batch of a request.
 pub(super) struct Part {
@@ -70,31 +69,38 @@ pub(super) async fn build(
         let (id, epoch) = turn.token().producer();
         (recipe.producer, recipe.sequences) = (Some((id, epoch, Sequence::ZERO)), turn.sequences());
         (recipe.partition_count, recipe.keyless) = (turn.partition_count(), turn.keyless());
-    } else if order.partition.is_none() && records.iter().any(|record| record.key.is_none()) {
+    } else if order.partition.is_none() && records.entries.iter().any(|record| record.key.is_none())
+    {
         // The rotation moves on only when it is needed, or keyed requests would make it uneven.
         recipe.keyless = shared.rotation.next(partition_count);
     }
     let is_slow = recipe.compression != CompressionType::None
-        && records.iter().map(payload_bytes).sum::<usize>() > COMPRESS_INLINE_BYTES_MAX;
-    let work = Arc::new((recipe, records));
-    let packed = Arc::clone(&work);
-    let parts = run(is_slow, move || pack(&packed.0, &packed.1)).await?;
+        && records.entries.iter().map(|it| it.payload_bytes).sum::<usize>()
+            > COMPRESS_INLINE_BYTES_MAX;
+    let (parts, recipe, records) =
+        run(is_slow, move || Ok((pack(&recipe, &records)?, recipe, records))).await?;
     // A conditional append is all or nothing.
     let divisible = parts.iter().filter(|part| part.record_count > 1);
     let largest = divisible.map(|part| part.batch.len()).max();
     let Some(largest) = largest.filter(|_| order.expected_offset.is_none()) else {
         return Ok(parts);
     };
-    match topics::batch_limit_below(shared, &order.topic, largest).await {
+    let limit = match topics::batch_limit_below(shared, &order.topic, largest).await {
+        Ok(limit) => limit,
+        // With a guess, a repeated request might be split differently, and the leader would not recognise its batches.
+        Err(error) if recipe.producer.is_some() => return Err(error),
+        Err(_) => Some(topics::likely_batch_limit(shared, &order.topic)),
+    };
+    match limit {
         None => Ok(parts),
-        Some(bytes_max) => run(is_slow, move || split(&work.0, &work.1, parts, bytes_max)).await,
+        Some(bytes_max) => run(is_slow, move || split(&recipe, &records, parts, bytes_max)).await,
     }
 }
 
-async fn run(
+async fn run<T: Send + 'static>(
     is_slow: bool,
-    work: impl FnOnce() -> Result<Vec<Part>, Error> + Send + 'static,
-) -> Result<Vec<Part>, Error> {
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
     if !is_slow {
         return work();
     }
@@ -104,7 +110,7 @@ async fn run(
 }
 
 /// Packs a request for a topic of `partition_count` partitions, with the current time fixed at 0.
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(super) fn pack_at(order: &Order, load: Load, partition_count: u32) -> Result<Vec<Part>, Error> {
     const BATCH_BYTES_MAX: usize = 500;
     let records = match load {
@@ -132,37 +138,37 @@ fn ready_made(partition: PartitionIndex, batch: Bytes) -> Result<Part, Error> {
     Ok(Part { partition, batch, record_count, record_indexes: Vec::new() })
 }
 
-fn pack(recipe: &Recipe, records: &[proto::Record]) -> Result<Vec<Part>, Error> {
-    let mut builders: BTreeMap<PartitionIndex, (BatchBuilder, Vec<u32>)> = BTreeMap::new();
-    for (index, record) in (0u32..).zip(records) {
-        let partition = recipe.partition_of(record);
-        let (builder, indexes) =
-            builders.entry(partition).or_insert_with(|| (recipe.builder(partition, 0), Vec::new()));
-        push(builder, record, recipe.now).map_err(|error| Error {
+fn pack(recipe: &Recipe, records: &Records) -> Result<Vec<Part>, Error> {
+    let entries = (0u32..).zip(&records.entries);
+    for (index, entry) in entries.clone() {
+        check(entry, recipe.now).map_err(|error| Error {
             message: format!("record {index}: {}", error.message),
             ..error
         })?;
-        indexes.push(index);
     }
-    let is_split = builders.len() > 1;
-    builders
-        .into_iter()
-        .map(|(partition, (builder, indexes))| {
-            Ok(Part {
-                partition,
-                batch: builder.finish().map_err(|error| refused(&error))?,
-                record_count: u32::try_from(indexes.len()).unwrap_or(u32::MAX),
-                record_indexes: if is_split { indexes } else { Vec::new() },
-            })
+    let mut placed = Vec::with_capacity(records.entries.len());
+    placed.extend(
+        entries.map(|(index, entry)| (recipe.partition_of(records.field(entry.key)), index)),
+    );
+    // The sort is stable, so each partition's records keep their order.
+    placed.sort_by_key(|(partition, _)| *partition);
+    let part = |own: &[(PartitionIndex, u32)]| {
+        let (partition, indexes) = (own[0].0, own.iter().map(|(_, index)| *index));
+        Ok(Part {
+            partition,
+            batch: recipe.batch(partition, 0, records, indexes.clone())?,
+            record_count: own.len() as u32,
+            record_indexes: if own.len() < placed.len() { indexes.collect() } else { Vec::new() },
         })
-        .collect()
+    };
+    placed.chunk_by(|one, next| one.0 == next.0).map(part).collect()
 }
 
 /// Replaces the parts above `bytes_max` by smaller ones. If one of a partition's records is too large by itself, its part stays whole, so
 /// that the leader refuses all of it.
 fn split(
     recipe: &Recipe,
-    records: &[proto::Record],
+    records: &Records,
     parts: Vec<Part>,
     bytes_max: usize,
 ) -> Result<Vec<Part>, Error> {
@@ -183,7 +189,7 @@ fn split(
 /// The split depends on neither the time nor the compression, so every attempt at a request builds the same batches.
 fn pieces_of(
     recipe: &Recipe,
-    records: &[proto::Record],
+    records: &Records,
     whole: &Part,
     bytes_max: usize,
 ) -> Result<Vec<Part>, Error> {
@@ -199,21 +205,17 @@ fn pieces_of(
     while !rest.is_empty() {
         let mut bytes = 0;
         let fitting = rest.iter().take_while(|index| {
-            bytes += bytes_in_batch_max(&records[**index as usize]);
+            bytes += bytes_in_batch_max(&records.entries[**index as usize]);
             bytes <= room
         });
         let (own, later) = rest.split_at(fitting.count().max(1));
-        let mut builder = recipe.builder(partition, earlier);
-        own.iter()
-            .try_for_each(|index| push(&mut builder, &records[*index as usize], recipe.now))?;
-        let record_count = builder.record_count();
         pieces.push(Part {
             partition,
-            batch: builder.finish().map_err(|error| refused(&error))?,
-            record_count: record_count.cast_unsigned(),
+            batch: recipe.batch(partition, earlier, records, own.iter().copied())?,
+            record_count: own.len() as u32,
             record_indexes: own.to_vec(),
         });
-        (rest, earlier) = (later, earlier + record_count);
+        (rest, earlier) = (later, earlier + own.len() as i32);
     }
     Ok(pieces)
 }
@@ -232,17 +234,36 @@ impl Recipe {
         }
     }
 
-    fn partition_of(&self, record: &proto::Record) -> PartitionIndex {
-        match (self.partition, &record.key) {
+    fn partition_of(&self, key: Option<&[u8]>) -> PartitionIndex {
+        match (self.partition, key) {
             (Some(partition), _) => partition,
             (None, Some(key)) => partitioner::partition_of(key, self.partition_count),
             (None, None) => self.keyless,
         }
     }
 
-    /// For the batch that follows `earlier` records of this request in the partition.
-    fn builder(&self, partition: PartitionIndex, earlier: i32) -> BatchBuilder {
-        let builder = BatchBuilder::new(self.compression);
+    /// The batch of the records at `indexes`, which follows `earlier` records of this request in the partition.
+    fn batch(
+        &self,
+        partition: PartitionIndex,
+        earlier: i32,
+        records: &Records,
+        indexes: impl Iterator<Item = u32> + Clone,
+    ) -> Result<BytesMut, Error> {
+        let entries = indexes.map(|index| &records.entries[index as usize]);
+        let bytes = HEADER_BYTES + entries.clone().map(bytes_in_batch_likely).sum::<usize>();
+        let (mut builder, mut headers) = (self.builder(partition, earlier, bytes), Vec::new());
+        for entry in entries {
+            records.headers(entry, &mut headers);
+            let timestamp = entry.timestamp_ms.map_or(self.now, Timestamp);
+            let (key, value) = (records.field(entry.key), records.field(entry.value));
+            builder.push(timestamp, key, value, &headers).map_err(|error| refused(&error))?;
+        }
+        builder.finish().map_err(|error| refused(&error))
+    }
+
+    fn builder(&self, partition: PartitionIndex, earlier: i32, bytes: usize) -> BatchBuilder {
+        let builder = BatchBuilder::in_buffer(self.compression, BytesMut::with_capacity(bytes));
         let builder = if self.is_transactional { builder.transactional() } else { builder };
         let Some((id, epoch, otherwise)) = self.producer else { return builder };
         let first = self.sequences.get(partition.0.unsigned_abs() as usize).unwrap_or(&otherwise);
@@ -250,41 +271,33 @@ impl Recipe {
     }
 }
 
-fn push(builder: &mut BatchBuilder, record: &proto::Record, now: Timestamp) -> Result<(), Error> {
+fn check(record: &Entry, now: Timestamp) -> Result<(), Error> {
     let timestamp = record.timestamp_ms.map_or(now, Timestamp);
     if timestamp.0 < 0 {
         let message = format!("timestamp_ms must not be negative: {timestamp}");
         return Err(Error::new(ErrorCode::InvalidTimestamp, message));
     }
-    if record.headers.len() > HEADERS_MAX {
+    if record.header_count > HEADERS_MAX {
         let message =
-            format!("too many headers: {}, the limit is {HEADERS_MAX}", record.headers.len());
+            format!("too many headers: {}, the limit is {HEADERS_MAX}", record.header_count);
         return Err(Error::new(ErrorCode::InvalidRecord, message));
     }
-    let headers = record.headers.iter().map(header).collect::<Result<Vec<_>, _>>()?;
-    builder
-        .push(timestamp, record.key.as_deref(), record.value.as_deref(), &headers)
-        .map_err(|error| refused(&error))
-}
-
-fn header(header: &Header) -> Result<RecordHeader<'_>, Error> {
-    if header.key.len() > HEADER_KEY_BYTES_MAX {
+    if record.longest_header_key > HEADER_KEY_BYTES_MAX {
         let message = format!("a header key exceeds the limit of {HEADER_KEY_BYTES_MAX} bytes");
         return Err(Error::new(ErrorCode::InvalidRecord, message));
     }
-    Ok(RecordHeader { key: header.key.as_bytes(), value: header.value.as_deref() })
+    Ok(())
 }
 
-fn payload_bytes(record: &proto::Record) -> usize {
-    let length = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len);
-    let headers = record.headers.iter().map(|header| header.key.len() + length(&header.value));
-    length(&record.key) + length(&record.value) + headers.sum::<usize>()
-}
-
-fn bytes_in_batch_max(record: &proto::Record) -> usize {
-    payload_bytes(record)
+fn bytes_in_batch_max(record: &Entry) -> usize {
+    record.payload_bytes
         + RECORD_OVERHEAD_BYTES_MAX
-        + record.headers.len() * HEADER_OVERHEAD_BYTES_MAX
+        + record.header_count as usize * HEADER_OVERHEAD_BYTES_MAX
+}
+
+/// Sizes a batch's buffer. The upper bound would take several times the request's memory if it has many empty headers.
+fn bytes_in_batch_likely(record: &Entry) -> usize {
+    record.wire_bytes() + RECORD_GROWTH_BYTES_LIKELY
 }
 
 fn refused(error: &BatchError) -> Error {

@@ -1,6 +1,7 @@
 //! Sends the batches of a request to the brokers, and combines their results into one response.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -14,7 +15,8 @@ use tokio::time::Instant;
 
 use super::batches::Part;
 use super::plan::Plan;
-use super::{transaction_errors, transactions};
+use super::sharing::Sharing;
+use super::{topics, transaction_errors, transactions};
 use crate::shared::Shared;
 
 /// Pause before a partition that is just being set up is tried again.
@@ -24,9 +26,11 @@ const NEW_TOPIC_RETRY_PAUSE: Duration = Duration::from_millis(20);
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 /// Where the batches of one plan go, all the same way.
-struct Delivery {
-    shared: Arc<Shared>,
-    context: Arc<CallContext>,
+struct Delivery<'a> {
+    shared: &'a Shared,
+    context: &'a CallContext,
+    /// With the topic's limit on a batch. `None` if the plan's batches stay its own.
+    sharer: Option<(Sharer<'a>, usize)>,
     topic: TopicName,
     acks: Acks,
     timeout: Duration,
@@ -40,13 +44,22 @@ struct Delivery {
 /// A batch, and what became of it.
 type Delivered = (Part, Result<Produced, Error>);
 
-/// Hands the first batch of every partition over at the first poll; resolves when all have been answered.
+/// A caller that lets its records wait for a shared batch.
+#[derive(Clone, Copy)]
+pub(super) struct Sharer<'a> {
+    pub(super) sharing: &'a Arc<Sharing>,
+    /// Is set if some records wait. A later request could pass them.
+    pub(super) has_waited: &'a AtomicBool,
+}
+
+/// Hands the first batch of every partition over at the first poll, unless it waits to be shared. Resolves when all have been answered.
 pub(super) async fn deliver(
-    shared: Arc<Shared>,
+    shared: &Shared,
     plan: Plan,
-    context: Arc<CallContext>,
+    context: &CallContext,
+    sharer: Option<Sharer<'_>>,
 ) -> Result<proto::ProduceResponse, Error> {
-    let Plan { order, mut parts, topic_is_new, turn, .. } = plan;
+    let Plan { order, mut parts, topic_is_new, turn, is_shareable, .. } = plan;
     let timeout = order.timeout.min(context.deadline.remaining());
     if timeout.is_zero() {
         return Err(Error::expired_before_start());
@@ -54,6 +67,9 @@ pub(super) async fn deliver(
     let delivery = Delivery {
         shared,
         context,
+        sharer: sharer
+            .filter(|_| is_shareable)
+            .map(|sharer| (sharer, topics::likely_batch_limit(shared, &order.topic))),
         topic: order.topic,
         acks: order.acks,
         timeout,
@@ -62,10 +78,15 @@ pub(super) async fn deliver(
         expected_offset: order.expected_offset,
         transaction: order.transaction,
     };
-    let partitions = parts.chunk_by_mut(|one, next| one.partition == next.partition);
-    let partitions: Vec<_> = partitions.map(|parts| delivery.deliver_in_order(parts)).collect();
-    let results = join_all(partitions).await.into_iter().flatten();
-    let results: Vec<Delivered> = parts.into_iter().zip(results).collect();
+    let results: Vec<Delivered> = if let [only] = &mut parts[..] {
+        let result = delivery.deliver_part(only, timeout).await;
+        parts.into_iter().zip([result]).collect()
+    } else {
+        let partitions = parts.chunk_by_mut(|one, next| one.partition == next.partition);
+        let partitions: Vec<_> = partitions.map(|parts| delivery.deliver_in_order(parts)).collect();
+        let results = join_all(partitions).await.into_iter().flatten();
+        parts.into_iter().zip(results).collect()
+    };
     let is_whole = results.iter().all(|(_, result)| result.is_ok());
     // A client with a token must repeat the request or abort, so it must not overlook an error.
     let can_start_over = |error: &Error| error.retriable || delivery.transaction.is_some();
@@ -76,7 +97,7 @@ pub(super) async fn deliver(
         return Err(error);
     }
     Ok(proto::ProduceResponse {
-        topic: delivery.topic.to_string(),
+        topic: delivery.topic.as_str().to_owned(),
         partitions: results.into_iter().map(|(part, result)| answered(part, result)).collect(),
         producer_token: turn
             .filter(|_| is_whole)
@@ -85,7 +106,7 @@ pub(super) async fn deliver(
     })
 }
 
-impl Delivery {
+impl Delivery<'_> {
     /// Sends one partition's batches. Each waits for the previous one, so the stored batches are always a prefix of them.
     async fn deliver_in_order(&self, parts: &mut [Part]) -> Vec<Result<Produced, Error>> {
         let (count, mut results) = (parts.len(), Vec::new());
@@ -136,14 +157,17 @@ impl Delivery {
             Some((transaction.id.as_str(), (header.producer_id, header.producer_epoch)))
         });
         let result = if self.topic_is_new {
-            self.deliver_to_new_partition(part.partition, batch, timeout).await
+            Box::pin(self.deliver_to_new_partition(part.partition, batch, timeout)).await
+        } else if let Some((Sharer { sharing, has_waited }, bytes_max)) = self.sharer {
+            let call = self.call(part.partition, batch, timeout);
+            sharing.produce(call, part.record_count, bytes_max, has_waited).await
         } else {
             self.shared.broker.produce(self.call(part.partition, batch, timeout)).await
         };
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
         match (result, producer) {
             (Err(error), Some((id, producer))) => {
-                let is_fenced = transactions::is_fenced(&self.shared, id, producer, &self.context);
+                let is_fenced = transactions::is_fenced(self.shared, id, producer, self.context);
                 Err(transaction_errors::of_write(error, Box::pin(is_fenced)).await)
             }
             (result, _) => result,

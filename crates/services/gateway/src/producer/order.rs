@@ -12,6 +12,7 @@ use thalweg_types::{
     TransactionProtocol,
 };
 
+use super::request::{ProduceRequest, RECORDS_MAX, Records};
 use super::token::Token;
 use crate::convert;
 use crate::transactions::transactional_id;
@@ -19,9 +20,6 @@ use proto::produce_request::Payload;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const TIMEOUT_MS_MAX: u32 = 300_000;
-
-/// Records of one request: what fits in a few megabytes of small records.
-const RECORDS_MAX: usize = 100_000;
 
 /// What a request asks for besides its records.
 pub(super) struct Order {
@@ -41,11 +39,12 @@ pub(super) struct Order {
 
 /// The data to write.
 pub(super) enum Load {
-    Records(Vec<proto::Record>),
+    Records(Records),
     Batch { partition: PartitionIndex, batch: Bytes },
 }
 
-pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Error> {
+pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
+    let ProduceRequest { options: request, records } = request;
     let partition = request.partition.map(convert::partition).transpose()?;
     convert::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
     let numbered = check_numbered(&request)?;
@@ -86,7 +85,7 @@ pub(super) fn check(request: proto::ProduceRequest) -> Result<(Order, Load), Err
     }
     let load = match request.payload {
         None => return Err(Error::invalid_request("records or batch is required")),
-        Some(Payload::Records(records)) => check_records(&order, records.records)?,
+        Some(Payload::Records(_)) => check_records(&order, records)?,
         Some(Payload::Batch(batch)) => check_batch(&order, batch)?,
     };
     Ok((order, load))
@@ -116,8 +115,8 @@ fn check_numbered(request: &proto::ProduceRequest) -> Result<Option<(Token, u64)
     Err(Error::invalid_request(problem))
 }
 
-fn check_records(order: &Order, records: Vec<proto::Record>) -> Result<Load, Error> {
-    convert::some_but_at_most("records", records.len(), RECORDS_MAX)?;
+fn check_records(order: &Order, records: Records) -> Result<Load, Error> {
+    convert::some_but_at_most("records", records.count, RECORDS_MAX)?;
     if order.producer.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
             "partition is required with producer: sequence numbers are per partition; to write by \

@@ -1,12 +1,12 @@
 //! Everything that comes before the first byte is handed to a broker. An error here means that nothing was applied.
 
-use thalweg_proto::producer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Write;
+use thalweg_types::{CompressionType, ErrorCode};
 
 use super::batches::{self, Part};
-use super::order::{self, Order};
+use super::order::{self, Load, Order};
+use super::request::ProduceRequest;
 use super::token::{Ahead, Turn};
 use super::topics;
 use crate::shared::{Shared, unknown_topic};
@@ -22,11 +22,13 @@ pub(super) struct Plan {
     pub(super) turn: Option<Turn>,
     /// No later request of the stream may be handed over before this one is answered.
     pub(super) goes_alone: bool,
+    /// Its records may go into the same batches as those of other requests.
+    pub(super) is_shareable: bool,
 }
 
 pub(super) async fn plan(
     shared: &Shared,
-    request: proto::ProduceRequest,
+    request: ProduceRequest,
     context: &CallContext,
     ahead: Ahead<'_>,
 ) -> Result<Plan, Error> {
@@ -45,6 +47,11 @@ pub(super) async fn plan(
         Turn::begin(token, number, ahead, topic)
     });
     let mut turn = turn.transpose()?;
+    let is_plain = matches!(load, Load::Records(_))
+        && order.compression == CompressionType::None
+        && order.producer.is_none()
+        && order.expected_offset.is_none()
+        && turn.is_none();
     let parts = batches::build(shared, &order, load, partition_count, turn.as_ref());
     let parts = parts.await.map_err(Error::not_applied)?;
     let is_split = parts.array_windows().any(|[one, next]| one.partition == next.partition);
@@ -60,7 +67,7 @@ pub(super) async fn plan(
             goes_alone |= is_first && order.transaction.is_none();
         }
     }
-    Ok(Plan { order, parts, topic_is_new, turn, goes_alone })
+    Ok(Plan { order, parts, topic_is_new, turn, goes_alone, is_shareable: is_plain && !is_split })
 }
 
 /// A split request could push earlier requests' batches out of the leader's deduplication state, and their retries would then fail.

@@ -3,23 +3,28 @@
 //!
 //! What the stream holds is bounded: beyond so many unanswered requests, or so many bytes of them, it does not read on, and HTTP/2's
 //! flow control makes the client wait.
+//!
+//! A client that waits for each response shares batches with others, as unary calls do. Once it pipelines, its requests keep their own
+//! batches: waiting would slow it down, and sending the parts of a refused batch again would reorder them.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures_util::future::poll_immediate;
+use futures_util::future::{BoxFuture, poll_immediate};
 use futures_util::stream::{BoxStream, FuturesOrdered};
 use futures_util::{FutureExt as _, StreamExt as _};
-use prost::Message as _;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
-use super::delivery;
+use super::delivery::{self, Sharer};
 use super::plan::plan;
+use super::request::{self, Unread};
+use super::sharing::Sharing;
 use super::token::{Ahead, Token};
 use crate::shared::{Shared, stopping_error};
 use crate::streams::responses_of;
@@ -34,28 +39,32 @@ const BYTES_IN_FLIGHT_MAX: usize = 32 * 1024 * 1024;
 /// Answers made but not yet taken by the connection.
 const ANSWERS_WAITING_MAX: usize = 64;
 
-type Delivering = Pin<Box<dyn Future<Output = Result<proto::ProduceResponse, Error>> + Send>>;
+type Delivering<'a> = BoxFuture<'a, Result<proto::ProduceResponse, Error>>;
 type Answers = mpsc::Sender<Result<proto::ProduceStreamResponse, Status>>;
 
 /// The answers to a stream of requests. The work goes on in a task of its own until the client is gone, the deadline has passed, or
 /// everything has been answered.
 pub(super) fn answers(
     shared: Arc<Shared>,
-    requests: Streaming<proto::ProduceRequest>,
+    sharing: Arc<Sharing>,
+    requests: Streaming<Unread>,
     context: CallContext,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
     let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
-    let pipeline = Pipeline {
-        shared,
-        context: Arc::new(context),
-        delivering: FuturesOrdered::new(),
-        begun: VecDeque::new(),
-        ahead: None,
-        has_gap: false,
-        bytes_in_flight: 0,
-        answered_count: 0,
-    };
     let task = tokio::spawn(async move {
+        let has_waited = AtomicBool::new(false);
+        let pipeline = Pipeline {
+            shared: &shared,
+            context: &context,
+            sharer: Some(Sharer { sharing: &sharing, has_waited: &has_waited }),
+            delivering: FuturesOrdered::new(),
+            begun: VecDeque::new(),
+            last_number: None,
+            ahead: None,
+            has_gap: false,
+            bytes_in_flight: 0,
+            answered_count: 0,
+        };
         tokio::select! {
             biased;
             () = answers.closed() => {}
@@ -70,14 +79,18 @@ pub(super) fn answers(
     responses_of(task, stream)
 }
 
-struct Pipeline {
-    shared: Arc<Shared>,
-    context: Arc<CallContext>,
+struct Pipeline<'a> {
+    shared: &'a Shared,
+    context: &'a CallContext,
+    /// `None` once the client has sent a request before it had all responses.
+    sharer: Option<Sharer<'a>>,
     /// Unanswered requests, oldest first.
-    delivering: FuturesOrdered<Delivering>,
+    delivering: FuturesOrdered<Delivering<'a>>,
     begun: VecDeque<Begun>,
     bytes_in_flight: usize,
     answered_count: u64,
+    /// Of the last numbered request.
+    last_number: Option<u64>,
     /// The token that the last numbered request will get if it succeeds. The next request builds on it.
     ahead: Option<Token>,
     /// The last numbered request that was answered got no token.
@@ -94,15 +107,15 @@ struct Begun {
     goes_alone: bool,
 }
 
-impl Pipeline {
+impl<'a> Pipeline<'a> {
     /// Ends well when the client has closed its side and has all its answers.
     async fn run(
         mut self,
-        mut requests: Streaming<proto::ProduceRequest>,
+        mut requests: Streaming<Unread>,
         answers: &Answers,
     ) -> Result<(), Error> {
-        let shared = Arc::clone(&self.shared);
-        let mut stopped = std::pin::pin!(shared.stopped());
+        let mut stopped = pin!(self.shared.stopped());
+        let mut expired = pin!(self.context.deadline.passed());
         let mut ending: Option<Result<(), Error>> = None;
         loop {
             if self.delivering.is_empty()
@@ -116,15 +129,21 @@ impl Pipeline {
                 Some(result) = self.delivering.next(), if !self.delivering.is_empty() => {
                     self.answer(result, answers).await;
                 }
-                () = self.context.deadline.passed() => {
+                () = &mut expired => {
                     return Err(Error::new(
                         ErrorCode::RequestTimedOut,
                         "the stream's deadline has passed",
                     ));
                 }
-                () = &mut stopped, if ending.is_none() => ending = Some(Err(stopping_error())),
+                () = &mut stopped, if ending.is_none() => {
+                    // It follows the responses to all requests that were read.
+                    ending = Some(Err(stopping_error().not_applied()));
+                }
                 request = requests.message(), if reads_on => match request {
-                    Ok(Some(request)) => self.begin(request).await,
+                    Ok(Some(request)) => {
+                        self.keep_order(answers).await;
+                        ending = self.begin(request).await.err().map(Err);
+                    }
                     Ok(None) => ending = Some(Ok(())),
                     Err(status) => ending = Some(Err(unreadable(status))),
                 }
@@ -138,22 +157,40 @@ impl Pipeline {
             && (self.bytes_in_flight < BYTES_IN_FLIGHT_MAX || self.delivering.is_empty())
     }
 
-    /// Starts a request. On return, its batches are queued ahead of any later request's, or later requests wait for its response.
-    async fn begin(&mut self, request: proto::ProduceRequest) {
-        let (size_bytes, is_numbered) = (request.encoded_len(), request.request_number > 0);
+    /// Makes sure that the next request cannot pass one that waits for a shared batch. That delays a stream at most once.
+    async fn keep_order(&mut self, answers: &Answers) {
+        let Some(sharer) = self.sharer else { return };
+        let has_waited = sharer.has_waited.swap(false, Ordering::Relaxed);
+        if self.delivering.is_empty() {
+            return;
+        }
+        self.sharer = None;
+        if has_waited && let Some(result) = self.delivering.next().await {
+            self.answer(result, answers).await;
+        }
+    }
+
+    /// Starts a request. On return, its batches are queued ahead of any later request's, or later requests wait for its response. Fails if
+    /// the message cannot be read, which ends the stream.
+    async fn begin(&mut self, message: Unread) -> Result<(), Error> {
+        let size_bytes = message.bytes.len();
+        let request = request::read(message)?;
+        let number = request.options.request_number;
+        let is_numbered = number > 0;
         let mut begun = Begun { size_bytes, is_numbered, ..Begun::default() };
-        let ahead = self.ahead.take_if(|_| is_numbered);
-        let planned = plan(&self.shared, request, &self.context, Ahead::Stream(ahead.as_ref()));
-        let delivering: Delivering = match planned.await {
+        let token = self.ahead.take_if(|_| is_numbered);
+        let follows = is_numbered && self.last_number.replace(number) == Some(number - 1);
+        let ahead = if follows { Ahead::Stream(token.as_ref()) } else { Ahead::Nothing };
+        let delivering: Delivering<'a> = match plan(self.shared, request, self.context, ahead).await
+        {
             Ok(plan) => {
                 if let Some(turn) = &plan.turn {
                     self.ahead = Some(turn.token().clone());
                     begun.builds_on_earlier = !turn.is_oldest;
                 }
                 begun.goes_alone = plan.goes_alone;
-                let shared = Arc::clone(&self.shared);
                 let mut delivering =
-                    delivery::deliver(shared, plan, Arc::clone(&self.context)).boxed();
+                    delivery::deliver(self.shared, plan, self.context, self.sharer).boxed();
                 match poll_immediate(&mut delivering).await {
                     Some(result) => std::future::ready(result).boxed(),
                     None => delivering,
@@ -164,6 +201,7 @@ impl Pipeline {
         self.delivering.push_back(delivering);
         self.begun.push_back(begun);
         self.bytes_in_flight += size_bytes;
+        Ok(())
     }
 
     /// Answers the oldest request.
@@ -176,7 +214,7 @@ impl Pipeline {
         self.bytes_in_flight -= begun.size_bytes;
         if begun.builds_on_earlier && self.has_gap {
             // Its token would claim that the earlier one is stored.
-            let message = "an earlier request has failed; repeat the requests from there";
+            let message = "an earlier request has failed; repeat from there, with the newest token";
             let error = Error::new(ErrorCode::OutOfOrderSequenceNumber, message).outcome_unknown();
             result = Err(Error { retriable: true, ..error });
         }

@@ -151,16 +151,22 @@ impl Token {
         match ahead {
             _ if number == next => Ok(self),
             _ if number < next => refuse("count on from there", false),
-            Ahead::NoStream => refuse("send the token of the last response", false),
-            Ahead::Stream(_) if number - next >= UNANSWERED_MAX => {
-                refuse("at most five requests may lack an answer; repeat from there", true)
+            // Repeating it unchanged can never help: no gateway knows the sequences of the requests in between.
+            Ahead::Nothing => {
+                refuse("send the token of the last response, also in a repeated request", false)
             }
+            Ahead::Stream(_) if number - next >= UNANSWERED_MAX => refuse(
+                "at most five requests may lack an answer; repeat with the newest token",
+                true,
+            ),
             Ahead::Stream(Some(ahead))
                 if ahead.producer() == self.producer() && ahead.last_number + 1 == number =>
             {
                 Ok(ahead.clone())
             }
-            Ahead::Stream(_) => refuse("repeat the requests from there, in their order", true),
+            Ahead::Stream(_) => {
+                refuse("repeat from the first that failed, with the newest token", true)
+            }
         }
     }
 }
@@ -168,7 +174,9 @@ impl Token {
 /// The gateway's knowledge of the requests that the client has no response to yet.
 #[derive(Clone, Copy)]
 pub(super) enum Ahead<'a> {
-    NoStream,
+    /// The request is unary, or does not follow the one before it on its stream.
+    Nothing,
+    /// The state after the request before it, unless that has failed.
     Stream(Option<&'a Token>),
 }
 

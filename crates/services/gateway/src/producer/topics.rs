@@ -30,7 +30,8 @@ pub(super) async fn partition_count(
         Ok(count) => (count, false),
         Err(_) if order.create_topic => {
             shared.rights(context)?.check_creation(order.topic.as_str())?;
-            create(shared, &order.topic, context).await?;
+            // Boxed, so that the future of every other request stays small.
+            Box::pin(create(shared, &order.topic, context)).await?;
             (shared.partition_count(&order.topic)?, true)
         }
         Err(unknown) => return Err(unknown),
@@ -47,26 +48,35 @@ pub(super) async fn partition_count(
     }
 }
 
-/// The topic's limit on a batch, if it is below `bytes`.
+/// The topic's limit on a batch, unless the brokers' settings files have another.
+pub(super) fn likely_batch_limit(shared: &Shared, topic: &TopicName) -> usize {
+    configured_batch_limit(shared, topic).unwrap_or(BATCH_LIMIT_DEFAULT)
+}
+
+/// The topic's limit on a batch, if it is below `bytes`. Fails if the brokers must be asked and do not answer.
 pub(super) async fn batch_limit_below(
     shared: &Shared,
     topic: &TopicName,
     bytes: usize,
-) -> Option<usize> {
-    let configured = shared.feed.with_image(|image| {
-        let own =
-            image.config(&ConfigResource::Topic(image.topic(topic.as_str())?.id), BATCH_LIMIT);
-        own.or_else(|| image.config(&ConfigResource::Cluster, BATCH_LIMIT_OF_BROKERS))?.parse().ok()
-    });
+) -> Result<Option<usize>, Error> {
+    let configured = configured_batch_limit(shared, topic);
     let mut limit = configured.unwrap_or(BATCH_LIMIT_DEFAULT);
     if bytes > limit && configured.is_none() {
         // The brokers' settings files may allow more, and a batch that they take stays whole.
         let target = ConfigTarget::Topic(topic.to_string());
-        let entries = shared.broker.describe_configs(target).await.unwrap_or_default();
+        let entries = shared.broker.describe_configs(target).await?;
         let entry = entries.into_iter().find(|entry| entry.name == BATCH_LIMIT);
         limit = entry.and_then(|entry| entry.value?.parse().ok()).unwrap_or(limit);
     }
-    (bytes > limit).then_some(limit)
+    Ok((bytes > limit).then_some(limit))
+}
+
+fn configured_batch_limit(shared: &Shared, topic: &TopicName) -> Option<usize> {
+    shared.feed.with_image(|image| {
+        let own =
+            image.config(&ConfigResource::Topic(image.topic(topic.as_str())?.id), BATCH_LIMIT);
+        own.or_else(|| image.config(&ConfigResource::Cluster, BATCH_LIMIT_OF_BROKERS))?.parse().ok()
+    })
 }
 
 async fn create(shared: &Shared, topic: &TopicName, context: &CallContext) -> Result<(), Error> {

@@ -2,6 +2,7 @@
 //! for it.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -9,6 +10,7 @@ use thalweg_proto::queue::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_share_core::{Ack, AckType, Acknowledgements, Leaders as _, ShareCall, ShareMemberId};
 use thalweg_types::{ErrorCode, GroupId, TopicIdPartition};
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::RECORDS_MAX;
@@ -36,6 +38,8 @@ pub(super) struct InFlight {
     work_time_max: Option<Duration>,
     by_token: HashMap<String, InFlightRecord>,
     deliveries: u64,
+    /// Wakes the renewals, which rest while nothing is in flight.
+    delivered: Arc<Notify>,
 }
 
 struct InFlightRecord {
@@ -48,7 +52,11 @@ struct InFlightRecord {
 
 /// Renews the locks of the records that the worker may still be working on. It never returns.
 pub(super) async fn renew_locks(shared: &Shared, group: &GroupId, in_flight: &Mutex<InFlight>) {
+    let delivered = Arc::clone(&in_flight.lock().delivered);
     loop {
+        if in_flight.lock().by_token.is_empty() {
+            delivered.notified().await;
+        }
         let config = config(shared, group.as_str());
         let lock = Duration::from_millis(config.lock_ms);
         let due = if config.may_renew { in_flight.lock().renew(lock) } else { Vec::new() };
@@ -90,6 +98,7 @@ impl InFlight {
             work_time_max: (work_ms > 0).then(|| Duration::from_millis(work_ms.into())),
             by_token: HashMap::new(),
             deliveries: 0,
+            delivered: Arc::default(),
         })
     }
 
@@ -101,6 +110,9 @@ impl InFlight {
             self.deliveries += 1;
             let record = InFlightRecord { number: self.deliveries, begun_by: now, lock_end };
             self.by_token.insert(delivery.token.clone(), record);
+        }
+        if !response.deliveries.is_empty() {
+            self.delivered.notify_one();
         }
     }
 

@@ -22,6 +22,7 @@ use super::worker::Worker;
 use super::{BYTES_DEFAULT, RECORDS_MAX};
 use crate::consumer::{too_late, unreadable};
 use crate::convert;
+use crate::drain::Draining;
 use crate::groups::share::config;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::responses_of;
@@ -76,30 +77,40 @@ async fn receive(
     };
     let in_flight = Mutex::new(InFlight::new(&start)?);
     let mut worker = Worker::new(shared, context, &start.group_id, &start.topics)?;
+    let draining = shared.drain.enter().ok_or_else(stopping_error)?;
     let mut member = Member::new(shared, context, &worker);
-    member.join().await?;
+    tokio::select! {
+        biased;
+        joined = member.join() => joined?,
+        () = draining.overdue() => return Err(stopping_error()),
+    }
     let inbox =
         Inbox { requests, acknowledgements: Vec::new(), is_closed: false, is_draining: false };
     let group = worker.group.clone();
     let (session_end, result) = tokio::select! {
         biased;
         result = interrupted() => (SessionEnd::Broken, result),
+        () = draining.overdue() => (SessionEnd::Broken, Err(stopping_error())),
         error = member.stay() => (SessionEnd::Broken, Err(error)),
         () = renew_locks(shared, &group, &in_flight) => (SessionEnd::Broken, Ok(())),
-        result = work((shared, context), &mut worker, inbox, &in_flight, responses) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
+        result = work((shared, context), &mut worker, inbox, &in_flight, responses, &draining) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
     };
-    worker.end_session(in_flight.into_inner().acquisitions(), session_end).await;
+    // A worker that outlasts its gateway keeps its records, and can acknowledge them through another one.
+    if result != Err(stopping_error()) {
+        worker.end_session(in_flight.into_inner().acquisitions(), session_end).await;
+    }
     member.leave().await;
     result
 }
 
-/// Returns when the client has all its results, after it has closed its side or drained the stream.
+/// Returns when the client has all its results, after it has closed its side or the stream is drained.
 async fn work(
     (shared, context): (&Shared, &CallContext),
     worker: &mut Worker<'_>,
     mut inbox: Inbox,
     in_flight: &Mutex<InFlight>,
     responses: &Responses,
+    draining: &Draining,
 ) -> Result<(), Error> {
     let mut is_first = true;
     loop {
@@ -109,7 +120,8 @@ async fn work(
         let acknowledgements = inbox.take_acknowledgements()?;
         let lock = Duration::from_millis(config(shared, worker.group.as_str()).lock_ms);
         in_flight.lock().acknowledge(&acknowledgements, lock);
-        let is_taking = !inbox.is_closed && !inbox.is_draining;
+        let is_stopping = draining.has_begun();
+        let is_taking = !inbox.is_closed && !inbox.is_draining && !is_stopping;
         let records_max = in_flight.lock().credit() * u32::from(is_taking);
         let pending_acks = PendingAcks::new(shared, shared.rights(context)?, acknowledgements);
         let response = worker.exchange(pending_acks, records_max, BYTES_DEFAULT).await?;
@@ -127,10 +139,14 @@ async fn work(
         if inbox.is_closed || inbox.is_draining && lock_end.is_none() {
             return Ok(());
         }
+        if is_stopping && lock_end.is_none() {
+            return Err(stopping_error());
+        }
         if !has_records || !has_credit {
             tokio::select! {
                 biased;
                 request = inbox.requests.try_next() => inbox.add(request)?,
+                () = draining.begun(), if !is_stopping => {}
                 () = worker.wait(Duration::MAX), if has_credit => {}
                 () = sleep_until(lock_end.unwrap_or_else(Instant::now)), if !has_credit && lock_end.is_some() => {}
             }

@@ -13,17 +13,18 @@ use thalweg_share_core::{
 };
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{GroupId, Offset, TopicIdPartition, TopicName};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::pending_acks::PendingAcks;
 use super::token::Token;
 use super::{allowed_group, error_of};
 use crate::convert;
 use crate::decode::{Form, Hidden, decode};
+use crate::idle_workers::Line;
 use crate::shared::{Shared, unknown_topic};
 
 const TOPICS_MAX: usize = 100;
-/// A wait ends after this time, so that new partitions and revoked permissions are noticed.
+/// The longest wait at the leaders, and how often a waiting worker looks for new partitions and revoked permissions.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 pub(super) struct Worker<'a> {
@@ -34,6 +35,7 @@ pub(super) struct Worker<'a> {
     /// The member id of the last exchange. Each exchange uses the next number: see `token.rs`.
     pub(super) member_id: ShareMemberId,
     fetcher: ShareFetcher,
+    line: Line<'a>,
 }
 
 /// The records of one response.
@@ -53,13 +55,14 @@ impl<'a> Worker<'a> {
     ) -> Result<Self, Error> {
         convert::some_but_at_most("topics", topics.len(), TOPICS_MAX)?;
         let group = allowed_group(shared, context, group)?;
-        let topics =
+        let topics: Vec<_> =
             topics.iter().map(|name| convert::topic_name(name)).collect::<Result<_, _>>()?;
         let member_id = ShareMemberId(RandomState::new().hash_one(&group));
         let mut worker = Self {
             shared,
             context,
             fetcher: ShareFetcher::new(group.clone(), member_id.0),
+            line: shared.idle_workers.line(&group, &topics),
             group,
             topics,
             member_id,
@@ -120,7 +123,31 @@ impl<'a> Worker<'a> {
 
     /// Returns when another exchange may find records, or after `time_max`.
     pub(super) async fn wait(&self, time_max: Duration) {
-        self.fetcher.wait(self.shared.broker.routed(), time_max.min(WAIT_MAX)).await;
+        let in_line = async {
+            // After an error, this is only a pause.
+            let _front = match self.transient_error() {
+                Some(_) => None,
+                None => Some(self.line.front().await),
+            };
+            self.fetcher.wait(self.shared.broker.routed(), WAIT_MAX).await;
+        };
+        tokio::select! {
+            biased;
+            () = in_line => {}
+            () = sleep(time_max) => {}
+            () = self.outdated() => {}
+        }
+    }
+
+    /// Resolves when the worker has lost a permission, or its topics have other partitions. It asks no other node.
+    async fn outdated(&self) {
+        loop {
+            sleep(WAIT_MAX).await;
+            let known: BTreeSet<_> = self.fetcher.partitions().collect();
+            if !self.partitions().is_ok_and(|all| all.iter().all(|at| known.contains(at))) {
+                return;
+            }
+        }
     }
 
     /// The transient error that kept the last exchange from reading a partition, if there was one.
@@ -151,6 +178,11 @@ impl<'a> Worker<'a> {
 
     /// Adds new partitions of the topics. It also checks the permissions, and so runs before every exchange (S4).
     fn follow_topics(&mut self) -> Result<(), Error> {
+        self.fetcher.add(self.partitions()?);
+        Ok(())
+    }
+
+    fn partitions(&self) -> Result<Vec<TopicIdPartition>, Error> {
         let (image, rights) = (self.shared.feed.image(), self.shared.rights(self.context)?);
         rights.check(Read.on_group(self.group.as_str()))?;
         let mut partitions = Vec::new();
@@ -164,8 +196,7 @@ impl<'a> Worker<'a> {
                     .map(|&partition| TopicIdPartition { topic_id: topic.id, partition }),
             );
         }
-        self.fetcher.add(partitions);
-        Ok(())
+        Ok(partitions)
     }
 
     async fn add(

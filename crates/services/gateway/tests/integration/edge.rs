@@ -1,6 +1,7 @@
 //! The public gRPC services, from a real client to a real controller, broker and coordinator.
 
 mod admin;
+mod allocations;
 mod cluster;
 mod configs;
 mod faults;
@@ -8,7 +9,9 @@ mod fetching;
 mod groups;
 mod numbered;
 mod producing;
+mod repeating;
 pub(crate) mod rig;
+mod sharing;
 mod subscribing;
 mod subscribing_classic;
 mod surface;

@@ -5,6 +5,7 @@ mod callers;
 mod cluster;
 mod conditional;
 mod coordinators;
+mod fetch_stream;
 mod kafka;
 mod kafka_calls;
 mod members;

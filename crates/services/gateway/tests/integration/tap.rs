@@ -1,6 +1,7 @@
 //! A proxy in front of a broker's internal listener. It records requests and holds back requests or answers.
 //!
-//! It passes on HTTP frames and knows no call, so a new call needs no change here.
+//! It passes on HTTP frames and knows no call, so a new call needs no change here. The reads and watches of a fetch stream are recorded as
+//! calls of `Fetch`.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -9,12 +10,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use parking_lot::Mutex;
 use thalweg_proto::internal::broker::v1::broker_server::SERVICE_NAME;
-use thalweg_rpc::{Routes, Server, ServerHandle, ServerOptions, channel};
+use thalweg_proto::internal::broker::v1::{FetchStreamRequest, FetchStreamResponse};
+use thalweg_routes::wire;
+use thalweg_rpc::frames::{Connection, Purpose, connect_for};
+use thalweg_rpc::slices::Slices;
+use thalweg_rpc::{
+    Dialer, MESSAGE_BYTES_MAX, Role, Routes, Server, ServerHandle, ServerOptions, channel,
+};
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::transport::Channel;
@@ -22,18 +29,22 @@ use tower::ServiceExt as _;
 
 use crate::nodes::until;
 
+type Frames = Vec<Vec<u8>>;
+
 #[derive(Clone)]
 pub(crate) struct Tap {
+    address: SocketAddr,
     broker: Channel,
     passes_requests: watch::Sender<bool>,
     passes_answers: watch::Sender<bool>,
-    /// The request bodies of each method, back to back.
-    received: Arc<Mutex<HashMap<String, Vec<u8>>>>,
+    /// The request bodies of each method, frame by frame.
+    received: Arc<Mutex<HashMap<String, Frames>>>,
 }
 
 impl Tap {
     pub(crate) fn new(broker: SocketAddr) -> Self {
         Self {
+            address: broker,
             broker: channel(&broker.to_string()).unwrap(),
             passes_requests: watch::Sender::new(true),
             passes_answers: watch::Sender::new(true),
@@ -43,8 +54,49 @@ impl Tap {
 
     /// Listens on a new port. Dropping the handle cuts all its connections, as a crash of the broker would.
     pub(crate) fn serve(&self) -> ServerHandle {
-        let (address, routes) = ("127.0.0.1:0".parse().unwrap(), Routes::new().with(self.clone()));
-        Server::new(ServerOptions::default()).serve(address, routes).unwrap()
+        self.serve_at("127.0.0.1:0".parse().unwrap(), true).unwrap()
+    }
+
+    /// Without a fetch stream, it stands for a broker of release 0.4.0.
+    pub(crate) fn serve_at(
+        &self,
+        address: SocketAddr,
+        has_stream: bool,
+    ) -> std::io::Result<ServerHandle> {
+        let (tap, mut routes) = (self.clone(), Routes::new().with(self.clone()));
+        if has_stream {
+            let pass = move |connection| tap.clone().pass_fetches(connection);
+            routes = routes.with_frames_for(Purpose::Fetches, wire::fetch::PATH, pass);
+        }
+        Server::new(ServerOptions::default()).serve(address, routes)
+    }
+
+    async fn pass_fetches(self, gateway: Connection) {
+        let (dialer, address) = (Dialer::default(), self.address.to_string());
+        let broker = connect_for(Purpose::Fetches, &dialer, &address, Role::Broker).await;
+        let Ok(Some(broker)) = broker else { return };
+        let (requests, to_gateway) = gateway.split::<FetchStreamRequest>(MESSAGE_BYTES_MAX);
+        let (answers, to_broker) = broker.split::<FetchStreamResponse>(MESSAGE_BYTES_MAX);
+        let requests = requests.map_ok(move |message| {
+            let record = |method: &str, message: Slices| {
+                self.received
+                    .lock()
+                    .entry(method.to_owned())
+                    .or_default()
+                    .push(message.framed(0).concat());
+            };
+            let watches = message.watches.iter().flat_map(|it| &it.request);
+            for request in message.reads.iter().flat_map(|it| &it.request).chain(watches) {
+                record("Fetch", Slices::of(request));
+            }
+            record("FetchStream", Slices::of(&message));
+            Slices::of(&message)
+        });
+        let answers = answers.map_ok(|message| Slices::of(&message));
+        tokio::select! {
+            () = to_broker.send_all(held(requests, self.passes_requests)) => {}
+            () = to_gateway.send_all(held(answers, self.passes_answers)) => {}
+        }
     }
 
     /// While false, the broker does what it is asked and its answers are held back.
@@ -60,8 +112,8 @@ impl Tap {
 
     /// The messages that the calls of `method` have brought so far. `()` matches any message.
     pub(crate) fn requests<M: prost::Message + Default>(&self, method: &str) -> Vec<M> {
-        let received = self.received.lock();
-        let mut rest = received.get(method).map_or(&[][..], Vec::as_slice);
+        let received = self.received.lock().get(method).map(|frames| frames.concat());
+        let mut rest = received.as_deref().unwrap_or_default();
         let mut messages = Vec::new();
         // Each message follows a flag and its length.
         while let Some(([_, length @ ..], body)) = rest.split_first_chunk::<5>()
@@ -71,6 +123,10 @@ impl Tap {
             rest = more;
         }
         messages
+    }
+
+    pub(crate) fn frame_count(&self, method: &str) -> usize {
+        self.received.lock().get(method).map_or(0, Vec::len)
     }
 
     pub(crate) async fn until_requests(&self, method: &str, count: usize) {
@@ -92,11 +148,11 @@ impl tower::Service<Request<Body>> for Tap {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let Self { broker, passes_requests, passes_answers, received } = self.clone();
+        let Self { broker, passes_requests, passes_answers, received, .. } = self.clone();
         let method = request.uri().path().rsplit('/').next().unwrap().to_owned();
         let record = move |frame: http_body::Frame<bytes::Bytes>| {
             let data = frame.data_ref().map_or(&[][..], |data| data);
-            received.lock().entry(method.clone()).or_default().extend_from_slice(data);
+            received.lock().entry(method.clone()).or_default().push(data.to_vec());
             frame
         };
         let request = request.map(|body| gated(Body::new(body.map_frame(record)), passes_requests));
@@ -113,11 +169,15 @@ fn gated(body: Body, is_open: watch::Sender<bool>) -> Body {
     if http_body::Body::is_end_stream(&body) {
         return body;
     }
-    Body::new(StreamBody::new(BodyStream::new(body).then(move |frame| {
+    Body::new(StreamBody::new(held(BodyStream::new(body), is_open)))
+}
+
+fn held<S: Stream>(frames: S, is_open: watch::Sender<bool>) -> impl Stream<Item = S::Item> {
+    frames.then(move |frame| {
         let mut is_open = is_open.subscribe();
         async move {
             let _ = is_open.wait_for(|is_open| *is_open).await;
             frame
         }
-    })))
+    })
 }

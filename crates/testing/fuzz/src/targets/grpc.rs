@@ -97,10 +97,9 @@ fn round_trip<M: Message + Default + PartialEq + std::fmt::Debug>(input: &[u8]) 
 }
 
 pub(super) fn produce(input: &[u8]) {
-    if let Ok(request) = producer::ProduceRequest::decode(Bytes::copy_from_slice(input)) {
-        // Each codec has its own working memory, up to a few hundred KiB.
-        peak::within(FACTOR * input.len() + (4 << 20), || gateway::check_and_pack(request));
-    }
+    let request = Bytes::copy_from_slice(input);
+    // Each codec has its own working memory, up to a few hundred KiB.
+    peak::within(FACTOR * input.len() + (4 << 20), || gateway::check_and_pack(request));
 }
 
 pub(super) fn fetch(input: &[u8]) {

@@ -52,6 +52,11 @@ pub const ABUSES: &[Abuse] = &[
         expected: &[CALM, CLOSED],
     },
     Abuse {
+        what: "the same with headers that are not compressed",
+        act: bulky_reset,
+        expected: &[WAITS, STATUS, CALM, CLOSED, SILENT],
+    },
+    Abuse {
         what: "headers that never end: CONTINUATION for 16 MiB",
         act: continuations,
         expected: &[CALM, CLOSED],
@@ -152,19 +157,24 @@ fn ended(mut connection: Http2) -> String {
 }
 
 fn rapid_reset(address: SocketAddr) -> String {
+    // `POST`, `http` and `/` from the static table.
+    open_and_reset(address, &[0x83, 0x86, 0x84]).outcome(ANSWER)
+}
+
+/// The server may keep up with these, and then has no reason to close the connection.
+fn bulky_reset(address: SocketAddr) -> String {
+    open_and_reset(address, &call(PRODUCE, &[])).outcome(SILENCE)
+}
+
+fn open_and_reset(address: SocketAddr, headers: &[u8]) -> Http2 {
     let mut connection = Http2::open(address);
     let cancel = 8_u32.to_be_bytes();
-    for number in 0..20_000 {
+    let calls = (0..20_000).flat_map(|number| {
         let stream = 2 * number + 1;
-        let both = [
-            frame(HEADERS, END_HEADERS, stream, &call(PRODUCE, &[])),
-            frame(RST_STREAM, 0, stream, &cancel),
-        ];
-        if !connection.send(&both.concat()) {
-            break;
-        }
-    }
-    connection.outcome(ANSWER)
+        [frame(HEADERS, END_HEADERS, stream, headers), frame(RST_STREAM, 0, stream, &cancel)]
+    });
+    connection.send(&calls.collect::<Vec<_>>().concat());
+    connection
 }
 
 fn continuations(address: SocketAddr) -> String {

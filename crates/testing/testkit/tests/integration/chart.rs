@@ -173,6 +173,35 @@ fn the_program_takes_the_settings_of_every_role() {
 }
 
 #[test]
+fn each_rack_has_gateways_and_the_first_keeps_the_deployment_of_a_release_without_racks() {
+    let open = |values: &str| format!("security: {{ open: accept }}\n{values}");
+    let racks = |more: &str| open(&format!("broker: {{ racks: [a, b, '3'] }}\n{more}"));
+    let Some(plain) = render("deployments", &open("")) else { return };
+    let divided = render("deployments", &racks("gateway: { count: 4 }")).unwrap();
+    let gateways: Vec<_> = divided.split("name: t-gateway").skip(1).collect();
+    assert_eq!(gateways.len(), 3);
+    for (gateway, rack) in gateways.iter().zip(["a", "b", "3"]) {
+        assert!(variables(gateway).contains(&("THALWEG__GATEWAY__RACK".into(), rack.into())));
+        assert!(gateway.contains(&format!("zone\":\"{rack}\"")), "{gateway}");
+        assert!(gateway.contains("replicas: 2\n"), "{gateway}");
+    }
+    // Kubernetes refuses a changed selector.
+    let (before_pods, _) = gateways[0].split_once("  template:").unwrap();
+    assert!(plain.contains(&format!("name: t-gateway{before_pods}  template:")), "{before_pods}");
+    assert_eq!(render("services", EVERYTHING).unwrap().matches("PreferClose").count(), 2);
+
+    for placed in [
+        "gateway: { perRack: false }",
+        "gateway: { nodeSelector: { topology.kubernetes.io/zone: b } }",
+        "gateway: { env: [{ name: THALWEG__GATEWAY__RACK, value: b }] }",
+        "settings: { gateway.rack: b }",
+    ] {
+        let all = run("template t", &racks(placed)).unwrap().expect_success();
+        assert!(!all.contains("t-gateway-b") && !all.contains("PreferClose"), "{placed}");
+    }
+}
+
+#[test]
 fn numbers_reach_the_program_as_they_were_written() {
     let numbers = [
         ("broker.cleaner.dirty_ratio_min", "0.25"),

@@ -16,6 +16,7 @@ mod scaling;
 mod shared_disk;
 mod start;
 mod supervised;
+mod zones;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

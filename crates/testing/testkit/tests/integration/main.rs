@@ -31,6 +31,7 @@ mod power_cuts;
 mod queues;
 mod recovery;
 mod releases;
+mod retries;
 mod schemas;
 mod security;
 mod streams;

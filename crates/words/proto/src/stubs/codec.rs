@@ -4,10 +4,17 @@ use std::marker::PhantomData;
 
 use bytes::{Buf as _, Bytes};
 use tonic::Status;
-use tonic::codec::{DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http;
 
 use super::cost::{self, RequestMemory};
+
+/// Every call begins with a buffer for each direction. tonic's 8 KiB are too large for the allocator's fast path, and most messages
+/// need a fraction.
+const BUFFER_BYTES: usize = 512;
+
+/// The messages of a stream that are ready together share a frame, up to this size. It is tonic's default.
+const GATHERED_BYTES_MAX: usize = 32 * 1024;
 
 /// A message that a call can send.
 pub(crate) trait Encode: Send + Sync + 'static {
@@ -124,6 +131,10 @@ impl<E: Encode, D> Encoder for Codec<E, D> {
     type Item = E;
     type Error = Status;
 
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, GATHERED_BYTES_MAX)
+    }
+
     fn encode(&mut self, message: E, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
         message.encode(buffer);
         Ok(())
@@ -133,6 +144,10 @@ impl<E: Encode, D> Encoder for Codec<E, D> {
 impl<E, D: Decode> Decoder for Codec<E, D> {
     type Item = D;
     type Error = Status;
+
+    fn buffer_settings(&self) -> BufferSettings {
+        BufferSettings::new(BUFFER_BYTES, GATHERED_BYTES_MAX)
+    }
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<D>, Status> {
         let bytes = buffer.copy_to_bytes(buffer.remaining());

@@ -7,16 +7,19 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_util::Stream;
 use futures_util::future::BoxFuture;
+use futures_util::{Stream, TryStreamExt as _, stream};
 use tonic::body::Body;
 use tonic::codec::{CompressionEncoding, EnabledCompressionEncodings};
 use tonic::codegen::{Service, http};
 use tonic::server::{Grpc, NamedService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Reply;
 use super::codec::{Codec, Decode, Encode, Untyped};
+use super::{Encoded, Reply, slices};
+
+/// In tonic's words, so that the error does not depend on who has read the request.
+const MISSING_MESSAGE: &str = "Missing request message.";
 
 /// Serves the methods `M` of one service, which `T` implements.
 pub struct Server<M, T> {
@@ -130,6 +133,23 @@ impl Options {
             .apply_compression_config(self.accepted, self.sent)
             .apply_max_message_size_config(self.request_bytes_max, self.response_bytes_max)
     }
+
+    fn uncompressed<Q: Decode>(self, request: http::Request<Body>) -> Request<Streaming<Q>> {
+        let decoder = Codec::<Untyped, Q>::server(request.extensions());
+        let bytes_max = self.request_bytes_max;
+        Request::from_http(request.map(|it| Streaming::new_request(decoder, it, None, bytes_max)))
+    }
+
+    fn sliced<R: 'static, S>(self, messages: Result<S, Status>) -> http::Response<Body>
+    where
+        S: Stream<Item = Result<Encoded<R>, Status>> + Send + 'static,
+    {
+        let bytes_max = self.response_bytes_max.unwrap_or(u32::MAX as usize);
+        match messages {
+            Ok(messages) => slices::response(messages.map_ok(|it| it.0), bytes_max),
+            Err(status) => status.into_http(),
+        }
+    }
 }
 
 // ---- Call --------------------------------------------------------------------------------------------------------------------------
@@ -178,6 +198,53 @@ impl<T: Send + Sync + 'static> Call<T> {
         Box::pin(async move { Ok(options.grpc(&request).streaming(handler, request).await) })
     }
 
+    /// Sends the response without a copy, unless the caller compresses.
+    pub(crate) fn unary_encoded<Q: Decode, R: Encode>(
+        self,
+        method: Method<T, Q, Encoded<R>>,
+    ) -> Answer {
+        let is_compressed = self.is_compressed();
+        let Self { service, options, request } = self;
+        if is_compressed {
+            let handler = Handler(service, method);
+            return Box::pin(
+                async move { Ok(options.grpc(&request).unary(handler, request).await) },
+            );
+        }
+        let response = async move {
+            let (metadata, extensions, mut messages) = options.uncompressed(request).into_parts();
+            let message = messages.message().await?;
+            let message = message.ok_or_else(|| Status::internal(MISSING_MESSAGE))?;
+            // HTTP/2 would reset a call that is answered before its request has ended.
+            messages.trailers().await?;
+            let response = method(&service, Request::from_parts(metadata, extensions, message));
+            Ok(stream::iter([Ok(response.await?.into_inner())]))
+        };
+        Box::pin(async move { Ok(options.sliced(response.await)) })
+    }
+
+    /// Sends the responses without a copy, unless the caller compresses.
+    pub(crate) fn streaming_encoded<Q: Decode, R: Encode, S>(
+        self,
+        method: Method<T, Streaming<Q>, S>,
+    ) -> Answer
+    where
+        S: Stream<Item = Result<Encoded<R>, Status>> + Send + 'static,
+    {
+        if self.is_compressed() {
+            return self.streaming(method);
+        }
+        let Self { service, options, request } = self;
+        Box::pin(async move {
+            let response = method(&service, options.uncompressed(request)).await;
+            Ok(options.sliced(response.map(Response::into_inner)))
+        })
+    }
+
+    fn is_compressed(&self) -> bool {
+        self.request.headers().get("grpc-encoding").is_some_and(|it| it != "identity")
+    }
+
     pub(crate) fn unimplemented(self) -> Answer {
         Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http())))
     }
@@ -185,8 +252,8 @@ impl<T: Send + Sync + 'static> Call<T> {
 
 /// The requests of an uncompressed stream, for a method that a service answers without its generated server.
 pub fn requests<Q: Decode>(request: http::Request<Body>, bytes_max: usize) -> Streaming<Q> {
-    let decoder = Codec::<Untyped, Q>::server(request.extensions());
-    Streaming::new_request(decoder, request.into_body(), None, Some(bytes_max))
+    let options = Options { request_bytes_max: Some(bytes_max), ..Options::default() };
+    options.uncompressed(request).into_inner()
 }
 
 /// The part of a unary call that depends on its messages.

@@ -14,7 +14,13 @@ use crate::header::BatchHeader;
 pub struct RecordsCursor {
     header: BatchHeader,
     buffer: Bytes,
-    read_bytes: usize,
+    place: Place,
+}
+
+/// The state of a [`RecordsIter`], without its borrow.
+#[derive(Debug, Clone, Copy)]
+struct Place {
+    left_bytes: usize,
     index: i32,
     last_delta: i32,
 }
@@ -27,7 +33,8 @@ impl RecordsCursor {
             Cow::Borrowed(stored) => batch.slice_ref(stored),
             Cow::Owned(decompressed) => decompressed.into(),
         };
-        Ok(Self { header: records.header, buffer, read_bytes: 0, index: 0, last_delta: -1 })
+        let place = Place { left_bytes: buffer.len(), index: 0, last_delta: -1 };
+        Ok(Self { header: records.header, buffer, place })
     }
 
     pub fn header(&self) -> &BatchHeader {
@@ -40,21 +47,39 @@ impl RecordsCursor {
     }
 
     pub fn is_at_end(&self) -> bool {
-        self.index >= self.header.record_count && self.read_bytes == self.buffer.len()
+        self.place.index >= self.header.record_count && self.place.left_bytes == 0
     }
 
     /// The next record, with the header and the buffer that it borrows from. An error does not move the cursor.
     pub fn read(&mut self) -> Result<Option<(&BatchHeader, &Bytes, Record<'_>)>, BatchError> {
-        let mut iter = RecordsIter {
-            header: self.header,
-            rest: self.buffer.get(self.read_bytes..).unwrap_or_default(),
-            index: self.index,
-            last_delta: self.last_delta,
-            failed: false,
-        };
+        let mut iter = self.place.iter(self.header, &self.buffer);
         let Some(record) = iter.next().transpose()? else { return Ok(None) };
-        self.read_bytes = self.buffer.len() - iter.rest.len();
-        (self.index, self.last_delta) = (iter.index, iter.last_delta);
+        self.place = Place::of(&iter);
         Ok(Some((&self.header, &self.buffer, record)))
+    }
+
+    /// Offers the next records to `take`. Stops before the first one that it declines, or that is malformed.
+    pub fn read_while(
+        &mut self,
+        mut take: impl FnMut(&Record<'_>) -> bool,
+    ) -> Result<(), BatchError> {
+        let mut iter = self.place.iter(self.header, &self.buffer);
+        while iter.next().transpose()?.is_some_and(|record| take(&record)) {
+            self.place = Place::of(&iter);
+        }
+        Ok(())
+    }
+}
+
+impl Place {
+    #[inline]
+    fn of(iter: &RecordsIter<'_>) -> Self {
+        Self { left_bytes: iter.rest.len(), index: iter.index, last_delta: iter.last_delta }
+    }
+
+    fn iter(self, header: BatchHeader, buffer: &[u8]) -> RecordsIter<'_> {
+        let Self { left_bytes, index, last_delta } = self;
+        let rest = buffer.get(buffer.len() - left_bytes..).unwrap_or_default();
+        RecordsIter { header, rest, index, last_delta, failed: false }
     }
 }

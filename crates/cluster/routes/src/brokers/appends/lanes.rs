@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Offset, Outcome};
+use thalweg_types::{Acks, ErrorCode, LeaderEpoch, LogIndex, NodeId, Offset, Outcome};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
@@ -468,6 +468,23 @@ impl Lanes {
     pub(super) fn link_to(&self, node: NodeId, endpoint: &str) -> Option<LinkId> {
         let id = *self.links_by_node.get(&node)?;
         self.links.get(&id).filter(|link| link.endpoint == endpoint).map(|_| id)
+    }
+
+    /// The open link to a node, if its address is known to be that in the metadata at `index`.
+    pub(super) fn confirmed_link(&self, node: NodeId, index: LogIndex) -> Option<LinkId> {
+        let id = *self.links_by_node.get(&node)?;
+        self.links.get(&id).filter(|link| link.confirmed_at == Some(index)).map(|_| id)
+    }
+
+    pub(super) fn confirm_link(&mut self, id: LinkId, index: LogIndex) {
+        if let Some(link) = self.links.get_mut(&id) {
+            link.confirmed_at = Some(index);
+        }
+    }
+
+    /// See [`Link::is_busy`].
+    pub(super) fn is_busy(&self, id: LinkId) -> bool {
+        self.links.get(&id).is_some_and(Link::is_busy)
     }
 
     /// Makes a link; the one to the node's former address, if any, takes nothing more.

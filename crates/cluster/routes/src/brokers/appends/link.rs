@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use futures_util::Stream;
 use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::append_request::Condition;
 use thalweg_rpc::Error;
-use thalweg_types::{Acks, ErrorCode, NodeId, Offset};
+use thalweg_types::{Acks, ErrorCode, LogIndex, NodeId, Offset};
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::Shared;
-use super::lanes::{LaneId, Ticket, Verdict};
+use super::lanes::{LaneId, Lanes, Ticket, Verdict};
 use crate::brokers::nodes::Client;
 use crate::target::Target;
 use crate::transactions::Transaction;
@@ -64,6 +64,8 @@ pub(super) enum Sent {
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) endpoint: String,
+    /// The metadata in which its endpoint was last looked up. A look-up for each batch would allocate.
+    pub(super) confirmed_at: Option<LogIndex>,
     node: NodeId,
     queue: VecDeque<Queued>,
     /// Requests that belong to no lane. They are sent on this link, even if it is retired, or not at all. Their callers bound them: a
@@ -81,6 +83,7 @@ impl Link {
     pub(super) fn new(node: NodeId, endpoint: String, task: AbortHandle) -> Self {
         Self {
             endpoint,
+            confirmed_at: None,
             node,
             queue: VecDeque::new(),
             once: VecDeque::new(),
@@ -94,6 +97,11 @@ impl Link {
 
     pub(super) fn is_open(&self) -> bool {
         !self.is_retired
+    }
+
+    /// Whether it has a batch to send while others have no response. More batches are then likely to follow at once.
+    pub(super) fn is_busy(&self) -> bool {
+        !self.queue.is_empty() && !self.sent.is_empty()
     }
 
     pub(super) fn queue(&mut self, queued: Queued) {
@@ -177,20 +185,45 @@ impl Link {
 struct Outbound {
     shared: Arc<Shared>,
     id: LinkId,
+    /// `None` once the broker has accepted the stream. Nothing is sent before that, because a stopping broker drops a new stream unread,
+    /// and its batches would have an unknown outcome.
+    accepted: Option<oneshot::Receiver<()>>,
+    /// The last poll found nothing to send.
+    was_idle: bool,
 }
 
 impl Stream for Outbound {
     type Item = proto::AppendRequest;
 
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        match self.shared.with(|lanes| lanes.take(self.id, context.waker())) {
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if let Some(accepted) = &mut self.accepted {
+            let is_refused = ready!(Pin::new(accepted).poll(context)).is_err();
+            self.accepted = None;
+            if is_refused {
+                return Poll::Ready(None);
+            }
+        }
+        let was_idle = std::mem::take(&mut self.was_idle);
+        let take = |lanes: &mut Lanes| {
+            let gives_way = was_idle && lanes.is_busy(self.id);
+            (!gives_way).then(|| lanes.take(self.id, context.waker()))
+        };
+        let Some(taken) = self.shared.with(take) else {
+            // The runtime polls a woken task next. This lets the other ready calls run first, so that their batches share a frame.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        };
+        match taken {
             Taken::Finished => Poll::Ready(None),
-            Taken::Nothing => Poll::Pending,
+            Taken::Nothing => {
+                self.was_idle = true;
+                Poll::Pending
+            }
             Taken::Once(request) => Poll::Ready(Some(request)),
             Taken::Batch { target, bytes, acks, deadline, expected_offset, transaction, round } => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 Poll::Ready(Some(proto::AppendRequest {
-                    topic: target.at.topic.to_string(),
+                    topic: target.at.topic.as_str().to_owned(),
                     partition: target.at.partition.0,
                     batch: bytes,
                     acks: wire::encode_acks(acks).into(),
@@ -207,8 +240,7 @@ impl Stream for Outbound {
 
 /// Keeps the stream until it ends, for whatever reason.
 pub(super) async fn run(shared: Arc<Shared>, id: LinkId, client: Client) {
-    let outbound = Outbound { shared: Arc::clone(&shared), id };
-    let error = match keep(&shared, id, client, outbound).await {
+    let error = match keep(&shared, id, client).await {
         Ok(()) => Error::new(ErrorCode::NetworkException, "the broker ended the stream"),
         Err(status) => Error::from(status),
     };
@@ -217,13 +249,13 @@ pub(super) async fn run(shared: Arc<Shared>, id: LinkId, client: Client) {
     shared.with(|lanes| lanes.lost(id, &error, Instant::now()));
 }
 
-async fn keep(
-    shared: &Shared,
-    id: LinkId,
-    mut client: Client,
-    outbound: Outbound,
-) -> Result<(), Status> {
+async fn keep(shared: &Arc<Shared>, id: LinkId, mut client: Client) -> Result<(), Status> {
+    let (accept, accepted) = oneshot::channel();
+    let outbound =
+        Outbound { shared: Arc::clone(shared), id, accepted: Some(accepted), was_idle: false };
     let mut answers = client.append(outbound).await?.into_inner();
+    // If the stream has broken already, its answers say so.
+    let _ = accept.send(());
     while let Some(answer) = answers.message().await? {
         let now = Instant::now();
         shared.with(|lanes| {

@@ -12,6 +12,7 @@ use tokio::runtime::Handle;
 
 use super::render::Shown;
 use crate::client::Server;
+use crate::client::resume::repeated;
 
 const HELD_RECORDS_MAX: usize = 10_000;
 const HELD_BYTES_MAX: usize = 512 << 10;
@@ -60,9 +61,8 @@ impl Decoder {
         for of_one_topic in self.held.chunk_by(|one, next| one.0 == next.0) {
             let records = of_one_topic.iter().map(|it| it.2.clone()).collect();
             let request = DecodeRecordsRequest { records, topic: of_one_topic[0].0.clone() };
-            let answer = tokio::task::block_in_place(|| {
-                Handle::current().block_on(self.server.registry().decode_records(request))
-            });
+            let ask = || async { self.server.registry().decode_records(request.clone()).await };
+            let answer = tokio::task::block_in_place(|| Handle::current().block_on(repeated(ask)));
             let answer = self
                 .server
                 .answer(answer)

@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 
 use super::arguments::Consume;
 use super::printer::Printer;
-use super::subscription::{RESUME_PAUSE, RESUME_WAIT_MAX, is_broken};
+use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX, is_broken};
 use crate::client::{Failure, Server};
 use crate::output;
 use proto::receive_request::Message;

@@ -1,12 +1,11 @@
 //! Reads in a group over gRPC, where the gateway is the member. Only records that were written out are acknowledged.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use thalweg_proto::common::v1::IsolationLevel;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, Batches, DecompressLimits, records, verify_crc};
-use thalweg_types::{ErrorCode, Offset};
+use thalweg_types::Offset;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::ReceiverStream;
@@ -16,16 +15,13 @@ use super::arguments::{Consume, GroupProtocol, Isolation};
 use super::printer::Printer;
 use super::{CLIENT_ID, MEMORY_BYTES, PARTITION_BYTES};
 use crate::arguments::values::StartAt;
+use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX, is_broken};
 use crate::client::{Failure, Server};
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
 /// Requests on their way: an acknowledgement and a grant for each message.
 const REQUESTS_AHEAD_MAX: usize = 16;
-
-/// How long a member whose stream broke tries to resume, and its pause between two attempts.
-pub(super) const RESUME_WAIT_MAX: Duration = Duration::from_secs(30);
-pub(super) const RESUME_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
     let mut start = start(arguments, group);
@@ -35,10 +31,8 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
     let mut broken_since = None;
     while !writer.printer.has_enough() {
         let next = async {
-            let may_resume = !start.resume_member_id.is_empty();
             let mut message = stream.messages.message().await;
-            while may_resume
-                && message.as_ref().is_err_and(is_broken)
+            while message.as_ref().is_err_and(is_broken)
                 && broken_since.get_or_insert_with(Instant::now).elapsed() < RESUME_WAIT_MAX
             {
                 sleep(RESUME_PAUSE).await;
@@ -102,12 +96,6 @@ impl Stream {
         *self = Self::open(server, start).await?;
         self.messages.message().await
     }
-}
-
-/// Whether the gateway or the connection to it is gone.
-pub(super) fn is_broken(status: &Status) -> bool {
-    let code = thalweg_rpc::Error::from(status.clone()).code;
-    matches!(code, ErrorCode::NetworkException | ErrorCode::BrokerNotAvailable)
 }
 
 fn start(arguments: &Consume, group: &str) -> proto::SubscribeStart {

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_settings::HostPort;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
-use super::CONNECT_TIME_MAX;
+use super::dial;
 
 /// How long an open port is believed to stay open. A stopping gateway serves HTTP for longer than that.
 const BELIEVED: Duration = Duration::from_millis(100);
@@ -27,9 +26,14 @@ pub(in crate::edge) struct Serving {
 impl Serving {
     /// Two entries mean the same gateway if they have the same host and the same place in their lists.
     pub(in crate::edge) fn new(http: &[HostPort], kafka: &[HostPort]) -> Self {
+        Self::default().and(http, kafka)
+    }
+
+    /// Adds the gateways of two more lists.
+    pub(in crate::edge) fn and(mut self, http: &[HostPort], kafka: &[HostPort]) -> Self {
         let pairs = http.iter().zip(kafka).filter(|(http, kafka)| http.host == kafka.host);
-        let kafka_ports = pairs.map(|(http, kafka)| (http.clone(), kafka.port)).collect();
-        Self { kafka_ports, seen_open: Mutex::default() }
+        self.kafka_ports.extend(pairs.map(|(http, kafka)| (http.clone(), kafka.port)));
+        self
     }
 
     /// Whether the gateway at `address`, to which `host` has resolved, serves clients. One without a known Kafka port is taken to.
@@ -42,8 +46,7 @@ impl Serving {
         if self.seen_open.lock().contains_key(&kafka) {
             return true;
         }
-        let is_open =
-            matches!(timeout(CONNECT_TIME_MAX, TcpStream::connect(kafka)).await, Ok(Ok(_)));
+        let is_open = dial(kafka).await.is_ok();
         if is_open {
             self.seen_open.lock().insert(kafka, asked);
         }

@@ -7,8 +7,11 @@ use super::*;
 /// Sends back what it gets after a byte of its own, so that clients know who they talk to.
 async fn gateway(mark: u8) -> (SocketAddr, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
-    let address = listener.local_addr().expect("an address");
-    let serving = tokio::spawn(async move {
+    (listener.local_addr().expect("an address"), serve(listener, mark))
+}
+
+fn serve(listener: TcpListener, mark: u8) -> JoinHandle<()> {
+    tokio::spawn(async move {
         let mut connections = JoinSet::new();
         while let Ok((mut stream, _)) = listener.accept().await {
             connections.spawn(async move {
@@ -17,12 +20,16 @@ async fn gateway(mark: u8) -> (SocketAddr, JoinHandle<()>) {
                 let _ = tokio::io::copy(&mut read, &mut write).await;
             });
         }
-    });
-    (address, serving)
+    })
 }
 
 fn host(address: SocketAddr) -> HostPort {
     HostPort { host: address.ip().to_string(), port: address.port() }
+}
+
+fn hosts(own: &[SocketAddr], fallback: &[SocketAddr]) -> Hosts {
+    let [own, fallback] = [own, fallback].map(|it| it.iter().copied().map(host).collect());
+    Hosts { own, fallback, fallback_drain_time: Duration::from_millis(100) }
 }
 
 async fn edge(gateways: &[SocketAddr], connections_max: usize) -> (SocketAddr, Forwarder) {
@@ -36,7 +43,7 @@ async fn edge_with(
 ) -> (SocketAddr, Forwarder) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let address = listener.local_addr().expect("an address");
-    let hosts = gateways.iter().copied().map(host).collect();
+    let hosts = hosts(gateways, &[]);
     let gateways = Gateways::new("test", hosts, serving, false, Metrics::default());
     (address, Forwarder::start(listener, gateways, connections_max))
 }
@@ -81,19 +88,32 @@ async fn every_byte_goes_both_ways_and_so_does_the_end() {
 }
 
 #[tokio::test]
-async fn a_connection_that_the_gateway_has_closed_ends_though_the_client_never_does() {
+async fn fallback_gateways_serve_only_until_an_own_one_is_back() {
+    let (far, _serving_far) = gateway(b'f').await;
+    let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+    closed.bind(([127, 0, 0, 1], 0).into()).expect("bound");
+    let own = closed.local_addr().expect("an address");
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
-    let pair = async || {
-        let near = TcpStream::connect(listener.local_addr().expect("an address"));
-        let (near, far) = tokio::join!(near, listener.accept());
-        (near.expect("connected"), far.expect("accepted").0)
+    let edge = listener.local_addr().expect("an address");
+    let metrics = Metrics::default();
+    let at_fallbacks = || metrics.fallback.get_or_create(&Listener { listener: "test" }).get();
+    let hosts = hosts(&[own], &[own, far]);
+    let gateways = Gateways::new("test", hosts, Serving::default(), false, metrics.clone());
+    let _forwarder = Forwarder::start(listener, gateways, 10);
+    let stays_open = async |stream: &mut TcpStream| {
+        timeout(Duration::from_millis(300), stream.read_u8()).await.is_err()
     };
-    let ((_client, from_client), (to_gateway, gateway)) = (pair().await, pair().await);
-    drop(gateway);
-    let (pipes, silence_time_max) = (Pipes::default(), Duration::from_millis(10));
-    let carried = carry_both(&from_client, &to_gateway, &pipes, silence_time_max);
-    let ended = timeout(Duration::from_secs(20), carried).await.expect("it ends by itself");
-    ended.expect("nothing has failed");
+
+    let (mut early, mark) = client(edge).await;
+    assert_eq!((mark, at_fallbacks()), (b'f', 1));
+    assert!(stays_open(&mut early).await);
+
+    let _serving_own = serve(closed.listen(64).expect("listening"), b'o');
+    let mut late = [client(edge).await, client(edge).await, client(edge).await];
+    assert_eq!((late.each_ref().map(|(_, mark)| *mark), at_fallbacks()), (*b"ooo", 1));
+    let end = timeout(Duration::from_secs(60), early.read_u8()).await.expect("closed in time");
+    assert_eq!(end.expect_err("closed").kind(), io::ErrorKind::UnexpectedEof);
+    assert!(stays_open(&mut late[0].0).await);
 }
 
 #[tokio::test]
@@ -136,7 +156,7 @@ async fn without_any_gateway_the_client_is_let_go_and_readiness_tells() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let edge = listener.local_addr().expect("an address");
     let gateways =
-        Gateways::new("test", vec![host(gone)], Serving::default(), false, Metrics::default());
+        Gateways::new("test", hosts(&[gone], &[]), Serving::default(), false, Metrics::default());
     let reached = gateways.are_reached();
     let forwarder = Forwarder::start(listener, gateways, 10);
     assert!(reached.load(Ordering::Relaxed));

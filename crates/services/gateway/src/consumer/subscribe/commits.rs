@@ -47,3 +47,11 @@ pub(super) fn passes(error: &Error) -> bool {
                 | ErrorCode::RebalanceInProgress
         )
 }
+
+/// Whether the same member can commit in a moment: another coordinator takes over, or its new epoch is on the way.
+pub(super) fn passes_soon(error: &Error) -> bool {
+    let is_deleted =
+        matches!(error.code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
+    error.retriable && !is_deleted
+        || matches!(error.code, ErrorCode::StaleMemberEpoch | ErrorCode::RebalanceInProgress)
+}

@@ -15,7 +15,7 @@ use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{CoordinatorKey, ErrorCode, Moment, TopicName, TopicPartition};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::membership::{Change, JOINS, Joining, LEAVE_WAIT_MAX};
 use crate::convert;
@@ -50,21 +50,21 @@ impl Driver {
         Self { shared, joining, hosted, began: Instant::now(), member, changes }
     }
 
-    /// Runs until `leaving` is closed, then leaves the group.
+    /// Runs until `leaving` is closed or names a delay, then leaves the group.
     pub(super) async fn run(
         mut self,
         mut given_up: mpsc::Receiver<u64>,
-        mut leaving: mpsc::Receiver<()>,
+        mut leaving: mpsc::Receiver<Duration>,
     ) {
         let mut image_changed = self.shared.feed.changed();
         let is_classic = self.is_classic();
         self.match_pattern();
         let mut has_more = true;
-        loop {
+        let delay = loop {
             let due = self.began + Duration::from_millis(self.hosted.due().0);
             tokio::select! {
                 biased;
-                _ = leaving.recv() => break,
+                delay = leaving.recv() => break delay,
                 Some(number) = given_up.recv() => self.hosted.released(number, self.now()),
                 Ok(()) = image_changed.changed(), if self.hosted.watches_topics() => self.match_pattern(),
                 () = ready(()), if has_more => {}
@@ -74,7 +74,7 @@ impl Driver {
             let stepped = tokio::select! {
                 biased;
                 // A classic call may wait for a whole rebalance. In the other protocol, the answer tells whether there is a group to leave.
-                _ = leaving.recv(), if is_classic => break,
+                delay = leaving.recv(), if is_classic => break delay,
                 stepped = self.step() => stepped,
             };
             match stepped {
@@ -82,10 +82,12 @@ impl Driver {
                 Err(error) => {
                     self.tell(Change::Failed(error)).await;
                     // The session commits once more before the member leaves.
-                    leaving.recv().await;
-                    break;
+                    break leaving.recv().await;
                 }
             }
+        };
+        if let Some(delay) = delay {
+            sleep(delay).await;
         }
         self.say_goodbye().await;
     }

@@ -24,6 +24,9 @@ pub(super) const JOINS: i32 = 0;
 
 pub(super) const LEAVE_WAIT_MAX: Duration = Duration::from_secs(3);
 
+/// How long a member that is handed over keeps its place for its client.
+const RESUME_WAIT: Duration = Duration::from_secs(3);
+
 /// Capacity of the channel of changes. When it is full, the driver waits until the session has handled earlier ones.
 const CHANGES_AHEAD_MAX: usize = 4;
 
@@ -61,7 +64,8 @@ pub(super) struct Membership {
     pub(super) given_up: mpsc::Sender<u64>,
     /// The identity that offsets are committed with, until the next `Change::Lost`.
     pub(super) member: watch::Receiver<Member>,
-    leave: Option<mpsc::Sender<()>>,
+    /// Ends the heartbeats. The member leaves after the delay that is sent, or at once if this is dropped.
+    leave: mpsc::Sender<Duration>,
     task: tokio::task::JoinHandle<()>,
 }
 
@@ -73,12 +77,23 @@ impl Membership {
         let driver = Driver::new(shared, joining, changes_in);
         let member = driver.member.subscribe();
         let task = tokio::spawn(driver.run(given_up_out, leaving));
-        Self { changes, given_up, member, leave: Some(leave), task }
+        Self { changes, given_up, member, leave, task }
+    }
+
+    /// Leaves only after a while, so that the client can resume the member through another gateway without a rebalance. If this process
+    /// ends first, the coordinator removes the member as an orphan.
+    pub(super) async fn hand_over(self) {
+        // A static member keeps its place anyway, and must have left before its instance id can join again.
+        if self.member.borrow().instance_id.is_some() {
+            return self.leave().await;
+        }
+        // This fails only if the driver has ended.
+        let _ = self.leave.try_send(RESUME_WAIT);
     }
 
     /// Leaves the group, waiting at most `LEAVE_WAIT_MAX`.
     pub(super) async fn leave(mut self) {
-        self.leave = None;
+        drop(self.leave);
         self.changes.close();
         // If the member cannot leave in time, the coordinator removes it when its session times out.
         let _ = timeout(LEAVE_WAIT_MAX, self.task).await;

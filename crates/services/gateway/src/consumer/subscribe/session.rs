@@ -1,6 +1,7 @@
 //! The main loop of a Subscribe stream: handles client messages and membership changes, fetches and sends records, and commits offsets.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,11 +9,12 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt as _};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
+use thalweg_proto::stubs::Encoded;
 use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Wanted};
 use thalweg_rpc::{Deadline, Error};
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 
 use super::holding::Holding;
@@ -22,23 +24,24 @@ use super::positions::{Found, Search};
 use super::slots::Slots;
 use super::{Messages, commits};
 use crate::consumer::credit::Credit;
-use crate::consumer::fetched::{InHand, Piece};
+use crate::consumer::fetched::{InHand, subscribed};
 use crate::consumer::stream::{is_about_leader, unreadable};
 use crate::consumer::{fetch, reading};
 use crate::convert;
 use crate::convert::Name;
+use crate::drain::{Draining, LAST_COMMIT_WAIT_MAX};
 use crate::groups::offsets;
 use crate::pace::Pace;
-use crate::shared::Shared;
+use crate::shared::{Shared, stopping_error};
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
-/// Wait for records that are not there yet, in one fetch.
-const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// Wait for records that are not there yet, in one fetch. Whatever makes another partition readable must therefore drop the fetch.
+const FETCH_WAIT: Duration = Duration::from_secs(30);
 /// Pause when brokers only say that they cannot answer now.
 const FETCH_PAUSE: Duration = Duration::from_millis(100);
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Pause before a failed commit of starting positions is retried. Those partitions are not read until it succeeds.
+/// Pause before a failed commit is retried, if reading or a hand-over waits for it.
 const COMMIT_PAUSE: Duration = Duration::from_millis(250);
 /// How often records that may not be sent yet ([`Holding`]) are tried again.
 const DOUBT_PAUSE: Duration = Duration::from_millis(10);
@@ -62,7 +65,8 @@ pub(super) struct Session {
     slots: Slots,
     credit: Credit,
     pace: Option<Pace>,
-    is_draining: bool,
+    /// Once set, no more records are sent, and the stream ends with this when all are acknowledged.
+    ending: Option<Result<(), Error>>,
     /// The named topics that did not exist at the last look.
     missing: Vec<String>,
     fetching: Option<Fetching>,
@@ -97,7 +101,7 @@ impl Session {
             shared,
             commit_at: now + options.commit_interval,
             pace: options.is_paced.then(Pace::default),
-            is_draining: false,
+            ending: None,
             options,
             membership,
             holding,
@@ -119,18 +123,20 @@ impl Session {
         self.membership
     }
 
-    /// Goes on until the client closes its side, or has drained the stream.
+    /// Goes on until the client closes its side, or the stream is drained.
     pub(super) async fn run(
         &mut self,
         requests: &mut (impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin),
         messages: &Messages,
+        draining: &Draining,
     ) -> Result<(), Error> {
+        let mut drain_begun = pin!(draining.begun());
         loop {
             self.rights()?;
-            if self.is_draining && !self.slots.is_waiting() {
-                return Ok(());
-            }
             self.keep_time().await?;
+            if let Some(ending) = self.ending.take_if(|_| !self.slots.is_waiting()) {
+                return ending;
+            }
             let waived_at = self.credit.waived_at();
             self.start_fetch();
             let has_records =
@@ -140,6 +146,7 @@ impl Session {
             let has_words = !self.notices.is_empty() || (has_records && !is_in_doubt);
             tokio::select! {
                 biased;
+                () = &mut drain_begun, if self.ending.is_none() => self.ending = Some(Err(stopping_error())),
                 change = self.membership.changes.recv() => match change {
                     Some(change) => self.change(change).await?,
                     None => return Err(ErrorCode::UnknownServerError.into()),
@@ -159,7 +166,7 @@ impl Session {
                     // Fails when the client is gone.
                     let Ok(permit) = permit else { return Ok(()) };
                     if let Some(told) = self.next_words().await? {
-                        permit.send(Ok(proto::SubscribeResponse { message: Some(told) }));
+                        permit.send(Ok(told));
                     }
                 },
                 (asked, fetched) = fetched(&mut self.fetching) => {
@@ -174,7 +181,7 @@ impl Session {
     /// How many more records the client may get.
     fn room(&self) -> usize {
         match &self.pace {
-            _ if self.is_draining => 0,
+            _ if self.ending.is_some() => 0,
             Some(pace) => {
                 pace.held_max().min(PACED_RECORDS_MAX).saturating_sub(self.slots.held_count())
             }
@@ -234,7 +241,7 @@ impl Session {
             Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.credit.grant(bytes),
             Some(Asked::Ack(positions)) => self.acknowledge(positions),
             Some(Asked::Drain(proto::Drain {})) => {
-                self.is_draining = true;
+                self.ending = Some(Ok(()));
                 Ok(())
             }
             Some(Asked::Pause(refs)) => self.pause(refs, true),
@@ -250,7 +257,7 @@ impl Session {
             Some(Asked::Commit(_)) if self.options.transactional_commits => {
                 Err(Error::invalid_request("with transactional_commits, commit with AddOffsets"))
             }
-            Some(Asked::Commit(proto::CommitNow {})) => self.commit(true).await,
+            Some(Asked::Commit(proto::CommitNow {})) => self.commit(true).await.map(drop),
             Some(Asked::CreditBytes(_)) => {
                 Err(Error::invalid_request("credit_bytes must be more than 0"))
             }
@@ -370,7 +377,7 @@ impl Session {
 
     /// Commits the acknowledged offsets, then releases the partitions that are being revoked.
     async fn give_up(&mut self, number: u64) -> Result<(), Error> {
-        self.commit(false).await?;
+        self.commit_last().await?;
         let names = self.slots.revoking();
         for name in &names {
             self.slots.remove(name);
@@ -383,8 +390,17 @@ impl Session {
 
     // ------------------------------------------------------------------- Commits
 
-    /// Commits the acknowledged offsets. After a transient error, the next commit retries.
-    pub(super) async fn commit(&mut self, is_asked: bool) -> Result<(), Error> {
+    /// Commits before partitions go to another member. No later commit can make up for this one, so it is retried for a while.
+    pub(super) async fn commit_last(&mut self) -> Result<(), Error> {
+        let until = Instant::now() + LAST_COMMIT_WAIT_MAX;
+        while self.commit(false).await? && Instant::now() < until {
+            sleep(COMMIT_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Commits the acknowledged offsets. After a transient error, the next commit retries. Returns whether that is worth doing soon.
+    async fn commit(&mut self, is_asked: bool) -> Result<bool, Error> {
         self.commit_at = Instant::now() + self.options.commit_interval;
         // With transactions, a commit of ours could overwrite a later offset that one has committed.
         let positions = if self.options.transactional_commits {
@@ -393,7 +409,7 @@ impl Session {
             self.slots.to_commit()
         };
         let member = self.membership.member.borrow().clone();
-        let mut told = Vec::new();
+        let (mut told, mut is_worth_retrying) = (Vec::new(), false);
         if !positions.is_empty() && member.epoch > 0 {
             let deadline = Deadline::at(Instant::now() + COMMIT_WAIT_MAX);
             let (group, client) = (&self.options.group, self.options.client.clone());
@@ -406,6 +422,11 @@ impl Session {
                 }
                 Err(error) => return Err(error),
             };
+            is_worth_retrying =
+                results.values().any(|it| it.as_ref().is_err_and(commits::passes_soon));
+            if self.slots.is_held_up() {
+                self.fetching = None;
+            }
             told = commits::settle(&mut self.slots, &positions, results, is_asked);
         }
         if self.slots.is_held_up() {
@@ -414,7 +435,7 @@ impl Session {
         if is_asked || !told.is_empty() {
             self.tell(Told::Committed(proto::SubscribeCommitted { partitions: told }))?;
         }
-        Ok(())
+        Ok(is_worth_retrying)
     }
 
     // ------------------------------------------------------------------- Records
@@ -500,9 +521,9 @@ impl Session {
     }
 
     /// The next message for the client: a notice, or records. `None` if the fetched data has no records that are still wanted.
-    async fn next_words(&mut self) -> Result<Option<Told>, Error> {
+    async fn next_words(&mut self) -> Result<Option<Encoded<proto::SubscribeResponse>>, Error> {
         if let Some(notice) = self.notices.pop_front() {
-            return Ok(Some(notice));
+            return Ok(Some(Encoded::of(&proto::SubscribeResponse { message: Some(notice) })));
         }
         // The wait for the client may have outlasted the lease.
         if !self.holding.may_send() {
@@ -510,7 +531,7 @@ impl Session {
         }
         let rights = self.rights()?;
         self.in_hand.iter().try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
-        let mut records = proto::SubscribeRecords::default();
+        let mut pieces = Vec::new();
         let (mut used_bytes, mut room) = (0, self.room());
         if !self.slots.is_waiting() {
             self.heard_at = Instant::now();
@@ -524,32 +545,30 @@ impl Session {
                 self.in_hand.pop_front();
                 continue;
             }
-            let Piece { answer, bytes, records_end } =
-                hand.answer(self.options.max_bytes - used_bytes, room).await;
-            if let Some(error) = answer.error {
+            let piece = hand.answer(self.options.max_bytes - used_bytes, room).await;
+            if let Some(error) = piece.answer.error {
                 return Err(Error::from_detail(error));
             }
-            self.slots.sent(&name, records_end, Offset(answer.next_offset));
+            self.slots.sent(&name, piece.records_end, Offset(piece.answer.next_offset));
             if self.pace.is_some() {
-                self.slots.hold(&name, answer.records.iter().map(|record| record.offset));
+                self.slots.hold(&name, piece.offsets.iter().copied());
             }
-            (used_bytes, room) = (used_bytes + bytes, room - answer.records.len());
+            (used_bytes, room) = (used_bytes + piece.bytes, room - piece.offsets.len());
             if hand.is_empty() {
                 self.in_hand.pop_front();
             } else if room == 0 {
                 // Rotate, so that a slow client does not have to finish this partition's whole fetch before it sees the others.
                 self.in_hand.rotate_left(1);
             }
-            if bytes > 0 {
-                records.partitions.push(answer);
+            if piece.bytes > 0 {
+                pieces.push(piece);
             }
         }
-        if records.partitions.is_empty() {
+        if pieces.is_empty() {
             return Ok(None);
         }
-        records.charged_bytes = used_bytes as u64;
-        self.credit.charge(records.charged_bytes);
-        Ok(Some(Told::Records(records)))
+        self.credit.charge(used_bytes as u64);
+        Ok(Some(subscribed(pieces, used_bytes as u64)))
     }
 }
 

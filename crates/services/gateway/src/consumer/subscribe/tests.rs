@@ -1,6 +1,7 @@
 //! One member before a coordinator that the test leads: what it says and commits when things go wrong at a bad moment.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -140,6 +141,8 @@ struct Group {
     commits: Vec<BTreeMap<i32, i64>>,
     /// While set, commits are not answered, and then fail.
     is_stuck: bool,
+    /// The next commits fail with these, the last one first.
+    failures: Vec<ErrorCode>,
 }
 
 #[derive(Default)]
@@ -205,6 +208,11 @@ impl Coordinator {
         };
         let offsets: BTreeMap<i32, i64> = topic.partitions.iter().map(one).collect();
         self.0.send_modify(|group| group.commits.push(offsets.clone()));
+        let mut failure = None;
+        self.0.send_modify(|group| failure = group.failures.pop());
+        if let Some(code) = failure {
+            return Err(code.into());
+        }
         if self.0.borrow().is_stuck {
             self.wait_for(|group| !group.is_stuck).await;
             return Err(Error::from(ErrorCode::UnknownServerError));
@@ -258,7 +266,7 @@ struct Client {
     logs: Arc<Logs>,
     coordinator: Arc<Coordinator>,
     requests: mpsc::Sender<Result<proto::SubscribeRequest, Status>>,
-    messages: mpsc::Receiver<Result<proto::SubscribeResponse, Status>>,
+    messages: mpsc::Receiver<Result<Encoded<proto::SubscribeResponse>, Status>>,
     subscribed: JoinHandle<Result<(), Error>>,
     _alive: (Publisher, watch::Sender<bool>),
 }
@@ -315,7 +323,9 @@ impl Client {
     async fn assigned(&mut self) -> Vec<(i32, i64)> {
         loop {
             let message = timeout(PATIENCE, self.messages.recv()).await.expect("in time");
-            if let Some(Told::Assigned(assigned)) = message.unwrap().unwrap().message {
+            if let Some(Told::Assigned(assigned)) =
+                message.unwrap().unwrap().decode().unwrap().message
+            {
                 let one = |one: &proto::PartitionPosition| (one.partition, one.offset);
                 return assigned.partitions.iter().map(one).collect();
             }
@@ -369,4 +379,18 @@ async fn what_was_lost_is_not_committed_by_a_member_that_has_not_heard_of_it() {
         client.subscribed.await.unwrap().unwrap_err();
         assert_eq!(coordinator.0.borrow().commits.len(), commit_count);
     }
+}
+
+#[tokio::test]
+async fn the_last_commit_outlasts_a_lost_connection_and_a_new_epoch() {
+    let failures = vec![ErrorCode::StaleMemberEpoch, ErrorCode::NetworkException];
+    let group = Group { committed: BTreeMap::from([(0, 10)]), failures, ..group_with(&[0]) };
+    let mut client = Client::subscribe(proto::OffsetReset::Earliest, group, &[]).await;
+    assert_eq!(client.assigned().await, [(0, 10)]);
+    let position =
+        proto::PartitionPosition { topic: "orders".to_owned(), partition: 0, offset: 30 };
+    client.say(Message::Seek(proto::PartitionPositions { partitions: vec![position] })).await;
+    client.say(Message::Drain(proto::Drain {})).await;
+    client.subscribed.await.unwrap().unwrap();
+    assert_eq!(client.coordinator.0.borrow().committed, BTreeMap::from([(0, 30)]));
 }

@@ -41,7 +41,7 @@ fn first_token() -> Token {
 
 #[test]
 fn a_token_that_is_cut_or_changed_is_refused() {
-    let mut turn = Turn::begin(first_token(), 1, Ahead::NoStream, &topic(2)).unwrap();
+    let mut turn = Turn::begin(first_token(), 1, Ahead::Nothing, &topic(2)).unwrap();
     turn.count(PartitionIndex(1), 300);
     let bytes = turn.token().to_bytes();
     assert_eq!(Token::parse(&bytes).unwrap().as_ref(), Some(turn.token()));
@@ -90,7 +90,7 @@ proptest! {
 fn added_partitions_are_used_from_the_fifth_request_after_they_are_seen() {
     let mut token = first_token();
     let counts = (1..=7).map(|number| {
-        let turn = Turn::begin(token.clone(), number, Ahead::NoStream, &topic(3)).unwrap();
+        let turn = Turn::begin(token.clone(), number, Ahead::Nothing, &topic(3)).unwrap();
         token = turn.token().clone();
         turn.partition_count()
     });

@@ -17,7 +17,7 @@ use crate::edge::subscribing;
 use proto::produce_stream_response::Result as Answer;
 use proto::producer_client::ProducerClient;
 
-async fn init(rig: &Rig, transactional_id: &str) -> Bytes {
+pub(super) async fn init(rig: &Rig, transactional_id: &str) -> Bytes {
     let request = proto::InitProducerRequest {
         transactional_id: transactional_id.to_owned(),
         topics: vec!["orders".to_owned()],
@@ -27,22 +27,26 @@ async fn init(rig: &Rig, transactional_id: &str) -> Bytes {
 }
 
 /// Twenty records with different keys, and one without a key.
-fn keyed(token: &Bytes, number: u64) -> proto::ProduceRequest {
+pub(super) fn keyed(token: &Bytes, number: u64) -> proto::ProduceRequest {
     let keyed = (0..20).map(|key| record(Some(&key.to_string()), &format!("{number}-{key}")));
     numbered(token, number, keyed.chain([record(None, &number.to_string())]).collect())
 }
 
-fn numbered(token: &Bytes, number: u64, records: Vec<proto::Record>) -> proto::ProduceRequest {
+pub(super) fn numbered(
+    token: &Bytes,
+    number: u64,
+    records: Vec<proto::Record>,
+) -> proto::ProduceRequest {
     let (producer_token, request_number) = (token.clone(), number);
     proto::ProduceRequest { producer_token, request_number, ..records_to("orders", records) }
 }
 
 /// Records of 100 bytes, of which a batch of 1,000 bytes takes six.
-fn large(count: usize) -> Vec<proto::Record> {
+pub(super) fn large(count: usize) -> Vec<proto::Record> {
     (0..count).map(|n| record(Some("k"), &format!("{n:0100}"))).collect()
 }
 
-async fn with_small_batches(partition_count: u32) -> Rig {
+pub(super) async fn with_small_batches(partition_count: u32) -> Rig {
     let rig = Rig::start(&[]).await;
     let configs = [("max.message.bytes".to_owned(), "1000".to_owned())].into();
     let name = "orders".to_owned();
@@ -51,14 +55,14 @@ async fn with_small_batches(partition_count: u32) -> Rig {
     rig
 }
 
-async fn stored(rig: &Rig, partition_count: i32) -> Vec<Vec<String>> {
+pub(super) async fn stored(rig: &Rig, partition_count: i32) -> Vec<Vec<String>> {
     let partitions = (0..partition_count).map(|partition| from("orders", partition, 0)).collect();
     let request = consumer::FetchRequest { partitions, ..Default::default() };
     let fetched = rig.consumer().fetch(request).await.unwrap().into_inner();
     fetched.partitions.iter().map(texts).collect()
 }
 
-async fn stream(
+pub(super) async fn stream(
     rig: &Rig,
     requests: Vec<proto::ProduceRequest>,
 ) -> Vec<Result<proto::ProduceResponse, Error>> {

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::nodes::PATIENCE;
 use crate::routed::cluster::{Cluster, idempotent, numbered};
+use crate::tap::Tap;
 
 /// Hands over these batches without waiting for answers, with a pause after every few.
 async fn hand_over(cluster: &Cluster, numbers: Range<i32>) -> FuturesOrdered<Verdict<'_>> {
@@ -304,4 +305,31 @@ async fn a_batch_that_no_broker_reads_is_refused_and_others_under_way_are_not_lo
     cluster.tap(1).answer(true);
     under_way.await.unwrap();
     assert_eq!(cluster.numbers("orders", 0).await, [0]);
+}
+
+#[tokio::test]
+async fn a_stream_that_is_turned_away_unread_leaves_no_unknown_outcome() {
+    let cluster = Cluster::start(1).await;
+    // A gateway's listener has no such service.
+    cluster.serve(1, &Tap::new(cluster.real.gateway.local_addr()));
+    let call = ProduceCall { timeout: Duration::from_millis(300), ..numbered("orders", 0) };
+    let error = cluster.produce(call).await.unwrap_err();
+    assert_eq!((error.outcome, error.retriable), (Outcome::NotApplied, true), "{error}");
+}
+
+/// Only this kind of runtime polls a woken task before those that are ready already.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn batches_of_calls_that_are_ready_together_share_frames() {
+    let cluster = Cluster::start(1).await;
+    produce_all(&cluster, 1).await;
+    let (routed, before) = (Arc::clone(&cluster.routed), cluster.tap(1).frame_count("Append"));
+    let call = move |number| {
+        let routed = Arc::clone(&routed);
+        tokio::spawn(async move { routed.produce(numbered("orders", number)).await.unwrap() })
+    };
+    for call in tokio::spawn(async { Vec::from_iter((0..50).map(call)) }).await.unwrap() {
+        call.await.unwrap();
+    }
+    let frames = cluster.tap(1).frame_count("Append") - before;
+    assert!(frames <= 5, "{frames} frames");
 }

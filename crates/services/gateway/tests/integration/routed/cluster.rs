@@ -59,6 +59,12 @@ impl Cluster {
         &self.taps[usize::try_from(id - 1).unwrap()]
     }
 
+    /// Gives the gateway the true metadata, but for the brokers' ports.
+    pub(crate) fn catch_up(&self) {
+        self.publisher.replace(Image::clone(&self.real.nodes.feed.image()));
+        (1..).take(self.taps.len()).for_each(|id| self.revive(id));
+    }
+
     /// Cuts the gateway's connections to a broker and takes its port away.
     pub(crate) fn kill(&self, id: i32) {
         self.listeners.lock().remove(&id);

@@ -19,7 +19,7 @@ use crate::nodes::{PATIENCE, until};
 use crate::routed::cluster::{Cluster, numbered};
 use crate::routed::kafka::{backend, delete};
 
-fn from(partition: i32, offset: i64) -> FetchPartition {
+pub(super) fn from(partition: i32, offset: i64) -> FetchPartition {
     FetchPartition {
         topic: TopicName::new("orders").unwrap(),
         partition: PartitionIndex(partition),
@@ -31,7 +31,11 @@ fn from(partition: i32, offset: i64) -> FetchPartition {
     }
 }
 
-fn call(partitions: Vec<FetchPartition>, min_bytes: usize, max_wait: Duration) -> FetchCall {
+pub(super) fn call(
+    partitions: Vec<FetchPartition>,
+    min_bytes: usize,
+    max_wait: Duration,
+) -> FetchCall {
     FetchCall {
         partitions,
         bounds: Bounds {
@@ -44,7 +48,7 @@ fn call(partitions: Vec<FetchPartition>, min_bytes: usize, max_wait: Duration) -
     }
 }
 
-fn to(partition: i32, number: i32) -> ProduceCall {
+pub(super) fn to(partition: i32, number: i32) -> ProduceCall {
     ProduceCall { partition: PartitionIndex(partition), ..numbered("orders", number) }
 }
 
@@ -53,7 +57,7 @@ fn batch_count(slices: &[bytes::Bytes]) -> usize {
 }
 
 /// Partition and number of batches of each answer, in order; the error where there is one.
-fn shape(fetched: &[FetchedPartition]) -> Vec<(i32, Result<usize, ErrorCode>)> {
+pub(super) fn shape(fetched: &[FetchedPartition]) -> Vec<(i32, Result<usize, ErrorCode>)> {
     let one = |fetched: &FetchedPartition| {
         let found = fetched.result.as_ref();
         (
@@ -64,12 +68,12 @@ fn shape(fetched: &[FetchedPartition]) -> Vec<(i32, Result<usize, ErrorCode>)> {
     fetched.iter().map(one).collect()
 }
 
-async fn fetch(cluster: &Cluster, call: FetchCall) -> Vec<FetchedPartition> {
+pub(super) async fn fetch(cluster: &Cluster, call: FetchCall) -> Vec<FetchedPartition> {
     timeout(PATIENCE, cluster.routed.fetch(call)).await.expect("it takes less").unwrap()
 }
 
 /// When one broker has answered, the others have only 250 ms. This asks again if a busy machine has kept one of them longer.
-async fn fetch_from_all(cluster: &Cluster, call: FetchCall) -> Vec<FetchedPartition> {
+pub(super) async fn fetch_from_all(cluster: &Cluster, call: FetchCall) -> Vec<FetchedPartition> {
     let is_late = |(_, result): &(_, _)| *result == Err(ErrorCode::LeaderNotAvailable);
     let mut fetched = Vec::new();
     until(async || {

@@ -1,9 +1,7 @@
 //! Readers that say where they are read from the in-sync replica there (KIP-392), whatever they speak.
 
-use std::time::{Duration, Instant};
-
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape, finish, kcat};
+use thalweg_testkit::{Cluster, Shape, finish, kcat, wait_until};
 
 use crate::cluster::alone;
 
@@ -48,20 +46,19 @@ fn readers_of_a_rack_are_answered_by_the_follower_there() {
     assert!(from_follower >= lines.len() as f64, "{from_follower} bytes of the follower's");
     assert!(read(leader) - before.1 < 1.0, "the leader was not read");
 
-    // Kafka: leaders send nobody away until told to.
-    let Some(mut plain) = kcat(bootstrap(&cluster), test) else { return };
-    let before = read(follower);
-    consume(&mut plain, rack, &lines);
-    assert!(read(follower) - before < 1.0, "the follower was not read");
-    let selector =
-        "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
-    command(&["config", "set", "cluster", selector]);
-    let deadline = Instant::now() + Duration::from_secs(60);
+    // Kafka: the leaders of a new cluster send readers to their rack, unless a selector says otherwise.
+    let reads_follower = || {
+        let before = read(follower);
+        consume(&mut kcat(bootstrap(&cluster), test)?, rack, &lines);
+        Some(read(follower) - before >= 1.0)
+    };
+    let Some(by_default) = reads_follower() else { return };
+    assert!(by_default, "the follower was not read");
     // Every broker takes the config over in its own time.
-    while read(follower) - before < 1.0 {
-        assert!(Instant::now() < deadline, "the follower is never read");
-        let Some(mut sent) = kcat(bootstrap(&cluster), test) else { return };
-        consume(&mut sent, rack, &lines);
+    for (class, expected) in [("LeaderSelector", false), ("RackAwareReplicaSelector", true)] {
+        let selector = format!("replica.selector.class=org.apache.kafka.common.replica.{class}");
+        command(&["config", "set", "cluster", &selector]);
+        wait_until(&format!("{class} is in force"), || reads_follower() == Some(expected));
     }
 }
 

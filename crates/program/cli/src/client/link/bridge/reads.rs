@@ -14,9 +14,8 @@ use thalweg_kafka::messages::{
 };
 use thalweg_proto::common::v1::{ErrorDetail, IsolationLevel};
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_record::{Batches, control_batch, stamp};
-use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
+use thalweg_rpc::Error;
 use thalweg_types::{
     CoordinatorEpoch, ErrorCode, LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, Timestamp,
     TransactionProtocol, TransactionResult,
@@ -25,6 +24,7 @@ use tokio::time::Instant;
 
 use super::Bridge;
 use crate::client::Failure;
+use crate::client::resume::repeated;
 
 /// How long a partition may be without a leader before the command fails.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -84,10 +84,8 @@ impl Bridge {
         });
         let isolation_level = isolation_level(request.isolation_level);
         let call = proto::ListOffsetsRequest { queries: queries.collect(), isolation_level };
-        let mut client =
-            ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let response =
-            client.list_offsets(call).await.map_err(|status| self.server.failed(status))?;
+        let ask = || async { self.server.consumer().list_offsets(call.clone()).await };
+        let response = repeated(ask).await.map_err(|status| self.server.failed(status))?;
         let mut partitions = response.into_inner().offsets.into_iter().map(|listed| {
             let code = self.reads.code((listed.topic, listed.partition), listed.error)?;
             Ok::<_, Failure>(ListOffsetsPartitionResponse {
@@ -129,9 +127,8 @@ impl Bridge {
             format: proto::FetchFormat::Batches.into(),
             rack: request.rack_id.to_string(),
         };
-        let mut client =
-            ConsumerClient::new(self.server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let response = client.fetch(call).await.map_err(|status| self.server.failed(status))?;
+        let ask = || async { self.server.consumer().fetch(call.clone()).await };
+        let response = repeated(ask).await.map_err(|status| self.server.failed(status))?;
         let mut fetched = response.into_inner().partitions.into_iter();
         let topics = request.topics.iter().map(|topic| {
             let own = topic.partitions.iter().zip(fetched.by_ref());

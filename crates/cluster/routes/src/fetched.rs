@@ -1,0 +1,164 @@
+//! The result of reading one partition, and how such results are joined and cut without a copy of their records.
+
+use bytes::Bytes;
+use thalweg_record::{BatchHeader, Batches, surely_has_record_from};
+use thalweg_types::{AbortedRange, IsolationLevel, NodeId, Offset};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fetched {
+    pub high_watermark: Offset,
+    pub last_stable_offset: Offset,
+    pub log_start_offset: Offset,
+    /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
+    pub batches: Vec<Bytes>,
+    /// For `read_committed`: the aborted transactions that have records in `batches`, by first offset.
+    pub aborted: Vec<AbortedRange>,
+    /// The replica that a Kafka reader should use instead (KIP-392); then there are no batches. Routed fetches never set it.
+    pub read_at: Option<NodeId>,
+}
+
+impl Fetched {
+    pub(crate) const NOTHING: Self = Self {
+        high_watermark: Offset::NONE,
+        last_stable_offset: Offset::NONE,
+        log_start_offset: Offset::NONE,
+        batches: Vec::new(),
+        aborted: Vec::new(),
+        read_at: None,
+    };
+
+    /// The offset after its last batch; `None` without batches.
+    pub fn end_offset(&self) -> Option<Offset> {
+        let last_of =
+            |slice: &Bytes| Batches::new(slice).flatten().last().map(|(header, _)| header);
+        self.batches.iter().rev().find_map(last_of).map(|header| header.next_offset())
+    }
+
+    pub(crate) fn size_bytes(&self) -> usize {
+        self.batches.iter().map(Bytes::len).sum()
+    }
+
+    pub(crate) fn readable_end(&self, isolation: IsolationLevel) -> Offset {
+        match isolation {
+            IsolationLevel::ReadUncommitted => self.high_watermark,
+            IsolationLevel::ReadCommitted => self.last_stable_offset,
+        }
+    }
+
+    /// A copy without the records.
+    pub(crate) fn offsets(&self) -> Self {
+        Self { batches: Vec::new(), aborted: Vec::new(), ..*self }
+    }
+
+    /// Adds the result of a read that began where this one ends. Either may be the older one.
+    pub(crate) fn append(&mut self, mut next: Self) {
+        self.high_watermark = self.high_watermark.max(next.high_watermark);
+        self.last_stable_offset = self.last_stable_offset.max(next.last_stable_offset);
+        self.log_start_offset = self.log_start_offset.max(next.log_start_offset);
+        self.batches.append(&mut next.batches);
+        if !next.aborted.is_empty() {
+            self.aborted.append(&mut next.aborted);
+            self.aborted.sort_by_key(|range| (range.first_offset, range.producer_id));
+            self.aborted.dedup();
+        }
+    }
+
+    /// Removes and returns the batches that fit into `max_bytes`, for a reader at `offset`. The first may take up to `first_bytes_max`. If
+    /// batches remain, `offset` moves to where they are asked for.
+    pub(crate) fn split_to(
+        &mut self,
+        offset: &mut Offset,
+        max_bytes: usize,
+        first_bytes_max: usize,
+    ) -> Self {
+        if self.size_bytes() <= max_bytes {
+            return std::mem::replace(self, self.offsets());
+        }
+        let (mut bytes, mut is_first) = (0, true);
+        let batches = self.remove_while(|_, batch| {
+            bytes += batch.len();
+            let fits = bytes <= if is_first { first_bytes_max } else { max_bytes };
+            // A compacted batch may have nothing for this reader, so the next one counts as first too.
+            is_first = is_first && !surely_has_record_from(batch, *offset);
+            fits
+        });
+        let mut taken = Self { batches, ..self.offsets() };
+        if let Some(end) = taken.end_offset() {
+            taken.aborted.extend(self.aborted.iter().filter(|range| range.first_offset < end));
+            self.advance(end);
+            *offset = end;
+        }
+        taken
+    }
+
+    /// Leaves what a read from `offset` would have returned. A Kafka client that got a transaction without its marker would also hide the
+    /// producer's later records.
+    pub(crate) fn advance(&mut self, offset: Offset) {
+        self.remove_while(|header, _| header.next_offset() <= offset);
+        self.aborted.retain(|range| range.last_offset >= offset);
+    }
+
+    fn remove_while(
+        &mut self,
+        mut is_removed: impl FnMut(&BatchHeader, &[u8]) -> bool,
+    ) -> Vec<Bytes> {
+        let cut = self.batches.iter().enumerate().find_map(|(index, slice)| {
+            let mut position = 0;
+            for (header, batch) in Batches::new(slice).flatten() {
+                if !is_removed(&header, batch) {
+                    return Some((index, position));
+                }
+                position += batch.len();
+            }
+            None
+        });
+        let Some((index, position)) = cut else { return std::mem::take(&mut self.batches) };
+        let mut removed: Vec<_> = self.batches.drain(..index).collect();
+        if position > 0 {
+            removed.push(self.batches[0].split_to(position));
+        }
+        removed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_record::BatchBuilder;
+    use thalweg_types::{CompressionType, ProducerId, Timestamp};
+
+    use super::*;
+
+    fn batch(offset: i64) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(CompressionType::None);
+        builder.push(Timestamp(1), None, Some(b"a"), &[]).unwrap();
+        [&offset.to_be_bytes(), &builder.finish().unwrap()[8..]].concat()
+    }
+
+    #[test]
+    fn each_side_of_a_cut_has_its_own_batches_and_aborted_transactions() {
+        let aborted = [(0, 1), (2, 4), (3, 5)].map(|(first, last)| AbortedRange {
+            producer_id: ProducerId(first),
+            first_offset: Offset(first),
+            last_offset: Offset(last),
+        });
+        let batches = [0..2, 2..6].map(|it| it.flat_map(batch).collect::<Bytes>()).to_vec();
+        let whole = Fetched { batches, aborted: aborted.to_vec(), ..Fetched::NOTHING };
+        let size = batch(0).len();
+        for (max_bytes, first_bytes_max, count, taken_aborted, left_aborted) in [
+            (1, 1, 0, 0..0, 0..3),
+            (1, size, 1, 0..1, 0..3),
+            (2 * size, size, 2, 0..1, 1..3),
+            (4 * size - 1, size, 3, 0..2, 1..3),
+            (5 * size, size, 5, 0..3, 2..3),
+        ] {
+            let (mut left, mut offset) = (whole.clone(), Offset::ZERO);
+            let mut taken = left.split_to(&mut offset, max_bytes, first_bytes_max);
+            assert_eq!((taken.size_bytes(), offset), (count * size, Offset(count as i64)));
+            assert_eq!(taken.aborted, aborted[taken_aborted]);
+            assert_eq!(left.aborted, aborted[left_aborted]);
+            taken.append(left);
+            assert_eq!(taken.batches.concat(), whole.batches.concat());
+            assert_eq!(taken.aborted, aborted);
+        }
+    }
+}

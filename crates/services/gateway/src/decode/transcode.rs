@@ -1,0 +1,245 @@
+//! Writes stored records as the field `FetchedPartition.records`, in one pass and into one buffer.
+//!
+//! The bytes are exactly those of the generated encoder, which the tests and the fuzzer check.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use prost::encoding::{WireType, encoded_len_varint};
+use thalweg_record::{BatchError, Batches, DecompressLimits, Record, RecordsCursor};
+use thalweg_rpc::Error;
+use thalweg_types::{ErrorCode, Offset};
+
+use super::{Hidden, RECORD_OVERHEAD_BYTES, is_heavy, undecodable};
+use crate::convert;
+
+// Field numbers of `FetchedPartition`, `Record` and `Header`. All are below 16, so each tag takes one byte.
+const RECORDS: u8 = 8;
+const OFFSET: u8 = 1;
+const TIMESTAMP: u8 = 2;
+const TIMESTAMP_TYPE: u8 = 3;
+const KEY: u8 = 4;
+const VALUE: u8 = 5;
+const HEADERS: u8 = 6;
+const LEADER_EPOCH: u8 = 7;
+const HEADER_KEY: u8 = 1;
+const HEADER_VALUE: u8 = 2;
+
+/// The batches of one fetch of one partition. It holds at most one of them decompressed.
+pub(crate) struct Transcoder {
+    /// Each is one or more whole batches.
+    runs: VecDeque<Bytes>,
+    open: Option<RecordsCursor>,
+    hidden: Hidden,
+    is_heavy: bool,
+    /// Everything before it has been taken, or is hidden.
+    pub(crate) next_offset: Offset,
+}
+
+/// Some records, ready to be sent.
+#[derive(Debug, Default)]
+pub(crate) struct Transcoded {
+    pub(crate) encoded: Vec<u8>,
+    pub(crate) offsets: Vec<i64>,
+    /// Their size as budgets and credit count it.
+    pub(crate) bytes: usize,
+    /// What follows them cannot be read.
+    pub(crate) error: Option<Error>,
+}
+
+impl Transcoder {
+    pub(crate) fn new(mut runs: Vec<Bytes>, hidden: Hidden, from: Offset) -> Self {
+        runs.retain(|run| !run.is_empty());
+        Self { is_heavy: is_heavy(&runs), runs: runs.into(), open: None, hidden, next_offset: from }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runs.is_empty() && self.open.is_none()
+    }
+
+    /// The next records within both limits, but at least one if there is one.
+    pub(crate) async fn take(&mut self, budget_bytes: usize, count_max: usize) -> Transcoded {
+        if !self.is_heavy {
+            return self.take_here(budget_bytes, count_max);
+        }
+        let empty = Self::new(Vec::new(), Hidden::default(), self.next_offset);
+        let mut moved = std::mem::replace(self, empty);
+        let work = move || (moved.take_here(budget_bytes, count_max), moved);
+        let Ok((taken, moved)) = tokio::task::spawn_blocking(work).await else {
+            let error = Some(ErrorCode::UnknownServerError.into());
+            return Transcoded { error, ..Transcoded::default() };
+        };
+        *self = moved;
+        taken
+    }
+
+    /// Like [`take`](Self::take), on this thread.
+    pub(crate) fn take_here(&mut self, budget_bytes: usize, count_max: usize) -> Transcoded {
+        let open_bytes = self.open.as_ref().map_or(0, RecordsCursor::size_bytes);
+        let stored_bytes = open_bytes + self.runs.iter().map(Bytes::len).sum::<usize>();
+        // Whole offsets and timestamps take more room than the deltas in a batch.
+        let capacity = budget_bytes.min(stored_bytes + stored_bytes / 4);
+        let mut taken = Transcoded { encoded: Vec::with_capacity(capacity), ..Default::default() };
+        if let Err(error) = self.fill(&mut taken, budget_bytes, count_max) {
+            taken.error = Some(undecodable(self.next_offset, &error));
+            self.runs.clear();
+        }
+        taken
+    }
+
+    fn fill(
+        &mut self,
+        taken: &mut Transcoded,
+        budget_bytes: usize,
+        count_max: usize,
+    ) -> Result<(), BatchError> {
+        while let Some(mut cursor) = self.next_visible()? {
+            let header = *cursor.header();
+            let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()) as i64;
+            cursor.read_while(|record| {
+                if record.offset < self.next_offset {
+                    return true;
+                }
+                let bytes = taken.bytes + charged_bytes(record);
+                if taken.bytes > 0 && (bytes > budget_bytes || taken.offsets.len() >= count_max) {
+                    return false;
+                }
+                let leader_epoch = header.leader_epoch.0.into();
+                taken.encoded.message(RECORDS, &Fields { record, timestamp_type, leader_epoch });
+                taken.offsets.push(record.offset.0);
+                taken.bytes = bytes;
+                self.next_offset = Offset(record.offset.0.saturating_add(1));
+                true
+            })?;
+            if !cursor.is_at_end() {
+                self.open = Some(cursor);
+                break;
+            }
+            // Compaction may have removed the batch's last records.
+            self.next_offset = self.next_offset.max(header.next_offset());
+        }
+        Ok(())
+    }
+
+    /// Takes the open batch, or opens the next one that has records for the reader.
+    fn next_visible(&mut self) -> Result<Option<RecordsCursor>, BatchError> {
+        if self.open.is_some() {
+            return Ok(self.open.take());
+        }
+        while let Some(mut run) = self.runs.pop_front() {
+            let Some((header, _)) = Batches::new(&run).next().transpose()? else { continue };
+            let batch = run.split_to(header.size_bytes());
+            if !run.is_empty() {
+                self.runs.push_front(run);
+            }
+            if header.next_offset() > self.next_offset && !self.hidden.covers(&header) {
+                return RecordsCursor::open(&batch, &DecompressLimits::default()).map(Some);
+            }
+            self.next_offset = self.next_offset.max(header.next_offset());
+        }
+        Ok(None)
+    }
+}
+
+/// As [`super::charged_bytes`] counts the decoded record.
+fn charged_bytes(record: &Record<'_>) -> usize {
+    let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+    let headers = record.headers.clone();
+    let headers = headers.map(|it| String::from_utf8_lossy(it.key).len() + length(it.value));
+    RECORD_OVERHEAD_BYTES + length(record.key) + length(record.value) + headers.sum::<usize>()
+}
+
+// ------------------------------------------------------------------- Encoding
+
+/// A message lists its fields once, both to measure and to write them.
+trait Message {
+    fn put(&self, sink: &mut impl Sink);
+}
+
+/// A record, with the fields that it takes from its batch.
+struct Fields<'a> {
+    record: &'a Record<'a>,
+    timestamp_type: i64,
+    leader_epoch: i64,
+}
+
+impl Message for Fields<'_> {
+    #[inline]
+    fn put(&self, sink: &mut impl Sink) {
+        let Record { offset, timestamp, key, value, headers } = self.record;
+        sink.number(OFFSET, offset.0);
+        sink.number(TIMESTAMP, timestamp.0);
+        sink.number(TIMESTAMP_TYPE, self.timestamp_type);
+        sink.optional(KEY, *key);
+        sink.optional(VALUE, *value);
+        headers.clone().for_each(|header| sink.message(HEADERS, &header));
+        sink.number(LEADER_EPOCH, self.leader_epoch);
+    }
+}
+
+impl Message for thalweg_record::RecordHeader<'_> {
+    fn put(&self, sink: &mut impl Sink) {
+        // Kafka's clients write UTF-8 here, but nothing stops others, and protobuf's clients refuse any other string.
+        let key = String::from_utf8_lossy(self.key);
+        sink.optional(HEADER_KEY, Some(key.as_bytes()).filter(|key| !key.is_empty()));
+        sink.optional(HEADER_VALUE, self.value);
+    }
+}
+
+/// A buffer, or a count of the bytes that a buffer would get.
+trait Sink: Sized {
+    fn head(&mut self, field: u8, wire_type: WireType, number: u64);
+    fn payload(&mut self, bytes: &[u8]);
+
+    #[inline]
+    fn number(&mut self, field: u8, number: i64) {
+        if number != 0 {
+            self.head(field, WireType::Varint, number.cast_unsigned());
+        }
+    }
+
+    #[inline]
+    fn optional(&mut self, field: u8, bytes: Option<&[u8]>) {
+        if let Some(bytes) = bytes {
+            self.head(field, WireType::LengthDelimited, bytes.len() as u64);
+            self.payload(bytes);
+        }
+    }
+
+    #[inline]
+    fn message(&mut self, field: u8, message: &impl Message) {
+        let mut length = 0_usize;
+        message.put(&mut length);
+        self.head(field, WireType::LengthDelimited, length as u64);
+        message.put(self);
+    }
+}
+
+impl Sink for usize {
+    #[inline]
+    fn head(&mut self, _: u8, _: WireType, number: u64) {
+        *self += 1 + encoded_len_varint(number);
+    }
+
+    #[inline]
+    fn payload(&mut self, bytes: &[u8]) {
+        *self += bytes.len();
+    }
+}
+
+impl Sink for Vec<u8> {
+    #[inline]
+    fn head(&mut self, field: u8, wire_type: WireType, mut number: u64) {
+        self.push(field << 3 | wire_type as u8);
+        while number >= 0x80 {
+            self.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.push(number as u8);
+    }
+
+    #[inline]
+    fn payload(&mut self, bytes: &[u8]) {
+        self.extend_from_slice(bytes);
+    }
+}

@@ -1,0 +1,93 @@
+//! What each kind of stream hears from a stopping gateway, and how it goes on at another.
+
+use std::fmt::Debug;
+use std::net::TcpStream;
+
+use thalweg_proto::consumer::v1 as c;
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
+use thalweg_proto::consumer::v1::subscribe_response::Message as Told;
+use thalweg_proto::queue::v1 as q;
+use thalweg_rpc::Error;
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{Cluster, wait_until};
+use thalweg_types::Outcome;
+use tonic::{Code, Status};
+
+use super::streams::{Member, Reader, Worker, connect, subscription};
+use super::{run, shape};
+
+const STOPPING: Party = Party::Gateway(2);
+
+fn joined(response: c::SubscribeResponse) -> Option<c::GroupMembership> {
+    let Told::Joined(member) = response.message? else { return None };
+    Some(member)
+}
+
+fn records(response: c::SubscribeResponse) -> Option<c::FetchedPartition> {
+    let Told::Records(mut records) = response.message? else { return None };
+    records.partitions.pop()
+}
+
+fn job(mut response: q::ReceiveResponse) -> Option<q::Delivery> {
+    response.deliveries.pop()
+}
+
+#[track_caller]
+fn assert_sent_away(ended: Result<impl Debug, Status>) {
+    let status = ended.expect_err("no more work");
+    assert_eq!(status.code(), Code::Unavailable, "{status}");
+    assert_eq!(status.metadata().get("thalweg-retriable").expect("it is typed"), "true");
+    assert_eq!(Error::from(status).outcome, Outcome::NotApplied);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
+    let shape = shape(1, 1, 2).with_own(STOPPING, "operations.shutdown_timeout_ms", "15000");
+    let Some(mut cluster) = Cluster::start("retries::stops", &shape) else { return };
+    run(&cluster, "topic create jobs --partitions 1", "");
+    run(&cluster, "queue create workers --topic jobs", "");
+    run(&cluster, "produce jobs", "0\n1\n2\n");
+    let port = cluster.listener_itself(STOPPING, "grpc");
+    let (old, new) = (connect(port), connect(cluster.grpc(1)));
+
+    let start = c::OffsetSpec::Latest.into();
+    let partitions = vec![with!(c::FetchPartition { topic: "jobs".into(), start })];
+    let mut reader = Reader::open(old.clone(), partitions.clone()).await.unwrap();
+    let long_poll = with!(c::FetchRequest { partitions, min_bytes: 1, max_wait_ms: 60_000 });
+    let mut client = ConsumerClient::new(old.clone());
+    let long_poll = tokio::spawn(async move { client.fetch(long_poll).await });
+    let mut start = subscription("readers", "jobs");
+    let mut member = Member::open(old.clone(), start.clone()).await.unwrap();
+    let identity = member.until(joined).await.unwrap();
+    let held = member.until(records).await.unwrap();
+    let mut quick = Worker::open(old.clone(), "workers", "jobs").await.unwrap();
+    let mut slow = Worker::open(old, "workers", "jobs").await.unwrap();
+    let (short_job, long_job) = (quick.until(job).await.unwrap(), slow.until(job).await.unwrap());
+
+    cluster.interrupt(STOPPING);
+    wait_until("the gateway has closed its port", || TcpStream::connect(port).is_err());
+    member.acknowledge(&held);
+    quick.accept(&short_job.token);
+    assert_sent_away(member.until(records).await);
+    start.resume_member_id = identity.member_id;
+    let mut member = Member::open(new.clone(), start).await.unwrap();
+    assert_eq!(member.until(joined).await.unwrap().epoch, identity.epoch, "no rebalance");
+    assert_eq!(member.until(records).await.unwrap().records[0].offset, held.next_offset);
+    assert_sent_away(quick.until(job).await);
+
+    // This job outlasts the gateway's patience.
+    assert_sent_away(slow.until(job).await);
+    let mut slow = Worker::open(new.clone(), "workers", "jobs").await.unwrap();
+    assert_eq!(slow.until(job).await.unwrap().record.unwrap().offset, 2);
+    slow.accept(&long_job.token);
+    assert_eq!(slow.until(|mut it| it.results.pop()).await.unwrap().error, None);
+
+    let offset = reader.until(|mut it| it.partitions.pop()).await.unwrap().next_offset;
+    assert_sent_away(reader.until(Some).await);
+    assert_eq!(long_poll.await.unwrap().unwrap().into_inner().partitions[0].next_offset, 3);
+    assert!(cluster.wait_end(STOPPING).success());
+    run(&cluster, "produce jobs", "3\n");
+    let partitions = vec![with!(c::FetchPartition { topic: "jobs".into(), offset })];
+    let mut reader = Reader::open(new, partitions).await.unwrap();
+    assert_eq!(reader.until(|mut it| it.partitions.pop()).await.unwrap().records[0].offset, 3);
+}
