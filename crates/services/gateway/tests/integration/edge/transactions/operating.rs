@@ -72,9 +72,10 @@ async fn nothing_is_aborted_past_a_coordinator_that_knows_the_transaction_or_mig
     assert_refused(&unsure, ErrorCode::CoordinatorNotAvailable);
     *rig.coordinator.lost.lock() = None;
 
-    // All live coordinators answer the list, but one partition is with none of them.
-    rig.coordinator.inject([Fault::Fail(ErrorCode::NetworkException.into())]);
+    // All live coordinators answer the list, but none answers for a partition, however often the gateway asks.
+    rig.coordinator.inject(vec![Fault::Fail(ErrorCode::NetworkException.into()); 1_000]);
     assert_refused(&abort(&rig, id, false, true).await.unwrap_err(), ErrorCode::NetworkException);
+    rig.coordinator.faults.lock().clear();
 
     know(&rig, 0);
     assert_eq!(blocking(&rig).await, [(Owner::Coordinator, 2, Some(4_000))]);
