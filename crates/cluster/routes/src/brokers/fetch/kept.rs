@@ -139,6 +139,10 @@ impl Kept {
         entries.evict();
         entries.remove(position)
     }
+
+    pub(super) fn has(&self, position: Position) -> bool {
+        self.entries.lock().by_position.contains_key(&position)
+    }
 }
 
 impl Entries {

@@ -18,7 +18,7 @@ use thalweg_types::Offset;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use super::inbox::{Inbox, Waiters};
+use super::inbox::{Event, Inbox, Waiters};
 use super::kept::{Kept, Position};
 use crate::fetched::Fetched;
 use crate::wire::fetch::{READS_MAX, SHARE_WAITS_MAX};
@@ -110,6 +110,13 @@ impl Session {
     /// Whether the records from `position` on are already on their way. If so, a given fetch gets an event when they are kept.
     pub(super) fn is_late(&self, position: Position, fetch: Option<(&Arc<Inbox>, usize)>) -> bool {
         let mut state = self.state.lock();
+        // They may have arrived since the fetch has looked for kept records.
+        if state.kept.has(position) {
+            if let Some((inbox, index)) = fetch {
+                inbox.put([(index, Event::AskAgain)]);
+            }
+            return true;
+        }
         let Some(waiters) = state.late.get_mut(&position) else { return false };
         if let Some((inbox, index)) = fetch {
             waiters.add(inbox, index);
