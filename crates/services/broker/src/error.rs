@@ -488,9 +488,10 @@ mod tests {
     #[test]
     fn a_failed_verification_is_definite_and_retriable_only_if_the_verifier_says_so() {
         for code in ErrorCode::ALL.iter().copied() {
-            let told = TransactionError::unverified(&Error::from(code)).code();
+            let error = Error::from(code);
+            let told = TransactionError::unverified(&error).code();
             assert_eq!(told.outcome(), Outcome::NotApplied, "{code}");
-            assert_eq!(told.is_retriable(), code.is_retriable(), "{code}");
+            assert_eq!(told.is_retriable(), error.retriable, "{code}");
         }
     }
 
