@@ -945,7 +945,7 @@ pub const KEYS: &[Key] = &[
         30 * SECOND_MS,
         0,
         DAY_MS,
-        "How often each gateway refreshes the consumer lag metrics, which cover the first 200 \
+        "How often each gateway refreshes the consumer lag metrics, which cover up to 200 \
          groups. 0 disables them.",
     ),
     Key::new(

@@ -1,6 +1,10 @@
-//! Looks up the lag of groups at an interval, for the metrics. The number of groups and topics is limited.
+//! Looks up the lag of groups at an interval, for the metrics.
+//!
+//! The number of groups and topics is limited. Each look takes the groups that are shown and the next of the others, and keeps those that
+//! matter most. So its cost is bounded, and every group gets its turn.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,15 +19,41 @@ use super::{describe, lag};
 use crate::metrics::group_lag::{Labels, TopicLag};
 use crate::shared::Shared;
 
-/// The most groups, in the order of their ids, and the most pairs of a group and a topic.
+/// The most groups that are shown, and the most pairs of a group and a topic.
 const GROUPS_MAX: usize = 200;
 const TOPICS_MAX: usize = 1_000;
 
 const LOOKS_IN_FLIGHT_MAX: usize = 4;
 const LOOK_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// What one look leaves to the next.
+#[derive(Default)]
+struct Rotation {
+    shown: BTreeSet<String>,
+    /// The last of the other groups that has had its turn.
+    last: String,
+}
+
+/// One group, as a look has found it.
+struct Looked {
+    id: String,
+    has_members: bool,
+    topics: BTreeMap<Labels, TopicLag>,
+}
+
+/// The order in which groups get a place. The numbers are the age of the oldest uncommitted record.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Behind(Reverse<i64>),
+    /// The consumers that have died last come first. An abandoned group falls behind for ever.
+    BehindWithoutMembers(i64),
+    Current,
+    CurrentWithoutMembers,
+}
+
 /// Looks every `interval` until the gateway stops.
 pub(crate) async fn run(shared: Arc<Shared>, interval: Duration) {
+    let mut rotation = Rotation::default();
     loop {
         tokio::select! {
             () = shared.stopped() => return,
@@ -32,7 +62,9 @@ pub(crate) async fn run(shared: Arc<Shared>, interval: Duration) {
         let deadline = Deadline::at(Instant::now() + LOOK_TIME_MAX);
         let context = CallContext::new(Arc::new(Caller::local()), deadline);
         // A look decodes what the groups' members have sent, which must not be able to end the node.
-        let Ok(looked) = contained(Box::pin(look(&shared, &context))).await else { continue };
+        let Ok(looked) = contained(Box::pin(look(&shared, &mut rotation, &context))).await else {
+            continue;
+        };
         match looked {
             Ok((found, left_out)) => shared.metrics.lag.show(found, left_out),
             Err(error) => tracing::debug!(%error, "failed to look up consumer group lag"),
@@ -40,29 +72,67 @@ pub(crate) async fn run(shared: Arc<Shared>, interval: Duration) {
     }
 }
 
-/// The lag of the first groups, and how many others there are.
+/// The lag of the groups to show, and how many others there are.
 async fn look(
     shared: &Shared,
+    rotation: &mut Rotation,
     context: &CallContext,
 ) -> Result<(BTreeMap<Labels, TopicLag>, usize), Error> {
-    let listed = describe::list(shared, context).await?;
-    let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
-    let mut left_out = ids.len().saturating_sub(GROUPS_MAX);
-    let looks: Vec<_> = ids
-        .into_iter()
-        .take(GROUPS_MAX)
-        .map(|id| async move { lag::lag(shared, &id, true, |_| true, context).await })
-        .collect();
-    let mut found = BTreeMap::new();
-    let mut looks = stream::iter(looks).buffered(LOOKS_IN_FLIGHT_MAX);
-    while let Some(looked) = looks.next().await {
-        let topics = looked.map(|lag| by_topic(&lag)).unwrap_or_default();
-        match topics.len() {
-            count if count > 0 && found.len() + count <= TOPICS_MAX => found.extend(topics),
-            _ => left_out += 1,
+    let listed = describe::list(shared, context).await?.groups;
+    let group_count = listed.len();
+    let look_at = |group: proto::GroupListing| async move {
+        let lag = lag::lag(shared, &group.group_id, true, |_| true, context).await;
+        Looked {
+            has_members: group.state() != proto::GroupState::Empty,
+            id: group.group_id,
+            topics: lag.map(|lag| by_topic(&lag)).unwrap_or_default(),
+        }
+    };
+    let looks: Vec<_> = rotation.due(listed).into_iter().map(look_at).collect();
+    let looked = stream::iter(looks).buffered(LOOKS_IN_FLIGHT_MAX).collect().await;
+    let found = rotation.choose(looked);
+    Ok((found, group_count - rotation.shown.len()))
+}
+
+impl Rotation {
+    /// The groups to look at. `listed` is in the order of their ids.
+    fn due(&mut self, listed: Vec<proto::GroupListing>) -> Vec<proto::GroupListing> {
+        let (mut due, mut others): (Vec<_>, Vec<_>) =
+            listed.into_iter().partition(|group| self.shown.contains(&group.group_id));
+        let first = others.partition_point(|group| group.group_id <= self.last);
+        others.rotate_left(first);
+        others.truncate(GROUPS_MAX);
+        self.last = others.last().map(|group| group.group_id.clone()).unwrap_or_default();
+        due.append(&mut others);
+        due
+    }
+
+    /// Among equals, the groups that are shown keep their places.
+    fn choose(&mut self, mut looked: Vec<Looked>) -> BTreeMap<Labels, TopicLag> {
+        looked.sort_by_cached_key(Looked::rank);
+        self.shown.clear();
+        let mut found = BTreeMap::new();
+        for Looked { id, topics, .. } in looked {
+            let fits = self.shown.len() < GROUPS_MAX && found.len() + topics.len() <= TOPICS_MAX;
+            if fits && !topics.is_empty() {
+                self.shown.insert(id);
+                found.extend(topics);
+            }
+        }
+        found
+    }
+}
+
+impl Looked {
+    fn rank(&self) -> Rank {
+        let behind = self.topics.values().filter(|lag| lag.records > 0);
+        match (behind.map(|lag| lag.ms.unwrap_or(0)).max(), self.has_members) {
+            (Some(ms), true) => Rank::Behind(Reverse(ms)),
+            (Some(ms), false) => Rank::BehindWithoutMembers(ms),
+            (None, true) => Rank::Current,
+            (None, false) => Rank::CurrentWithoutMembers,
         }
     }
-    Ok((found, left_out))
 }
 
 fn by_topic(lag: &proto::GroupLag) -> BTreeMap<Labels, TopicLag> {
@@ -83,6 +153,37 @@ mod tests {
 
     fn labels(topic: &str) -> Labels {
         Labels { group: "g".to_owned(), topic: topic.to_owned() }
+    }
+
+    #[test]
+    fn no_number_of_idle_or_abandoned_groups_hides_one_that_has_fallen_behind() {
+        const HOUR_MS: i64 = 3_600_000;
+        let crowd = (0..900).map(|number| {
+            let (has_members, ms) = [(false, 0), (true, 0), (false, 99 * HOUR_MS)][number % 3];
+            (format!("console-{number:03}"), (has_members, ms))
+        });
+        let behind = [("payments", (true, HOUR_MS)), ("shipping", (false, HOUR_MS))];
+        let groups: BTreeMap<_, _> =
+            crowd.chain(behind.map(|(id, it)| (id.to_owned(), it))).collect();
+        let listing =
+            |id: &String| proto::GroupListing { group_id: id.clone(), ..Default::default() };
+        let look_at = |proto::GroupListing { group_id: id, .. }| {
+            let (has_members, ms) = groups[&id];
+            let labels = Labels { group: id.clone(), topic: "t".to_owned() };
+            Looked {
+                id,
+                has_members,
+                topics: [(labels, TopicLag { records: ms, ms: Some(ms) })].into(),
+            }
+        };
+        let mut rotation = Rotation::default();
+        for round in 1..20 {
+            let due = rotation.due(groups.keys().map(listing).collect());
+            assert!(due.len() <= 2 * GROUPS_MAX);
+            assert_eq!(rotation.choose(due.into_iter().map(look_at).collect()).len(), GROUPS_MAX);
+            let are_shown = behind.map(|(id, _)| rotation.shown.contains(id));
+            assert_eq!(are_shown, [round * GROUPS_MAX > groups.len(); 2], "{round}");
+        }
     }
 
     #[test]
