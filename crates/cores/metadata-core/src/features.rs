@@ -68,6 +68,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
 /// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
 /// | 3 | see [`HEALTH_LEVEL`] |
+/// | 4 | see [`CHECKPOINT_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -84,6 +85,9 @@ pub const STAND_IN_LEVEL: i16 = 2;
 /// The level of [`THALWEG_VERSION`] at which a degraded broker hands its partitions over (R21). A leader of release 0.3.0 would go on
 /// waiting for it.
 pub const HEALTH_LEVEL: i16 = 3;
+
+/// The level of [`THALWEG_VERSION`] at which a broker appends to its checkpoint. Release 0.4.0 would take that file for damaged.
+pub const CHECKPOINT_LEVEL: i16 = 4;
 
 /// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
 ///
@@ -141,8 +145,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: THALWEG_VERSION,
         level_min: 0,
-        level_max: 3,
-        level_default: 3,
+        level_max: 4,
+        level_default: 4,
         is_reversible: false,
     },
     Feature {

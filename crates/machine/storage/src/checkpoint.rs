@@ -1,8 +1,9 @@
 //! The log dir's checkpoint: for each log, the journal position up to which its segments are complete.
 //!
-//! One file for all logs of the dir, replaced as a whole after every pass of writing behind, and when high watermarks have moved.
+//! One file for all logs of the dir, written after every pass of writing behind, and when high watermarks have moved.
 //! Recovery without it scans the last segment of each log and replays all of the journal, and finds the same records. With it, recovery
-//! looks only at what is newer. It is one frame (see `frame.rs`), whose payload is, little-endian:
+//! looks only at what is newer. It has a plain form and a [`growing`] one. The plain form is one frame (see `frame.rs`), whose payload is,
+//! little-endian:
 //!
 //! ```text
 //! version 1 | logs 4 |
@@ -14,6 +15,8 @@
 //!                   bytes since index entry 8, index entries 8, last indexed timestamp 1+8, time index entries 8      x logs
 //! ```
 
+mod growing;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use thalweg_log_core::{EpochEntry, EpochIndex, ProducerStates, SegmentFacts};
 use thalweg_types::{
@@ -21,6 +24,7 @@ use thalweg_types::{
 };
 
 use crate::frame;
+pub(crate) use growing::{Change, Growing, HEAD_BYTES};
 
 /// The largest file that is written or read. It exceeds the limit of a stream's frames, because it grows with logs times producers.
 pub(crate) const BYTES_MAX: u64 = 1 << 30;
@@ -85,21 +89,25 @@ fn encode_as(kind: u8, logs: &[LogCheckpoint]) -> BytesMut {
     for log in logs {
         put_log(&mut payload, log);
     }
+    in_frame(kind, &payload)
+}
+
+fn in_frame(kind: u8, payload: &[u8]) -> BytesMut {
     let header = frame::Header {
         // A file that is too long for this field is above `BYTES_MAX`, and is never written.
         payload_bytes: u32::try_from(payload.len()).unwrap_or(u32::MAX),
-        payload_crc: crc_fast::crc32_iscsi(&payload),
+        payload_crc: crc_fast::crc32_iscsi(payload),
         ..frame::Header::new(kind, 0, 0, 0, &[], 0)
     };
-    let parts = [&header.to_bytes()[..], &payload[..], frame::padding(payload.len(), 0)];
+    let parts = [&header.to_bytes()[..], payload, frame::padding(payload.len(), 0)];
     let mut bytes = BytesMut::with_capacity(parts.iter().map(|part| part.len()).sum());
     parts.iter().for_each(|part| bytes.put_slice(part));
     bytes
 }
 
-/// `None` for anything but a whole, undamaged checkpoint of this version.
+/// `None` for anything but a whole, undamaged checkpoint of this version, in either form.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<LogCheckpoint>> {
-    decode_as(KIND, bytes)
+    decode_as(KIND, bytes).or_else(|| growing::decode(bytes))
 }
 
 /// What a `truncation` file says, and whether it is settled; `None` for anything but a whole, undamaged one of this version.
@@ -111,13 +119,22 @@ pub(crate) fn decode_cut(bytes: &[u8]) -> Option<(LogCheckpoint, bool)> {
     logs.is_empty().then_some((log, is_settled))
 }
 
-fn decode_as(kind: u8, bytes: &[u8]) -> Option<Vec<LogCheckpoint>> {
-    let header = frame::Header::parse_unlimited(bytes).filter(|header| header.kind == kind)?;
-    let payload = bytes.get(frame::HEADER_BYTES..)?.get(..header.payload_bytes as usize)?;
+fn decode_as(kind: u8, mut bytes: &[u8]) -> Option<Vec<LogCheckpoint>> {
+    get_logs(take_frame(kind, &mut bytes)?)
+}
+
+/// Takes an undamaged frame of this kind from the front, and returns its payload.
+fn take_frame<'a>(kind: u8, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let header = frame::Header::parse_unlimited(rest).filter(|header| header.kind == kind)?;
+    let payload = rest.get(frame::HEADER_BYTES..)?.get(..header.payload_bytes as usize)?;
     if crc_fast::crc32_iscsi(payload) != header.payload_crc {
         return None;
     }
-    let mut rest = payload;
+    *rest = rest.get(frame::frame_bytes(payload.len(), 0) as usize..).unwrap_or_default();
+    Some(payload)
+}
+
+fn get_logs(mut rest: &[u8]) -> Option<Vec<LogCheckpoint>> {
     if rest.try_get_u8().ok()? != VERSION {
         return None;
     }
@@ -129,9 +146,13 @@ fn decode_as(kind: u8, bytes: &[u8]) -> Option<Vec<LogCheckpoint>> {
     rest.is_empty().then_some(logs)
 }
 
+fn put_id(target: &mut BytesMut, id: TopicIdPartition) {
+    target.put_slice(id.topic_id.0.as_bytes());
+    target.put_i32_le(id.partition.0);
+}
+
 fn put_log(target: &mut BytesMut, log: &LogCheckpoint) {
-    target.put_slice(log.id.topic_id.0.as_bytes());
-    target.put_i32_le(log.id.partition.0);
+    put_id(target, log.id);
     target.put_u64_le(log.covered_position);
     target.put_i64_le(log.log_start.0);
     target.put_i64_le(log.high_watermark.0);
@@ -175,13 +196,17 @@ fn put_timestamp(target: &mut BytesMut, timestamp: Option<Timestamp>) {
     target.put_i64_le(timestamp.unwrap_or(Timestamp::NONE).0);
 }
 
-fn get_log(rest: &mut &[u8]) -> Option<LogCheckpoint> {
+fn get_id(rest: &mut &[u8]) -> Option<TopicIdPartition> {
     let mut topic_id = [0; 16];
     rest.try_copy_to_slice(&mut topic_id).ok()?;
-    let id = TopicIdPartition {
+    Some(TopicIdPartition {
         topic_id: TopicId(Uuid::from_bytes(topic_id)),
         partition: PartitionIndex(rest.try_get_i32_le().ok()?),
-    };
+    })
+}
+
+fn get_log(rest: &mut &[u8]) -> Option<LogCheckpoint> {
+    let id = get_id(rest)?;
     let covered_position = rest.try_get_u64_le().ok()?;
     let log_start = Offset(rest.try_get_i64_le().ok()?);
     let high_watermark = Offset(rest.try_get_i64_le().ok()?);

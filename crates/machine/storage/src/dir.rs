@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -61,6 +62,8 @@ pub struct LogDirOptions {
     pub tail_bytes_max: u64,
     /// Memory for batches that were read from segments. Default 512 MiB.
     pub read_cache_bytes_max: u64,
+    /// Memory for the offset indexes that readers have loaded. Default 64 MiB.
+    pub index_bytes_max: usize,
     /// Free memory for the batches that were written last. Default: none.
     pub backlog_cache_bytes_max: u64,
     /// The bytes for each flush from which a busy log bypasses the journal; `None` for never. Default 128 KiB.
@@ -160,6 +163,7 @@ pub(crate) struct Inner {
     suspects: Vec<Suspect>,
     /// The last checkpoint's entries for the suspects. Later checkpoints repeat them until the suspects are set aside.
     suspect_checkpoints: Mutex<BTreeMap<TopicIdPartition, LogCheckpoint>>,
+    checkpoint_may_grow: AtomicBool,
     was_clean: bool,
     /// The session in the clean-shutdown mark that the last owner left.
     clean_session: Option<BrokerEpoch>,
@@ -198,6 +202,7 @@ impl LogDirOptions {
             journal_bytes_max: 512 << 20,
             tail_bytes_max: 256 << 20,
             read_cache_bytes_max: 512 << 20,
+            index_bytes_max: 64 << 20,
             backlog_cache_bytes_max: 0,
             bypass_bytes_min: Some(128 << 10),
             segment_files_max: 256,
@@ -371,6 +376,11 @@ impl LogDir {
     /// Bytes in memory of batches that were read from segments.
     pub fn read_cache_bytes(&self) -> u64 {
         self.inner.shared.read_cache.bytes() as u64
+    }
+
+    /// Bytes in memory of the offset indexes that readers have loaded.
+    pub fn index_bytes(&self) -> u64 {
+        self.inner.shared.open_files.indexes.bytes() as u64
     }
 
     /// An upper bound of the free memory that holds written batches.

@@ -31,6 +31,12 @@ pub enum OpenError {
     /// A file that must be right is not: damage, or another program's file.
     #[error("{path}: {reason}")]
     Corrupt { path: PathBuf, reason: String },
+    #[error(
+        "the journal is missing from {path}, and the broker did not stop cleanly, so acknowledged \
+         records may be only there. Mount or restore it. If it is lost for good, create the file \
+         {waiver} to start without those records"
+    )]
+    JournalMissing { path: PathBuf, waiver: PathBuf },
     #[error("two directories hold partition {id}: {first} and {second}")]
     DuplicatePartition { id: TopicIdPartition, first: TopicPartition, second: TopicPartition },
 }

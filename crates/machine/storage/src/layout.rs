@@ -36,6 +36,8 @@ pub(crate) const STORAGE_META: &str = "storage.meta";
 pub(crate) const CHECKPOINT: &str = "checkpoint";
 pub(crate) const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 pub(crate) const JOURNAL_DIR: &str = "journal";
+/// In the journal's folder: an operator's word that the journal is lost, and that the next start may do without it.
+pub(crate) const JOURNAL_WAIVER: &str = "accept-data-loss";
 pub(crate) const BALLAST_DIR: &str = "ballast";
 pub const NOTES_DIR: &str = "cluster";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";

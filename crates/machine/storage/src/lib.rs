@@ -48,6 +48,7 @@ mod error;
 pub mod frame;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod index_cache;
 pub mod inspect;
 mod journal;
 mod layout;

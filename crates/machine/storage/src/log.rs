@@ -124,6 +124,8 @@ struct Files {
     doomed: Vec<Weak<Segment>>,
     /// How often `checkpoint` has changed.
     passes: u64,
+    /// `passes` and the high watermark that the dir's checkpoint was last given.
+    added_checkpoint: Option<(u64, Offset)>,
     /// The dir's durable checkpoint is newer than any truncation. Until then a start cuts the segments again, and needs the journal.
     may_bypass: bool,
 }
@@ -231,6 +233,7 @@ impl Log {
                 bytes_since_snapshot: 0,
                 doomed: Vec::new(),
                 passes: 0,
+                added_checkpoint: None,
                 may_bypass: !parts.is_cut_again,
             }),
             // Without a checkpoint, due at once.
@@ -499,6 +502,11 @@ impl Log {
             log_end
         };
         self.remove_snapshots_after(log_end, &mut files)
+    }
+
+    /// What the checkpoint said when the log was opened.
+    pub(crate) fn stored_high_watermark(&self) -> Offset {
+        self.files.lock().checkpoint.high_watermark
     }
 
     /// What the checkpoint covered when the log was opened.

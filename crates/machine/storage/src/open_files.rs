@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use thalweg_env::fs::File;
 
 use crate::damage::Damages;
+use crate::index_cache::IndexCache;
 
 /// Of all files that may be open, this part is closed at a time besides the one that is too many.
 const SPARE_SHARE: usize = 64;
@@ -22,6 +23,7 @@ pub(crate) struct OpenFiles {
     uses: AtomicU64,
     /// What readers of these files met.
     pub(crate) damages: Damages,
+    pub(crate) indexes: Arc<IndexCache>,
     /// Keyed by address, and may include files that were closed since. A thread that waits for this lock holds no place's lock.
     open: Mutex<HashMap<usize, Weak<Place>>>,
 }
@@ -47,11 +49,12 @@ impl Place {
 }
 
 impl OpenFiles {
-    pub(crate) fn new(files_max: usize) -> Self {
+    pub(crate) fn new(files_max: usize, index_bytes_max: usize) -> Self {
         Self {
             files_max: files_max.max(1),
             uses: AtomicU64::new(0),
             damages: Damages::default(),
+            indexes: Arc::new(IndexCache::new(index_bytes_max)),
             open: Mutex::default(),
         }
     }

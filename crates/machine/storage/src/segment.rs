@@ -11,20 +11,20 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, RwLock};
-use thalweg_env::fs::{File, Fs, OpenMode, is_out_of_space};
-use thalweg_log_core::{
-    IndexEntry, SegmentFacts, TimeIndexEntry, entry_for, scan_start_for_timestamp,
-};
+use thalweg_env::fs::{File, Fs, OpenMode};
+use thalweg_log_core::{IndexEntry, entry_for};
 use thalweg_record::{BatchHeader, HEADER_BYTES, verify_crc};
 use thalweg_types::{Offset, Timestamp};
 
 use crate::damage::DamagedRange;
 use crate::error::ReadError;
+use crate::index_cache::Slot;
 use crate::layout;
 use crate::open_files::{OpenFiles, Place};
 
 mod aborts;
 mod damaged;
+mod indexes;
 mod reader;
 mod reclaim;
 mod reindex;
@@ -32,6 +32,7 @@ mod seal;
 
 use aborts::Aborts;
 pub(crate) use aborts::{AbortIndex, Trace};
+use indexes::IndexFiles;
 pub(crate) use reader::{Reader, Source, check_batch};
 pub(crate) use seal::Seal;
 
@@ -82,13 +83,12 @@ pub(crate) struct Segment {
     abandoned: AtomicBool,
     /// A truncation has replaced or removed this segment.
     is_cut: AtomicBool,
-    /// Its file names belong to another segment now. Held while the index files are replaced.
-    is_replaced: Mutex<bool>,
     /// In the order of the file.
     damaged: RwLock<Vec<DamagedRange>>,
     log: Arc<Place>,
-    index: RwLock<Option<Vec<IndexEntry>>>,
-    time_index: RwLock<Option<Vec<TimeIndexEntry>>>,
+    /// Held while an index file is loaded or changed.
+    index_files: Mutex<IndexFiles>,
+    index: Arc<Slot>,
     aborts: Mutex<Aborts>,
     /// Held by the reader that rebuilds `aborts`, and taken before the log's locks.
     pub(crate) rebuilding_aborts: Mutex<()>,
@@ -113,17 +113,16 @@ impl Segment {
         Self {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             fs,
+            index: Slot::new(Arc::clone(&open_files.indexes)),
             open_files,
             folder,
             base_offset,
             written_bytes: AtomicU64::new(written_bytes),
             abandoned: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
-            is_replaced: Mutex::new(false),
             damaged: RwLock::default(),
             log: Arc::default(),
-            index: RwLock::new(None),
-            time_index: RwLock::new(None),
+            index_files: Mutex::default(),
             aborts: Mutex::default(),
             rebuilding_aborts: Mutex::default(),
         }
@@ -178,15 +177,13 @@ impl Segment {
         *self.log.file.lock() = None;
     }
 
-    /// A swap is about to give this segment's names to another. Its readers go on with `file`, unless that was lost, and with the indexes in memory.
+    /// A swap is about to give this segment's names to another. Its readers go on with `file`, unless that was lost, and with the offset index in memory.
     pub(crate) fn detach(&self, file: Option<Arc<dyn File>>) {
         self.log.keep();
         *self.log.file.lock() = file;
+        self.pin_index();
         self.abandon();
-        *self.is_replaced.lock() = true;
-        self.load_index_as_it_is();
-        let loaded = self.load_time_index();
-        self.time_index.write().get_or_insert(loaded);
+        self.disown_index_files();
     }
 
     /// Whether the segment was truncated, so that the results and errors of reading it must be ignored.
@@ -199,22 +196,17 @@ impl Segment {
         let file = self.fs.open(&self.path("log"), OpenMode::CreateOrTruncate)?;
         *self.log.file.lock() = Some(file);
         self.open_files.opened(&self.log);
-        self.fs.open(&self.path("index"), OpenMode::CreateOrTruncate)?;
-        self.fs.open(&self.path("timeindex"), OpenMode::CreateOrTruncate)?;
-        *self.index.write() = Some(Vec::new());
-        *self.time_index.write() = Some(Vec::new());
-        Ok(())
+        self.create_indexes()
     }
 
     pub(crate) fn is_open(&self) -> bool {
         self.log.file.lock().is_some()
     }
 
-    /// Closes the file and forgets the indexes until they are needed again; readers keep what they hold.
+    /// Closes the file and forgets the index until they are needed again; readers keep what they hold.
     pub(crate) fn close(&self) {
         *self.log.file.lock() = None;
-        *self.index.write() = None;
-        *self.time_index.write() = None;
+        self.index.unload();
     }
 
     /// Gives all files a name that says they are on their way out, and returns those names.
@@ -222,6 +214,7 @@ impl Segment {
         // Keep the file open for readers that are still using the segment.
         self.log.keep();
         let _ = self.log_file();
+        self.disown_index_files();
         let mut marked = Vec::new();
         let optional = layout::ABORT_EXTENSIONS.into_iter().chain(["snapshot"]);
         for extension in layout::SEGMENT_EXTENSIONS.into_iter().chain(optional) {
@@ -236,6 +229,21 @@ impl Segment {
             }
         }
         Ok(marked)
+    }
+
+    /// Writes into one of the small files beside the batches. They need not be durable.
+    fn write_entries(&self, extension: &str, position: usize, bytes: &[u8]) -> io::Result<()> {
+        self.open_or_create(extension)?.write_all_at(bytes, position as u64)
+    }
+
+    fn open_or_create(&self, extension: &str) -> io::Result<Arc<dyn File>> {
+        let path = self.path(extension);
+        match self.fs.open(&path, OpenMode::ReadWrite) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.fs.open(&path, OpenMode::CreateNew)
+            }
+            file => file,
+        }
     }
 
     fn io_error(&self, source: io::Error) -> ReadError {
@@ -261,13 +269,13 @@ impl Segment {
         offset: Offset,
         patience: Patience,
     ) -> Result<Option<Located>, Miss> {
-        if patience == Patience::CachedOnly && (!self.is_open() || self.index.read().is_none()) {
+        if patience == Patience::CachedOnly && !self.is_open() {
             return Err(Miss::WouldWait);
         }
         if let Some(start) = self.start_around_damage(offset, patience)? {
             return self.walk(start, patience, |located| located.header.next_offset() > offset);
         }
-        let mut entry = self.index_entry(offset)?;
+        let mut entry = self.index_entry(offset, patience)?;
         if let Some(given) = entry
             && !self.is_right(given, patience)?
         {
@@ -275,7 +283,7 @@ impl Segment {
                 return Err(Miss::WouldWait);
             }
             self.rebuild_indexes()?;
-            entry = self.index_entry(offset)?;
+            entry = self.index_entry(offset, patience)?;
         }
         let start = entry.map_or(0, |entry| u64::from(entry.position));
         self.walk(start, patience, |located| located.header.next_offset() > offset)
@@ -284,7 +292,8 @@ impl Segment {
     /// Where to begin walking for the batch that holds `offset`: a batch begins there, at or before it, unless the index is wrong. May
     /// wait for the disk.
     pub(crate) fn scan_start(&self, offset: Offset) -> Result<u64, ReadError> {
-        Ok(self.index_entry(offset)?.map_or(0, |entry| u64::from(entry.position)))
+        let entry = self.index_entry(offset, Patience::Wait).map_err(Miss::into_error)?;
+        Ok(entry.map_or(0, |entry| u64::from(entry.position)))
     }
 
     /// The last position up to `position` at which the index says that a batch begins. May wait for the disk.
@@ -296,9 +305,13 @@ impl Segment {
         last.ok().flatten()
     }
 
-    fn index_entry(&self, offset: Offset) -> Result<Option<IndexEntry>, ReadError> {
+    fn index_entry(&self, offset: Offset, patience: Patience) -> Result<Option<IndexEntry>, Miss> {
         let relative = u32::try_from(offset.records_since(self.base_offset)).unwrap_or(0);
-        self.with_index(|index| entry_for(index, relative))
+        let look = |index: &[IndexEntry]| entry_for(index, relative);
+        match patience {
+            Patience::Wait => Ok(self.with_index(look)?),
+            Patience::CachedOnly => self.index.with(look).ok_or(Miss::WouldWait),
+        }
     }
 
     /// Whether an entry points to the batch that it names. The index has no checksum, and an entry that is wrong but in order would make
@@ -403,269 +416,6 @@ impl Segment {
     pub(crate) fn first_timestamp(&self) -> Result<Option<Timestamp>, ReadError> {
         let first = self.walk_from(0, |_| true)?.map(|first| first.header.max_timestamp);
         Ok(first.filter(|timestamp| timestamp.0 >= 0))
-    }
-
-    /// Where to begin looking for the first record of `timestamp` or later: an offset at or before it.
-    pub(crate) fn scan_start_for(&self, timestamp: Timestamp) -> Result<Offset, ReadError> {
-        if self.time_index.read().is_none() {
-            let loaded = self.load_time_index();
-            self.time_index.write().get_or_insert(loaded);
-        }
-        let index = self.time_index.read();
-        let relative = index.as_ref().map_or(0, |i| scan_start_for_timestamp(i, timestamp));
-        Ok(Offset(self.base_offset.0 + i64::from(relative)))
-    }
-}
-
-// ---- Indexes ----
-
-impl Segment {
-    fn with_index<T>(&self, use_index: impl FnOnce(&[IndexEntry]) -> T) -> Result<T, ReadError> {
-        if let Some(index) = &*self.index.read() {
-            return Ok(use_index(index));
-        }
-        let loaded = match self.load_index() {
-            Some(index) => index,
-            None => self.rebuild_indexes()?,
-        };
-        let mut index = self.index.write();
-        Ok(use_index(index.get_or_insert(loaded)))
-    }
-
-    /// Loads the index, or does without one, so that no look-up reads or rebuilds its file.
-    fn load_index_as_it_is(&self) {
-        if self.index.read().is_none() {
-            let loaded = self.load_index().unwrap_or_default();
-            self.index.write().get_or_insert(loaded);
-        }
-    }
-
-    /// The index as its file has it; `None` when the file is missing or cannot be right.
-    fn load_index(&self) -> Option<Vec<IndexEntry>> {
-        let bytes = self.read_small("index")?;
-        let (entries, rest) = bytes.as_chunks::<{ IndexEntry::SIZE_BYTES }>();
-        let entries: Vec<_> = entries.iter().map(|bytes| IndexEntry::from_bytes(*bytes)).collect();
-        let increases = entries.windows(2).all(|pair| {
-            pair[0].relative_offset < pair[1].relative_offset && pair[0].position < pair[1].position
-        });
-        let within =
-            entries.last().is_none_or(|last| u64::from(last.position) < self.written_bytes());
-        (rest.is_empty() && increases && within).then_some(entries)
-    }
-
-    fn load_time_index(&self) -> Vec<TimeIndexEntry> {
-        let entries = self.read_entries("timeindex", TimeIndexEntry::from_bytes);
-        let increases = entries.windows(2).all(|pair| {
-            pair[0].timestamp < pair[1].timestamp
-                && pair[0].relative_offset <= pair[1].relative_offset
-        });
-        // Without it, look-ups walk the segment from its beginning.
-        if increases { entries } else { Vec::new() }
-    }
-
-    /// The largest timestamp of a closed segment, as its time index ends with it.
-    pub(crate) fn last_indexed_time(&self) -> Option<TimeIndexEntry> {
-        let file = self.fs.open(&self.path("timeindex"), OpenMode::Read).ok()?;
-        let size = TimeIndexEntry::SIZE_BYTES as u64;
-        let count = file.len().ok()? / size;
-        let mut bytes = [0; TimeIndexEntry::SIZE_BYTES];
-        file.read_exact_at(&mut bytes, count.checked_sub(1)? * size).ok()?;
-        Some(TimeIndexEntry::from_bytes(bytes))
-    }
-
-    /// Where the last batch of the file ends, by its offsets, and the largest timestamp of the last few batches: found from the last entry
-    /// of the index, if that is right, without reading either file whole.
-    pub(crate) fn last_batches(&self) -> Result<(Offset, Timestamp), ReadError> {
-        let start = self.last_indexed_position()?;
-        let (mut end, mut newest) = (self.base_offset, Timestamp::NONE);
-        self.walk_from(start, |located| {
-            end = located.header.next_offset();
-            newest = newest.max(located.header.max_timestamp);
-            false
-        })?;
-        Ok((end, newest))
-    }
-
-    /// Where the last few batches begin: at the last entry of the index, if that is right, else at the start of the file.
-    pub(crate) fn last_indexed_position(&self) -> Result<u64, ReadError> {
-        let is_right = |entry| self.is_right(entry, Patience::Wait).map_err(Miss::into_error);
-        Ok(match self.last_index_entry() {
-            Some(entry) if is_right(entry)? => u64::from(entry.position),
-            _ => 0,
-        })
-    }
-
-    fn last_index_entry(&self) -> Option<IndexEntry> {
-        let file = self.fs.open(&self.path("index"), OpenMode::Read).ok()?;
-        let size = IndexEntry::SIZE_BYTES as u64;
-        let count = file.len().ok()? / size;
-        let mut bytes = [0; IndexEntry::SIZE_BYTES];
-        file.read_exact_at(&mut bytes, count.checked_sub(1)? * size).ok()?;
-        Some(IndexEntry::from_bytes(bytes))
-    }
-
-    /// The whole entries of an index file, unchecked; none if it cannot be read.
-    fn read_entries<T, const N: usize>(&self, extension: &str, parse: fn([u8; N]) -> T) -> Vec<T> {
-        let bytes = self.read_small(extension).unwrap_or_default();
-        bytes.as_chunks().0.iter().copied().map(parse).collect()
-    }
-
-    fn read_small(&self, extension: &str) -> Option<Vec<u8>> {
-        // Kafka's own limit on index files is 31 bits.
-        thalweg_env::fs::read_whole(&*self.fs, &self.path(extension), i32::MAX as u64).ok()?
-    }
-
-    /// Makes the index files durable: the segment is complete.
-    pub(crate) fn sync_indexes(&self) -> io::Result<()> {
-        for extension in ["index", "timeindex"] {
-            self.fs.open(&self.path(extension), OpenMode::ReadWrite)?.sync_all()?;
-        }
-        self.sync_aborts()
-    }
-
-    /// Adds entries to the indexes, in memory and in their files, which need not be durable. Entries that are there already, from an
-    /// attempt that failed later, are left out.
-    pub(crate) fn extend_indexes(
-        &self,
-        entries: &[IndexEntry],
-        time_entries: &[TimeIndexEntry],
-    ) -> io::Result<()> {
-        if !entries.is_empty() {
-            let known = self.with_index(|index| (index.len(), index.last().copied()));
-            let (count, last) = known.unwrap_or((0, None));
-            let is_new = |entry: &&IndexEntry| last.is_none_or(|l| l.position < entry.position);
-            let new: Vec<_> = entries.iter().filter(is_new).copied().collect();
-            let bytes: Vec<u8> = new.iter().flat_map(|entry| entry.to_bytes()).collect();
-            self.write_entries("index", count * IndexEntry::SIZE_BYTES, &bytes)?;
-            if let Some(index) = &mut *self.index.write() {
-                index.extend_from_slice(&new);
-            }
-        }
-        if !time_entries.is_empty() {
-            let mut index = self.time_index.write();
-            let index = index.get_or_insert_with(|| self.load_time_index());
-            let last = index.last().copied();
-            let is_new =
-                |entry: &&TimeIndexEntry| last.is_none_or(|l| l.timestamp < entry.timestamp);
-            let new: Vec<_> = time_entries.iter().filter(is_new).copied().collect();
-            let bytes: Vec<u8> = new.iter().flat_map(|entry| entry.to_bytes()).collect();
-            self.write_entries("timeindex", index.len() * TimeIndexEntry::SIZE_BYTES, &bytes)?;
-            index.extend_from_slice(&new);
-        }
-        Ok(())
-    }
-
-    /// Replaces both indexes, in memory and on disk: after a scan that did not trust them. On a full disk the files keep what found room:
-    /// too few entries only make look-ups slower.
-    pub(crate) fn replace_indexes(
-        &self,
-        entries: &[IndexEntry],
-        time_entries: &[TimeIndexEntry],
-    ) -> io::Result<()> {
-        let is_replaced = self.is_replaced.lock();
-        if *is_replaced {
-            *self.index.write() = Some(entries.to_vec());
-            *self.time_index.write() = Some(time_entries.to_vec());
-            return Ok(());
-        }
-        self.fs.open(&self.path("index"), OpenMode::CreateOrTruncate)?;
-        self.fs.open(&self.path("timeindex"), OpenMode::CreateOrTruncate)?;
-        *self.index.write() = Some(Vec::new());
-        *self.time_index.write() = Some(Vec::new());
-        self.extend_indexes_if_room(entries, time_entries)
-    }
-
-    /// Like [`Segment::extend_indexes`], but does without on a full disk; what is in memory is forgotten then.
-    pub(crate) fn extend_indexes_if_room(
-        &self,
-        entries: &[IndexEntry],
-        time_entries: &[TimeIndexEntry],
-    ) -> io::Result<()> {
-        match self.extend_indexes(entries, time_entries) {
-            Err(error) if is_out_of_space(&error) => {
-                *self.index.write() = None;
-                *self.time_index.write() = None;
-                Ok(())
-            }
-            extended => extended,
-        }
-    }
-
-    /// Forgets index entries for what lies at or past `bytes`, before the file is cut there.
-    pub(crate) fn cut_indexes(&self, bytes: u64, next_offset: Offset) -> io::Result<()> {
-        let end = next_offset.records_since(self.base_offset);
-        let mut entries = self.with_index(<[IndexEntry]>::to_vec).unwrap_or_default();
-        entries.retain(|entry| {
-            u64::from(entry.position) < bytes && i64::from(entry.relative_offset) < end
-        });
-        let mut time_entries = self.load_time_index();
-        time_entries.retain(|entry| i64::from(entry.relative_offset) < end);
-        self.replace_indexes(&entries, &time_entries)
-    }
-
-    /// The segment's facts with everything from the batch at `position` on taken away, whose base offset is `next_offset`. `known` are those
-    /// of all of it.
-    pub(crate) fn facts_at(
-        &self,
-        known: &SegmentFacts,
-        position: u64,
-        next_offset: Offset,
-    ) -> Result<SegmentFacts, ReadError> {
-        let empty = SegmentFacts {
-            appended_at: known.appended_at,
-            ..SegmentFacts::empty_at(self.base_offset, known.created_at)
-        };
-        if position == 0 {
-            return Ok(empty);
-        }
-        let kept = self.with_index(|index| {
-            let kept = index.partition_point(|entry| u64::from(entry.position) < position);
-            (kept as u64, index[..kept].last().copied())
-        })?;
-        let (index_entry_count, last_entry) = kept;
-        let relative_end = next_offset.records_since(self.base_offset);
-        let mut times = self.load_time_index();
-        times.retain(|entry| i64::from(entry.relative_offset) < relative_end);
-        let last_time = times.last().copied();
-        let indexed_bytes = last_entry.map_or(0, |entry| u64::from(entry.position));
-        // The time index has the largest timestamp up to the last index entry, unless it is not there to ask.
-        let is_told = last_entry.is_none() || last_time.is_some() || known.max_timestamp.is_none();
-        let mut facts = SegmentFacts {
-            next_offset,
-            size_bytes: position,
-            bytes_since_index_entry: position - indexed_bytes,
-            index_entry_count,
-            last_indexed_timestamp: last_time.map(|entry| entry.timestamp),
-            time_index_entry_count: times.len() as u64,
-            max_timestamp: last_time.map(|entry| {
-                (entry.timestamp, Offset(self.base_offset.0 + i64::from(entry.relative_offset)))
-            }),
-            first_timestamp: known.first_timestamp,
-            ..empty
-        };
-        if facts.first_timestamp.is_none() {
-            facts.first_timestamp = self.first_timestamp()?;
-        }
-        self.walk_from(if is_told { indexed_bytes } else { 0 }, |located| {
-            let (header, is_past) = (&located.header, located.position >= position);
-            let newest = facts.max_timestamp.map_or(Timestamp::NONE, |(newest, _)| newest);
-            if !is_past && header.max_timestamp > newest {
-                facts.max_timestamp = Some((header.max_timestamp, header.last_offset()));
-            }
-            is_past
-        })?;
-        Ok(facts)
-    }
-
-    fn write_entries(&self, extension: &str, position: usize, bytes: &[u8]) -> io::Result<()> {
-        let path = self.path(extension);
-        let file = match self.fs.open(&path, OpenMode::ReadWrite) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.fs.open(&path, OpenMode::CreateNew)?
-            }
-            file => file?,
-        };
-        file.write_all_at(bytes, position as u64)
     }
 }
 

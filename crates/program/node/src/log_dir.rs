@@ -15,6 +15,9 @@ use super::machine::Machine;
 const SEGMENT_FILES_LEAST: usize = 64;
 const SEGMENT_FILES_MOST: usize = 8_192;
 
+/// Two indexes of a segment of 1 GiB with the default `index.interval.bytes`.
+const INDEX_BYTES_LEAST: usize = 4 << 20;
+
 /// Recovers the logs that the previous process left, on a thread that may block on the disk.
 pub(super) async fn open(
     settings: &Settings,
@@ -33,6 +36,7 @@ pub(super) async fn open(
     options.journal_bytes_max = settings.broker.journal.space_bytes_max;
     options.tail_bytes_max = settings.broker.tail_bytes_max;
     options.read_cache_bytes_max = settings.broker.read_cache_bytes_max;
+    options.index_bytes_max = index_bytes_max(settings.broker.read_cache_bytes_max);
     options.backlog_cache_bytes_max = settings.broker.backlog_cache_bytes_max;
     options.bypass_bytes_min = u64::try_from(settings.broker.journal.bypass_bytes_min).ok();
     options.reserve = reserve(settings);
@@ -51,6 +55,11 @@ pub(super) async fn open(
         );
     }
     Ok(Arc::new(log_dir))
+}
+
+/// Follows the read cache, which shrinks with a container's memory limit.
+fn index_bytes_max(read_cache_bytes_max: u64) -> usize {
+    usize::try_from(read_cache_bytes_max / 8).unwrap_or(usize::MAX).max(INDEX_BYTES_LEAST)
 }
 
 /// At worst, segments take half of the open-file limit, with two descriptors each. More than a few thousand would bring no gain.

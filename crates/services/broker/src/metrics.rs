@@ -46,6 +46,7 @@ pub struct Metrics {
     pub(crate) stray_replicas: Gauge,
     pub(crate) stray_bytes: Gauge,
     pub(crate) backlog_cache_bytes: Gauge,
+    pub(crate) index_cache_bytes: Gauge,
     pub(crate) tiered_storage: TieringMetrics,
     pub(crate) maintenance: MaintenanceMetrics,
     pub(crate) share: ShareMetrics,
@@ -92,6 +93,7 @@ impl Metrics {
             stray_replicas: Gauge::default(),
             stray_bytes: Gauge::default(),
             backlog_cache_bytes: Gauge::default(),
+            index_cache_bytes: Gauge::default(),
             tiered_storage: TieringMetrics::default(),
             maintenance: MaintenanceMetrics::default(),
             share: ShareMetrics::default(),
@@ -200,6 +202,12 @@ impl Metrics {
             "Free memory with recent records, including what the kernel has taken back unnoticed",
             Unit::Bytes,
             metrics.backlog_cache_bytes.clone(),
+        );
+        registry.register_with_unit(
+            "index_cache",
+            "Offset indexes that readers have loaded",
+            Unit::Bytes,
+            metrics.index_cache_bytes.clone(),
         );
         registry.register(
             "refused_batches",

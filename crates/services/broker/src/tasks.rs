@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_controller_client::{Beat, BeatAnswer, ControllerClient, HeartbeatLog, Registered};
 use thalweg_env::Clock;
-use thalweg_metadata_core::{HealthReport, Image, NodeRole};
+use thalweg_metadata_core::{CHECKPOINT_LEVEL, HealthReport, Image, NodeRole, THALWEG_VERSION};
 use thalweg_metadata_feed::{Change, Feed, Subscription};
 use thalweg_panics::essential;
 use thalweg_rpc::Error;
@@ -320,6 +320,9 @@ async fn follow(
         if let Some(change) = &change {
             image = Arc::clone(change.image());
         }
+        if image.feature_level(THALWEG_VERSION) >= CHECKPOINT_LEVEL {
+            reconciler.log_dir.let_checkpoint_grow();
+        }
         let index = image.position().index;
         let (worker, image) = (Arc::clone(&reconciler), Arc::clone(&image));
         // Creating and deleting logs waits for the disk.
@@ -384,6 +387,7 @@ async fn beat(
         }
         metrics.disk(log_dir.disk_space());
         metrics.backlog_cache_bytes.set(log_dir.backlog_cache_bytes().cast_signed());
+        metrics.index_cache_bytes.set(log_dir.index_bytes().cast_signed());
         metrics.damaged_places.set(i64::try_from(log_dir.damages().len()).unwrap_or(i64::MAX));
         metrics.log_dir_failed.set(i64::from(log_dir.failure().is_some()));
         metrics.degraded(session.feed.with_image(|image| image.node(session.node_id)?.degraded));

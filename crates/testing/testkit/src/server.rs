@@ -210,7 +210,8 @@ impl Server {
         self.kill();
     }
 
-    pub(crate) fn spawn(&mut self) {
+    /// Starts the process again, and does not wait for it.
+    pub fn spawn(&mut self) {
         let data = self.data_directory();
         let Addresses { kafka, grpc, http } = self.addresses;
         let arguments = [

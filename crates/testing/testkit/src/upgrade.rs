@@ -26,7 +26,7 @@ use securing::{Round, Securing};
 const FEATURE: &str = "thalweg.version";
 
 /// This build's highest level of it.
-const LEVEL: i16 = 3;
+const LEVEL: i16 = 4;
 
 /// How far an upgrade goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,9 +41,7 @@ pub enum Extent {
 #[derive(Debug, Clone, Copy)]
 pub struct Release<'a> {
     pub program: &'a Path,
-    /// Whether this build has feature levels that the release lacks. Once they are raised, no node can go back to it.
-    pub lacks_levels: bool,
-    /// Whether level 2 of `security.version` is among them.
+    /// Whether it lacks level 2 of `security.version`.
     pub lacks_security_2: bool,
     /// Release 0.1.0, which has no level 1 and does not know the settings of security.
     pub is_first: bool,
@@ -117,14 +115,12 @@ pub fn rolling_upgrade(
         run(cluster, &needs_level_1).expect_success();
         assert_transactions_work(cluster, client);
         serve(cluster);
-        if old.lacks_levels {
-            for party in [Party::Broker(1), Party::Coordinator(1)] {
-                // The old program may not know the settings.
-                cluster.unset(party);
-                assert_fails_to_start(cluster, party, old.program);
-                securing.configure(cluster, party, Round::Migrate);
-                come_back(cluster, party, &new);
-            }
+        for party in [Party::Broker(1), Party::Coordinator(1)] {
+            // The old program may not know the settings.
+            cluster.unset(party);
+            assert_fails_to_start(cluster, party, old.program);
+            securing.configure(cluster, party, Round::Migrate);
+            come_back(cluster, party, &new);
         }
         serve(cluster);
         members.take().iter_mut().for_each(Member::leave);

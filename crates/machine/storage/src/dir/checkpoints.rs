@@ -4,19 +4,28 @@
 //! apart on a quiet dir. So the checkpoint is also written without one: one file for all logs, and no segment is touched.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use rustix::io::Errno;
 use thalweg_env::fs;
 
-use super::Inner;
 use super::work::Writing;
-use crate::checkpoint::{self, LogCheckpoint};
+use super::{Inner, LogDir};
+use crate::checkpoint::{self, Change, Growing, LogCheckpoint};
 use crate::error::DirFailed;
 use crate::layout;
+use crate::log::Log;
 
 /// The least time from any checkpoint to one for high watermarks alone. The segment writer rests as long when it has nothing to do.
 const INTERVAL_NS: u64 = 1_000_000_000;
+
+impl LogDir {
+    /// From now on the checkpoint takes changes at its end. Release 0.4.0 cannot read that form.
+    pub fn let_checkpoint_grow(&self) {
+        self.inner.checkpoint_may_grow.store(true, Ordering::Relaxed);
+    }
+}
 
 impl Inner {
     /// [`Inner::store_high_watermarks`], if the interval is over.
@@ -39,29 +48,59 @@ impl Inner {
         }
     }
 
-    /// Returns what it has written.
+    /// Returns the entries that it has written. They include those of all logs whose segments were written since the last call.
     pub(super) fn write_checkpoint(&self, writing: &mut Writing) -> io::Result<Vec<LogCheckpoint>> {
         let shared = &self.shared;
         writing.checkpointed_at_ns = shared.clock.monotonic_ns();
         // Before the logs are listed and read: a later move is for the next checkpoint.
         let has_moved = shared.high_watermark_moved.swap(false, Ordering::AcqRel);
-        let logs: Vec<_> = self.logs.read().values().cloned().collect();
-        let present = logs.iter().filter(|log| !log.is_deleted());
-        let mut logs: Vec<_> = present.filter_map(|log| log.checkpoint()).collect();
-        logs.extend(self.suspect_checkpoints.lock().values().cloned());
-        let path = shared.path.join(layout::CHECKPOINT);
-        let bytes = checkpoint::encode(&logs);
-        if bytes.len() as u64 > checkpoint::BYTES_MAX {
-            // The next start would refuse to read it.
-            return Err(io::Error::other("this broker has too many partitions and producers"));
-        }
+        let mut logs: Vec<_> = self.logs.read().values().cloned().collect();
+        logs.retain(|log| !log.is_deleted());
         // However far this gets on a full disk: old or new, what is there is whole and true.
-        let written = fs::replace_whole(&*shared.fs, &path, &bytes);
+        let written = match append_change(&logs, writing) {
+            Ok(Some(entries)) => Ok(entries),
+            Ok(None) => self.replace_checkpoint(&logs, writing),
+            Err(error) => Err(error),
+        };
         if written.is_err() {
             shared.high_watermark_moved.fetch_or(has_moved, Ordering::AcqRel);
         }
-        written.map(|()| logs)
+        written
     }
+
+    fn replace_checkpoint(
+        &self,
+        logs: &[Arc<Log>],
+        writing: &mut Writing,
+    ) -> io::Result<Vec<LogCheckpoint>> {
+        let (fs, path) = (&*self.shared.fs, self.shared.path.join(layout::CHECKPOINT));
+        let mut whole = Change::default();
+        logs.iter().for_each(|log| log.add_checkpoint(&mut whole, true));
+        whole.logs.extend(self.suspect_checkpoints.lock().values().cloned());
+        let bytes = checkpoint::encode(&whole.logs);
+        if (checkpoint::HEAD_BYTES + bytes.len()) as u64 > checkpoint::BYTES_MAX {
+            // The next start would refuse to read it.
+            return Err(io::Error::other("this broker has too many partitions and producers"));
+        }
+        if self.checkpoint_may_grow.load(Ordering::Relaxed) {
+            writing.checkpoint = Some(Growing::create(fs, &path, &bytes)?);
+        } else {
+            fs::replace_whole(fs, &path, &bytes)?;
+        }
+        Ok(whole.logs)
+    }
+}
+
+/// `None` if the file has to be replaced instead. After a failure the next call says so, because the logs count their changes as written.
+fn append_change(
+    logs: &[Arc<Log>],
+    writing: &mut Writing,
+) -> io::Result<Option<Vec<LogCheckpoint>>> {
+    let Some(file) = writing.checkpoint.take() else { return Ok(None) };
+    let mut change = Change::default();
+    logs.iter().for_each(|log| log.add_checkpoint(&mut change, false));
+    writing.checkpoint = file.append(&change)?;
+    Ok(writing.checkpoint.is_some().then_some(change.logs))
 }
 
 pub(super) fn is_out_of_files(error: &io::Error) -> bool {

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Condvar, Mutex, RwLock};
-use thalweg_env::fs::{self, Ballast, EntryKind as FsEntry, Fs};
+use thalweg_env::fs::{self, Ballast, EntryKind as FsEntry, Fs, OpenMode};
 use thalweg_record::BatchHeader;
 use thalweg_types::{
     BrokerEpoch, DirId, Offset, Timestamp, TopicIdPartition, TopicPartition, Uuid,
@@ -68,8 +68,6 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         take_clean_mark(&*fs, &path, meta).map_err(at("read the clean-shutdown marker"))?;
     let was_clean = clean_mark.is_some();
     let checkpoints = read_checkpoint(&*fs, &path).map_err(at("read the checkpoint"))?;
-    let covered = checkpoints.iter().flatten().map(|(_, log)| log.covered_position);
-    let position_min = covered.max().unwrap_or(0);
 
     let volume = fs.volume(&path).map_err(at("open"))?;
     let shared = Arc::new(shared(&options, volume));
@@ -87,11 +85,17 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
 
     let journal_dir = path.join(layout::JOURNAL_DIR);
     fs::create_dir_all(&*fs, &journal_dir).map_err(at("create the journal"))?;
-    let found = journal::scan(&*fs, &journal_dir, position_min, |entry| {
+    let found = journal::scan(&*fs, &journal_dir, replay.position_min(), |entry| {
         replay.apply(entry);
         Ok(())
     })?;
+    let waiver = journal_dir.join(layout::JOURNAL_WAIVER);
+    let is_waived = fs.kind(&waiver).map_err(at("list the journal"))?.is_some();
+    if found.is_empty() && !(was_clean || is_waived || replay.logs.is_empty()) {
+        return Err(OpenError::JournalMissing { path: journal_dir, waiver });
+    }
     replay.judge_missing();
+    replay.judge_ends();
     replay.cut_torn_ends().map_err(at("cut the end of a segment"))?;
     replay.note_suspects(&journal_dir)?;
     let suspect_checkpoints = replay.suspect_checkpoints();
@@ -100,9 +104,19 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         bytes_max: options.journal_bytes_max,
     };
     let ballast = Arc::clone(&replay.shared.ballast);
-    let journal =
-        Journal::start(fs, journal_dir, ballast, limits, options.random.next_u64(), found)
-            .map_err(at("start the journal"))?;
+    let journal = Journal::start(
+        Arc::clone(&fs),
+        journal_dir.clone(),
+        ballast,
+        limits,
+        options.random.next_u64(),
+        found,
+    )
+    .map_err(at("start the journal"))?;
+    if is_waived {
+        let removed = fs.remove_file(&waiver).and_then(|()| fs.sync_dir(&journal_dir));
+        removed.map_err(at("remove the journal's waiver"))?;
+    }
     let Replay { shared, logs, suspects, .. } = replay;
     for log in logs.values() {
         log.recovered().map_err(at("finish recovering a log"))?;
@@ -115,6 +129,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
         folders: Mutex::new(()),
         suspects,
         suspect_checkpoints: Mutex::new(suspect_checkpoints),
+        checkpoint_may_grow: AtomicBool::new(false),
         was_clean,
         clean_session: clean_mark.flatten(),
         session: Mutex::new(None),
@@ -139,7 +154,7 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
             options.path.join(layout::BALLAST_DIR),
             options.ballast_bytes,
         )),
-        open_files: Arc::new(OpenFiles::new(options.segment_files_max)),
+        open_files: Arc::new(OpenFiles::new(options.segment_files_max, options.index_bytes_max)),
         read_cache: Arc::new(ReadCache::new(
             usize::try_from(options.read_cache_bytes_max).unwrap_or(usize::MAX),
             Arc::clone(&options.clock),
@@ -249,6 +264,11 @@ fn read_checkpoint(
     dir: &Path,
 ) -> io::Result<Option<HashMap<TopicIdPartition, LogCheckpoint>>> {
     let path = dir.join(layout::CHECKPOINT);
+    // A process that died may have left a change in memory only. Nothing may rely on that.
+    match fs.open(&path, OpenMode::ReadWrite) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        file => file?.sync_and_forget()?,
+    }
     let Some(bytes) = fs::read_whole(fs, &path, checkpoint::BYTES_MAX)? else { return Ok(None) };
     let logs = checkpoint::decode(&bytes);
     if logs.is_none() {
@@ -366,13 +386,7 @@ impl Replay {
         if let Err(reason) = replayed
             && let Some(log) = self.logs.remove(&id)
         {
-            log.forget();
-            self.set_aside(
-                log.topic_partition().clone(),
-                log.folder().to_owned(),
-                Some(id),
-                reason,
-            );
+            self.give_up(&log, reason);
         }
     }
 
@@ -386,20 +400,47 @@ impl Replay {
         in_parallel(&torn, self.shared.workers, cut)?.into_iter().collect()
     }
 
+    /// A new journal must begin here or later, or a replay would pass over its entries.
+    fn position_min(&self) -> u64 {
+        let checkpointed = self.checkpoints.iter().flatten().map(|(_, log)| log.covered_position);
+        checkpointed.chain(self.logs.values().map(Log::covered_position)).max().unwrap_or(0)
+    }
+
+    /// Sets aside the logs that end below their stored high watermark. It was stored only for flushed records.
+    fn judge_ends(&mut self) {
+        let is_short = |_: &_, log: &mut Log| log.offsets().log_end() < log.stored_high_watermark();
+        for (id, log) in Vec::from_iter(self.logs.extract_if(.., is_short)) {
+            let (end, committed) = (log.offsets().log_end(), log.stored_high_watermark());
+            // An operator who accepts the loss removes the mark. The next start must not find it again.
+            if let Some(checkpoint) = self.checkpoints.as_mut().and_then(|all| all.get_mut(&id)) {
+                checkpoint.high_watermark = checkpoint.active.next_offset;
+                self.shared.note_high_watermark();
+            }
+            self.give_up(
+                &log,
+                format!("the log ends at offset {end}, but was committed up to {committed}"),
+            );
+        }
+    }
+
+    fn give_up(&mut self, log: &Log, reason: String) {
+        log.forget();
+        self.set_aside(
+            log.topic_partition().clone(),
+            log.folder().to_owned(),
+            Some(log.id()),
+            reason,
+        );
+    }
+
     /// Sets aside the logs whose first segments are missing although they were never deleted.
     fn judge_missing(&mut self) {
         for (id, folder::Missing { log_start, first }) in std::mem::take(&mut self.missing) {
             let Some(log) = self.logs.remove(&id) else { continue };
-            log.forget();
             let reason = format!(
                 "the log begins at {log_start}, but the first segment is {first}: the one before it is missing"
             );
-            self.set_aside(
-                log.topic_partition().clone(),
-                log.folder().to_owned(),
-                Some(id),
-                reason,
-            );
+            self.give_up(&log, reason);
         }
     }
 }

@@ -107,6 +107,7 @@ impl LogDir {
         let operation = "move a damaged log aside";
         moved.map_err(|source| StorageError::Io { path: folder, operation, source })?;
         inner.suspect_checkpoints.lock().remove(id);
+        inner.writing.lock().checkpoint = None;
         Ok(Some(aside))
     }
 
@@ -121,7 +122,8 @@ impl LogDir {
         let _hurry = shared.hurry();
         let _folders = self.inner.folders.lock();
         // Nobody else renames or removes files of these logs meanwhile, nor later: a folder's name may be taken by another one.
-        let _writing = self.inner.writing.lock();
+        let mut writing = self.inner.writing.lock();
+        writing.checkpoint = None;
         let retire = |id: &TopicIdPartition| {
             let log = self.log(id).ok_or(StorageError::Unknown(*id))?;
             let target = self.free_path(log.topic_partition(), id.topic_id, suffix)?;

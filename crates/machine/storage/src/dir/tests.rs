@@ -22,6 +22,7 @@ use crate::chunk::Chunk;
 mod backlog;
 mod backlog_cache;
 mod bypass;
+mod checkpoints;
 mod compaction;
 mod crashes;
 mod damage;
@@ -29,6 +30,7 @@ mod erasure;
 mod faults;
 mod full_disk;
 mod keyed;
+mod lost_journal;
 mod maintenance;
 mod many;
 mod memory;
@@ -75,6 +77,8 @@ pub(crate) struct Bench {
     pub(crate) clock: Arc<SimClock>,
     pub(crate) heard: Arc<Heard>,
     pub(crate) options: LogDirOptions,
+    /// With two thirds of the seeds.
+    pub(crate) checkpoint_grows: bool,
 }
 
 impl Bench {
@@ -98,11 +102,19 @@ impl Bench {
                 Arc::clone(&heard) as Arc<dyn LogObserver>,
             )
         };
-        Self { fs, clock, heard, options }
+        Self { fs, clock, heard, options, checkpoint_grows: !seed.is_multiple_of(3) }
     }
 
     pub(crate) fn open(&self) -> LogDir {
-        LogDir::open(self.options.clone()).unwrap()
+        self.try_open().unwrap()
+    }
+
+    pub(crate) fn try_open(&self) -> Result<LogDir, OpenError> {
+        let dir = LogDir::open(self.options.clone())?;
+        if self.checkpoint_grows {
+            dir.let_checkpoint_grow();
+        }
+        Ok(dir)
     }
 
     /// Lets time pass, and does each second what the dir's threads would.

@@ -14,6 +14,7 @@ use super::erasure::Sweep;
 use super::flush::{LAZY_FLUSH, NO_SPACE_PAUSE};
 use super::pace::Pacer;
 use super::presence::Presence;
+use crate::checkpoint::Growing;
 use crate::error::{StorageError, WriteError};
 use crate::journal::PREWRITE_BYTES;
 use crate::log::{Log, Unsynced};
@@ -45,6 +46,8 @@ pub(super) struct Writing {
     presence: Presence,
     /// When, on the monotonic clock, the last attempt to write the checkpoint began.
     pub(super) checkpointed_at_ns: u64,
+    /// `None` if the next checkpoint must replace the file. That is also how an entry leaves it.
+    pub(super) checkpoint: Option<Growing>,
     sweep: Option<Sweep>,
 }
 

@@ -34,6 +34,13 @@ pub(crate) struct Found {
     pub(super) previous_end: u64,
 }
 
+impl Found {
+    /// Whether no file holds a part of the stream.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.live.is_empty() && self.dead.is_empty()
+    }
+}
+
 /// An entry of the stream, in order.
 #[derive(Debug)]
 pub(crate) struct FoundEntry<'a> {

@@ -59,7 +59,7 @@ impl Log {
             let start = if has_unset_timestamps(&segment) {
                 segment.base_offset
             } else if is_indexed {
-                segment.scan_start_for(target)?
+                segment.scan_start_for(target)
             } else {
                 continue;
             };

@@ -22,7 +22,7 @@ use thalweg_log_core::{PartitionLog, ProducerStates, SegmentFacts};
 use thalweg_types::Offset;
 
 use super::{Files, Log, State};
-use crate::checkpoint::{LogCheckpoint, ProducersAt};
+use crate::checkpoint::{Change, LogCheckpoint, ProducersAt};
 use crate::error::WriteError;
 use crate::layout;
 use crate::segment::{Segment, Trace};
@@ -215,14 +215,25 @@ impl Log {
         self.oldest_uncovered()
     }
 
-    /// What the dir's checkpoint may say of this log now; `None` before the first writing behind after a start without one.
-    pub(crate) fn checkpoint(&self) -> Option<LogCheckpoint> {
-        let files = self.files.lock();
+    /// Adds what the dir's checkpoint may say of this log now: all of it, or only what differs from the last call. That is nothing before the
+    /// first writing behind after a start without a checkpoint.
+    pub(crate) fn add_checkpoint(&self, change: &mut Change, is_whole: bool) {
+        let mut files = self.files.lock();
+        if !files.is_checkpointed {
+            return;
+        }
         let offsets = self.offsets();
         // A crash may take unflushed records, and uncommitted ones may then get their offsets.
         let flushed_end = offsets.recovery_point().max(files.checkpoint.active.next_offset);
-        let high_watermark = offsets.high_watermark().min(flushed_end);
-        files.is_checkpointed.then(|| LogCheckpoint { high_watermark, ..files.checkpoint.clone() })
+        let now @ (passes, high_watermark) =
+            (files.passes, offsets.high_watermark().min(flushed_end));
+        match files.added_checkpoint.replace(now).filter(|_| !is_whole) {
+            Some(last) if last == now => {}
+            Some((last_passes, _)) if last_passes == passes => {
+                change.high_watermarks.push((self.id, high_watermark));
+            }
+            _ => change.logs.push(LogCheckpoint { high_watermark, ..files.checkpoint.clone() }),
+        }
     }
 
     fn collect(&self, state: &State, files: &Files) -> Work {

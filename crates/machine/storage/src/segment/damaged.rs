@@ -36,7 +36,7 @@ impl Segment {
                 }
             }
         };
-        Ok(Some(match self.index_entry(offset)? {
+        Ok(Some(match self.index_entry(offset, patience)? {
             Some(entry)
                 if u64::from(entry.position) > whole_from && self.is_right(entry, patience)? =>
             {
@@ -60,7 +60,7 @@ impl Segment {
     /// Whether the index has an entry for exactly this batch.
     pub(super) fn is_indexed(&self, located: &Located) -> bool {
         let last_offset = located.header.last_offset();
-        self.index_entry(last_offset).ok().flatten().is_some_and(|entry| {
+        self.index_entry(last_offset, Patience::Wait).ok().flatten().is_some_and(|entry| {
             u64::from(entry.position) == located.position
                 && i64::from(entry.relative_offset) == last_offset.records_since(self.base_offset)
         })

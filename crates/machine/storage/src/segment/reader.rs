@@ -75,7 +75,7 @@ impl Reader {
         throttle: &mut Throttle,
     ) -> Result<DamagedRange, RewriteError> {
         // An index cannot be rebuilt across damage.
-        self.source.segment.load_index_as_it_is();
+        self.source.segment.pin_index();
         let (position, offset, facts) = (self.position, self.offset, self.source.facts);
         let whole = self.find_whole_batch(throttle)?;
         (self.position, self.offset) = whole.unwrap_or((facts.size_bytes, facts.next_offset));

@@ -75,7 +75,7 @@ mod tests {
         for (has_name, has_reader, expected) in
             [(true, false, BYTES), (false, true, BYTES), (false, false, 0)]
         {
-            let (folder, files) = (tempfile::tempdir().unwrap(), Arc::new(OpenFiles::new(1)));
+            let (folder, files) = (tempfile::tempdir().unwrap(), Arc::new(OpenFiles::new(1, 0)));
             let segment = Arc::new(Segment::new(
                 Arc::new(RealFs),
                 files,

@@ -118,7 +118,6 @@ fn upgrade_under_load(release: &str, extent: Extent) {
     let is_before = |later| RELEASES.iter().take_while(|it| **it != later).any(|it| *it == release);
     let old = Release {
         program: &program,
-        lacks_levels: is_before("0.4.0"),
         lacks_security_2: is_before("0.3.0"),
         is_first: is_before("0.2.0"),
     };

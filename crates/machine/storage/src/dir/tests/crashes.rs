@@ -486,7 +486,7 @@ fn run(seed: u64, promise: Promise, lives: u64, faults: bool) {
         }
         let cut_at = world.bench.fs.operations() + cut_in;
         world.bench.fs.inject(cut_at, fault);
-        let Ok(dir) = LogDir::open(world.bench.options.clone()) else {
+        let Ok(dir) = world.bench.try_open() else {
             // Cut while opening: nothing is lost by that either.
             match fault {
                 Fault::PowerCut => world.bench.fs.restart_after_power_cut(),
@@ -782,7 +782,7 @@ fn cut_once(script: Script, promise: Promise, cut_at: u64) {
     let mut world = World::new(cut_at, promise);
     world.random = SeededRandom::new(0xabcdef);
     world.bench.fs.inject(cut_at, Fault::PowerCut);
-    if let Ok(dir) = LogDir::open(world.bench.options.clone()) {
+    if let Ok(dir) = world.bench.try_open() {
         let _ = script(&mut world, &dir);
     }
     world.bench.fs.restart_after_power_cut();

@@ -104,7 +104,7 @@ fn a_failed_write_anywhere_fails_the_dir_or_changes_nothing() {
     // Every operation of a short life fails in turn; the next start finds what was flushed.
     for failing in 0..120 {
         let bench = Bench::new(failing);
-        let Ok(dir) = LogDir::open(bench.options.clone()) else { panic!("no fault yet") };
+        let Ok(dir) = bench.try_open() else { panic!("no fault yet") };
         let log = new_log(&dir, 0);
         bench.fs.inject(bench.fs.operations() + failing, Fault::Io);
         let mut flushed = Offset(0);
@@ -282,14 +282,14 @@ fn what_a_producer_can_guess_does_not_pass_for_a_frame_of_the_journal() {
 fn a_dir_is_used_by_one_process_and_keeps_its_identity() {
     let bench = Bench::new(6);
     let dir = bench.open();
-    assert!(matches!(LogDir::open(bench.options.clone()), Err(OpenError::InUse { .. })));
+    assert!(matches!(bench.try_open(), Err(OpenError::InUse { .. })));
     let meta = StorageMeta { node_id: Some(thalweg_types::NodeId(4)), ..dir.meta() };
     dir.write_meta(meta).unwrap();
     new_log(&dir, 0);
     drop(dir);
     assert_eq!(bench.open().meta(), meta);
     bench.fs.remove_file(Path::new("/data/storage.meta")).unwrap();
-    assert!(matches!(LogDir::open(bench.options.clone()), Err(OpenError::Corrupt { .. })));
+    assert!(matches!(bench.try_open(), Err(OpenError::Corrupt { .. })));
 }
 
 #[test]

@@ -107,7 +107,8 @@ fn a_disk_that_is_full_to_the_last_byte_fails_nothing_and_gives_everything_back(
             append(&log, batch(&[&[number; 400]], 1, None)).unwrap();
             dir.step_flush().unwrap();
         }
-        append(&other, batch(&[&[7; 9_000]], 1, None)).unwrap();
+        // Deleting it makes room for one pass, which has 9,400 bytes of batches, and for replacing the checkpoint.
+        append(&other, batch(&[&[7; 9_600]], 1, None)).unwrap();
         dir.step_flush().unwrap();
         dir.write_all_behind().unwrap();
         while dir.step_write_behind().unwrap() {}

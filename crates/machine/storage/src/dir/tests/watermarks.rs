@@ -6,7 +6,7 @@ use thalweg_types::Durability;
 use super::*;
 
 /// Appends one record, flushes it and commits it.
-fn commit_one(dir: &LogDir, log: &Log) {
+pub(super) fn commit_one(dir: &LogDir, log: &Log) {
     append(log, batch(&[b"a"], 1, None)).unwrap();
     while dir.step_flush().unwrap() {}
     log.follow_high_watermark(log.offsets().log_end());

@@ -34,6 +34,40 @@ fn metadata_that_is_older_than_the_logs_is_recovered_without_an_operator() {
 }
 
 #[test]
+fn a_missing_journal_is_given_up_only_on_request() {
+    let Some(mut server) = Server::start_with("a lost journal", &SMALL_DISKS) else { return };
+    server.ok("topic create orders --partitions 1");
+    let mut written = write(&server, "orders", "first");
+    server.terminate();
+    server.restart();
+    let (data, logs) = (server.data_directory(), server.data_directory().join("logs"));
+    let checkpoint_bytes = || std::fs::metadata(logs.join("checkpoint")).unwrap().len();
+    // The first change may have been under way before any of these writes.
+    for _ in 0..2 {
+        let before = checkpoint_bytes();
+        wait_until("the high watermark is stored", || {
+            write(&server, "orders", "only in the journal");
+            checkpoint_bytes() != before
+        });
+    }
+    server.kill();
+    std::fs::remove_dir_all(logs.join("journal")).unwrap();
+    server.spawn();
+    assert!(!server.wait_end().success());
+    assert!(server.log().contains("the journal is missing"), "{}", server.log());
+
+    follow(&server, "lose-journal", &[("DATA_DIR", &data)]).expect_success();
+    server.restart();
+    server.terminate();
+    let folder = Folder::new(&data, "orders", 0);
+    follow(&server, "repair", &[("PARTITION_DIR", &folder.path())]).expect_success();
+    server.restart();
+    follow(&server, "unclean", &[]).expect_success();
+    written.extend(write(&server, "orders", "third"));
+    assert_eq!(read(&server, "orders"), written);
+}
+
+#[test]
 fn a_directory_with_a_missing_segment_is_repaired() {
     let Some(mut server) = Server::start_with("a repair", &SMALL_DISKS) else { return };
     server.ok("topic create orders --partitions 1");
