@@ -86,9 +86,12 @@ impl Nodes {
     }
 
     /// Stops a broker as a crash would. It stays in the metadata, live and in sync, until its session ends.
-    pub(crate) fn crash(&mut self, id: usize) {
+    pub(crate) async fn crash(&mut self, id: usize) {
         let address = Some(self.brokers[id - 1]);
         self.running.retain(|node| node.address("internal") != address);
+        // Its tasks are only aborted, and may still answer. The last of them lets go of the directory.
+        let lock = self.dir.path().join(format!("broker-{id}/logs/.lock"));
+        until(async || std::fs::File::open(&lock).unwrap().try_lock().is_ok()).await;
     }
 
     async fn add(&mut self, service: Service, own: &[(&'static str, &str)]) -> SocketAddr {

@@ -488,7 +488,7 @@ async fn the_leader_waits_for_a_deletion_on_other_replicas_as_long_as_the_client
         cluster.produce(numbered("orders", number)).await.unwrap();
     }
     assert_eq!(delete(Arc::clone(&backend), 1, 30_000).await, ErrorCode::None);
-    cluster.real.nodes.crash(2);
+    cluster.real.nodes.crash(2).await;
     assert_eq!(delete(backend, 2, 300).await, ErrorCode::RequestTimedOut);
     assert_eq!(deletions(&cluster), [(1, 30_000), (2, 300)]);
 }
