@@ -255,6 +255,14 @@ impl<IO> Connection<IO> {
         self.node
     }
 
+    pub(crate) fn arrival(&self) -> Arrival {
+        // Most connections have nothing to find out, and their calls need not pay for it.
+        let has_certificate = self.caller.identity.proof == Proof::Certificate;
+        let session = self.place.session.clone().filter(|it| has_certificate || it.is_stranger());
+        let listed = self.place.listed.clone();
+        Arrival { caller: Arc::clone(&self.caller), node: self.node, session, listed }
+    }
+
     fn count_out(&self, bytes: usize) -> usize {
         self.place.listed.iter().for_each(|listed| listed.count_out(bytes));
         bytes
@@ -327,8 +335,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Connection<IO> {
     }
 }
 
-/// The gRPC library puts this into the extensions of every request of the connection.
-#[derive(Clone)]
+/// What every request of a connection learns about it.
 pub(crate) struct Arrival {
     caller: Arc<Caller>,
     node: Option<NodeIdentity>,
@@ -338,40 +345,26 @@ pub(crate) struct Arrival {
 
 impl Arrival {
     /// Makes each part an extension of its own, as layers and services read them.
-    pub(crate) fn unpack<B>(mut request: http::Request<B>) -> http::Request<B> {
-        let Some(Self { caller, node, session, listed }) = request.extensions_mut().remove() else {
-            return request;
-        };
+    pub(crate) fn attach<B>(&self, mut request: http::Request<B>) -> http::Request<B> {
+        let Self { caller, node, session, listed } = self;
         if let Some(listed) = listed {
             let agent = request.headers().get(USER_AGENT).and_then(|agent| agent.to_str().ok());
             listed.name_software(agent.unwrap_or_default());
             match session {
                 // The authentication will identify the client.
-                Some(_) => drop(request.extensions_mut().insert(listed)),
-                None => listed.name(&caller, ClientId::of(request.headers()).as_str()),
+                Some(_) => drop(request.extensions_mut().insert(Arc::clone(listed))),
+                None => listed.name(caller, ClientId::of(request.headers()).as_str()),
             }
         }
         let extensions = request.extensions_mut();
-        extensions.insert(caller);
+        extensions.insert(Arc::clone(caller));
         if let Some(node) = node {
-            extensions.insert(node);
+            extensions.insert(*node);
         }
         if let Some(session) = session {
-            extensions.insert(session);
+            extensions.insert(Arc::clone(session));
         }
         request
-    }
-}
-
-impl<IO> Connected for Connection<IO> {
-    type ConnectInfo = Arrival;
-
-    fn connect_info(&self) -> Arrival {
-        // Most connections have nothing to find out, and their calls need not pay for it.
-        let has_certificate = self.caller.identity.proof == Proof::Certificate;
-        let session = self.place.session.clone().filter(|it| has_certificate || it.is_stranger());
-        let listed = self.place.listed.clone();
-        Arrival { caller: Arc::clone(&self.caller), node: self.node, session, listed }
     }
 }
 

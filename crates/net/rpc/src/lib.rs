@@ -34,6 +34,7 @@ mod routes;
 mod server;
 pub mod simulation;
 pub mod slices;
+mod socket;
 pub mod stack;
 mod traffic;
 

@@ -28,6 +28,10 @@ pub const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
 /// server that wakes from a pause finds every call that timed out meanwhile, so this allows a full connection several times over.
 pub(crate) const PENDING_RESETS_MAX: usize = 4 * STREAMS_PER_CONNECTION_MAX as usize;
 
+/// Such calls in a row, and in each second from then on. A client that cancels calls which the server has seen is not limited.
+pub(crate) const UNSEEN_RESETS_MAX: u32 = 8 * STREAMS_PER_CONNECTION_MAX;
+pub(crate) const UNSEEN_RESETS_PER_SECOND: u32 = 256;
+
 /// Resets that the server may owe to a client's mistakes in the whole life of a connection (CVE-2025-8671). Honest clients cause them too:
 /// when many streams end together, each message that crosses the end of its stream counts.
 pub(crate) const PROVOKED_RESETS_MAX: usize = 16 * STREAMS_PER_CONNECTION_MAX as usize;

@@ -1,5 +1,7 @@
 //! A tuned server around the stack, on TCP or in memory.
 
+mod connections;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,11 +19,6 @@ use tokio::task::JoinHandle;
 use tonic::transport::server::{Connected, TcpIncoming};
 
 use crate::accept::{Connection, Gate};
-use crate::limits::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX, KEEP_ALIVE_INTERVAL,
-    KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, PROVOKED_RESETS_MAX, STREAM_WINDOW_BYTES,
-    STREAMS_PER_CONNECTION_MAX,
-};
 use crate::memory::{MemoryConnector, memory_listener};
 use crate::nodes::NodeTls;
 use crate::proxied;
@@ -186,28 +183,11 @@ impl Server {
                 // A dropped handle is a signal, too.
                 let _ = stopped.wait_for(|stop| *stop).await;
             };
-            let served = builder().serve_with_incoming_shutdown(service, incoming, signal).await;
-            if let Err(error) = served {
-                tracing::error!(%error, "gRPC server failed");
-            }
+            connections::serve(incoming, service, local_addr.is_some(), signal).await;
         }));
         let drain_time_max = self.options.drain_time_max;
         ServerHandle { local_addr, service: kept, drain_time_max, close, stop, task }
     }
-}
-
-/// The HTTP/2 settings that our dependencies and limits require.
-fn builder() -> tonic::transport::Server {
-    tonic::transport::Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_frame_size(FRAME_BYTES_MAX)
-        .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
-        .http2_max_header_list_size(HEADER_LIST_READ_BYTES_MAX)
-        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .http2_max_local_error_reset_streams(Some(PROVOKED_RESETS_MAX))
-        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
 }
 
 impl ServerHandle {
@@ -246,4 +226,4 @@ impl Drop for ServerHandle {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

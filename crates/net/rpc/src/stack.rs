@@ -29,15 +29,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::DATE;
-use http::{HeaderValue, Request, Response};
+use http::{Request, Response};
 use tonic::body::Body;
 use tower::{Service, ServiceBuilder};
 
-use crate::accept::Arrival;
 use crate::error::Error;
 use crate::routes::Routes;
-use crate::simulation;
 use admission::AdmissionLayer;
 use deadline::DeadlineLayer;
 use detail::DetailLayer;
@@ -87,25 +84,13 @@ pub(crate) struct StackOptions {
     pub(crate) request_bytes_max: usize,
 }
 
-/// What an answer's date says in a simulation.
-const SIMULATED_DATE: &str = "Sat, 01 Jan 2000 00:00:00 GMT";
-
 /// The whole stack around the routes.
 pub(crate) fn around(
     routes: Routes,
     options: &StackOptions,
     observer: Arc<dyn CallObserver>,
 ) -> impl CallService + Sync + use<> {
-    // The HTTP library adds the wall-clock date unless there is one, and its length on the wire varies.
-    let is_simulated = simulation::dial().is_some();
     ServiceBuilder::new()
-        .map_response(move |mut response: Response<Body>| {
-            if is_simulated {
-                response.headers_mut().insert(DATE, HeaderValue::from_static(SIMULATED_DATE));
-            }
-            response
-        })
-        .map_request(Arrival::unpack::<Body>)
         .layer(ObserveLayer::new(observer))
         .layer(DetailLayer)
         .layer(RolesLayer)

@@ -6,9 +6,10 @@ use thalweg_types::{ErrorCode, Outcome};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;
+use crate::limits::PENDING_RESETS_MAX;
 use crate::{Error, channel_in_memory};
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
 const SETTINGS: u8 = 4;
@@ -23,6 +24,14 @@ const POST: [u8; 3] = [0x83, 0x86, 0x84];
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u8::try_from(payload.len()).unwrap();
     [&[0, 0, length, kind, flags][..], &stream.to_be_bytes(), payload].concat()
+}
+
+pub(crate) fn open(stream: u32) -> Vec<u8> {
+    frame(HEADERS, END_OF_HEADERS, stream, &POST)
+}
+
+pub(crate) fn cancel(stream: u32) -> Vec<u8> {
+    frame(RESET, 0, stream, &CANCEL.to_be_bytes())
 }
 
 /// Reads up to the first frame of one of these kinds, and returns its kind.
@@ -43,8 +52,7 @@ async fn calls_that_were_cancelled_during_a_pause_end_the_connection_only_beyond
     for (count, expected) in [(4_000, PING), (PENDING_RESETS_MAX + 1, GO_AWAY)] {
         let mut bytes = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
         for stream in (1..).step_by(2).take(count) {
-            bytes.extend(frame(HEADERS, END_OF_HEADERS, stream, &POST));
-            bytes.extend(frame(RESET, 0, stream, &CANCEL.to_be_bytes()));
+            bytes.extend([open(stream), cancel(stream)].concat());
         }
         bytes.extend(frame(PING, 0, 0, &[0; 8]));
         let (_server, connector) =

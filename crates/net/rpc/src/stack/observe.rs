@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Request, Response, Uri};
 use thalweg_types::Caller;
 use tokio::time::Instant;
 use tonic::Code;
@@ -93,7 +93,7 @@ impl<S: CallService> Service<Request<Body>> for Observed<S> {
 /// One call on its way; reports when it is dropped.
 struct Call {
     observer: Arc<dyn CallObserver>,
-    method: String,
+    uri: Uri,
     started: Instant,
     span: Span,
     /// `None` until the answer's status is known.
@@ -112,7 +112,7 @@ impl Call {
             listener = caller.map(|caller| &*caller.listener),
             principal = caller.map(|caller| &*caller.identity.principal),
         );
-        Self { observer, method: method.to_owned(), started: Instant::now(), span, code: None }
+        Self { observer, uri: request.uri().clone(), started: Instant::now(), span, code: None }
     }
 
     /// Answers without a body have their status in the head.
@@ -130,12 +130,13 @@ impl body::Guard for Call {
 impl Drop for Call {
     fn drop(&mut self) {
         let code = self.code.unwrap_or(Code::Cancelled);
-        let method = if code == Code::Unimplemented { UNKNOWN_METHOD } else { &self.method };
+        let method = if code == Code::Unimplemented { UNKNOWN_METHOD } else { self.uri.path() };
         let elapsed = self.started.elapsed();
         self.observer.finished(method, code, elapsed);
         let _inside = self.span.enter();
         match code {
-            Code::Internal | Code::Unknown | Code::DataLoss => {
+            // No service answers with `Unknown`. It means that the caller's connection broke, and any client could fill the log with that.
+            Code::Internal | Code::DataLoss => {
                 tracing::warn!(?method, ?code, ?elapsed, "gRPC request failed");
             }
             _ => tracing::debug!(?code, ?elapsed, "gRPC request finished"),

@@ -52,11 +52,6 @@ pub const ABUSES: &[Abuse] = &[
         expected: &[CALM, CLOSED],
     },
     Abuse {
-        what: "the same with headers that are not compressed",
-        act: bulky_reset,
-        expected: &[WAITS, STATUS, CALM, CLOSED, SILENT],
-    },
-    Abuse {
         what: "headers that never end: CONTINUATION for 16 MiB",
         act: continuations,
         expected: &[CALM, CLOSED],
@@ -157,24 +152,19 @@ fn ended(mut connection: Http2) -> String {
 }
 
 fn rapid_reset(address: SocketAddr) -> String {
-    // `POST`, `http` and `/` from the static table.
-    open_and_reset(address, &[0x83, 0x86, 0x84]).outcome(ANSWER)
-}
-
-/// The server may keep up with these, and then has no reason to close the connection.
-fn bulky_reset(address: SocketAddr) -> String {
-    open_and_reset(address, &call(PRODUCE, &[])).outcome(SILENCE)
-}
-
-fn open_and_reset(address: SocketAddr, headers: &[u8]) -> Http2 {
     let mut connection = Http2::open(address);
     let cancel = 8_u32.to_be_bytes();
-    let calls = (0..20_000).flat_map(|number| {
+    for number in 0..20_000 {
         let stream = 2 * number + 1;
-        [frame(HEADERS, END_HEADERS, stream, headers), frame(RST_STREAM, 0, stream, &cancel)]
-    });
-    connection.send(&calls.collect::<Vec<_>>().concat());
-    connection
+        let both = [
+            frame(HEADERS, END_HEADERS, stream, &call(PRODUCE, &[])),
+            frame(RST_STREAM, 0, stream, &cancel),
+        ];
+        if !connection.send(&both.concat()) {
+            break;
+        }
+    }
+    connection.outcome(ANSWER)
 }
 
 fn continuations(address: SocketAddr) -> String {
@@ -198,7 +188,7 @@ fn empty_data(address: SocketAddr) -> String {
             break;
         }
     }
-    connection.outcome(SILENCE)
+    connection.outcome(ANSWER)
 }
 
 /// Writes until the server takes no more, or everything is written.
