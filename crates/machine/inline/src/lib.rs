@@ -13,7 +13,7 @@
 mod scope;
 mod task;
 
-pub use scope::{poll_woken, scope};
+pub use scope::{poll_woken, scope, scoped, wake_at_end};
 pub use task::{Task, Wakers};
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Wake, Waker, ready};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -48,6 +48,32 @@ async fn the_waking_thread_polls_after_its_locks_are_released() {
         });
     });
     assert_eq!(ended(task).await, (waking.thread().id(), false));
+}
+
+#[test]
+fn a_postponed_wake_comes_once_when_its_scope_ends_in_any_way() {
+    struct Count(AtomicUsize);
+    impl Wake for Count {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+    let counts = [(); 2].map(|()| Arc::new(Count(AtomicUsize::new(0))));
+    let [one, other] = counts.clone().map(Waker::from);
+    let counted = || counts.each_ref().map(|count| count.0.load(Ordering::Relaxed));
+    wake_at_end(one.clone());
+    scope(|| {
+        (0..3).for_each(|_| wake_at_end(one.clone()));
+        assert_eq!(counted(), [1, 0]);
+    });
+    assert_eq!(counted(), [2, 0]);
+    let panicking = || {
+        wake_at_end(one.clone());
+        wake_at_end(other.clone());
+        panic!("planned");
+    };
+    assert!(catch_unwind(AssertUnwindSafe(|| scope(panicking))).is_err());
+    assert_eq!(counted(), [3, 1]);
 }
 
 #[tokio::test]

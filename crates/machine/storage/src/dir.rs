@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering;
+use std::task::Waker;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -90,6 +91,12 @@ pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
     /// reports before the next flush begins.
     fn around_flush(&self, flush: &mut dyn FnMut()) {
         flush();
+    }
+
+    /// An append needs a flush. Must wake `flusher`, but may wait until the appends that this thread has at hand are made. Locks of logs
+    /// are held here.
+    fn wake_for_append(&self, flusher: Waker) {
+        flusher.wake();
     }
 
     /// A flush has ended. Called before its reports.

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Waker;
 
 use thalweg_storage::{DirFailed, Log, LogObserver, TimedFlush};
 use thalweg_types::Offset;
@@ -57,6 +58,11 @@ impl LogObserver for LogEvents {
     fn around_flush(&self, flush: &mut dyn FnMut()) {
         let _waiting = self.wait_for_disk();
         thalweg_inline::scope(flush);
+    }
+
+    /// Batches that arrive together share a flush.
+    fn wake_for_append(&self, flusher: Waker) {
+        thalweg_inline::wake_at_end(flusher);
     }
 
     fn flush_timed(&self, flush: TimedFlush) {

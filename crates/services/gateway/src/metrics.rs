@@ -3,8 +3,10 @@
 pub(crate) mod group_lag;
 mod mirrors;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -35,6 +37,8 @@ pub struct Metrics {
     calls_in_flight: Gauge,
     calls: Family<Ended, Counter>,
     call_seconds: Family<Method, Histogram>,
+    /// The handles for each method's successful calls, by path. A look-up in the families allocates its labels.
+    successes: RwLock<BTreeMap<String, (Counter, Histogram)>>,
     pub(crate) produced_records: Counter,
     pub(crate) produced_bytes: Counter,
     pub(crate) fetched_bytes: Counter,
@@ -105,6 +109,7 @@ impl Default for Metrics {
             call_seconds: Family::new_with_constructor(|| {
                 Histogram::new(exponential_buckets(0.0005, 2.0, 16))
             }),
+            successes: RwLock::default(),
             produced_records: Counter::default(),
             produced_bytes: Counter::default(),
             fetched_bytes: Counter::default(),
@@ -120,11 +125,24 @@ impl CallObserver for Metrics {
         self.calls_in_flight.inc();
     }
 
-    fn finished(&self, method: &str, code: Code, elapsed: Duration) {
+    fn finished(&self, path: &str, code: Code, elapsed: Duration) {
         self.calls_in_flight.dec();
-        let method = method.strip_prefix('/').unwrap_or(method).to_owned();
-        self.calls.get_or_create(&Ended { method: method.clone(), code: code_name(code) }).inc();
-        self.call_seconds.get_or_create(&Method { method }).observe(elapsed.as_secs_f64());
+        let count = |(calls, seconds): &(Counter, Histogram)| {
+            calls.inc();
+            seconds.observe(elapsed.as_secs_f64());
+        };
+        if code == Code::Ok && self.successes.read().get(path).map(count).is_some() {
+            return;
+        }
+        let method = path.strip_prefix('/').unwrap_or(path).to_owned();
+        let calls = self
+            .calls
+            .get_or_create_owned(&Ended { method: method.clone(), code: code_name(code) });
+        let handles = (calls, self.call_seconds.get_or_create_owned(&Method { method }));
+        count(&handles);
+        if code == Code::Ok {
+            self.successes.write().insert(path.to_owned(), handles);
+        }
     }
 }
 

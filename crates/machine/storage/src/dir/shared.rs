@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Wake;
 
 use parking_lot::{Condvar, Mutex};
 use thalweg_env::fs::{Ballast, Fs, Volume, check_present, is_out_of_space};
@@ -88,6 +89,13 @@ pub(crate) struct Shared {
     pub(super) writer: Condvar,
 }
 
+/// Wakes the flusher.
+impl Wake for Shared {
+    fn wake(self: Arc<Self>) {
+        self.wake_flusher();
+    }
+}
+
 impl Shared {
     pub(crate) fn journal(&self) -> &Journal {
         self.journal.get().expect("set before the dir is given to anybody")
@@ -134,18 +142,18 @@ impl Shared {
     }
 
     /// Wakes the threads that must act on a newly written frame.
-    pub(crate) fn appended(&self, written: &Written) {
+    pub(crate) fn appended(self: &Arc<Self>, written: &Written) {
         if written.flush_wanted {
-            self.wake_flusher();
+            self.observer.wake_for_append(Arc::clone(self).into());
         }
         self.watch_memory(written.switched);
     }
 
     /// Wakes the threads that must act on a batch that bypasses the journal.
-    pub(crate) fn deferred(&self, id: TopicIdPartition, bytes: usize) {
+    pub(crate) fn deferred(self: &Arc<Self>, id: TopicIdPartition, bytes: usize) {
         self.deferred_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         self.deferring.lock().insert(id);
-        self.wake_flusher();
+        self.observer.wake_for_append(Arc::clone(self).into());
         self.watch_memory(self.has_deferred_much());
     }
 

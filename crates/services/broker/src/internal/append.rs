@@ -43,6 +43,9 @@ const BATCHES_IN_FLIGHT_MAX: usize = 4_096;
 /// Most bytes of unanswered batches. One batch is always accepted, however large.
 const BYTES_IN_FLIGHT_MAX: usize = 32 * 1024 * 1024;
 
+/// Batches that arrive together share a flush and a message to each follower. After this many bytes, those begin without the rest.
+const GATHERED_BYTES_MAX: usize = 256 * 1024;
+
 /// Most results in one message. Such a message fits into a window of 4 MiB many times.
 const ANSWERS_AT_ONCE_MAX: usize = 1_024;
 
@@ -65,11 +68,12 @@ pub(super) fn answers(
         waiting: FuturesUnordered::new(),
         pending: FuturesUnordered::new(),
         bytes_in_flight: 0,
+        gathered_bytes: 0,
         refused: HashMap::new(),
     };
     stream::unfold(Some(appends), |appends| async move {
         let mut appends = appends?;
-        match appends.next().await {
+        match thalweg_inline::scoped(appends.next()).await {
             Ok(Some(answer)) => Some((Ok(answer), Some(appends))),
             Ok(None) => None,
             Err(error) => Some((Err(error.into()), None)),
@@ -93,6 +97,7 @@ struct Appends {
     /// Appended batches whose acknowledgement is awaited.
     pending: FuturesUnordered<BoxFuture<'static, (proto::AppendResult, usize)>>,
     bytes_in_flight: usize,
+    gathered_bytes: usize,
     /// For each closed partition: the last round that is closed, and the reason.
     refused: HashMap<Target, (u64, Error)>,
 }
@@ -133,6 +138,7 @@ impl Appends {
     /// The next message; `None` after the last.
     async fn next(&mut self) -> Result<Option<proto::AppendResponse>, Error> {
         let mut answer = proto::AppendResponse::default();
+        self.gathered_bytes = 0;
         while answer.results.is_empty() && !answer.closing {
             let is_over = self.requests.is_none() && self.appending.is_none();
             if is_over && self.waiting.is_empty() && self.pending.is_empty() {
@@ -247,6 +253,11 @@ impl Appends {
     /// Returns the result to send at once, if there is one.
     fn appended(&mut self, appended: AppendAttempt) -> Result<Option<proto::AppendResult>, Error> {
         let AppendAttempt { number, bytes, target, acks, wait, round, result } = appended;
+        self.gathered_bytes += bytes;
+        if self.gathered_bytes >= GATHERED_BYTES_MAX {
+            self.gathered_bytes = 0;
+            thalweg_inline::poll_woken();
+        }
         let pending = match result {
             Ok(_) if acks == Acks::None => return Ok(Some(without_offsets(number))),
             Ok(Submitted::Appended(pending)) => pending,

@@ -1,9 +1,9 @@
 //! Lets concurrent writes to one partition share a batch (ADR 50).
 //!
 //! ```text
-//!  write ─► are two or more writes of its partition under way?
+//!  write ─► are two or more writes under way, to any partitions?
 //!             no ──► its caller sends it at once
-//!             yes ─► it waits until they are answered, or until a batch is full ─► a task sends all that wait as one batch
+//!             yes ─► it waits until its partition has fewer, or a full batch ─► the calls that are ready run ─► a task sends all that wait
 //!                      stored: each gets its offsets     unknown: so for all     refused: each caller sends its own batch
 //! ```
 //!
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_panics::Panicked;
 use thalweg_record::BatchBuilder;
 use thalweg_routes::{BrokerPort, ProduceCall, Produced};
@@ -26,7 +26,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-/// With so many writes of a partition under way, further ones wait. Two callers alone would gain nothing by waiting for each other.
+/// With so many writes under way, further ones wait. Two callers alone would gain nothing by waiting for each other.
 const UNDER_WAY_MAX: usize = 2;
 
 /// The size of a shared batch, unless its topic allows less. Beyond it, what a batch costs besides its bytes no longer matters.
@@ -54,16 +54,25 @@ impl Port for Arc<dyn BrokerPort> {
 
 pub(super) struct Sharing {
     port: Box<dyn Port>,
-    /// Has only the partitions with writes under way.
-    queues: Mutex<HashMap<Key, Queue>>,
+    queues: Mutex<Queues>,
     next_id: AtomicU64,
 }
 
 type Key = (TopicName, PartitionIndex, Acks);
 
 #[derive(Default)]
+struct Queues {
+    /// Has only the partitions with writes under way or waiting.
+    by_key: HashMap<Key, Queue>,
+    /// The sum over all partitions.
+    under_way: usize,
+}
+
+#[derive(Default)]
 struct Queue {
     under_way: usize,
+    /// A task is about to send the waiting writes.
+    is_due: bool,
     waiting: Vec<Write>,
     waiting_bytes: usize,
 }
@@ -164,20 +173,47 @@ impl Sharing {
         bytes_max: usize,
     ) -> Admitted {
         let mut queues = self.queues.lock();
-        let queue = queues.entry(key.clone()).or_default();
-        if queue.under_way < UNDER_WAY_MAX {
+        let Queues { by_key, under_way } = &mut *queues;
+        let queue = by_key.entry(key.clone()).or_default();
+        if *under_way < UNDER_WAY_MAX && !queue.is_due {
+            *under_way += 1;
             queue.under_way += 1;
             return Admitted::Now(batch);
         }
         let bytes = shared_bytes(&batch, record_count);
-        let full = if queue.waiting_bytes + bytes > bytes_max { queue.take() } else { Vec::new() };
+        let is_full = queue.waiting_bytes + bytes > bytes_max;
+        let full = if is_full { queue.take(under_way) } else { Vec::new() };
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (verdict, receiver) = oneshot::channel();
         queue.waiting.push(Write { id, batch, record_count, deadline, verdict });
         queue.waiting_bytes += bytes;
-        drop(queues);
+        self.settle(queues, key);
         self.send(key, full);
         Admitted::Later(id, receiver)
+    }
+
+    /// After any change of a queue: has its writes sent if they need not wait any more, and removes it if it has none.
+    fn settle(self: &Arc<Self>, mut queues: MutexGuard<'_, Queues>, key: &Key) {
+        let Some(queue) = queues.by_key.get_mut(key).filter(|queue| !queue.is_due) else { return };
+        if queue.waiting.is_empty() && queue.under_way == 0 {
+            queues.by_key.remove(key);
+        } else if !queue.waiting.is_empty() && queue.under_way < UNDER_WAY_MAX {
+            queue.is_due = true;
+            drop(queues);
+            spawn(Arc::clone(self).send_due(key.clone()));
+        }
+    }
+
+    async fn send_due(self: Arc<Self>, key: Key) {
+        // Calls arrive in bursts. The rest of this one joins the batch, and the batches of all its partitions leave together.
+        tokio::task::yield_now().await;
+        let mut queues = self.queues.lock();
+        let Queues { by_key, under_way } = &mut *queues;
+        let Some(queue) = by_key.get_mut(&key) else { return };
+        queue.is_due = false;
+        let due = queue.take(under_way);
+        self.settle(queues, &key);
+        self.send(&key, due);
     }
 
     /// Sends writes that were taken from their queue. Each batch has a task of its own, because any of its callers may go away.
@@ -188,10 +224,7 @@ impl Sharing {
             let later = writes.split_off(writes.partition_point(|write| write.deadline <= latest));
             let under_way =
                 UnderWay { sharing: Arc::clone(self), key: key.clone(), count: writes.len() };
-            // Without a runtime, the callers are being dropped too.
-            if let Ok(runtime) = Handle::try_current() {
-                runtime.spawn(under_way.carry(writes));
-            }
+            spawn(under_way.carry(writes));
             writes = later;
         }
     }
@@ -218,7 +251,8 @@ impl Sharing {
 
 impl Queue {
     /// The writes count as under way from now on.
-    fn take(&mut self) -> Vec<Write> {
+    fn take(&mut self, all_under_way: &mut usize) -> Vec<Write> {
+        *all_under_way += self.waiting.len();
         self.under_way += self.waiting.len();
         self.waiting_bytes = 0;
         std::mem::take(&mut self.waiting)
@@ -229,7 +263,7 @@ impl UnderWay {
     /// Appends `writes`, which are sorted by deadline, as one batch. Gives each its verdict.
     async fn carry(self, mut writes: Vec<Write>) {
         let timeout = writes.last().map_or(Duration::ZERO, |last| time_until(last.deadline));
-        let mut result = match merge(&writes) {
+        let mut result = match merge(&mut writes) {
             Some(batch) if !timeout.is_zero() => tokio::select! {
                 biased;
                 result = self.sharing.append(&self.key, batch, timeout) => result,
@@ -260,14 +294,10 @@ impl UnderWay {
 impl Drop for UnderWay {
     fn drop(&mut self) {
         let mut queues = self.sharing.queues.lock();
-        let Some(queue) = queues.get_mut(&self.key) else { return };
+        queues.under_way -= self.count;
+        let Some(queue) = queues.by_key.get_mut(&self.key) else { return };
         queue.under_way -= self.count;
-        let due = if queue.under_way < UNDER_WAY_MAX { queue.take() } else { Vec::new() };
-        if queue.under_way == 0 {
-            queues.remove(&self.key);
-        }
-        drop(queues);
-        self.sharing.send(&self.key, due);
+        self.sharing.settle(queues, &self.key);
     }
 }
 
@@ -276,7 +306,7 @@ impl Waiting<'_> {
     fn withdraw(&mut self) -> bool {
         let Some(id) = self.id.take() else { return false };
         let mut queues = self.sharing.queues.lock();
-        let Some(queue) = queues.get_mut(self.key) else { return false };
+        let Some(queue) = queues.by_key.get_mut(self.key) else { return false };
         let Ok(place) = queue.waiting.binary_search_by_key(&id, |write| write.id) else {
             return false;
         };
@@ -292,7 +322,18 @@ impl Drop for Waiting<'_> {
     }
 }
 
-fn merge(writes: &[Write]) -> Option<BytesMut> {
+fn spawn(work: impl Future<Output = ()> + Send + 'static) {
+    // Without a runtime, the callers are being dropped too.
+    if let Ok(runtime) = Handle::try_current() {
+        runtime.spawn(work);
+    }
+}
+
+fn merge(writes: &mut [Write]) -> Option<BytesMut> {
+    if let [only] = writes {
+        // A refusal is final for it, so its caller needs no copy.
+        return Some(std::mem::take(&mut only.batch));
+    }
     let bytes = writes.iter().map(|write| shared_bytes(&write.batch, write.record_count)).sum();
     let mut builder =
         BatchBuilder::in_buffer(CompressionType::None, BytesMut::with_capacity(bytes));

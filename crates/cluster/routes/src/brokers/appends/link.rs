@@ -74,6 +74,8 @@ pub(super) struct Link {
     /// Without an answer, by number.
     sent: BTreeMap<u64, Sent>,
     sent_count: u64,
+    /// The last request went while another had no response.
+    was_crowded: bool,
     is_retired: bool,
     waker: Option<Waker>,
     task: AbortHandle,
@@ -89,6 +91,7 @@ impl Link {
             once: VecDeque::new(),
             sent: BTreeMap::new(),
             sent_count: 0,
+            was_crowded: false,
             is_retired: false,
             waker: None,
             task,
@@ -99,9 +102,9 @@ impl Link {
         !self.is_retired
     }
 
-    /// Whether it has a batch to send while others have no response. More batches are then likely to follow at once.
+    /// Whether it has a batch to send while others have no response, or had none last time. More batches are then likely to follow at once.
     pub(super) fn is_busy(&self) -> bool {
-        !self.queue.is_empty() && !self.sent.is_empty()
+        !self.queue.is_empty() && (self.was_crowded || !self.sent.is_empty())
     }
 
     pub(super) fn queue(&mut self, queued: Queued) {
@@ -150,6 +153,7 @@ impl Link {
     pub(super) fn send(&mut self, sent: Sent) -> u64 {
         let number = self.sent_count;
         self.sent_count += 1;
+        self.was_crowded = !self.sent.is_empty();
         self.sent.insert(number, sent);
         number
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt as _};
+use thalweg_inline::scoped;
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_rpc::Error;
@@ -90,7 +91,8 @@ impl Following {
         let mut responses = opened.map_err(|_| Error::timed_out(OPEN_PATIENCE))??;
         let mut parts = wire::PushParts::default();
         while let Some(response) = responses.try_next().await? {
-            self.receive(upstream.leader, response, &mut parts, &receiving.0).await?;
+            // The pushes of one response share a flush, and so a report.
+            scoped(self.receive(upstream.leader, response, &mut parts, &receiving.0)).await?;
         }
         Ok(())
     }

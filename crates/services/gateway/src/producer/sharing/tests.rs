@@ -105,7 +105,7 @@ async fn writes_that_have_waited_take_one_batch_and_get_their_own_offsets() {
         for (caller, offset) in callers.into_iter().zip(expected) {
             assert_eq!(caller.await.unwrap(), Ok(offset));
         }
-        assert!(rig.sharing.queues.lock().is_empty());
+        assert!(rig.sharing.queues.lock().by_key.is_empty());
     }
 }
 
@@ -117,9 +117,16 @@ async fn other_partitions_other_acks_large_writes_and_full_batches_do_not_wait()
         rig.write_to(to, 1, LONG);
     }
     rig.write(2, LONG);
-    let _held = rig.expect([1, 1, 1, 2]).await;
+    let _held = rig.expect([2, 1, 1, 1]).await;
     (0..11).for_each(|_| drop(rig.write(1, LONG)));
     assert!(rig.expect([5, 5]).await.iter().all(|sent| sent.call.batch.len() <= 1_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_at_a_busy_gateway_takes_one_batch_for_each_idle_partition() {
+    let (mut rig, _, _held) = Rig::busy().await;
+    (0..30).for_each(|number| drop(rig.write_to(("u", number % 3, Acks::All), 1, LONG)));
+    rig.expect([10; 3]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,5 +199,5 @@ async fn a_caller_that_goes_away_harms_no_other() {
     let [unwanted] = rig.expect([2]).await;
     last.iter().for_each(Caller::abort);
     rig.expect([]).await;
-    assert!(unwanted.answer.is_closed() && rig.sharing.queues.lock().is_empty());
+    assert!(unwanted.answer.is_closed() && rig.sharing.queues.lock().by_key.is_empty());
 }
