@@ -71,6 +71,27 @@ async fn an_http_client_gets_a_gateway_that_is_not_ready_only_if_there_is_no_oth
 }
 
 #[tokio::test]
+async fn an_http_client_gets_a_ready_fallback_gateway_before_an_own_one_that_is_not() {
+    let ((starting, _a), (far, _f)) = (gateway(b'a').await, gateway(b'f').await);
+    let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
+    closed.bind(([127, 0, 0, 1], 0).into()).expect("bound");
+    let kafka = host(closed.local_addr().expect("an address"));
+    let serving = Serving::new(&[host(starting)], &[kafka]).and(&[host(far)], &[host(far)]);
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
+    let edge = listener.local_addr().expect("an address");
+    let gateways =
+        Gateways::new("test", hosts(&[starting], &[far]), serving, false, Metrics::default());
+    let _forwarder = Forwarder::start(listener, gateways, 10);
+    let (mut stream, mark) = client(edge).await;
+    assert_eq!(mark, b'f');
+
+    let _ready = serve(closed.listen(64).expect("listening"), b'k');
+    let end = timeout(Duration::from_secs(60), stream.read_u8()).await.expect("closed in time");
+    assert_eq!(end.expect_err("closed").kind(), io::ErrorKind::UnexpectedEof);
+    assert_eq!(client(edge).await.1, b'a');
+}
+
+#[tokio::test]
 async fn every_byte_goes_both_ways_and_so_does_the_end() {
     let (gateway, _serving) = gateway(b'a').await;
     let (edge, _forwarder) = edge(&[gateway], 10).await;

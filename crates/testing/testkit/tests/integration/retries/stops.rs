@@ -1,7 +1,9 @@
 //! What each kind of stream hears from a stopping gateway, and how it goes on at another.
 
 use std::fmt::Debug;
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as c;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
@@ -40,6 +42,20 @@ fn assert_sent_away(ended: Result<impl Debug, Status>) {
     assert_eq!(Error::from(status).outcome, Outcome::NotApplied);
 }
 
+/// The lines of the events that follow the topic `jobs` over HTTP, after the event with this id.
+fn events(gateway: SocketAddr, last_id: Option<&str>) -> impl Iterator<Item = String> + use<> {
+    let mut stream = TcpStream::connect(gateway).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    let resumed = last_id.map(|id| format!("Last-Event-ID: {id}\r\n")).unwrap_or_default();
+    let head = format!("Host: {gateway}\r\nAccept: text/event-stream\r\n{resumed}");
+    write!(stream, "GET /v1/topics/jobs/records?from=earliest HTTP/1.0\r\n{head}\r\n").unwrap();
+    BufReader::new(stream).lines().map(Result::unwrap)
+}
+
+fn field(lines: &mut impl Iterator<Item = String>, name: &str) -> String {
+    lines.find_map(|line| Some(line.strip_prefix(name)?.trim().to_owned())).unwrap()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
     let shape = shape(1, 1, 2).with_own(STOPPING, "operations.shutdown_timeout_ms", "15000");
@@ -64,6 +80,9 @@ async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
     let mut slow = Worker::open(old, "workers", "jobs").await.unwrap();
     let (short_job, long_job) = (quick.until(job).await.unwrap(), slow.until(job).await.unwrap());
 
+    let mut followed = events(cluster.http(STOPPING), None);
+    let last_id = (0..3).map(|_| field(&mut followed, "id:")).last();
+
     cluster.interrupt(STOPPING);
     wait_until("the gateway has closed its port", || TcpStream::connect(port).is_err());
     member.acknowledge(&held);
@@ -85,8 +104,13 @@ async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
     let offset = reader.until(|mut it| it.partitions.pop()).await.unwrap().next_offset;
     assert_sent_away(reader.until(Some).await);
     assert_eq!(long_poll.await.unwrap().unwrap().into_inner().partitions[0].next_offset, 3);
+    assert_eq!(field(&mut followed, "event:"), "failure");
+    let failure: serde_json::Value = serde_json::from_str(&field(&mut followed, "data:")).unwrap();
+    assert!(failure.to_string().contains(r#""retriable":true"#), "{failure}");
     assert!(cluster.wait_end(STOPPING).success());
     run(&cluster, "produce jobs", "3\n");
+    let mut followed = events(cluster.http(Party::Gateway(1)), last_id.as_deref());
+    assert!(field(&mut followed, "data:").contains(r#""offset":3"#));
     let partitions = vec![with!(c::FetchPartition { topic: "jobs".into(), offset })];
     let mut reader = Reader::open(new, partitions).await.unwrap();
     assert_eq!(reader.until(|mut it| it.partitions.pop()).await.unwrap().records[0].offset, 3);
