@@ -81,7 +81,8 @@ async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
     let (short_job, long_job) = (quick.until(job).await.unwrap(), slow.until(job).await.unwrap());
 
     let mut followed = events(cluster.http(STOPPING), None);
-    let last_id = (0..3).map(|_| field(&mut followed, "id:")).last();
+    // The stream's start has an id, and so has each record.
+    let last_id = (0..=3).map(|_| field(&mut followed, "id:")).last();
 
     cluster.interrupt(STOPPING);
     wait_until("the gateway has closed its port", || TcpStream::connect(port).is_err());
