@@ -3,6 +3,7 @@
 import os
 import signal
 import time
+from itertools import chain
 from queue import SimpleQueue
 
 import grpc
@@ -10,20 +11,23 @@ from connection import arguments, connect
 from thalweg.queue.v1 import queue_pb2 as q, queue_pb2_grpc
 
 address, group, topic = arguments("ADDRESS", "GROUP", "TOPIC")
+# Every stream begins with these: the start, and the acknowledgements that a failed stream has not answered.
+opening = [q.ReceiveRequest(start=q.ReceiveStart(group_id=group, topics=[topic], paced=True))]
 
 
 def work(channel: grpc.Channel, requests: SimpleQueue) -> None:
-    requests.put(q.ReceiveRequest(start=q.ReceiveStart(group_id=group, topics=[topic], paced=True)))
     signal.signal(signal.SIGTERM, lambda *_: requests.put(q.ReceiveRequest(drain={})))
-    for response in queue_pb2_grpc.QueueStub(channel).Receive(iter(requests.get, None)):
+    for response in queue_pb2_grpc.QueueStub(channel).Receive(chain(opening.copy(), iter(requests.get, None))):
+        del opening[1 : 1 + len(response.results)]
         for delivery in response.deliveries:
+            settlement = q.Settlement(token=delivery.token, verdict=q.VERDICT_REJECT, cause="it has no value")
             if delivery.record.HasField("value"):
                 time.sleep(float(os.getenv("WORK_SECONDS", "0")))  # Your work goes here. It may take five minutes.
                 print(delivery.record.value.decode(errors="replace"), flush=True)
+                # For a failure that may pass, VERDICT_RELEASE has the job tried again.
                 settlement = q.Settlement(token=delivery.token, verdict=q.VERDICT_ACCEPT)
-            else:  # For a failure that may pass, VERDICT_RELEASE has the job tried again.
-                settlement = q.Settlement(token=delivery.token, verdict=q.VERDICT_REJECT, cause="it has no value")
-            requests.put(q.ReceiveRequest(settle=q.Settlements(settlements=[settlement])))
+            opening.append(q.ReceiveRequest(settle=q.Settlements(settlements=[settlement])))
+            requests.put(opening[-1])
 
 
 connect(address, work)

@@ -10,6 +10,11 @@ const [address, groupId, topic] = readArguments("ADDRESS", "GROUP", "TOPIC");
 const queue = createClient(Queue, open(address));
 const workMs = 1000 * Number(process.env.WORK_SECONDS ?? 0);
 
+type Message = MessageInitShape<typeof ReceiveRequestSchema>["message"];
+
+// The acknowledgements without a result. If their stream fails, the next one sends them again.
+const unanswered: Message[] = [];
+
 // For a failure that may pass, Verdict.RELEASE has the job tried again.
 async function work({ token, record }: Delivery): Promise<{ token: string; verdict: Verdict; cause?: string }> {
   if (!record?.value) return { token, verdict: Verdict.REJECT, cause: "it has no value" };
@@ -20,13 +25,19 @@ async function work({ token, record }: Delivery): Promise<{ token: string; verdi
 
 await repeat(async (signal) => {
   const requests = new PassThrough({ objectMode: true }).on("error", () => {});
-  const send = (message: MessageInitShape<typeof ReceiveRequestSchema>["message"]) => requests.write({ message });
+  const send = (message: Message) => requests.write({ message });
   const drain = () => send({ case: "drain", value: {} });
   send({ case: "start", value: { groupId, topics: [topic], paced: true } });
+  unanswered.forEach(send);
   process.once("SIGTERM", drain);
   signal.onabort = () => process.off("SIGTERM", drain);
-  for await (const { deliveries } of queue.receive(requests, { signal })) {
-    for (const delivery of deliveries) send({ case: "settle", value: { settlements: [await work(delivery)] } });
+  for await (const { deliveries, results } of queue.receive(requests, { signal })) {
+    unanswered.splice(0, results.length);
+    for (const delivery of deliveries) {
+      const message: Message = { case: "settle", value: { settlements: [await work(delivery)] } };
+      unanswered.push(message);
+      send(message);
+    }
   }
   requests.end();
 });

@@ -19,6 +19,9 @@ var queue = q.NewQueueClient(connection.Open(arguments[0]))
 var stopping, _ = signal.NotifyContext(context.Background(), syscall.SIGTERM)
 var workTime, _ = time.ParseDuration(os.Getenv("WORK_SECONDS") + "s")
 
+// The acknowledgements without a result. If their stream fails, the next one sends them again.
+var unanswered []*q.ReceiveRequest
+
 func main() {
 	connection.Repeat(work)
 }
@@ -49,14 +52,20 @@ func work(ctx context.Context) error {
 		_ = stream.Send(request)
 	}
 	send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Start{Start: &q.ReceiveStart{GroupId: arguments[1], Topics: arguments[2:], Paced: true}}})
+	for _, request := range unanswered {
+		send(request)
+	}
 	defer context.AfterFunc(stopping, func() { send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Drain{}}) })()
 	for {
 		response, err := stream.Recv()
 		if err != nil {
 			return err
 		}
+		unanswered = unanswered[len(response.Results):]
 		for _, delivery := range response.Deliveries {
-			send(&q.ReceiveRequest{Message: &q.ReceiveRequest_Settle{Settle: &q.Settlements{Settlements: []*q.Settlement{do(delivery)}}}})
+			request := &q.ReceiveRequest{Message: &q.ReceiveRequest_Settle{Settle: &q.Settlements{Settlements: []*q.Settlement{do(delivery)}}}}
+			unanswered = append(unanswered, request)
+			send(request)
 		}
 	}
 }

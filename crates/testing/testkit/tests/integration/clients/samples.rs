@@ -88,6 +88,36 @@ fn the_samples_in_python_are_short() {
 }
 
 #[test]
+fn a_job_that_outlasts_its_gateway_is_acknowledged_on_the_next_stream() {
+    const TEST: &str = "samples, a long job";
+    let shape = Shape::new(1, 1, 1).coordinators(1).with("broker.offsets_topic_partitions", "1");
+    let Some(mut cluster) = Cluster::start(TEST, &shape) else { return };
+    run(&cluster, &["topic", "create", "jobs", "--partitions", "1"]);
+    let workers = LANGUAGES.map(|language| {
+        run(&cluster, &["queue", "create", language, "--topic", "jobs", "--lock", "60s"]);
+        let printed = tempfile::NamedTempFile::new().expect("a temporary file");
+        let mut work = sample_program(language, "queue-worker", TEST)?;
+        work.args([&cluster.grpc(1).to_string(), language, "jobs"]).env("WORK_SECONDS", "4");
+        Some((Running::start(work.stdout(printed.reopen().expect("it is there"))), printed))
+    });
+    let Some(workers) = workers.into_iter().collect::<Option<Vec<_>>>() else { return };
+    let all_have = |cluster: &Cluster, names: &[&str], count: u64| {
+        let listed = run(cluster, &["queue", "list", "--output", "json"]);
+        let queues: [serde_json::Value; 3] = serde_json::from_str(&listed).expect("JSON");
+        queues.iter().all(|queue| names.iter().all(|name| queue[name] == count))
+    };
+    wait_until("the workers have joined", || all_have(&cluster, &["workers"], 1));
+    finish(&mut cluster.command(&["produce", "jobs"]), b"job").expect_success();
+    wait_until("the job is acquired", || all_have(&cluster, &["waiting"], 0));
+    cluster.kill(Party::Gateway(1));
+    cluster.restart(Party::Gateway(1));
+    wait_until("the job is accepted", || all_have(&cluster, &["waiting", "held"], 0));
+    for (language, (_, printed)) in LANGUAGES.iter().zip(&workers) {
+        assert_eq!(fs::read_to_string(printed).expect("it is there"), "job\n", "{language}");
+    }
+}
+
+#[test]
 fn every_sample_counts_exactly_while_processes_are_killed() {
     count_exactly("samples", 1);
 }
