@@ -33,8 +33,9 @@ pub enum OpenError {
     Corrupt { path: PathBuf, reason: String },
     #[error(
         "the journal is missing from {path}, and the broker did not stop cleanly, so acknowledged \
-         records may be only there. Mount or restore it. If it is lost for good, create the file \
-         {waiver} to start without those records"
+         records may be only there. Mount or restore it. If it is lost for good, replace this \
+         broker. If no other broker has its partitions, create the file {waiver} to start \
+         without those records"
     )]
     JournalMissing { path: PathBuf, waiver: PathBuf },
     #[error("two directories hold partition {id}: {first} and {second}")]

@@ -43,6 +43,8 @@ pub enum Problem {
     Missing,
     #[error("the file cannot be parsed")]
     Unreadable,
+    #[error("the broker does not serve the partition while this file exists. It found: {0}")]
+    Suspect(String),
     #[error(
         "{} bytes are not a valid batch: {}; {}",
         .0.bytes, .0.reason,
@@ -223,6 +225,10 @@ impl Check<'_> {
             {
                 self.damage(path, None, Problem::Unreadable);
             }
+        }
+        let path = self.folder.join(layout::SUSPECT);
+        if let Some(reason) = self.read_text(&path)? {
+            self.damage(path, None, Problem::Suspect(reason.trim_end().to_owned()));
         }
         let path = self.folder.join(layout::EPOCH_CHECKPOINT);
         match self.read_text(&path)? {

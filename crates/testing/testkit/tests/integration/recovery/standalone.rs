@@ -1,6 +1,6 @@
 //! What one server can do by itself: export a topic, go back to a copy, have a directory repaired.
 
-use thalweg_testkit::{Folder, Server};
+use thalweg_testkit::{Folder, Server, finish};
 
 use super::*;
 
@@ -59,8 +59,13 @@ fn a_missing_journal_is_given_up_only_on_request() {
     follow(&server, "lose-journal", &[("DATA_DIR", &data)]).expect_success();
     server.restart();
     server.terminate();
-    let folder = Folder::new(&data, "orders", 0);
-    follow(&server, "repair", &[("PARTITION_DIR", &folder.path())]).expect_success();
+    let mut verify = server.command(&["log", "verify"]);
+    let found = finish(verify.arg(&logs), b"");
+    assert!(String::from_utf8_lossy(&found.stdout).contains("was committed up to"), "{found:?}");
+    found.expect_failure();
+    let lacking = follow(&server, "accept-shorter-logs", &[("DATA_DIR", &data)]).expect_success();
+    assert!(lacking.contains("orders-0/suspect:the log ends at offset"), "{lacking}");
+    finish(&mut verify, b"").expect_success();
     server.restart();
     follow(&server, "unclean", &[]).expect_success();
     written.extend(write(&server, "orders", "third"));
