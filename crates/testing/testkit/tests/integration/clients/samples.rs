@@ -111,7 +111,7 @@ fn a_job_that_outlasts_its_gateway_is_acknowledged_on_the_next_stream() {
     wait_until("the job is acquired", || all_have(&cluster, &["waiting"], 0));
     cluster.kill(Party::Gateway(1));
     cluster.restart(Party::Gateway(1));
-    wait_until("the job is accepted", || all_have(&cluster, &["waiting", "held"], 0));
+    wait_until("the job is accepted", || all_have(&cluster, &["waiting", "held", "delayed"], 0));
     for (language, (_, printed)) in LANGUAGES.iter().zip(&workers) {
         assert_eq!(fs::read_to_string(printed).expect("it is there"), "job\n", "{language}");
     }
