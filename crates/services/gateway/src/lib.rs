@@ -53,6 +53,7 @@ mod shared;
 mod short_reads;
 mod streams;
 mod throttle;
+mod ticks;
 mod transactions;
 mod turns;
 

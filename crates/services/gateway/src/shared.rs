@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
+use crate::ticks::Ticks;
 use crate::turns::Turns;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
@@ -59,6 +60,7 @@ pub(crate) struct Shared {
     /// A user's filters run on at most half of the processors, so that producers keep the others.
     pub(crate) search_threads: Turns,
     pub(crate) idle_workers: IdleWorkers,
+    pub(crate) ticks: Ticks,
     pub(crate) drain: Arc<Drain>,
     /// True once streams shall come to an end.
     pub(crate) stopping: watch::Receiver<bool>,
@@ -84,6 +86,7 @@ impl Shared {
             rotation: Rotation::default(),
             search_threads: Turns::with_spare((processors() / 2).max(1)),
             idle_workers: IdleWorkers::default(),
+            ticks: Ticks::new(),
             drain: Arc::default(),
             stopping,
         }

@@ -240,7 +240,7 @@ impl Reader {
         let max_bytes = self.max_bytes.min(grants.credit.left_bytes().max(1));
         // Once the client's wait has passed, the next record is sent at once. Only a missing leader still needs a look at the time.
         let (min_bytes, max_wait) = if self.is_idle || self.min_bytes == 1 {
-            (1, self.max_wait.max(shared.leader_wait_max / 2))
+            (1, shared.ticks.stretch(self.max_wait.max(shared.leader_wait_max / 2)))
         } else {
             (self.min_bytes.min(max_bytes), self.max_wait)
         };

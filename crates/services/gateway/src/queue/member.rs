@@ -53,7 +53,7 @@ impl<'a> Member<'a> {
     /// Sends heartbeats. Returns only if the group refuses the member permanently.
     pub(super) async fn stay(&mut self) -> Error {
         loop {
-            tokio::time::sleep(self.interval).await;
+            tokio::time::sleep(self.shared.ticks.stretch(self.interval)).await;
             match self.beat(ANSWER_WAIT_MAX).await {
                 Err(error)
                     if matches!(

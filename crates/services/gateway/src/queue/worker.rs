@@ -142,7 +142,7 @@ impl<'a> Worker<'a> {
     /// Resolves when the worker has lost a permission, or its topics have other partitions. It asks no other node.
     async fn outdated(&self) {
         loop {
-            sleep(WAIT_MAX).await;
+            sleep(self.shared.ticks.stretch(WAIT_MAX)).await;
             let known: BTreeSet<_> = self.fetcher.partitions().collect();
             if !self.partitions().is_ok_and(|all| all.iter().all(|at| known.contains(at))) {
                 return;

@@ -15,7 +15,7 @@ use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Describe;
 use thalweg_types::{CoordinatorKey, ErrorCode, Moment, TopicName, TopicPartition};
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::membership::{Change, JOINS, Joining, LEAVE_WAIT_MAX};
 use crate::convert;
@@ -62,13 +62,14 @@ impl Driver {
         let mut has_more = true;
         let delay = loop {
             let due = self.began + Duration::from_millis(self.hosted.due().0);
+            let wait = self.shared.ticks.stretch(due.saturating_duration_since(Instant::now()));
             tokio::select! {
                 biased;
                 delay = leaving.recv() => break delay,
                 Some(number) = given_up.recv() => self.hosted.released(number, self.now()),
                 Ok(()) = image_changed.changed(), if self.hosted.watches_topics() => self.match_pattern(),
                 () = ready(()), if has_more => {}
-                () = sleep_until(due) => {}
+                () = sleep(wait) => {}
                 () = self.joining.holding.heartbeat_wanted() => self.hosted.hurry(self.now()),
             }
             let stepped = tokio::select! {

@@ -401,7 +401,7 @@ impl Session {
 
     /// Commits the acknowledged offsets. After a transient error, the next commit retries. Returns whether that is worth doing soon.
     async fn commit(&mut self, is_asked: bool) -> Result<bool, Error> {
-        self.commit_at = Instant::now() + self.options.commit_interval;
+        self.commit_at = Instant::now() + self.shared.ticks.stretch(self.options.commit_interval);
         // With transactions, a commit of ours could overwrite a later offset that one has committed.
         let positions = if self.options.transactional_commits {
             self.slots.held_up()
@@ -469,7 +469,7 @@ impl Session {
             bounds: Bounds {
                 min_bytes: 1,
                 max_bytes,
-                max_wait: FETCH_WAIT,
+                max_wait: self.shared.ticks.stretch(FETCH_WAIT),
                 isolation: self.options.isolation,
             },
             rack: self.options.rack.clone(),
