@@ -1,7 +1,7 @@
 //! The image: an immutable view of the cluster's metadata, built from all committed facts.
 //!
 //! Cloning an image shares all of it; applying a fact copies only the map it changes, and only while somebody else holds the older
-//! image. Readers keep an image for as long as they need one consistent view.
+//! image. Of a map that grows with the topics, it copies one leaf. Readers keep an image for as long as they need one consistent view.
 
 mod balancing;
 mod coordinators;
@@ -12,6 +12,8 @@ mod mirrors;
 mod parts;
 mod remote_logs;
 mod security;
+#[cfg(test)]
+mod tests;
 mod trash;
 mod voters;
 
@@ -30,6 +32,7 @@ use crate::lineage::Lineage;
 use crate::mirror::Mirror;
 use crate::record::{ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
+use crate::shared_map::SharedMap;
 pub(crate) use balancing::{DECOMMISSION_CONFIG, REBALANCE_CONFIG};
 pub use balancing::{Decommission, Rebalance, RebalanceLimits};
 pub use defaults::Defaults;
@@ -51,13 +54,13 @@ pub struct Image {
     defaults: Defaults,
     next_node_id: NodeId,
     next_producer_id: ProducerId,
-    node_ids: Arc<BTreeMap<DirId, NodeId>>,
+    node_ids: Arc<SharedMap<DirId, NodeId>>,
     nodes: Arc<BTreeMap<NodeId, Arc<Node>>>,
-    topics: Arc<BTreeMap<TopicId, Arc<Topic>>>,
-    topic_ids: Arc<BTreeMap<TopicName, TopicId>>,
+    topics: Arc<SharedMap<TopicId, Arc<Topic>>>,
+    topic_ids: Arc<SharedMap<TopicName, TopicId>>,
     /// Of partitions of internal topics that were ever assigned.
     coordinators: Arc<BTreeMap<TopicIdPartition, Coordinator>>,
-    configs: Arc<BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
+    configs: Arc<SharedMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
     /// Levels above 0.
     features: Arc<BTreeMap<String, i16>>,
     /// In the quorum's own id space.
@@ -66,7 +69,7 @@ pub struct Image {
     lineage: Arc<Lineage>,
     remote_logs: RemoteLogs,
     trash: Trash,
-    mirrors: Arc<BTreeMap<TopicId, Arc<Mirror>>>,
+    mirrors: Arc<SharedMap<TopicId, Arc<Mirror>>>,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -243,10 +246,7 @@ impl Image {
                 self.untrash_topic(*topic_id, name, epochs);
             }
             Record::TopicDeleted { topic_id } => self.remove_topic(*topic_id),
-            Record::ConfigSet { resource, name, value } => {
-                let entries = Arc::make_mut(&mut self.configs).entry(resource.clone()).or_default();
-                Arc::make_mut(entries).insert(name.clone(), value.clone());
-            }
+            Record::ConfigSet { resource, name, value } => self.set_config(resource, name, value),
             Record::ConfigRemoved { resource, name } => self.remove_config(resource, name),
             Record::FeatureSet { name, level } => self.set_feature(name, *level),
             Record::Security(fact) => self.security.apply(fact),
@@ -271,12 +271,14 @@ impl Image {
 
     /// A cheap copy with only the nodes, features and cluster-wide configs, on which the facts of a new topic can be tried.
     pub(crate) fn without_topics(&self) -> Self {
-        let of_brokers = self.configs.get_key_value(&ConfigResource::Cluster);
-        let configs = of_brokers.map(|(resource, entries)| (resource.clone(), Arc::clone(entries)));
+        let mut configs = SharedMap::default();
+        if let Some(entries) = self.configs.get(&ConfigResource::Cluster) {
+            configs.insert(ConfigResource::Cluster, Arc::clone(entries));
+        }
         Self {
             nodes: Arc::clone(&self.nodes),
             features: Arc::clone(&self.features),
-            configs: Arc::new(configs.into_iter().collect()),
+            configs: Arc::new(configs),
             ..Self::default()
         }
     }
@@ -299,12 +301,21 @@ impl Image {
     }
 
     fn remove_topic(&mut self, id: TopicId) {
-        if let Some(topic) = Arc::make_mut(&mut self.topics).remove(&id) {
+        if let Some(topic) = self.topics.get(&id).cloned() {
+            Arc::make_mut(&mut self.topics).remove(&id);
             self.free_name(id, &topic.name);
             self.trash.forget(id);
             self.forget_mirror(id);
             Arc::make_mut(&mut self.configs).remove(&ConfigResource::Topic(id));
             self.remove_coordinators(&topic);
+        }
+    }
+
+    fn set_config(&mut self, resource: &ConfigResource, name: &str, value: &str) {
+        let (configs, entry) = (Arc::make_mut(&mut self.configs), (name.into(), value.into()));
+        match configs.get_mut(resource) {
+            Some(entries) => Arc::make_mut(entries).extend([entry]),
+            None => configs.insert(resource.clone(), Arc::new([entry].into())),
         }
     }
 
@@ -496,6 +507,23 @@ impl Image {
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(self.topic_ids.get(name)?)
+    }
+
+    /// A topic whose name differs from `name` at most by `.` and `_` ([`TopicName::folded`]). It tries both at each such place, and follows
+    /// only the beginnings that some name has.
+    pub(crate) fn colliding_topic(&self, name: &TopicName) -> Option<&TopicName> {
+        let first_from =
+            |start: &str| Some(&self.topic_ids.seek(|it| it.as_str() < start).next()?.0);
+        let mut parts = name.as_str().split(['.', '_']);
+        let mut starts: Vec<_> = parts.next().map(str::to_owned).into_iter().collect();
+        for part in parts {
+            let longer =
+                starts.iter().flat_map(|it| ['.', '_'].map(|by| format!("{it}{by}{part}")));
+            starts = longer
+                .filter(|start| first_from(start).is_some_and(|it| it.as_str().starts_with(start)))
+                .collect();
+        }
+        starts.iter().find_map(|whole| first_from(whole).filter(|it| it.as_str() == whole))
     }
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {

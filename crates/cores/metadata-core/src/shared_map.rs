@@ -30,6 +30,14 @@ impl<K, V> SharedMap<K, V> {
         self.leaves.iter().flat_map(|leaf| leaf.iter())
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.iter().map(|(key, _)| key)
+    }
+
+    pub(crate) fn values(&self) -> impl Iterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
     /// The entries from the first key on that is not before the place sought.
     pub(crate) fn seek<F>(&self, is_before: F) -> impl Iterator<Item = &(K, V)> + use<'_, K, V, F>
     where
@@ -115,7 +123,30 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             self.leaves.remove(leaf);
         } else {
             Arc::make_mut(&mut self.leaves[leaf]).remove(index);
+            self.merge_with_next(leaf);
         }
+        if let Some(previous) = leaf.checked_sub(1) {
+            self.merge_with_next(previous);
+        }
+    }
+
+    /// Otherwise keys that come and go in order would leave a leaf for each key that stays.
+    fn merge_with_next(&mut self, leaf: usize) {
+        if let [this, next, ..] = &self.leaves[leaf..]
+            && this.len() + next.len() <= LEAF_ENTRIES_MAX / 2
+        {
+            let next = Arc::unwrap_or_clone(self.leaves.remove(leaf + 1));
+            Arc::make_mut(&mut self.leaves[leaf]).extend(next);
+        }
+    }
+}
+
+#[cfg(test)]
+impl<K, V> SharedMap<K, V> {
+    /// How many entries were copied or added since `older` was cloned.
+    pub(crate) fn count_unshared(&self, older: &Self) -> usize {
+        let is_own = |leaf: &&Arc<_>| !older.leaves.iter().any(|old| Arc::ptr_eq(old, leaf));
+        self.leaves.iter().filter(is_own).map(|leaf| leaf.len()).sum()
     }
 }
 
@@ -180,7 +211,14 @@ mod tests {
         (0..100).for_each(|key| map.insert(key, 0));
         let copy = map.clone();
         map.insert(50, 1);
-        let leaves = map.leaves.iter().zip(&copy.leaves);
-        assert_eq!(leaves.filter(|(one, other)| !Arc::ptr_eq(one, other)).count(), 1);
+        assert!((1..=LEAF_ENTRIES_MAX).contains(&map.count_unshared(&copy)));
+    }
+
+    #[test]
+    fn leaves_that_removals_have_thinned_out_are_merged() {
+        let mut map = SharedMap::default();
+        (0..1_000).for_each(|key| map.insert(key, ()));
+        (0..1_000).filter(|key| key % 10 != 0).for_each(|key| map.remove(&key));
+        assert_eq!((map.len(), map.leaves.len()), (100, 50));
     }
 }

@@ -78,9 +78,8 @@ impl Image {
         if self.is_internal_topic(&name) {
             return Err(Error::SystemTopicName(name));
         }
-        let folded = name.folded();
-        if let Some(other) = self.topics().find(|other| other.name.folded() == folded) {
-            return Err(Error::CollidingTopicName { name, existing: other.name.clone() });
+        if let Some(existing) = self.colliding_topic(&name).cloned() {
+            return Err(Error::CollidingTopicName { name, existing });
         }
         let (mut records, mut epochs) = (Vec::new(), Vec::new());
         for (&partition, old) in &topic.partitions {

@@ -25,7 +25,7 @@ impl Image {
     }
 
     pub(super) fn forget_mirror(&mut self, topic: TopicId) {
-        if self.mirrors.contains_key(&topic) {
+        if self.mirror(topic).is_some() {
             Arc::make_mut(&mut self.mirrors).remove(&topic);
         }
     }

@@ -10,6 +10,7 @@ use thalweg_types::{LeaderEpoch, Timestamp, TopicId, TopicIdPartition, TopicName
 
 use super::{Image, Topic};
 use crate::record::Record;
+use crate::shared_map::SharedMap;
 
 pub(crate) const ALIAS_PREFIX: &str = "__deleted-";
 
@@ -22,9 +23,9 @@ pub struct Trashed {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Trash {
-    trashed: Arc<BTreeMap<TopicId, Trashed>>,
+    trashed: Arc<SharedMap<TopicId, Trashed>>,
     /// See [`Record::TopicRestored`].
-    restored: Arc<BTreeMap<TopicId, Vec<LeaderEpoch>>>,
+    restored: Arc<SharedMap<TopicId, Vec<LeaderEpoch>>>,
     /// The present names of the topics of both maps.
     renamed: Arc<BTreeMap<TopicId, TopicName>>,
 }

@@ -1,7 +1,5 @@
 //! Creation of topics, one after the other: each sees the names and the placement of those before it.
 
-use std::collections::BTreeMap;
-
 use thalweg_types::{Durability, NodeId, PartitionIndex, TopicId, TopicName};
 
 use super::{
@@ -26,8 +24,6 @@ pub(super) struct Creation<'a> {
     placement: Placement,
     records: Vec<Record>,
     partition_count: usize,
-    /// Existing names by their folded form, which colliding names share. Built once, on first need: a request may have thousands of topics.
-    folded_names: Option<BTreeMap<String, TopicName>>,
 }
 
 impl<'a> Creation<'a> {
@@ -35,7 +31,7 @@ impl<'a> Creation<'a> {
         let placement = Placement::new(image, seed, policy);
         let image = image.clone();
         let records = Vec::new();
-        Self { policy, image, placement, records, partition_count: 0, folded_names: None }
+        Self { policy, image, placement, records, partition_count: 0 }
     }
 
     pub(super) fn into_records(self) -> Vec<Record> {
@@ -54,9 +50,6 @@ impl<'a> Creation<'a> {
         self.reserve(assigned.len())?;
 
         // Nothing is refused from here on.
-        if let Some(names) = &mut self.folded_names {
-            names.insert(name.folded(), name.clone());
-        }
         self.image.take_in(&records);
         self.image.take_in(&first_partition(request.new_topic_id, &assigned));
         let settings = &self.policy.settings;
@@ -95,19 +88,13 @@ impl<'a> Creation<'a> {
         Ok(check_tiering(false, &image, topic_id, settings)?)
     }
 
-    fn check_name(&mut self, given: &str) -> ItemResult<TopicName> {
+    fn check_name(&self, given: &str) -> ItemResult<TopicName> {
         let name = super::valid_name(&self.image, given)?;
         if self.image.topic(given).is_some() {
             return Err(Error::TopicExists(name));
         }
-        // Only names with a '.' or '_' can collide.
-        if given.contains(['.', '_']) {
-            let existing =
-                self.image.topics().map(|topic| (topic.name.folded(), topic.name.clone()));
-            let names = self.folded_names.get_or_insert_with(|| existing.collect());
-            if let Some(existing) = names.get(&name.folded()) {
-                return Err(Error::CollidingTopicName { name, existing: existing.clone() });
-            }
+        if let Some(existing) = self.image.colliding_topic(&name).cloned() {
+            return Err(Error::CollidingTopicName { name, existing });
         }
         Ok(name)
     }
