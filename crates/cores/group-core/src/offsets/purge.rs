@@ -38,7 +38,9 @@ impl Offsets {
         while let Some((topic, mut cursor)) = self.to_purge.pop_first() {
             // The topic may have been created again, even since the last part. The new topic's offsets stay.
             let current = step.topics.topic(topic.as_str()).map(|facts| facts.id);
-            while let Some(group) = self.group_after(cursor.as_ref()).cloned() {
+            while self.topics.contains_key(&topic)
+                && let Some(group) = self.group_after(cursor.as_ref()).cloned()
+            {
                 let keys = self.keys_to_purge(&group, &topic, current);
                 left = left.saturating_sub(keys.len() + 1);
                 for key in keys {

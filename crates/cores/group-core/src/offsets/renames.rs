@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{GroupId, TopicId, TopicName};
 
-use super::Offsets;
+use super::{Offsets, TopicUse};
 use crate::record::{CommittedOffset, OffsetKey, Record};
 use crate::step::Step;
 use crate::topics::Renamed;
@@ -32,6 +32,17 @@ impl Offsets {
         }
         let is_alias = |name| step.topics.aliased(name).is_some();
         if renamed.is_empty() && !self.topics.keys().any(is_alias) {
+            return;
+        }
+        // Most topics that are deleted have no offsets in this partition.
+        let is_unaffected = |(name, used): (&TopicName, &TopicUse)| match step.topics.aliased(name)
+        {
+            Some(id) => renamed.get(&id) == Some(name),
+            None => step.topics.topic(name.as_str()).is_some_and(|topic| {
+                used.seen == Some(topic.id) && !renamed.contains_key(&topic.id)
+            }),
+        };
+        if self.topics.iter().all(is_unaffected) {
             return;
         }
         if renames.unvisited.is_empty() {

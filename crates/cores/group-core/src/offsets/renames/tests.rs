@@ -109,3 +109,25 @@ fn the_offsets_of_many_groups_move_in_parts_and_none_is_purged_meanwhile() {
     world.pass(1);
     assert_eq!((world.log.len() - before, world.groups.counts().offsets), (2_400, 1_200));
 }
+
+#[test]
+fn a_deletion_visits_the_groups_only_if_its_topic_has_offsets_here_and_only_once() {
+    let mut world = World::new(&[("t", 1), ("unread", 1), ("read-once", 1)]);
+    for number in 0..1_500 {
+        let group = format!("group-{number}").as_str().into();
+        world.ask(Request::CommitOffsets(CommitOffsets { group, ..commit("", -1, "t", 0, 42) }));
+    }
+    world.commit("", -1, "read-once", 42);
+    // One part of the work visits a thousand groups.
+    let next_part = |world: &mut World| {
+        let has_more = world.groups.offsets.has_topics_to_purge();
+        world.change_topics(|_| {});
+        has_more
+    };
+
+    world.change_topics(|topics| topics.trash("unread"));
+    assert!(!next_part(&mut world));
+
+    world.change_topics(|topics| topics.trash("read-once"));
+    assert_eq!([next_part(&mut world), next_part(&mut world)], [true, false]);
+}
