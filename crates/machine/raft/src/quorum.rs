@@ -64,7 +64,7 @@ const INSTALL_SNAPSHOT_TIMEOUT_MS: u64 = 60_000;
 /// Entries in one message to a follower. A proposal is at most [`PROPOSAL_BYTES_MAX`] large, but nearly all are a few hundred bytes.
 const ENTRIES_SENT_MAX: u64 = 64;
 
-/// Facts in the log, which is kept in memory. In most clusters the number of entries bounds it long before.
+/// Memory of the facts in the log, all of which is kept in memory. In most clusters the number of entries bounds it long before.
 const LOG_BYTES_MAX: usize = 8 * PROPOSAL_BYTES_MAX;
 
 /// Purging costs a flush: not for a handful of entries.

@@ -7,7 +7,10 @@
 use std::collections::VecDeque;
 use std::ops::{Bound, RangeBounds};
 
-use crate::types::{Entry, LogId, Vote, facts_bytes};
+use crate::types::{Entry, LogId, Payload, Vote};
+
+/// The memory of a fact besides its bytes: its handle and its reference count. Most facts are smaller than that.
+const FACT_OVERHEAD_BYTES: usize = 64;
 
 /// The log without its files.
 #[derive(Debug, Default)]
@@ -18,7 +21,7 @@ pub(crate) struct Contents {
     floor: Option<LogId>,
     /// Consecutive.
     entries: VecDeque<Entry>,
-    /// Of the facts in all entries together.
+    /// The memory of the facts in all entries together.
     size_bytes: usize,
 }
 
@@ -56,7 +59,7 @@ impl Contents {
                 Err(Hole { index, expected: last.index.saturating_add(1) })
             }
             _ => {
-                self.size_bytes += facts_bytes(&entry);
+                self.size_bytes += memory_bytes(&entry);
                 self.entries.push_back(entry);
                 Ok(())
             }
@@ -82,7 +85,8 @@ impl Contents {
     }
 
     fn drop_entries(&mut self, range: impl RangeBounds<usize>) {
-        let dropped_bytes: usize = self.entries.drain(range).map(|entry| facts_bytes(&entry)).sum();
+        let dropped_bytes: usize =
+            self.entries.drain(range).map(|entry| memory_bytes(&entry)).sum();
         self.size_bytes -= dropped_bytes;
     }
 
@@ -96,7 +100,7 @@ impl Contents {
         let covered = self.entries.iter().take_while(|entry| Some(entry.log_id.index) <= snapshot);
         let purged = covered.take_while(|entry| {
             let is_too_much = left_bytes > bytes_max / 2;
-            left_bytes -= facts_bytes(entry);
+            left_bytes -= memory_bytes(entry);
             is_too_much
         });
         let last = purged.last().map(|entry| entry.log_id.index);
@@ -141,10 +145,15 @@ impl Contents {
     }
 }
 
+fn memory_bytes(entry: &Entry) -> usize {
+    let Payload::Normal(facts) = &entry.payload else { return 0 };
+    facts.size_bytes() + facts.0.len() * FACT_OVERHEAD_BYTES
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Facts, LeaderId, Payload};
+    use crate::types::{Facts, LeaderId};
 
     fn id(term: u64, index: u64) -> LogId {
         LogId { leader_id: LeaderId { term, node_id: 1 }, index }
@@ -205,7 +214,7 @@ mod tests {
     fn a_few_large_entries_are_too_much_as_well() {
         let mut contents = log(0..3);
         let append = |contents: &mut Contents, index| {
-            let payload = Payload::Normal(Facts(vec![vec![0; 60].into(), vec![0; 40].into()]));
+            let payload = Payload::Normal(Facts(vec![vec![0; 100 - FACT_OVERHEAD_BYTES].into()]));
             contents.append(Entry { log_id: id(1, index), payload }).unwrap();
         };
         (3..13).for_each(|index| append(&mut contents, index));
@@ -221,5 +230,13 @@ mod tests {
         assert_eq!(contents.relief(Some(5), 700), Some(Relief::Snapshot));
         contents.truncate(Some(id(1, 12)));
         assert_eq!(contents.relief(Some(5), 700), None);
+    }
+
+    #[test]
+    fn small_facts_count_with_the_memory_that_they_take() {
+        let mut contents = Contents::default();
+        let payload = Payload::Normal(Facts(vec![vec![0; 20].into(); 20]));
+        contents.append(Entry { log_id: id(1, 0), payload }).unwrap();
+        assert_eq!(contents.relief(None, 1000), Some(Relief::Snapshot));
     }
 }
