@@ -14,7 +14,7 @@
 //!   kind 3  a sign of life, empty
 //! ```
 //!
-//! A broker has a second such service, its fetch stream, which has a preface of its own ([`Purpose`]).
+//! A broker has a second such service, its fetch stream, which has a preface of its own ([`Protocol`]).
 //!
 //! There is no flow control besides TCP's. Connections count towards the server's limits, but do not pass the [`stack`](crate::stack).
 //! Between nodes with TLS, all of this is inside it, and only a node that may call the service's gRPC method is served.
@@ -55,16 +55,16 @@ const TICK: Duration = Duration::from_secs(3);
 /// A frozen peer is noticed within 15 seconds, as over gRPC.
 const SILENT_TICKS_MAX: u32 = 5;
 
-/// Selects one of a server's services. A server declines a purpose that it does not know.
+/// Selects one of a server's services. A server declines a protocol that it does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub enum Protocol {
     /// Replication at a broker, and calls at a coordinator.
     Main,
     /// A broker's fetch stream.
     Fetches,
 }
 
-impl Purpose {
+impl Protocol {
     fn preface(self) -> &'static [u8; 16] {
         match self {
             Self::Main => b"THALWEG-FRAMES/1",
@@ -92,12 +92,12 @@ pub async fn connect(
     address: &str,
     role: Role,
 ) -> Result<Option<Connection>, Error> {
-    connect_for(Purpose::Main, dialer, address, role).await
+    connect_for(Protocol::Main, dialer, address, role).await
 }
 
 /// Like [`connect`], to any of the server's services.
 pub async fn connect_for(
-    purpose: Purpose,
+    protocol: Protocol,
     dialer: &Dialer,
     address: &str,
     role: Role,
@@ -105,8 +105,8 @@ pub async fn connect_for(
     let connecting = async {
         let dialed = dialer.connect(address, role).await;
         let mut io = dialed.map_err(|error| broken(&error).not_applied())?;
-        let is_accepted = write_preface(&mut io, purpose).await.is_ok()
-            && read_preface(&mut io).await == Some(purpose);
+        let is_accepted = write_preface(&mut io, protocol).await.is_ok()
+            && read_preface(&mut io).await == Some(protocol);
         Ok(is_accepted.then(|| Connection { io, caller: None }))
     };
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
@@ -158,20 +158,20 @@ impl Connection {
     }
 }
 
-async fn write_preface(io: &mut impl Io, purpose: Purpose) -> io::Result<()> {
-    io.write_all(purpose.preface()).await?;
+async fn write_preface(io: &mut impl Io, protocol: Protocol) -> io::Result<()> {
+    io.write_all(protocol.preface()).await?;
     io.flush().await
 }
 
 /// Stops at the first wrong byte: another protocol may send fewer bytes and then wait.
-async fn read_preface(io: &mut impl Io) -> Option<Purpose> {
+async fn read_preface(io: &mut impl Io) -> Option<Protocol> {
     let mut read = Vec::new();
     loop {
         read.push(io.read_u8().await.ok()?);
-        let mut known = [Purpose::Main, Purpose::Fetches].into_iter();
-        let purpose = known.find(|it| it.preface().starts_with(&read))?;
-        if read.len() == purpose.preface().len() {
-            return Some(purpose);
+        let mut known = [Protocol::Main, Protocol::Fetches].into_iter();
+        let protocol = known.find(|it| it.preface().starts_with(&read))?;
+        if read.len() == protocol.preface().len() {
+            return Some(protocol);
         }
     }
 }

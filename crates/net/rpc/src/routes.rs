@@ -60,19 +60,19 @@ impl Routes {
         method: &'static str,
         serve: impl Fn(frames::Connection) -> F + Send + Sync + 'static,
     ) -> Self {
-        self.with_frames_for(frames::Purpose::Main, method, serve)
+        self.with_frames_for(frames::Protocol::Main, method, serve)
     }
 
-    /// The same for any purpose. A server has at most one service for each.
+    /// The same for any protocol. A server has at most one service for each.
     #[must_use]
     pub fn with_frames_for<F: Future<Output = ()> + Send + 'static>(
         mut self,
-        purpose: frames::Purpose,
+        protocol: frames::Protocol,
         method: &'static str,
         serve: impl Fn(frames::Connection) -> F + Send + Sync + 'static,
     ) -> Self {
         let acceptor = self.frames.get_or_insert_default();
-        acceptor.add(purpose, method, move |connection| serve(connection).boxed());
+        acceptor.add(protocol, method, move |connection| serve(connection).boxed());
         self
     }
 

@@ -27,7 +27,7 @@ use thalweg_proto::internal::broker::v1 as proto;
 use thalweg_proto::internal::broker::v1::broker_server::BrokerServer;
 use thalweg_proto::mirror::v1 as mirror;
 use thalweg_routes::wire;
-use thalweg_rpc::frames::Purpose;
+use thalweg_rpc::frames::Protocol;
 use thalweg_rpc::nodes::role_of;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX, Routes, slices};
 use thalweg_share_core::Leaders as _;
@@ -79,7 +79,7 @@ impl InternalService {
     /// Adds the service, and the fetch stream.
     pub fn add_to(self, routes: Routes) -> Routes {
         let calls = self.calls.clone();
-        routes.with(self).with_frames_for(Purpose::Fetches, wire::fetch::PATH, move |connection| {
+        routes.with(self).with_frames_for(Protocol::Fetches, wire::fetch::PATH, move |connection| {
             fetch::stream::serve(calls.clone(), connection)
         })
     }

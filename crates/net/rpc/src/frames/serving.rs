@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _};
 use tokio::sync::Semaphore;
 
-use super::{Connection, FIRST_BYTE, Purpose, read_preface, write_preface};
+use super::{Connection, FIRST_BYTE, Protocol, read_preface, write_preface};
 use crate::accept::Connection as Admitted;
 use crate::limits::CONNECT_TIMEOUT;
 use crate::nodes::permissions;
@@ -27,7 +27,7 @@ pub(crate) struct Acceptor {
 
 #[derive(Clone)]
 struct Service {
-    purpose: Purpose,
+    protocol: Protocol,
     /// The gRPC method whose job frames do, and whose permissions they have.
     method: &'static str,
     serve: Arc<dyn Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync>,
@@ -37,15 +37,15 @@ struct Service {
 impl Acceptor {
     pub(crate) fn add(
         &mut self,
-        purpose: Purpose,
+        protocol: Protocol,
         method: &'static str,
         serve: impl Fn(Connection) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) {
-        let places = Arc::new(Semaphore::new(match purpose {
-            Purpose::Main => CONNECTIONS_MAX,
-            Purpose::Fetches => FETCH_CONNECTIONS_MAX,
+        let places = Arc::new(Semaphore::new(match protocol {
+            Protocol::Main => CONNECTIONS_MAX,
+            Protocol::Fetches => FETCH_CONNECTIONS_MAX,
         }));
-        self.services.push(Service { purpose, method, serve: Arc::new(serve), places });
+        self.services.push(Service { protocol, method, serve: Arc::new(serve), places });
     }
 
     /// Serves the connections that speak frames, and returns the others.
@@ -72,14 +72,14 @@ impl Acceptor {
 
     async fn accept(self, mut connection: Connection) {
         let Connection { io, caller } = &mut connection;
-        let Ok(Some(purpose)) = tokio::time::timeout(CONNECT_TIMEOUT, read_preface(io)).await
+        let Ok(Some(protocol)) = tokio::time::timeout(CONNECT_TIMEOUT, read_preface(io)).await
         else {
             return;
         };
-        let Some(service) = self.services.iter().find(|it| it.purpose == purpose) else { return };
+        let Some(service) = self.services.iter().find(|it| it.protocol == protocol) else { return };
         let permitted = caller.map_or(Ok(()), |node| permissions::check(node.role, service.method));
         let Ok(_place) = service.places.try_acquire() else { return };
-        if write_preface(io, purpose).await.is_err() {
+        if write_preface(io, protocol).await.is_err() {
             return;
         }
         match permitted {

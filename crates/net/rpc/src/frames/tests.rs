@@ -77,10 +77,10 @@ async fn a_server_without_frames_declines() {
 #[tokio::test]
 async fn a_server_serves_only_the_purposes_that_it_has() {
     let routes = Routes::new().with_frames("/any.Service/Method", |_| async {});
-    let both = routes.clone().with_frames_for(Purpose::Fetches, "/any.Service/Other", echo);
+    let both = routes.clone().with_frames_for(Protocol::Fetches, "/any.Service/Other", echo);
     let ((_old, old), (_new, new), dialer) = (serve(routes), serve(both), Dialer::default());
-    assert!(connect_for(Purpose::Fetches, &dialer, &old, Role::Broker).await.unwrap().is_none());
-    let connection = connect_for(Purpose::Fetches, &dialer, &new, Role::Broker).await;
+    assert!(connect_for(Protocol::Fetches, &dialer, &old, Role::Broker).await.unwrap().is_none());
+    let connection = connect_for(Protocol::Fetches, &dialer, &new, Role::Broker).await;
     assert_echoes(connection.unwrap().unwrap(), &[5]).await;
 }
 

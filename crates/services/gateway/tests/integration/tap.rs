@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use thalweg_proto::internal::broker::v1::broker_server::SERVICE_NAME;
 use thalweg_proto::internal::broker::v1::{FetchStreamRequest, FetchStreamResponse};
 use thalweg_routes::wire;
-use thalweg_rpc::frames::{Connection, Purpose, connect_for};
+use thalweg_rpc::frames::{Connection, Protocol, connect_for};
 use thalweg_rpc::slices::Slices;
 use thalweg_rpc::{
     Dialer, MESSAGE_BYTES_MAX, Role, Routes, Server, ServerHandle, ServerOptions, channel,
@@ -66,14 +66,14 @@ impl Tap {
         let (tap, mut routes) = (self.clone(), Routes::new().with(self.clone()));
         if has_stream {
             let pass = move |connection| tap.clone().pass_fetches(connection);
-            routes = routes.with_frames_for(Purpose::Fetches, wire::fetch::PATH, pass);
+            routes = routes.with_frames_for(Protocol::Fetches, wire::fetch::PATH, pass);
         }
         Server::new(ServerOptions::default()).serve(address, routes)
     }
 
     async fn pass_fetches(self, gateway: Connection) {
         let (dialer, address) = (Dialer::default(), self.address.to_string());
-        let broker = connect_for(Purpose::Fetches, &dialer, &address, Role::Broker).await;
+        let broker = connect_for(Protocol::Fetches, &dialer, &address, Role::Broker).await;
         let Ok(Some(broker)) = broker else { return };
         let (requests, to_gateway) = gateway.split::<FetchStreamRequest>(MESSAGE_BYTES_MAX);
         let (answers, to_broker) = broker.split::<FetchStreamResponse>(MESSAGE_BYTES_MAX);

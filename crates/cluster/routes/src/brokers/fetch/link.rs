@@ -8,7 +8,7 @@ use futures_util::{TryStreamExt as _, stream};
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::critical;
 use thalweg_proto::internal::broker::v1 as proto;
-use thalweg_rpc::frames::{self, Connection, Purpose};
+use thalweg_rpc::frames::{self, Connection, Protocol};
 use thalweg_rpc::slices::Slices;
 use thalweg_rpc::{Dialer, Error, MESSAGE_BYTES_MAX, Role};
 use tokio::runtime::Handle;
@@ -76,7 +76,7 @@ async fn carry(session: &Arc<Session>, way: Way) -> Result<Infallible, Error> {
     let Some((dialer, address)) = &way.address else {
         return Ok(calls::carry(session, &way.channels, Duration::MAX).await);
     };
-    let connect = || frames::connect_for(Purpose::Fetches, dialer, address, Role::Broker);
+    let connect = || frames::connect_for(Protocol::Fetches, dialer, address, Role::Broker);
     if let Some(connection) = connect().await? {
         return carry_frames(session, connection).await;
     }
