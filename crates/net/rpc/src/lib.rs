@@ -51,6 +51,6 @@ pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
 pub use routes::{GrpcService, Routes};
 pub use server::{Server, ServerHandle, ServerOptions};
 pub use stack::admission::StreamLimit;
-pub use stack::observe::{CallObserver, NoObserver};
+pub use stack::observe::{CallObserver, NoObserver, UNKNOWN_METHOD};
 pub use thalweg_tls::{NodeIdentity, Role};
 pub use traffic::{Purpose, RackTraffic, Traffic};

@@ -13,12 +13,15 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Unit;
-use thalweg_rpc::CallObserver;
+use thalweg_rpc::{CallObserver, UNKNOWN_METHOD};
 use thalweg_telemetry::Registry;
 use tonic::Code;
 
+use crate::rights::is_guarded_method;
 use group_lag::LagMetrics;
 use mirrors::MirrorMetrics;
+
+const HEALTH_METHODS: [&str; 2] = ["/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch"];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Ended {
@@ -134,6 +137,9 @@ impl CallObserver for Metrics {
         if code == Code::Ok && self.successes.read().get(path).map(count).is_some() {
             return;
         }
+        // A series is never removed, and a client that has not authenticated can send any path.
+        let exists = code == Code::Ok || is_guarded_method(path) || HEALTH_METHODS.contains(&path);
+        let path = if exists { path } else { UNKNOWN_METHOD };
         let method = path.strip_prefix('/').unwrap_or(path).to_owned();
         let calls = self
             .calls
@@ -166,5 +172,25 @@ fn code_name(code: Code) -> &'static str {
         Code::Unavailable => "UNAVAILABLE",
         Code::DataLoss => "DATA_LOSS",
         Code::Unauthenticated => "UNAUTHENTICATED",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_calls_of_invented_methods_share_one_series() {
+        let metrics = Metrics::default();
+        let produce = "/thalweg.producer.v1.Producer/Produce";
+        for path in [produce, "/wp-login.php", "/thalweg.producer.v1.Producer/Invented"] {
+            metrics.finished(path, Code::Unauthenticated, Duration::ZERO);
+        }
+
+        let count = |method: &str| {
+            let ended = Ended { method: method.to_owned(), code: "UNAUTHENTICATED" };
+            metrics.calls.get_or_create(&ended).get()
+        };
+        assert_eq!([count(&produce[1..]), count(UNKNOWN_METHOD)], [1, 2]);
     }
 }

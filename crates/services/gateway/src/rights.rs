@@ -64,6 +64,11 @@ impl<S: NamedService> NamedService for Guarded<S> {
     const NAME: &'static str = S::NAME;
 }
 
+/// Whether a guarded service has this method.
+pub(crate) fn is_guarded_method(path: &str) -> bool {
+    table::row(path).is_some()
+}
+
 fn check(authorizer: &Authorizer, caller: &Caller, path: &str) -> Result<(), Error> {
     let rights = authorizer.admit(caller)?;
     if rights.mode() == Mode::Off {

@@ -16,7 +16,7 @@ use tracing::{Instrument as _, Span};
 use super::{Answer, CallService, body};
 
 /// Stands for every method that does not exist: callers can invent any number of names.
-const UNKNOWN_METHOD: &str = "unknown";
+pub const UNKNOWN_METHOD: &str = "unknown";
 
 /// Longest path shown in a span.
 const PATH_CHARS_MAX: usize = 128;
@@ -26,8 +26,9 @@ pub trait CallObserver: Send + Sync + 'static {
     /// A call arrived. Each one is followed by one `finished`.
     fn started(&self);
 
-    /// `method` is the full path, `/package.Service/Method`, or `unknown` for those that do not exist. A call whose caller went
-    /// away before its end is `Cancelled`. `elapsed` of a stream is its whole life.
+    /// `method` is the full path, `/package.Service/Method`, or `unknown` for a call that ended as `Unimplemented`. A call that was
+    /// refused or cancelled earlier can have any path. A call whose caller went away before its end is `Cancelled`.
+    /// `elapsed` of a stream is its whole life.
     fn finished(&self, method: &str, code: Code, elapsed: Duration);
 }
 
