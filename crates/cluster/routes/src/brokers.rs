@@ -185,7 +185,7 @@ impl BrokerPort for RoutedBrokers {
     fn give_back(&self, fetched: FetchedPartition, next: Offset) {
         if let (Ok(mut rest), Some(origin)) = (fetched.result, fetched.origin) {
             rest.advance(next);
-            self.reads.nodes.kept.put_back((origin.log, next), rest, origin.expiries);
+            self.reads.nodes.kept.put_back((origin.log, next), rest, origin.arrivals);
         }
     }
 

@@ -29,7 +29,7 @@ const WAIT_MS_MAX: u32 = 300_000;
 
 /// A message is sent once it holds so much: large enough that its framing does not count, small enough to be encoded while the one
 /// before is on its way.
-const PIECE_BYTES: usize = 512 * 1024;
+pub(crate) const PIECE_BYTES: usize = 512 * 1024;
 
 pub(crate) fn encode_request<'a>(
     partitions: impl IntoIterator<Item = (&'a Target, Wanted)>,

@@ -359,7 +359,7 @@ impl<'a, 'm> Gathering<'a, 'm> {
             };
             let TopicPartition { topic, partition } = part.target.at.clone();
             let log = part.route.as_ref().map(|route| route.placement.log);
-            let origin = log.map(|log| Origin { log, expiries: part.expiries.clone() });
+            let origin = log.map(|log| Origin { log, arrivals: part.arrivals.clone() });
             FetchedPartition { topic, partition, result, origin }
         };
         let mut answers: Vec<_> = self.parts.iter_mut().map(answer).collect();
@@ -386,8 +386,8 @@ impl Drop for Gathering<'_, '_> {
                 route.session.abandon(number);
             }
             let found = std::mem::replace(&mut part.found, Fetched::NOTHING);
-            let expiries = std::mem::take(&mut part.expiries);
-            kept.put_back((route.placement.log, part.wanted.offset), found, expiries);
+            let arrivals = std::mem::take(&mut part.arrivals);
+            kept.put_back((route.placement.log, part.wanted.offset), found, arrivals);
         }
         for (index, event) in self.inbox.take() {
             if let (Event::Answered(from, Ok(fetched)), Some(route)) =

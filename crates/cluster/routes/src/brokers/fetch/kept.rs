@@ -2,6 +2,9 @@
 //!
 //! They belong to no reader. The caller checks a reader's permission before it fetches, and the broker then confirms that the log still
 //! starts before them.
+//!
+//! A slice keeps the whole message alive in which it came, so the budget counts those messages. Records that fill less than half of
+//! theirs are copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -15,6 +18,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use crate::fetched::Fetched;
+use crate::wire::fetch::PIECE_BYTES;
 
 const BYTES_MAX: usize = 64 << 20;
 
@@ -23,9 +27,6 @@ const TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What an entry takes besides its records.
 const ENTRY_BYTES: usize = 512;
-
-/// A smaller slice is copied, because it would keep the whole message alive in which it came.
-const COPIED_BYTES_MAX: usize = 32 << 10;
 
 /// A partition for as long as an offset means the same records: a new topic of the same name, or an unclean election, makes it another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,15 +39,20 @@ pub(crate) struct Log {
 
 pub(super) type Position = (Log, Offset);
 
-/// For each answer in a run of records, the offset at which it ends and the time at which it expires.
+/// The answers in which a run of records came.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Expiries(Vec<(Offset, Instant)>);
+pub(crate) struct Arrivals {
+    /// For each answer, the offset at which it ends and the time at which it expires.
+    expiries: Vec<(Offset, Instant)>,
+    /// An estimate of the memory that the run's slices keep alive.
+    pinned_bytes: usize,
+}
 
 /// Where fetched records came from, and when.
 #[derive(Debug, Clone)]
 pub struct Origin {
     pub(crate) log: Log,
-    pub(crate) expiries: Expiries,
+    pub(crate) arrivals: Arrivals,
 }
 
 #[derive(Debug)]
@@ -57,7 +63,7 @@ pub(crate) struct Kept {
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_position: BTreeMap<Position, (Instant, Fetched, Expiries)>,
+    by_position: BTreeMap<Position, (Instant, Fetched, Arrivals)>,
     by_expiry: BTreeSet<(Instant, Position)>,
     bytes: usize,
     has_sweeper: bool,
@@ -86,14 +92,16 @@ impl Log {
     }
 }
 
-impl Expiries {
-    /// Adds records that have just come.
-    pub(super) fn add(&mut self, end: Offset) {
-        self.0.push((end, Instant::now() + TIME_MAX));
+impl Arrivals {
+    /// Adds `bytes` of records that have just come. They may share a message with other partitions' records.
+    pub(super) fn add(&mut self, end: Offset, bytes: usize) {
+        self.expiries.push((end, Instant::now() + TIME_MAX));
+        self.pinned_bytes += bytes + PIECE_BYTES;
     }
 
     pub(super) fn append(&mut self, mut next: Self) {
-        self.0.append(&mut next.0);
+        self.expiries.append(&mut next.expiries);
+        self.pinned_bytes += next.pinned_bytes;
     }
 }
 
@@ -105,9 +113,9 @@ impl Kept {
     /// Keeps an answer that has just come.
     pub(super) fn put(&self, position: Position, fetched: Fetched) {
         let Some(end) = fetched.end_offset() else { return };
-        let mut expiries = Expiries::default();
-        expiries.add(end);
-        self.put_back(position, fetched, expiries);
+        let mut arrivals = Arrivals::default();
+        arrivals.add(end, fetched.size_bytes());
+        self.put_back(position, fetched, arrivals);
     }
 
     /// Keeps the records until the oldest of them expires. The entries that expire first make room.
@@ -115,18 +123,20 @@ impl Kept {
         &self,
         position: Position,
         mut fetched: Fetched,
-        mut expiries: Expiries,
+        mut arrivals: Arrivals,
     ) {
-        expiries.0.retain(|(end, _)| *end > position.1);
-        let expiry = expiries.0.iter().map(|(_, expiry)| *expiry).min();
+        arrivals.expiries.retain(|(end, _)| *end > position.1);
+        let expiry = arrivals.expiries.iter().map(|(_, expiry)| *expiry).min();
         let Some(expiry) = expiry.filter(|_| !fetched.batches.is_empty()) else { return };
-        for slice in fetched.batches.iter_mut().filter(|it| it.len() < COPIED_BYTES_MAX) {
-            *slice = Bytes::copy_from_slice(slice);
+        let bytes = fetched.size_bytes();
+        if bytes < arrivals.pinned_bytes / 2 {
+            fetched.batches.iter_mut().for_each(|slice| *slice = Bytes::copy_from_slice(slice));
+            arrivals.pinned_bytes = bytes;
         }
         let mut entries = self.entries.lock();
         entries.remove(position);
-        entries.bytes += ENTRY_BYTES + fetched.size_bytes();
-        entries.by_position.insert(position, (expiry, fetched, expiries));
+        entries.bytes += ENTRY_BYTES + arrivals.pinned_bytes;
+        entries.by_position.insert(position, (expiry, fetched, arrivals));
         entries.by_expiry.insert((expiry, position));
         entries.evict();
         if !std::mem::replace(&mut entries.has_sweeper, true) {
@@ -134,7 +144,7 @@ impl Kept {
         }
     }
 
-    pub(super) fn take(&self, position: Position) -> Option<(Fetched, Expiries)> {
+    pub(super) fn take(&self, position: Position) -> Option<(Fetched, Arrivals)> {
         let mut entries = self.entries.lock();
         entries.evict();
         entries.remove(position)
@@ -146,11 +156,11 @@ impl Kept {
 }
 
 impl Entries {
-    fn remove(&mut self, position: Position) -> Option<(Fetched, Expiries)> {
-        let (expiry, fetched, expiries) = self.by_position.remove(&position)?;
+    fn remove(&mut self, position: Position) -> Option<(Fetched, Arrivals)> {
+        let (expiry, fetched, arrivals) = self.by_position.remove(&position)?;
         self.by_expiry.remove(&(expiry, position));
-        self.bytes -= ENTRY_BYTES + fetched.size_bytes();
-        Some((fetched, expiries))
+        self.bytes -= ENTRY_BYTES + arrivals.pinned_bytes;
+        Some((fetched, arrivals))
     }
 
     fn evict(&mut self) {
@@ -182,31 +192,54 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn records_are_taken_once_and_bounded_in_size_and_time() {
-        let log = Log {
+    fn log() -> Log {
+        Log {
             partition: PartitionIndex(0),
             topic_id: TopicId(Uuid::default()),
             leader_epoch: LeaderEpoch(1),
             is_read_committed: false,
-        };
-        let kept = Kept::new(Handle::current());
-        let fetched = Fetched { batches: vec![vec![0; 1 << 20].into()], ..Fetched::NOTHING };
-        let mut expiries = Expiries::default();
-        expiries.add(Offset(100));
-        (0..100).for_each(|it| kept.put_back((log, Offset(it)), fetched.clone(), expiries.clone()));
+        }
+    }
+
+    fn arrived(bytes: usize) -> Arrivals {
+        let mut arrivals = Arrivals::default();
+        arrivals.add(Offset(100), bytes);
+        arrivals
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn records_are_taken_once_and_bounded_in_size_and_time() {
+        let (log, kept) = (log(), Kept::new(Handle::current()));
+        // With the rest of its messages, it counts as 1 MiB.
+        let fetched = Fetched { batches: vec![vec![0; PIECE_BYTES].into()], ..Fetched::NOTHING };
+        let arrivals = arrived(PIECE_BYTES);
+        (0..100).for_each(|it| kept.put_back((log, Offset(it)), fetched.clone(), arrivals.clone()));
         let is_there = |offset| kept.take((log, Offset(offset))).is_some();
         assert_eq!([36, 37, 99, 99].map(is_there), [false, true, true, false]);
 
         // Putting records back does not prolong their time, and later ones have their own.
         sleep(TIME_MAX / 2).await;
-        let (_, mut expiries) = kept.take((log, Offset(98))).unwrap();
-        expiries.add(Offset(200));
+        let (_, mut arrivals) = kept.take((log, Offset(98))).unwrap();
+        arrivals.add(Offset(200), 0);
         (99..102)
-            .for_each(|it| kept.put_back((log, Offset(it)), fetched.clone(), expiries.clone()));
+            .for_each(|it| kept.put_back((log, Offset(it)), fetched.clone(), arrivals.clone()));
         sleep(TIME_MAX / 2).await;
         assert_eq!([99, 100].map(is_there), [false, true]);
         sleep(2 * TIME_MAX).await;
         assert_eq!(kept.entries.lock().bytes, 0);
+    }
+
+    #[tokio::test]
+    async fn a_small_part_of_a_message_is_copied_once_and_lets_the_message_go() {
+        let (position, kept) = ((log(), Offset(0)), Kept::new(Handle::current()));
+        let message = Bytes::from(vec![0; PIECE_BYTES]);
+        let part = Fetched { batches: vec![message.slice(..64 << 10)], ..Fetched::NOTHING };
+
+        kept.put_back(position, part, arrived(64 << 10));
+        assert!(message.is_unique());
+
+        let (copy, arrivals) = kept.take(position).unwrap();
+        kept.put_back(position, copy.clone(), arrivals);
+        assert_eq!(kept.take(position).unwrap().0.batches[0].as_ptr(), copy.batches[0].as_ptr());
     }
 }

@@ -5,7 +5,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{ErrorCode, Offset};
 
 use crate::brokers::fetch::inbox::Event;
-use crate::brokers::fetch::kept::{Expiries, Kept};
+use crate::brokers::fetch::kept::{Arrivals, Kept};
 use crate::brokers::fetch::route::Route;
 use crate::errors;
 use crate::fetched::Fetched;
@@ -39,7 +39,7 @@ pub(super) struct Part {
     pub(super) found: Fetched,
     pub(super) next: Offset,
     pub(super) bytes: usize,
-    pub(super) expiries: Expiries,
+    pub(super) arrivals: Arrivals,
     /// A broker has accepted the offset, and the offsets in `found` are its own.
     pub(super) is_confirmed: bool,
     pub(super) error: Option<Box<Error>>,
@@ -57,7 +57,7 @@ impl Part {
             found: Fetched::NOTHING,
             next: wanted.offset,
             bytes: 0,
-            expiries: Expiries::default(),
+            arrivals: Arrivals::default(),
             is_confirmed: false,
             error: None,
         }
@@ -83,10 +83,10 @@ impl Part {
             self.forget();
         }
         while self.room_bytes() > 0
-            && let Some((fetched, expiries)) = kept.take((log, self.next))
+            && let Some((fetched, arrivals)) = kept.take((log, self.next))
         {
             self.add(fetched);
-            self.expiries.append(expiries);
+            self.arrivals.append(arrivals);
         }
     }
 
@@ -130,10 +130,10 @@ impl Part {
 
     pub(super) fn confirm(&mut self, fetched: Fetched) {
         (self.is_confirmed, self.error) = (true, None);
-        let has_records = !fetched.batches.is_empty();
+        let (has_records, bytes) = (!fetched.batches.is_empty(), fetched.size_bytes());
         self.add(fetched);
         if has_records {
-            self.expiries.add(self.next);
+            self.arrivals.add(self.next, bytes);
         }
     }
 
@@ -154,6 +154,6 @@ impl Part {
 
     fn forget(&mut self) {
         (self.found, self.next) = (Fetched::NOTHING, self.wanted.offset);
-        (self.bytes, self.expiries, self.is_confirmed) = (0, Expiries::default(), false);
+        (self.bytes, self.arrivals, self.is_confirmed) = (0, Arrivals::default(), false);
     }
 }
