@@ -238,6 +238,18 @@ impl Partition {
         self.log.offsets().log_start()
     }
 
+    pub(crate) fn follows(&self, leader: NodeId) -> bool {
+        followed(&self.inner.lock().replica) == Some(leader)
+    }
+
+    /// Takes the partition off the list of `leader`, unless it still follows that. Returns whether it stays.
+    pub(crate) fn stays_listed_at(&self, leader: NodeId) -> bool {
+        let mut inner = self.inner.lock();
+        let stays = followed(&inner.replica) == Some(leader);
+        inner.to_leader.listed_at.take_if(|at| *at == leader && !stays);
+        stays
+    }
+
     /// Returns what to send to `leader`, and takes the partition off that leader's list.
     pub(crate) fn take_for_leader(&self, leader: NodeId) -> (Option<Handshake>, Option<Report>) {
         let mut inner = self.inner.lock();

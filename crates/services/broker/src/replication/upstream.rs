@@ -79,11 +79,27 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
                 "replication stream to the leader is still down; retrying"
             );
         }
-        for partition in following.hosted.all() {
-            partition.handle_leader_gone(upstream.leader);
+        let mut is_followed = false;
+        for partition in following.hosted.all().iter().filter(|it| it.follows(leader)) {
+            partition.handle_leader_gone(leader);
+            is_followed = true;
         }
         wait = if lived >= GOOD_LIFE { RETRY_WAIT_FIRST } else { (wait * 2).min(RETRY_WAIT_MAX) };
         tokio::time::sleep(wait).await;
+        if !is_followed {
+            until_followed(&upstream).await;
+        }
+    }
+}
+
+/// Waits until a partition follows this leader again, which may have left the cluster for good. Drops the others from its list.
+async fn until_followed(upstream: &Upstream) {
+    loop {
+        let mut listed = upstream.outbox.take().await;
+        listed.retain(|partition| partition.stays_listed_at(upstream.leader));
+        if !listed.is_empty() {
+            return listed.into_iter().for_each(|partition| upstream.outbox.put(partition));
+        }
     }
 }
 
@@ -127,4 +143,41 @@ fn address(image: &Image, node: NodeId) -> Result<String, Error> {
     let registered = image.node(node).ok_or_else(|| unavailable("is not registered"))?;
     let endpoint = registered.endpoint(Endpoint::INTERNAL);
     Ok(endpoint.ok_or_else(|| unavailable("has no internal listener"))?.address())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{Fixture, follow, lead};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_is_gone_is_called_only_while_a_partition_follows_it() {
+        let fixture = Fixture::stepped();
+        let (partition, hub) = (fixture.partition(), &fixture.hub);
+        let (log_dir, events) = (Arc::clone(&fixture.log_dir), Arc::clone(&fixture.events));
+        let following = Following {
+            hub: Arc::clone(hub),
+            hosted: Arc::clone(&fixture.events.hosted),
+            feed: Feed::manual(Image::default()).0,
+            dialer: Dialer::default(),
+            admission: Arc::new(Admission::new(log_dir, events, Duration::from_secs(1))),
+        };
+        let upstream = hub.upstreams.get(NodeId(9));
+        tokio::spawn(follow_leader(Arc::new(following), Arc::clone(&upstream)));
+        let calls_in_a_minute = async || {
+            let before = hub.upstreams.next_stream();
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            hub.upstreams.next_stream() - before - 1
+        };
+
+        follow(&partition, 9, 1);
+        assert!(calls_in_a_minute().await > 50);
+
+        lead(&partition, 2);
+        assert!(calls_in_a_minute().await <= 1);
+        assert!(upstream.outbox.take_now().is_empty(), "the list keeps no partition alive");
+
+        follow(&partition, 9, 3);
+        assert!(calls_in_a_minute().await > 50);
+    }
 }
