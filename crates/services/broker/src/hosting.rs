@@ -35,8 +35,15 @@ const CREATED_TOGETHER_MAX: usize = 500;
 /// Every partition this broker has a replica of.
 #[derive(Debug, Default)]
 pub(crate) struct Hosted {
-    partitions: RwLock<HashMap<TopicIdPartition, Arc<Partition>>>,
+    partitions: RwLock<Partitions>,
     pub(crate) backlog: Backlog,
+}
+
+#[derive(Debug, Default)]
+struct Partitions {
+    by_id: HashMap<TopicIdPartition, Arc<Partition>>,
+    /// The same ids in order, to find those of one topic.
+    ids: BTreeSet<TopicIdPartition>,
 }
 
 /// Applies each metadata image in turn to the hosted partitions.
@@ -72,11 +79,11 @@ enum HostingError {
 
 impl Hosted {
     pub(crate) fn get(&self, id: TopicIdPartition) -> Option<Arc<Partition>> {
-        self.partitions.read().get(&id).cloned()
+        self.partitions.read().by_id.get(&id).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
-        self.partitions.read().values().cloned().collect()
+        self.partitions.read().by_id.values().cloned().collect()
     }
 
     /// The first failure of each topic with a partition that could not be hosted. A partition that only waits for room to begin its leader
@@ -96,21 +103,23 @@ impl Hosted {
     /// Adds a partition. No look-up finds it before `prepare` has given it its role.
     pub(crate) fn insert<T>(&self, partition: &Arc<Partition>, prepare: impl FnOnce() -> T) -> T {
         let mut partitions = self.partitions.write();
-        partitions.insert(partition.id(), Arc::clone(partition));
+        partitions.by_id.insert(partition.id(), Arc::clone(partition));
+        partitions.ids.insert(partition.id());
         prepare()
     }
 
     fn remove(&self, id: TopicIdPartition) -> Option<Arc<Partition>> {
         self.backlog.remove(id);
-        self.partitions.write().remove(&id)
+        let mut partitions = self.partitions.write();
+        partitions.ids.remove(&id);
+        partitions.by_id.remove(&id)
     }
 
     fn remove_topic(&self, topic_id: TopicId) -> Vec<Arc<Partition>> {
         self.backlog.retain(|id| id.topic_id != topic_id);
-        let mut partitions = self.partitions.write();
-        let gone: Vec<_> =
-            partitions.keys().filter(|id| id.topic_id == topic_id).copied().collect();
-        gone.iter().filter_map(|id| partitions.remove(id)).collect()
+        let id = |index| TopicIdPartition { topic_id, partition: PartitionIndex(index) };
+        let Partitions { by_id, ids } = &mut *self.partitions.write();
+        ids.extract_if(id(0)..=id(i32::MAX), |_| true).filter_map(|id| by_id.remove(&id)).collect()
     }
 }
 
@@ -155,8 +164,8 @@ impl Reconciler {
         }
     }
 
-    /// Applies the records that led to `image`. Visits only the topics that they affect, or else each new topic would cost a pass over all
-    /// others.
+    /// Applies the records that led to `image`. Visits only the topics and partitions that they affect, or else each change would cost a
+    /// pass over all others.
     pub(crate) fn follow_records(&self, image: &Image, records: &[Record]) {
         for record in records {
             match record {
@@ -190,6 +199,13 @@ impl Reconciler {
         for topic in topics.iter().filter_map(|id| image.stored_topic(*id)) {
             self.follow_topic(image, topic);
         }
+        for (topic_id, indexes) in partitions_changed_by(records) {
+            if let Some(topic) = image.stored_topic(topic_id).filter(|it| !topics.contains(&it.id))
+            {
+                let changed = indexes.iter().filter_map(|it| topic.partitions.get_key_value(it));
+                self.follow_partitions(image, topic, changed);
+            }
+        }
     }
 
     /// Adds the topics with a replica on a node whose state has changed, because their leaders must know which brokers are live.
@@ -212,7 +228,7 @@ impl Reconciler {
         }
     }
 
-    /// `None`: every topic. Records about other nodes and their configs add no topic here.
+    /// The topics that are affected as a whole; `None` for every topic. Records about other nodes and their configs add no topic here.
     fn topics_named_by(&self, records: &[Record]) -> Option<BTreeSet<TopicId>> {
         let mut topics = BTreeSet::new();
         for record in records {
@@ -222,7 +238,6 @@ impl Reconciler {
                 | Record::TopicRestored { topic_id, .. }
                 | Record::MirrorChanged { topic_id, .. }
                 | Record::PartitionRegistered { topic_id, .. }
-                | Record::PartitionChanged { topic_id, .. }
                 | Record::ConfigSet { resource: ConfigResource::Topic(topic_id), .. }
                 | Record::ConfigRemoved { resource: ConfigResource::Topic(topic_id), .. } => {
                     topics.insert(*topic_id);
@@ -249,6 +264,7 @@ impl Reconciler {
                 | Record::ConfigRemoved { .. } => return None,
                 Record::ClusterCreated { .. }
                 | Record::NodeIdAllocated { .. }
+                | Record::PartitionChanged { .. }
                 | Record::CoordinatorAssigned { .. }
                 | Record::FeatureSet { .. }
                 | Record::VoterRetired { .. }
@@ -267,8 +283,17 @@ impl Reconciler {
     }
 
     fn follow_topic(&self, image: &Image, topic: &Topic) {
+        self.follow_partitions(image, topic, topic.partitions.iter());
+    }
+
+    fn follow_partitions<'a>(
+        &self,
+        image: &Image,
+        topic: &Topic,
+        partitions: impl Iterator<Item = (&'a PartitionIndex, &'a thalweg_metadata_core::Partition)>,
+    ) {
         let (mine, others): (Vec<_>, Vec<_>) =
-            topic.partitions.iter().partition(|(_, state)| state.replicas.contains(&self.node_id));
+            partitions.partition(|(_, state)| state.replicas.contains(&self.node_id));
         for (index, _) in others {
             self.give_up(TopicIdPartition { topic_id: topic.id, partition: *index });
         }
@@ -538,6 +563,16 @@ impl Reconciler {
         }
         config
     }
+}
+
+fn partitions_changed_by(records: &[Record]) -> BTreeMap<TopicId, BTreeSet<PartitionIndex>> {
+    let mut changed = BTreeMap::<_, BTreeSet<_>>::new();
+    for record in records {
+        if let Record::PartitionChanged { topic_id, partition, .. } = record {
+            changed.entry(*topic_id).or_default().insert(*partition);
+        }
+    }
+    changed
 }
 
 /// The node whose state a record changes.

@@ -1,5 +1,6 @@
 //! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
+mod hosted;
 mod maintenance;
 mod share;
 pub(crate) mod stall;
@@ -19,6 +20,7 @@ use thalweg_types::ErrorCode;
 use crate::error::AppendError;
 use crate::partition::{Partition, Pending};
 use crate::topic_metrics::TopicMetrics;
+use hosted::HostedMetrics;
 use maintenance::MaintenanceMetrics;
 use share::ShareMetrics;
 pub(crate) use tiered_storage::{TieringMetrics, Waiting};
@@ -33,8 +35,7 @@ pub struct Metrics {
     pub(crate) bytes_out: Counter,
     pub(crate) fetches: Counter,
     pub(crate) produce_seconds: Histogram,
-    pub(crate) partitions: Gauge,
-    pub(crate) leaders: Gauge,
+    pub(crate) hosted: HostedMetrics,
     pub(crate) out_of_sync_replicas: Gauge,
     pub(crate) lingering_replicas: Gauge,
     pub(crate) log_dir_failed: Gauge,
@@ -79,8 +80,7 @@ impl Metrics {
             fetches: Counter::default(),
             // 64 us to 8 s: from one flush on a good disk to a producer's timeout.
             produce_seconds: Histogram::new(exponential_buckets(64e-6, 2.0, 18)),
-            partitions: Gauge::default(),
-            leaders: Gauge::default(),
+            hosted: HostedMetrics::default(),
             out_of_sync_replicas: Gauge::default(),
             lingering_replicas: Gauge::default(),
             log_dir_failed: Gauge::default(),
@@ -136,8 +136,7 @@ impl Metrics {
             Unit::Seconds,
             metrics.produce_seconds.clone(),
         );
-        registry.register("partitions", "Partition replicas hosted", metrics.partitions.clone());
-        registry.register("leaders", "Partitions led by this broker", metrics.leaders.clone());
+        registry.register_collector(Box::new(metrics.hosted.clone()));
         registry.register(
             "out_of_sync_replicas",
             "Out-of-sync replicas of the partitions led by this broker",

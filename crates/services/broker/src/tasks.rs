@@ -151,8 +151,7 @@ impl Tasks {
         let hosted = Arc::clone(&reconciler.hosted);
         let log_dir = Arc::clone(&reconciler.log_dir);
         let copy = MetadataCopy::new(Arc::clone(&log_dir), Arc::clone(&session.events));
-        let following =
-            follow(session.feed.subscribe(), copy, reconciler, metrics.clone(), progress);
+        let following = follow(session.feed.subscribe(), copy, reconciler, progress);
         let disk_low = || session.events.disk_low();
         let interval = options.heartbeat_interval.min(options.return_timeout / RENEWALS);
         let flushing =
@@ -165,6 +164,7 @@ impl Tasks {
             Arc::clone(&log_dir),
             metrics.clone(),
         ));
+        metrics.hosted.observe(&hosted);
         metrics.maintenance.observe(&log_dir, &hosted, Arc::clone(clock));
         let remembering = voters::remember(session.controller.voters(), Arc::clone(&log_dir));
         let beating = beat(
@@ -299,7 +299,6 @@ async fn follow(
     mut changes: Subscription,
     mut copy: MetadataCopy,
     reconciler: Reconciler,
-    metrics: Metrics,
     progress: watch::Sender<LogIndex>,
 ) {
     let reconciler = Arc::new(reconciler);
@@ -345,9 +344,6 @@ async fn follow(
             copy
         };
         copy = blocking(work).await;
-        let count = reconciler.hosted.count();
-        metrics.partitions.set(i64::try_from(count.partitions).unwrap_or(i64::MAX));
-        metrics.leaders.set(i64::try_from(count.leaders).unwrap_or(i64::MAX));
         progress.send_replace(index);
         reconciler.hosted.backlog.announce_progress();
     }

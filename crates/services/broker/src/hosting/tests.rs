@@ -111,6 +111,25 @@ fn facts_move_the_topics_they_name_and_those_about_all_brokers_every_topic() {
 }
 
 #[test]
+fn the_change_of_one_partition_visits_no_other_of_its_topic() {
+    let fixture = Fixture::stepped();
+    let reconciler = reconciler(&fixture);
+    let mut image = crate::fixture::image(&[("orders", 2)]);
+    reconciler.follow(&image);
+    reconciler.create_next(&image);
+    let (topic_id, partition) = (image.topic("orders").unwrap().id, PartitionIndex(1));
+    let state = image.partition("orders", partition).unwrap().clone();
+
+    // Only a partition that is visited takes this limit.
+    image.apply(Position::START, &limit(ConfigResource::Topic(topic_id), "max.message.bytes"));
+    reconciler.follow_records(&image, &[Record::PartitionChanged { topic_id, partition, state }]);
+
+    let changed = reconciler.hosted.get(TopicIdPartition { topic_id, partition }).unwrap();
+    assert_eq!(changed.rules().batch_bytes_max, 10);
+    assert_ne!(limit_of(&reconciler, &image, "orders"), Some(10));
+}
+
+#[test]
 fn what_could_not_be_hosted_is_tried_again_with_any_next_change() {
     let fixture = Fixture::stepped();
     let reconciler = reconciler(&fixture);
