@@ -29,12 +29,16 @@ use rates::Rates;
 pub(crate) use rates::Traffic;
 pub(crate) use readers::Readers;
 
-/// Between rounds, while a page is open and while none is.
+/// Between rounds, while a page is open.
 const WATCHED_PAUSE: Duration = Duration::from_secs(3);
-const IDLE_PAUSE: Duration = Duration::from_secs(30);
 
 /// In a large cluster the pause grows, by this much for each partition.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(500);
+
+/// While no page is open, rounds only feed the charts, and this much is added to the pause. The longest leaves a chart a dozen points.
+const IDLE_PAUSE_PER_PARTITION: Duration = Duration::from_millis(30);
+const IDLE_PAUSE_MIN: Duration = Duration::from_secs(30);
+const IDLE_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// How long a move is watched to learn whether it advances.
 const MOVE_WATCH: Duration = Duration::from_secs(2);
@@ -81,7 +85,8 @@ impl Survey {
         let gateway = Gateway::new(parts, thalweg_access::own_caller());
         let mut latest: Option<Arc<Snapshot>> = None;
         loop {
-            let _ = timeout(IDLE_PAUSE, self.wanted.notified()).await;
+            let idle_pause = idle_pause(partition_count(latest.as_deref()));
+            let _ = timeout(idle_pause, self.wanted.notified()).await;
             let taken = contained(Box::pin(take(&gateway, parts, latest.as_deref()))).await;
             let taken =
                 taken.unwrap_or_else(|panicked| Err(thalweg_rpc::Error::from(panicked).into()));
@@ -194,6 +199,24 @@ async fn take(
 
 /// The least time between two rounds.
 fn pause(latest: Option<&Snapshot>) -> Duration {
-    let partitions = latest.and_then(|latest| latest.facts.cluster.partitions);
-    WATCHED_PAUSE.max(PAUSE_PER_PARTITION * partitions.unwrap_or_default().total)
+    WATCHED_PAUSE.max(PAUSE_PER_PARTITION * partition_count(latest))
+}
+
+fn idle_pause(partition_count: u32) -> Duration {
+    (IDLE_PAUSE_PER_PARTITION * partition_count).clamp(IDLE_PAUSE_MIN, IDLE_PAUSE_MAX)
+}
+
+fn partition_count(latest: Option<&Snapshot>) -> u32 {
+    latest.and_then(|latest| latest.facts.cluster.partitions).unwrap_or_default().total
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_larger_cluster_that_nobody_watches_is_surveyed_less_often() {
+        let seconds = [0, 1_000, 5_000, 100_000].map(|count| idle_pause(count).as_secs());
+        assert_eq!(seconds, [30, 30, 150, 300]);
+    }
 }
