@@ -81,6 +81,7 @@ pub(super) fn identity_beside(broker: DirId) -> DirId {
 }
 
 fn group_config(groups: &Groups) -> GroupConfig {
+    let defaults = GroupConfig::default();
     GroupConfig {
         group_members_max: groups.members_max,
         consumer_members_max: groups.members_max,
@@ -100,8 +101,12 @@ fn group_config(groups: &Groups) -> GroupConfig {
             GroupMigration::Bidirectional => Migration::Bidirectional,
         },
         offsets_retention_ms: groups.offsets_retention_ms,
+        // Otherwise abandoned groups would outlive a short retention many times over.
+        offsets_check_interval_ms: groups
+            .offsets_retention_ms
+            .clamp(1_000, defaults.offsets_check_interval_ms),
         offset_metadata_bytes_max: groups.offset_metadata_bytes_max,
-        ..GroupConfig::default()
+        ..defaults
     }
 }
 
