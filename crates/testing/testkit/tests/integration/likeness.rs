@@ -8,7 +8,7 @@
 //! `ours.txt` has the lines that differ on purpose, and why.
 
 mod administration;
-mod classic;
+pub(crate) mod classic;
 mod cluster;
 mod configs;
 mod consumer;

@@ -9,6 +9,8 @@ macro_rules! with {
     }};
 }
 
+#[cfg(target_os = "linux")]
+mod age;
 mod alerts;
 mod chart;
 mod clients;

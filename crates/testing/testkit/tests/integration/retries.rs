@@ -2,12 +2,12 @@
 
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
 
-mod calls;
+pub(crate) mod calls;
 mod crowd;
 mod idle;
 mod proof;
 mod stops;
-mod streams;
+pub(crate) mod streams;
 mod waiting;
 
 use thalweg_testkit::{Cluster, Shape, finish};

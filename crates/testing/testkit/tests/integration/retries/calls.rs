@@ -24,7 +24,9 @@ use super::streams::{acceptance, connect};
 use super::{run, shape};
 
 /// Repeats a call while its error is retriable, for a minute at most.
-async fn retried<T>(mut call: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
+pub(crate) async fn retried<T>(
+    mut call: impl AsyncFnMut() -> Result<T, Error>,
+) -> Result<T, Error> {
     let began = Instant::now();
     loop {
         match call().await {
@@ -35,7 +37,7 @@ async fn retried<T>(mut call: impl AsyncFnMut() -> Result<T, Error>) -> Result<T
     }
 }
 
-fn item(error: Option<ErrorDetail>) -> Result<(), Error> {
+pub(crate) fn item(error: Option<ErrorDetail>) -> Result<(), Error> {
     error.map(Error::from_detail).map_or(Ok(()), Err)
 }
 

@@ -15,16 +15,16 @@ use tonic::{Status, Streaming};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) struct Stream<Q, A> {
+pub(crate) struct Stream<Q, A> {
     requests: mpsc::UnboundedSender<Q>,
     responses: Streaming<A>,
 }
 
-pub(super) type Reader = Stream<c::FetchStreamRequest, c::FetchStreamResponse>;
-pub(super) type Member = Stream<c::SubscribeRequest, c::SubscribeResponse>;
-pub(super) type Worker = Stream<q::ReceiveRequest, q::ReceiveResponse>;
+pub(crate) type Reader = Stream<c::FetchStreamRequest, c::FetchStreamResponse>;
+pub(crate) type Member = Stream<c::SubscribeRequest, c::SubscribeResponse>;
+pub(crate) type Worker = Stream<q::ReceiveRequest, q::ReceiveResponse>;
 
-pub(super) fn connect(address: SocketAddr) -> Channel {
+pub(crate) fn connect(address: SocketAddr) -> Channel {
     thalweg_rpc::channel(&address.to_string()).expect("an address")
 }
 
@@ -36,12 +36,12 @@ fn beginning_with<Q>(first: Q) -> (mpsc::UnboundedSender<Q>, UnboundedReceiverSt
 
 impl<Q, A> Stream<Q, A> {
     /// None of these streams may end well, because a program would then end too.
-    pub(super) async fn next(&mut self) -> Result<A, Status> {
+    pub(crate) async fn next(&mut self) -> Result<A, Status> {
         self.responses.message().await?.ok_or_else(|| Status::ok("the stream has ended"))
     }
 
     /// Skips messages until `pick` takes one.
-    pub(super) async fn until<T>(&mut self, pick: impl Fn(A) -> Option<T>) -> Result<T, Status> {
+    pub(crate) async fn until<T>(&mut self, pick: impl Fn(A) -> Option<T>) -> Result<T, Status> {
         loop {
             if let Some(picked) = pick(timeout(PATIENCE, self.next()).await.expect("in time")?) {
                 return Ok(picked);
@@ -51,7 +51,7 @@ impl<Q, A> Stream<Q, A> {
 }
 
 impl Reader {
-    pub(super) async fn open(
+    pub(crate) async fn open(
         to: Channel,
         partitions: Vec<c::FetchPartition>,
     ) -> Result<Self, Status> {
@@ -65,13 +65,13 @@ impl Reader {
     }
 }
 
-pub(super) fn subscription(group: &str, topic: &str) -> c::SubscribeStart {
+pub(crate) fn subscription(group: &str, topic: &str) -> c::SubscribeStart {
     let (topics, offset_reset) = (vec![topic.into()], c::OffsetReset::Earliest.into());
     with!(c::SubscribeStart { group_id: group.into(), topics, offset_reset, paced: true })
 }
 
 impl Member {
-    pub(super) async fn open(to: Channel, start: c::SubscribeStart) -> Result<Self, Status> {
+    pub(crate) async fn open(to: Channel, start: c::SubscribeStart) -> Result<Self, Status> {
         let message = Some(c::subscribe_request::Message::Start(start));
         let (requests, sent) = beginning_with(c::SubscribeRequest { message });
         Ok(Self {
@@ -80,7 +80,7 @@ impl Member {
         })
     }
 
-    pub(super) fn acknowledge(&self, part: &c::FetchedPartition) {
+    pub(crate) fn acknowledge(&self, part: &c::FetchedPartition) {
         let (topic, partition, offset) = (part.topic.clone(), part.partition, part.next_offset);
         let partitions = vec![c::PartitionPosition { topic, partition, offset }];
         let ack = c::subscribe_request::Message::Ack(c::PartitionPositions { partitions });
@@ -88,19 +88,19 @@ impl Member {
     }
 }
 
-pub(super) fn acceptance(token: &str) -> Vec<q::Settlement> {
+pub(crate) fn acceptance(token: &str) -> Vec<q::Settlement> {
     vec![with!(q::Settlement { token: token.into(), verdict: q::Verdict::Accept.into() })]
 }
 
 impl Worker {
-    pub(super) async fn open(to: Channel, group: &str, topic: &str) -> Result<Self, Status> {
+    pub(crate) async fn open(to: Channel, group: &str, topic: &str) -> Result<Self, Status> {
         let start = with!(q::ReceiveStart { group_id: group.into(), topics: vec![topic.into()] });
         let message = Some(q::receive_request::Message::Start(start));
         let (requests, sent) = beginning_with(q::ReceiveRequest { message });
         Ok(Self { requests, responses: QueueClient::new(to).receive(sent).await?.into_inner() })
     }
 
-    pub(super) fn accept(&self, token: &str) {
+    pub(crate) fn accept(&self, token: &str) {
         let settle = q::Settlements { settlements: acceptance(token) };
         let message = Some(q::receive_request::Message::Settle(settle));
         self.requests.send(q::ReceiveRequest { message }).ok();
