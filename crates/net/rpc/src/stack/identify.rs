@@ -5,7 +5,8 @@
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::Either;
@@ -41,6 +42,7 @@ struct Expiring {
     inner: Body,
     /// `None` once it has been broken off.
     end: Option<Pin<Box<Sleep>>>,
+    caller: Arc<Caller>,
     authenticator: Authenticator,
 }
 
@@ -84,7 +86,7 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
                 listed.name(&caller, ClientId::of(request.headers()).as_str());
             }
             request.extensions_mut().insert(Arc::clone(&caller));
-            Ok(expiring(inner.oneshot(request).await?, &caller, session.authenticator()))
+            Ok(expiring(inner.oneshot(request).await?, caller, session.authenticator()))
         }))
     }
 }
@@ -135,13 +137,14 @@ pub fn refused(failure: &Failure) -> Error {
 /// A certificate needs no timer here: its connection ends with it.
 fn expiring(
     response: Response<Body>,
-    Caller { identity, .. }: &Caller,
+    caller: Arc<Caller>,
     authenticator: &Authenticator,
 ) -> Response<Body> {
+    let identity = &caller.identity;
     let left = (identity.proof == Proof::Token).then(|| authenticator.time_left(identity));
     let Some(left) = left.flatten() else { return response };
     let (end, authenticator) = (Some(Box::pin(tokio::time::sleep(left))), authenticator.clone());
-    response.map(|inner| Body::new(Expiring { inner, end, authenticator }))
+    response.map(|inner| Body::new(Expiring { inner, end, caller, authenticator }))
 }
 
 impl http_body::Body for Expiring {
@@ -154,7 +157,14 @@ impl http_body::Body for Expiring {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let Some(end) = &mut self.end else { return Poll::Ready(None) };
         if end.as_mut().poll(context).is_pending() {
-            return Pin::new(&mut self.inner).poll_frame(context);
+            let frame = ready!(Pin::new(&mut self.inner).poll_frame(context));
+            // The service checks the identity too, and may see its end a moment before the timer does.
+            let is_last = frame.as_ref().is_some_and(|it| !it.as_ref().is_ok_and(Frame::is_data));
+            if !is_last
+                || self.authenticator.time_left(&self.caller.identity) != Some(Duration::ZERO)
+            {
+                return Poll::Ready(frame);
+            }
         }
         (self.end, self.inner) = (None, Body::empty());
         self.authenticator.count_expired_session();
@@ -172,5 +182,51 @@ impl http_body::Body for Expiring {
 
     fn size_hint(&self) -> SizeHint {
         self.inner.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use http_body::Body as _;
+    use thalweg_env::SimClock;
+    use thalweg_login::Options;
+    use thalweg_types::{Identity, Timestamp};
+
+    use super::*;
+
+    /// A stream that its service ends at once.
+    struct Refused;
+
+    impl http_body::Body for Refused {
+        type Data = Bytes;
+        type Error = Status;
+
+        fn poll_frame(
+            self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+        ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+            Poll::Ready(Some(Ok(Frame::trailers(http::HeaderMap::new()))))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_stream_ends_in_the_same_way_if_its_service_sees_the_end_of_the_token_first() {
+        for (passed_ms, expired_count) in [(59_999, 0), (60_000, 1)] {
+            let clock = Arc::new(SimClock::new(Timestamp(0)));
+            let authenticator = Authenticator::new(Options::default(), clock.clone());
+            let end = Some(Timestamp(60_000));
+            let identity = Identity { proof: Proof::Token, end, ..Identity::user("carol") };
+            let caller = Arc::new(Caller { identity, ..Caller::local() });
+            let response = expiring(Response::new(Body::new(Refused)), caller, &authenticator);
+            let mut body = response.into_body();
+            clock.advance_ms(passed_ms);
+            let last = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
+            let status = Status::from_header_map(last.unwrap().unwrap().trailers_ref().unwrap());
+            let says_so = status.is_some_and(|it| it.message().contains("the token has expired"));
+            assert_eq!(says_so, expired_count == 1);
+            assert_eq!(authenticator.figures().sessions_expired, expired_count);
+        }
     }
 }
