@@ -4,11 +4,14 @@
 //! zero is noted for each page. To hold a page is to write that byte again, atomically and only if it is still there.
 //!
 //! Unlike a page of the page cache, a discarded page never comes back from a disk. Whatever is held is thus exactly what was put there (D2).
+//!
+//! The pages are small ones. A reader or a socket that holds one byte of a huge page would hold all of it, and some kernels discard a huge
+//! page although it was written after the offer.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut, Range};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use parking_lot::{Mutex, RwLock};
 use rustix::mm::Advice;
@@ -17,27 +20,45 @@ use crate::mapping::Mapping;
 use crate::os;
 pub use crate::os::{is_sendable, send, send_before};
 
-/// Whether this system can take any [`Region`] that is offered.
-pub const IS_SUPPORTED: bool = os::OFFER_PAGES.is_some();
-
-/// Two huge pages.
-pub const REGION_BYTES: usize = 4 << 20;
-
 /// The smallest page of any machine. A larger page only has several witnesses, which it loses together.
 const PAGE_BYTES: usize = 4096;
 
-/// The addresses of the regions that are held now.
-pub(crate) static HELD: RwLock<BTreeSet<usize>> = RwLock::new(BTreeSet::new());
+/// The largest small page of any machine. Advice is given for multiples of it.
+const GRAIN_BYTES: usize = 64 << 10;
 
-/// A region that is being filled. Its bytes mean nothing until they are written.
+/// Addresses are taken from the system in pieces of this size, because a process may have only 65,530 mappings.
+const ARENA_BYTES: usize = 16 << 20;
+
+/// Where each arena begins and ends.
+static ARENAS: RwLock<BTreeMap<usize, usize>> = RwLock::new(BTreeMap::new());
+
+/// A source of [`Pages`].
+#[derive(Debug, Default)]
+pub struct Pool {
+    /// The newest arena, and how much of it was given out.
+    open: Mutex<Option<(Arc<Arena>, usize)>>,
+    held_bytes: Arc<AtomicUsize>,
+}
+
+/// No part of it is given out twice, because a socket may refer to its pages for as long as it likes.
 #[derive(Debug)]
-pub struct Region(Mapping);
+struct Arena {
+    mapping: Mapping,
+    /// The pool's counter.
+    held_bytes: Arc<AtomicUsize>,
+}
 
-/// A filled region, which is never written again.
+/// Zeroed memory that is being filled. It is aligned for direct I/O.
+#[derive(Debug)]
+pub struct Pages {
+    arena: Arc<Arena>,
+    place: Range<usize>,
+}
+
+/// Filled pages, which are never written again.
 #[derive(Debug)]
 pub struct Discardable {
-    mapping: Mapping,
-    filled_bytes: usize,
+    pages: Pages,
     /// For each page, where it has a byte that is not zero, and that byte. A page without one cannot lose anything.
     witnesses: Vec<Option<(u16, u8)>>,
     holders: Mutex<Holders>,
@@ -46,128 +67,217 @@ pub struct Discardable {
 #[derive(Debug, Default)]
 struct Holders {
     count: usize,
-    /// A socket may refer to its pages for as long as it likes.
-    was_held: bool,
+    /// Covers all that was held since the count was last zero.
+    span: Range<usize>,
 }
 
 /// Bytes that stay until this is dropped.
 #[derive(Debug)]
 pub struct Held {
-    region: Arc<Discardable>,
+    memory: Arc<Discardable>,
     range: Range<usize>,
 }
 
-/// The memory that the kernel cannot take back now, in the whole process.
-pub fn held_bytes() -> usize {
-    HELD.read().len() * REGION_BYTES
+/// Whether this system takes back what is offered. Elsewhere, a [`Discardable`] stays until it is dropped.
+pub fn is_supported() -> bool {
+    static IS_SUPPORTED: LazyLock<bool> = LazyLock::new(|| {
+        let pages = Pool::default().take(1);
+        pages.is_some_and(|pages| pages.advise(0..1, os::OFFER_PAGES))
+    });
+    *IS_SUPPORTED
 }
 
-impl Region {
+/// Whether these bytes come from a [`Pool`].
+#[cfg(all(target_os = "linux", not(feature = "portable-io")))]
+pub(crate) fn contains(bytes: &[u8]) -> bool {
+    let address = bytes.as_ptr().addr();
+    ARENAS.read().range(..=address).next_back().is_some_and(|(_, end)| address < *end)
+}
+
+impl Pool {
     /// `None` if the system has no address space to give.
-    pub fn new() -> Option<Self> {
-        Mapping::new(REGION_BYTES, REGION_BYTES).map(Self)
+    pub fn take(&self, bytes: usize) -> Option<Pages> {
+        let taken = bytes.max(1).next_multiple_of(GRAIN_BYTES);
+        let mut open = self.open.lock();
+        let (arena, start) = match open.take() {
+            Some((arena, used)) if used + taken <= arena.mapping.bytes() => (arena, used),
+            // A system that cannot discard a part of a mapping frees only whole ones.
+            _ => (self.new_arena(os::DISCARD_PAGES.map_or(taken, |_| taken.max(ARENA_BYTES)))?, 0),
+        };
+        *open = Some((Arc::clone(&arena), start + taken));
+        drop(open);
+        let pages = Pages { arena, place: start..start + bytes };
+        // One call is cheaper than a fault for each page.
+        pages.advise_exactly(0..bytes, os::PROVIDE_PAGES);
+        Some(pages)
     }
 
-    /// Offers it to the kernel. `None` if that kernel would never take it.
-    pub fn offer(self, filled_bytes: usize) -> Option<Discardable> {
+    fn new_arena(&self, bytes: usize) -> Option<Arc<Arena>> {
+        let mapping = Mapping::of_small_pages(bytes)?;
+        let start = mapping.start().addr();
+        ARENAS.write().insert(start, start + mapping.bytes());
+        Some(Arc::new(Arena { mapping, held_bytes: Arc::clone(&self.held_bytes) }))
+    }
+
+    /// The memory that is held, and that the kernel therefore cannot take back.
+    pub fn held_bytes(&self) -> usize {
+        self.held_bytes.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Arena {
+    fn drop(&mut self) {
+        ARENAS.write().remove(&self.mapping.start().addr());
+    }
+}
+
+impl Pages {
+    /// Ends the filling. They are offered to the kernel whenever nobody holds any of them.
+    pub fn seal(self) -> Held {
         let witness = |page: &[u8]| {
             let at = page.iter().position(|byte| *byte != 0)?;
             Some((at as u16, page[at]))
         };
-        let witnesses = self[..filled_bytes].chunks(PAGE_BYTES).map(witness).collect();
-        let region =
-            Discardable { mapping: self.0, filled_bytes, witnesses, holders: Mutex::default() };
-        region.advise(os::OFFER_PAGES).then_some(region)
+        let (witnesses, range) = (self.chunks(PAGE_BYTES).map(witness).collect(), 0..self.len());
+        let span = in_grains(&range);
+        self.arena.held_bytes.fetch_add(span.len(), Ordering::Relaxed);
+        let holders = Mutex::new(Holders { count: 1, span });
+        Held { memory: Arc::new(Discardable { pages: self, witnesses, holders }), range }
+    }
+
+    fn at(&self, place: usize) -> *mut u8 {
+        self.arena.mapping.start().wrapping_add(self.place.start + place)
+    }
+
+    /// Advises on all grains that `range` touches.
+    fn advise(&self, range: Range<usize>, advice: Option<Advice>) -> bool {
+        self.advise_exactly(in_grains(&range), advice)
+    }
+
+    /// Only while no reference to these bytes exists.
+    fn advise_exactly(&self, range: Range<usize>, advice: Option<Advice>) -> bool {
+        let Some(advice) = advice else { return false };
+        #[expect(unsafe_code, reason = "the only way to offer memory")]
+        // SAFETY: the range lies in grains that belong to this value alone. After an offer, a reference is made only once `touch` has
+        // found the bytes.
+        unsafe {
+            rustix::mm::madvise(self.at(range.start).cast(), range.len(), advice).is_ok()
+        }
+    }
+}
+
+fn in_grains(range: &Range<usize>) -> Range<usize> {
+    range.start / GRAIN_BYTES * GRAIN_BYTES..range.end.next_multiple_of(GRAIN_BYTES)
+}
+
+impl Drop for Pages {
+    fn drop(&mut self) {
+        self.advise(0..self.place.len(), os::DISCARD_PAGES);
+    }
+}
+
+impl Deref for Pages {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        #[expect(unsafe_code, reason = "the rest of the arena belongs to others")]
+        // SAFETY: the bytes are mapped, belong to this value alone, and are not on offer: `Discardable` never makes this reference.
+        unsafe {
+            std::slice::from_raw_parts(self.at(0), self.place.len())
+        }
+    }
+}
+
+impl DerefMut for Pages {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        #[expect(unsafe_code, reason = "the rest of the arena belongs to others")]
+        // SAFETY: as above, and borrowed exclusively.
+        unsafe {
+            std::slice::from_raw_parts_mut(self.at(0), self.place.len())
+        }
     }
 }
 
 impl Discardable {
+    pub fn bytes(&self) -> usize {
+        self.pages.place.len()
+    }
+
     /// `None` if the kernel has taken a part of `range`.
     ///
     /// # Panics
-    /// If `range` reaches beyond what was filled.
+    /// If `range` reaches beyond the pages.
     pub fn hold(self: &Arc<Self>, range: Range<usize>) -> Option<Held> {
-        assert!(range.start <= range.end && range.end <= self.filled_bytes, "it was not filled");
-        let mut holders = self.holders.lock();
-        *holders = Holders { count: holders.count + 1, was_held: true };
-        if holders.count == 1 {
-            HELD.write().insert(self.mapping.start().addr());
+        assert!(range.start <= range.end && range.end <= self.bytes(), "it was not filled");
+        let (mut holders, mut span) = (self.holders.lock(), in_grains(&range));
+        if holders.count > 0 {
+            span = span.start.min(holders.span.start)..span.end.max(holders.span.end);
         }
+        self.pages.arena.held_bytes.fetch_add(span.len() - holders.span.len(), Ordering::Relaxed);
+        *holders = Holders { count: holders.count + 1, span };
         drop(holders);
         let mut pages = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
-        let held = Held { region: Arc::clone(self), range };
+        let held = Held { memory: Arc::clone(self), range };
         pages.all(|page| self.touch(page)).then_some(held)
     }
 
     /// Makes a page dirty, which takes the offer back. False if it was discarded before.
     fn touch(&self, page: usize) -> bool {
-        let Some((at, byte)) = self.witnesses[page] else { return true };
-        let place = self.mapping.start().wrapping_add(page * PAGE_BYTES + usize::from(at));
-        #[expect(unsafe_code, reason = "only a write tells the kernel that a page is needed")]
-        // SAFETY: the byte is mapped, and no write changes its value, so those who read it meanwhile see the same either way.
-        let witness = unsafe { AtomicU8::from_ptr(place) };
+        let Some((witness, byte)) = self.witness(page) else { return true };
         // The compiler must not learn that the new value is the old one, or it might only read.
         let again = std::hint::black_box(byte);
         witness.compare_exchange(byte, again, Ordering::SeqCst, Ordering::SeqCst).is_ok()
     }
 
-    /// The memory, to be filled again. That is cheaper than new memory. `None` if it was ever held.
-    pub fn into_region(self) -> Option<Region> {
-        (!self.holders.into_inner().was_held).then_some(Region(self.mapping))
+    /// Whether the kernel has taken the first page. It usually takes the others at the same time.
+    pub fn seems_lost(&self) -> bool {
+        self.witness(0).is_some_and(|(witness, byte)| witness.load(Ordering::Relaxed) != byte)
     }
 
-    /// Only while nobody holds it.
-    fn advise(&self, advice: Option<Advice>) -> bool {
-        let Some(advice) = advice else { return false };
-        #[expect(unsafe_code, reason = "the only way to offer memory")]
-        // SAFETY: the range is this mapping, and no reference to its bytes exists. The next one is made only after `touch` has found them.
-        unsafe {
-            rustix::mm::madvise(self.mapping.start().cast(), REGION_BYTES, advice).is_ok()
-        }
+    fn witness(&self, page: usize) -> Option<(&AtomicU8, u8)> {
+        let (at, byte) = (*self.witnesses.get(page)?)?;
+        let place = self.pages.at(page * PAGE_BYTES + usize::from(at));
+        #[expect(unsafe_code, reason = "only a write tells the kernel that a page is needed")]
+        // SAFETY: the byte is mapped, and no write changes its value, so those who read it meanwhile see the same either way.
+        let witness = unsafe { AtomicU8::from_ptr(place) };
+        Some((witness, byte))
     }
 
     /// Does what the kernel does when it needs the memory, unless somebody holds it. For tests.
     pub fn discard(&self) {
         let holders = self.holders.lock();
         if holders.count == 0 {
-            self.advise(os::DISCARD_PAGES);
+            self.pages.advise(0..self.bytes(), os::DISCARD_PAGES);
         }
+    }
+}
+
+impl Held {
+    pub fn memory(&self) -> Arc<Discardable> {
+        Arc::clone(&self.memory)
     }
 }
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let mut holders = self.region.holders.lock();
+        let Discardable { pages, holders, .. } = &*self.memory;
+        let mut holders = holders.lock();
         holders.count -= 1;
         if holders.count == 0 {
-            HELD.write().remove(&self.region.mapping.start().addr());
-            self.region.advise(os::OFFER_PAGES);
+            let span = std::mem::take(&mut holders.span);
+            pages.arena.held_bytes.fetch_sub(span.len(), Ordering::Relaxed);
+            pages.advise(span, os::OFFER_PAGES);
         }
     }
 }
 
 impl AsRef<[u8]> for Held {
     fn as_ref(&self) -> &[u8] {
-        let start = self.region.mapping.start().wrapping_add(self.range.start);
-        #[expect(unsafe_code, reason = "the rest of the region may change at any moment")]
+        #[expect(unsafe_code, reason = "the other pages may change at any moment")]
         // SAFETY: the range is mapped. Its pages are dirty or all zeros, and are not offered again while this exists.
         unsafe {
-            std::slice::from_raw_parts(start, self.range.len())
+            std::slice::from_raw_parts(self.memory.pages.at(self.range.start), self.range.len())
         }
-    }
-}
-
-impl Deref for Region {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl DerefMut for Region {
-    fn deref_mut(&mut self) -> &mut [u8] {
-        &mut self.0
     }
 }
 
@@ -176,52 +286,73 @@ impl DerefMut for Region {
 mod tests {
     use super::*;
 
-    /// Four pages, of which the second is all zeros and the third begins with them.
-    fn offered() -> (Arc<Discardable>, Vec<u8>) {
-        let mut bytes = vec![7; 4 * PAGE_BYTES];
-        bytes[PAGE_BYTES..3 * PAGE_BYTES - 1].fill(0);
-        let mut region = Region::new().unwrap();
-        region[..bytes.len()].copy_from_slice(&bytes);
-        (Arc::new(region.offer(bytes.len()).unwrap()), bytes)
+    fn offered(pool: &Pool, bytes: &[u8]) -> Arc<Discardable> {
+        let mut pages = pool.take(bytes.len()).unwrap();
+        pages.copy_from_slice(bytes);
+        pages.seal().memory()
     }
 
-    /// Has the kernel reclaim what it may of these bytes, as it would under pressure.
-    fn page_out(region: &Discardable, range: Range<usize>) {
-        let start = region.mapping.start().wrapping_add(range.start);
-        #[expect(unsafe_code, reason = "the kernel's own way to reclaim")]
-        // SAFETY: the range is mapped, and only pages that are on offer lose their bytes.
-        unsafe { rustix::mm::madvise(start.cast(), range.len(), Advice::LinuxPageOut) }.unwrap();
+    /// Has the kernel reclaim what it may, as it would under pressure, until `range` is gone.
+    fn is_taken(memory: &Arc<Discardable>, range: Range<usize>) -> bool {
+        // The kernel passes over a page that is still on another processor's list of recent changes.
+        (0..100).any(|_| {
+            assert!(memory.pages.advise(0..memory.bytes(), Some(Advice::LinuxPageOut)));
+            memory.hold(range.clone()).is_none()
+        })
     }
 
     #[test]
-    fn the_kernel_takes_what_is_offered_and_leaves_what_is_held() {
-        let (region, bytes) = offered();
-        let held = region.hold(0..bytes.len()).unwrap();
-        page_out(&region, 0..REGION_BYTES);
-        assert!(held.as_ref() == bytes && held_bytes() >= REGION_BYTES);
+    fn the_kernel_takes_what_is_offered_and_leaves_only_what_is_held() {
+        let (pool, bytes) = (Pool::default(), vec![7; 4 << 20]);
+        let memory = offered(&pool, &bytes);
+        let held = memory.hold(GRAIN_BYTES + 1..2 * GRAIN_BYTES).unwrap();
+        assert_eq!(pool.held_bytes(), GRAIN_BYTES);
+        assert!(is_taken(&memory, 2 * GRAIN_BYTES..16 * GRAIN_BYTES), "the neighbours stay");
+        assert!(held.as_ref() == &bytes[..GRAIN_BYTES - 1]);
         drop(held);
-        // The kernel passes over a page that is still on another processor's list of recent changes.
-        let is_taken = (0..100).any(|_| {
-            page_out(&region, 0..REGION_BYTES);
-            region.hold(0..bytes.len()).is_none()
-        });
-        assert!(is_taken);
+        assert_eq!(pool.held_bytes(), 0);
+        assert!(is_taken(&memory, GRAIN_BYTES..2 * GRAIN_BYTES));
+    }
+
+    #[test]
+    fn no_huge_page_can_back_them() {
+        let memory = offered(&Pool::default(), &[1]);
+        let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        let holds_it = |line: &str| {
+            let (start, rest) = line.split_once('-')?;
+            let address = |text| usize::from_str_radix(text, 16).ok();
+            let mapped = address(start)?..address(rest.split_once(' ')?.0)?;
+            Some(mapped.contains(&memory.pages.at(0).addr()))
+        };
+        let mut lines = maps.lines().skip_while(|line| holds_it(line) != Some(true));
+        let flags = lines.find(|line| line.starts_with("VmFlags:")).unwrap();
+        let has_huge_pages = std::path::Path::new("/sys/kernel/mm/transparent_hugepage").exists();
+        assert_eq!(flags.contains(" nh"), has_huge_pages, "{flags}");
     }
 
     #[test]
     fn the_loss_of_any_page_that_is_not_all_zeros_is_noticed() {
-        let (region, _) = offered();
-        region.discard();
-        let is_there = |page| region.hold(page * PAGE_BYTES..page * PAGE_BYTES + 1).is_some();
+        // Of four pages, the second is all zeros and the third begins with them.
+        let mut bytes = vec![7; 4 * PAGE_BYTES];
+        bytes[PAGE_BYTES..3 * PAGE_BYTES - 1].fill(0);
+        let memory = offered(&Pool::default(), &bytes);
+        assert!(!memory.seems_lost());
+        memory.discard();
+        assert!(memory.seems_lost());
+        let is_there = |page| memory.hold(page * PAGE_BYTES..page * PAGE_BYTES + 1).is_some();
         assert_eq!([0, 1, 2, 3].map(is_there), [false, true, false, false]);
     }
 
     #[test]
-    fn only_memory_that_was_never_held_is_filled_again() {
-        let is_reusable = |region| Arc::<Discardable>::into_inner(region).unwrap().into_region();
-        assert!(is_reusable(offered().0).is_some());
-        let (region, _) = offered();
-        drop(region.hold(0..1));
-        assert!(is_reusable(region).is_none());
+    fn pages_are_freed_when_they_are_dropped_and_their_neighbours_stay() {
+        let pool = Pool::default();
+        let [one, two, three] = [1, 2, 3].map(|byte| offered(&pool, &[byte; 5_000]));
+        let place = two.pages.at(0);
+        drop(two);
+        #[expect(unsafe_code, reason = "nothing refers to freed pages")]
+        // SAFETY: the neighbours keep the arena mapped.
+        let left = unsafe { place.read_volatile() };
+        assert_eq!(left, 0);
+        assert_eq!([one, three].map(|it| it.hold(4_999..5_000).unwrap().as_ref()[0]), [1, 3]);
     }
 }

@@ -105,11 +105,7 @@ pub trait Fs: Debug + Send + Sync + 'static {
 
 /// A whole file system.
 pub trait Volume: Debug + Send + Sync {
-    /// Makes the bytes of every file durable, as [`File::sync_data`] does for one. Names still need [`Fs::sync_dir`]. Waits for what other
-    /// programs have written there, too.
-    fn sync_files(&self) -> io::Result<()>;
-
-    /// The same, and the names in every directory.
+    /// Makes the bytes of every file and the names in every directory durable. Waits for what other programs have written there, too.
     fn sync_files_and_names(&self) -> io::Result<()>;
 }
 
@@ -170,6 +166,9 @@ pub trait File: Debug + Send + Sync {
     fn sync_and_forget(&self) -> io::Result<()> {
         self.sync_data()
     }
+
+    /// Frees the page cache's synced blocks before `position`. The unfinished block stays, or the next append would have to read it.
+    fn forget_before(&self, _position: u64) {}
 
     /// Makes bytes and all attributes durable.
     fn sync_all(&self) -> io::Result<()>;

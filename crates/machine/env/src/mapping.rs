@@ -1,9 +1,9 @@
-//! Memory straight from the kernel, in huge pages where the system has some.
+//! Memory straight from the kernel, in pages of a chosen size.
 
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
-use rustix::mm::{MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
 use crate::os;
 
@@ -18,10 +18,19 @@ pub(crate) struct Mapping {
 }
 
 impl Mapping {
-    /// `alignment` is a multiple of [`HUGE_PAGE_BYTES`]. `None` when the system has no more address space to give.
-    pub(crate) fn new(bytes: usize, alignment: usize) -> Option<Self> {
+    /// `None` when the system has no more address space to give.
+    pub(crate) fn of_huge_pages(bytes: usize) -> Option<Self> {
+        Self::new(bytes, os::HUGE_PAGES, bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES)
+    }
+
+    /// Likewise, and without huge pages also where the system uses them unasked.
+    pub(crate) fn of_small_pages(bytes: usize) -> Option<Self> {
+        Self::new(bytes, os::SMALL_PAGES, bytes.next_multiple_of(HUGE_PAGE_BYTES))
+    }
+
+    fn new(bytes: usize, advice: Option<Advice>, advised_bytes: usize) -> Option<Self> {
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
-        let kept = bytes.next_multiple_of(HUGE_PAGE_BYTES);
+        let (kept, alignment) = (bytes.next_multiple_of(HUGE_PAGE_BYTES), HUGE_PAGE_BYTES);
         #[expect(unsafe_code, reason = "the allocator's memory is not in huge pages")]
         // SAFETY: without a wish for an address, the kernel gives pages that nothing else in the process uses. The other calls stay within
         // them, and the advice changes no byte.
@@ -33,8 +42,8 @@ impl Mapping {
             let start = all.byte_add(before);
             let _ = munmap(all, before);
             let _ = munmap(start.byte_add(kept), alignment - before);
-            if let Some(advice) = os::HUGE_PAGES {
-                let _ = madvise(start, bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES, advice);
+            if let Some(advice) = advice {
+                let _ = madvise(start, advised_bytes, advice);
             }
             Some(Self { start: NonNull::new(start.cast())?, bytes: kept })
         }
@@ -42,6 +51,10 @@ impl Mapping {
 
     pub(crate) fn start(&self) -> *mut u8 {
         self.start.as_ptr()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 }
 

@@ -1,257 +1,339 @@
-//! Caches the most recently written batches in memory that the kernel may take back (ADR 43).
+//! Keeps batches that were written or read in memory that the kernel may take back (ADR 43), and reads ahead of consumers (ADR 27).
 //!
-//! The segment writer copies what it has written into *regions*, and offers each full one to the kernel. The oldest region goes when the
-//! cache is at its bound, and the kernel takes any of them when memory is short. A reader that finds its batches gone reads the disk.
+//! The segment writer copies here what consumers may still ask for. A large read takes a [`Run`] from the disk, past the page cache. Readers of
+//! the same offsets share that read and its check, and one that arrives during the read waits for it. The `log-read` threads load the next
+//! run before a reader asks for it. A reader that finds its batches taken by the kernel reads the disk.
 //!
-//! ```text
-//!   regions, oldest first   [ a a a b b ] [ b c c c a ] [ a a b . . ]      letters: the extents of three segments
-//! ```
-//!
-//! These batches were verified when they arrived, and have been in memory since (D2). A segment's bytes never change, so nothing is ever
-//! invalidated.
+//! Runs belong to a [`Segment`], whose bytes never change: a truncation, compaction or repair makes a new one. So nothing is ever
+//! invalidated. `contents.rs` decides what stays.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::ops::Range;
-use std::sync::{Arc, Weak};
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Bytes, BytesMut};
-use parking_lot::Mutex;
-use thalweg_env::discardable::{self, Discardable, REGION_BYTES, Region, held_bytes};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use thalweg_env::Clock;
+use thalweg_env::discardable::{self, Held, Pool};
 use thalweg_types::Offset;
 
 use crate::chunk::{FileRange, FileSlice, Wanted};
 use crate::segment::Segment;
 use crate::tail::TailBatch;
 
-/// An extent ends with the batch that brings it to this size. A reader holds and walks whole extents.
-const EXTENT_BYTES: usize = 128 << 10;
+mod contents;
+mod run;
+mod turns;
 
-/// The index is not discardable. With this many extents in a region, it takes about a fortieth of the cache's size.
-const EXTENTS_MAX: usize = 1024;
+use contents::Contents;
+pub(crate) use run::Run;
+use turns::DiskTurns;
+
+/// A run of written batches ends with the one that brings it to this size.
+const WRITTEN_RUN_BYTES: usize = 4 << 20;
 
 /// Smaller parts are copied together, so that a reader of a slow partition gets a full response.
 const LENT_BYTES_MIN: usize = 256 << 10;
 
-/// A segment's id, and the offset after an extent.
-type Key = (u64, Offset);
+/// The largest read ahead, however much a reader asks for.
+const AHEAD_BYTES_MAX: usize = 8 << 20;
 
+/// Reads ahead at a time. A disk is faster with several.
+pub(crate) const READ_THREADS: usize = 4;
+
+/// Reads ahead that may wait. Beyond that the disk is the limit, and readers do their own.
+const QUEUED_MAX: usize = 256;
+
+/// The cache of one log dir.
 #[derive(Debug)]
 pub(crate) struct BacklogCache {
-    regions_max: usize,
-    /// While readers hold more than this, they get copies. A small response can hold a whole region.
+    pub(crate) pool: Pool,
+    pub(crate) turns: DiskTurns,
+    keeps_written: bool,
+    /// What reads ahead and unsent responses may keep from the kernel. Beyond it, readers get copies.
     held_bytes_max: usize,
-    /// Taken before `contents`. Readers never wait for it.
-    filling: Mutex<Option<Filling>>,
-    contents: Mutex<Contents>,
+    clock: Arc<dyn Clock>,
+    hit_bytes: AtomicU64,
+    miss_bytes: AtomicU64,
+    state: Mutex<State>,
+    /// A [`Claim`] has ended.
+    loaded: Condvar,
+    /// There is something to read ahead, or the threads must stop.
+    queued: Condvar,
 }
 
-#[derive(Debug)]
-struct Filling {
-    region: Region,
-    bytes: usize,
-    extents: Vec<NewExtent>,
-}
-
-#[derive(Debug)]
-struct NewExtent {
-    segment: Weak<Segment>,
-    key: Key,
-    base_offset: Offset,
-    place: Range<usize>,
+/// The size of the backlog cache, and what it has saved since the start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CacheFigures {
+    /// At most this much is in memory. The kernel does not tell what it has taken.
+    pub bytes: u64,
+    /// What reads ahead and unsent responses hold, and the kernel therefore cannot take.
+    pub held_bytes: u64,
+    /// What readers got without a read of a file.
+    pub hit_bytes: u64,
+    /// What they got by such a read, also if it was made ahead of them.
+    pub miss_bytes: u64,
 }
 
 #[derive(Debug, Default)]
-struct Contents {
-    extents: BTreeMap<Key, Extent>,
-    /// Oldest first.
-    regions: VecDeque<Filled>,
+struct State {
+    contents: Contents,
+    /// The reads under way, by segment and first offset.
+    loading: BTreeSet<(u64, Offset)>,
+    ahead: VecDeque<FileRange>,
+    running_ahead: usize,
+    has_threads: bool,
 }
 
-/// Consecutive whole batches of one segment.
-#[derive(Debug, Clone)]
-struct Extent {
-    base_offset: Offset,
-    region: Arc<Discardable>,
-    place: Range<usize>,
+/// What the cache has for a reader that may wait.
+pub(crate) enum Lookup<'a> {
+    Hit(FileSlice),
+    Miss(Claim<'a>),
 }
 
-#[derive(Debug)]
-struct Filled {
-    region: Arc<Discardable>,
-    extents: Vec<(Key, Weak<Segment>)>,
+/// The duty to read from one offset on. Other readers of that offset wait until it is dropped.
+pub(crate) struct Claim<'a> {
+    cache: &'a BacklogCache,
+    place: (u64, Offset),
 }
-
-// ---- Filling ----
 
 impl BacklogCache {
-    pub(crate) fn new(bytes_max: usize, held_bytes_max: usize) -> Self {
-        let (filling, contents) = Default::default();
-        let regions_max = if discardable::IS_SUPPORTED { bytes_max / REGION_BYTES } else { 0 };
-        Self { regions_max, held_bytes_max, filling, contents }
+    /// The bound is the sum of the two sizes, and written batches may take only the first. Without threads, nothing is read ahead.
+    pub(crate) fn new(
+        free_bytes_max: usize,
+        read_bytes_max: usize,
+        clock: Arc<dyn Clock>,
+        has_threads: bool,
+    ) -> Self {
+        let free_bytes_max = if discardable::is_supported() { free_bytes_max } else { 0 };
+        let contents = Contents::new(free_bytes_max, free_bytes_max.saturating_add(read_bytes_max));
+        Self {
+            pool: Pool::default(),
+            turns: DiskTurns::new(Arc::clone(&clock)),
+            keeps_written: free_bytes_max > 0,
+            held_bytes_max: read_bytes_max,
+            clock,
+            hit_bytes: AtomicU64::new(0),
+            miss_bytes: AtomicU64::new(0),
+            state: Mutex::new(State { contents, has_threads, ..State::default() }),
+            loaded: Condvar::new(),
+            queued: Condvar::new(),
+        }
     }
 
-    /// `segment` has these batches now. Readers find them once their region is offered.
-    pub(crate) fn keep(&self, segment: &Arc<Segment>, batches: &[TailBatch]) {
-        if self.regions_max == 0 {
-            return;
-        }
-        let mut filling = self.filling.lock();
-        for batch in batches.iter().filter(|it| it.bytes.len() <= REGION_BYTES) {
-            if let Some(full) = filling.take_if(|it| !it.has_room(batch.bytes.len())) {
-                self.offer(full);
+    /// `segment` has these consecutive batches now.
+    pub(crate) fn keep(&self, segment: &Arc<Segment>, mut batches: &[TailBatch]) {
+        while self.keeps_written
+            && let Some(position) = batches.first().map(|it| it.placement.position)
+        {
+            let start_of = |batch: &TailBatch| (batch.placement.position - position) as usize;
+            let count = batches.partition_point(|it| start_of(it) < WRITTEN_RUN_BYTES);
+            let (now, later) = batches.split_at(count);
+            let bytes = now.iter().map(|batch| batch.bytes.len()).sum();
+            let Some(mut pages) = self.pool.take(bytes) else { return };
+            for batch in now {
+                pages[start_of(batch)..][..batch.bytes.len()].copy_from_slice(&batch.bytes);
             }
-            if filling.is_none() {
-                let region = self.evict_oldest().or_else(Region::new);
-                *filling = region.map(|region| Filling { region, bytes: 0, extents: Vec::new() });
-            }
-            let Some(filling) = &mut *filling else { return };
-            filling.push(segment, batch);
+            let Some((run, _)) = Run::new(pages, 0..bytes, position) else { return };
+            self.change(|contents, now_ns| contents.insert(segment, run, None, now_ns));
+            batches = later;
         }
     }
 
-    /// Offers a region that is not full, if it has at least so many bytes. More may be long in coming.
-    pub(crate) fn offer_partial(&self, bytes_min: usize) {
-        if let Some(partial) = self.filling.lock().take_if(|it| it.bytes >= bytes_min) {
-            self.offer(partial);
-        }
+    fn change(&self, change: impl FnOnce(&mut Contents, u64)) {
+        let mut state = self.state.lock();
+        change(&mut state.contents, self.clock.monotonic_ns());
+        let gone = std::mem::take(&mut state.contents.gone);
+        drop(state);
+        drop(gone);
     }
 
-    fn offer(&self, Filling { region, bytes, extents }: Filling) {
-        let Some(region) = region.offer(bytes).map(Arc::new) else { return };
-        let mut contents = self.contents.lock();
-        let insert = |NewExtent { segment, key, base_offset, place }| {
-            contents
-                .extents
-                .insert(key, Extent { base_offset, region: Arc::clone(&region), place });
-            (key, segment)
-        };
-        let extents = extents.into_iter().map(insert).collect();
-        contents.regions.push_back(Filled { region, extents });
-    }
-
-    /// Makes room for a region, and returns memory for it if some can be used again.
-    fn evict_oldest(&self) -> Option<Region> {
-        let mut contents = self.contents.lock();
-        let is_full = contents.regions.len() >= self.regions_max;
-        let oldest = contents.regions.pop_front_if(|_| is_full)?;
-        contents.unlist(&oldest);
-        drop(contents);
-        Arc::into_inner(oldest.region)?.into_region()
-    }
-
-    /// Frees the regions whose segments are all gone.
+    /// Frees what nobody can ask for any more.
     pub(crate) fn expire(&self) {
-        self.remove(|it| it.extents.iter().all(|(_, segment)| segment.strong_count() == 0));
+        self.change(Contents::expire);
     }
 
-    fn remove(&self, is_gone: impl Fn(&Filled) -> bool) {
-        let mut contents = self.contents.lock();
-        if !contents.regions.iter().any(&is_gone) {
-            return;
+    pub(crate) fn figures(&self) -> CacheFigures {
+        CacheFigures {
+            bytes: self.state.lock().contents.bytes() as u64,
+            held_bytes: self.pool.held_bytes() as u64,
+            hit_bytes: self.hit_bytes.load(Ordering::Relaxed),
+            miss_bytes: self.miss_bytes.load(Ordering::Relaxed),
         }
-        let (gone, kept): (VecDeque<_>, _) = contents.regions.drain(..).partition(is_gone);
-        contents.regions = kept;
-        gone.iter().for_each(|it| contents.unlist(it));
-        // Freeing the memory takes system calls.
-        drop(contents);
     }
 
-    /// At most this much is in memory. The kernel does not tell what it has taken.
-    pub(crate) fn bytes(&self) -> usize {
-        self.contents.lock().regions.len() * REGION_BYTES
+    /// A reader has got so many bytes from a file.
+    pub(crate) fn count_miss(&self, bytes: usize) {
+        self.miss_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     #[cfg(test)]
     pub(crate) fn discard(&self) {
-        self.contents.lock().regions.iter().for_each(|it| it.region.discard());
-    }
-}
-
-impl Filling {
-    fn has_room(&self, bytes: usize) -> bool {
-        self.bytes + bytes <= REGION_BYTES && self.extents.len() < EXTENTS_MAX
-    }
-
-    fn push(&mut self, segment: &Arc<Segment>, batch: &TailBatch) {
-        let place = self.bytes..self.bytes + batch.bytes.len();
-        self.region[place.clone()].copy_from_slice(&batch.bytes);
-        self.bytes = place.end;
-        let (key, base_offset) = ((segment.id, batch.next_offset), batch.base_offset);
-        match self.extents.last_mut() {
-            Some(last) if last.key == (key.0, base_offset) && last.place.len() < EXTENT_BYTES => {
-                (last.key, last.place.end) = (key, place.end);
-            }
-            _ => {
-                let segment = Arc::downgrade(segment);
-                self.extents.push(NewExtent { segment, key, base_offset, place });
-            }
-        }
-    }
-}
-
-impl Contents {
-    fn unlist(&mut self, filled: &Filled) {
-        for (key, _) in &filled.extents {
-            self.extents.remove(key);
-        }
-    }
-
-    /// The extent with `from`, and those behind it in the same region, as far as `bytes` from anywhere in the first one reach.
-    fn stretch(&self, segment: u64, from: Offset, bytes: usize) -> Option<Extent> {
-        let keys = (segment, Offset(from.0 + 1))..=(segment, Offset(i64::MAX));
-        let mut extents = self.extents.range(keys);
-        let ((_, end), first) = extents.next().filter(|(_, it)| it.base_offset <= from)?;
-        let (mut stretch, mut end) = (first.clone(), *end);
-        for ((_, next_end), next) in extents {
-            let follows = next.base_offset == end
-                && Arc::ptr_eq(&next.region, &first.region)
-                && next.place.start == stretch.place.end;
-            if !follows || stretch.place.end - first.place.end >= bytes {
-                break;
-            }
-            (stretch.place.end, end) = (next.place.end, *next_end);
-        }
-        Some(stretch)
+        self.state.lock().contents.discard();
     }
 }
 
 // ---- Reading ----
 
 impl BacklogCache {
-    /// Whether the first batch of `range` was here when somebody last looked.
-    pub(crate) fn has(&self, range: &FileRange) -> bool {
-        self.contents.lock().stretch(range.segment.id, range.from, 0).is_some()
-    }
-
-    /// The batches of `range`, if the first one is here. Does not wait for the disk.
+    /// The batches of `range`, if the first one is here. Does not wait.
     pub(crate) fn find(&self, range: &FileRange) -> Option<FileSlice> {
-        let first = self.part(range.segment.id, range.wanted())?;
-        let is_small = first.bytes.len() < LENT_BYTES_MIN;
-        if !is_small && held_bytes() <= self.held_bytes_max {
-            return Some(first);
-        }
-        let (mut copy, mut next_offset) = (BytesMut::from(&first.bytes[..]), first.next_offset);
-        drop(first);
-        while is_small && !copy.is_empty() && copy.len() < range.bytes_max {
-            let bytes_max = range.bytes_max - copy.len();
-            let rest = Wanted { offsets: next_offset..range.end, bytes_max, at_least_one: false };
-            let is_worth_copying = |it: &FileSlice| (1..LENT_BYTES_MIN).contains(&it.bytes.len());
-            let Some(next) = self.part(range.segment.id, rest).filter(is_worth_copying) else {
-                break;
-            };
-            copy.extend_from_slice(&next.bytes);
-            next_offset = next.next_offset;
-        }
-        Some(FileSlice { bytes: crate::tail::into_kept(copy), next_offset })
+        let run = self.state.lock().contents.run_with(range.segment.id, range.from).cloned()?;
+        self.serve(run, range)
     }
 
-    fn part(&self, segment: u64, wanted: Wanted) -> Option<FileSlice> {
-        let Extent { region, place, .. } =
-            self.contents.lock().stretch(segment, wanted.offsets.start, wanted.bytes_max)?;
-        let Some(held) = region.hold(place) else {
-            self.remove(|it| Arc::ptr_eq(&it.region, &region));
-            return None;
-        };
-        Some(wanted.part_of(&Bytes::from_owner(held)))
+    /// Like [`BacklogCache::find`], but waits for a read that is under way. It does not wait for one that is only queued.
+    pub(crate) fn find_or_claim(&self, range: &FileRange) -> Lookup<'_> {
+        let place = range.place();
+        let mut state = self.state.lock();
+        loop {
+            self.loaded.wait_while(&mut state, |state| state.loading.contains(&place));
+            let Some(run) = state.contents.run_with(place.0, place.1).cloned() else {
+                return Lookup::Miss(self.claim(&mut state, place));
+            };
+            if let Some(slice) = MutexGuard::unlocked(&mut state, || self.serve(run, range)) {
+                return Lookup::Hit(slice);
+            }
+        }
+    }
+
+    fn claim(&self, state: &mut State, place: (u64, Offset)) -> Claim<'_> {
+        state.loading.insert(place);
+        Claim { cache: self, place }
+    }
+
+    /// Whether a run of this size may be read and kept.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        self.pool.held_bytes() + bytes <= self.held_bytes_max
+    }
+
+    /// Takes a reader's part of `run`, and has what follows read ahead. `None` if the kernel has taken it.
+    pub(crate) fn serve(&self, mut run: Arc<Run>, range: &FileRange) -> Option<FileSlice> {
+        let (mut first, mut taken_to) = self.part(&run, range, &range.wanted())?;
+        self.count(&run, range, range.from, &first);
+        let is_small = |part: &FileSlice| (1..LENT_BYTES_MIN).contains(&part.bytes.len());
+        let mut parts = vec![first.bytes.clone()];
+        let mut bytes = first.bytes.len();
+        while is_small(&first) && first.next_offset == run.offsets.end && bytes < range.bytes_max {
+            let (from, bytes_max) = (first.next_offset, range.bytes_max - bytes);
+            let next = self.state.lock().contents.run_with(range.segment.id, from).cloned();
+            let Some(next) = next else { break };
+            let rest = Wanted { offsets: from..range.end, bytes_max, at_least_one: false };
+            let part = self.part(&next, range, &rest).filter(|(part, _)| is_small(part));
+            let Some((part, end)) = part else { break };
+            self.count(&next, range, from, &part);
+            (run, taken_to, first.next_offset) = (next, end, part.next_offset);
+            bytes += part.bytes.len();
+            parts.push(part.bytes);
+        }
+        if bytes > 0 && range.is_large() {
+            self.read_ahead_of(&run, taken_to, range);
+        }
+        if is_small(&first) || self.pool.held_bytes() > self.held_bytes_max {
+            first.bytes = parts.concat().into();
+        }
+        Some(first)
+    }
+
+    fn part(&self, run: &Run, range: &FileRange, wanted: &Wanted) -> Option<(FileSlice, u64)> {
+        let part = run.part(wanted);
+        if part.is_none() {
+            self.change(|contents, _| contents.remove_lost(range.segment.id, run));
+        }
+        part
+    }
+
+    fn count(&self, run: &Run, range: &FileRange, from: Offset, part: &FileSlice) {
+        let (got, now_ns) = ((from, part.next_offset), self.clock.monotonic_ns());
+        let is_hit = self.state.lock().contents.served(range.segment.id, run, got, now_ns);
+        let counter = if is_hit { &self.hit_bytes } else { &self.miss_bytes };
+        counter.fetch_add(part.bytes.len() as u64, Ordering::Relaxed);
+    }
+}
+
+impl Claim<'_> {
+    /// Leaves `run` to other readers. [`BacklogCache::has_room`] has allowed it.
+    pub(crate) fn keep(self, segment: &Arc<Segment>, run: Arc<Run>, held: Held) {
+        self.cache.change(|contents, now_ns| contents.insert(segment, run, Some(held), now_ns));
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.cache.state.lock().loading.remove(&self.place);
+        self.cache.loaded.notify_all();
+    }
+}
+
+// ---- Reading ahead ----
+
+impl BacklogCache {
+    /// Sees to it that two more fetches' worth is here, after the position `taken_to` in `run`.
+    fn read_ahead_of(&self, run: &Run, taken_to: u64, range: &FileRange) {
+        let bytes_max = range.bytes_max.min(AHEAD_BYTES_MAX);
+        let is_enough = |last: &Run| last.end_position - taken_to >= 2 * bytes_max as u64;
+        let (mut state, mut last) = (self.state.lock(), run);
+        while !is_enough(last)
+            && let Some(next) = state.contents.run_with(range.segment.id, last.offsets.end)
+        {
+            last = next;
+        }
+        let (from, position) = (last.offsets.end, last.end_position);
+        if !is_enough(last) && from < range.end && position < range.written_bytes {
+            let next = FileRange { from, position: Some(position), bytes_max, ..range.clone() };
+            self.enqueue(&mut state, next);
+        }
+    }
+
+    /// A reader will soon ask for `range`.
+    pub(crate) fn expect(&self, range: &FileRange) {
+        let mut state = self.state.lock();
+        if state.contents.run_with(range.segment.id, range.from).is_none() {
+            let bytes_max = range.bytes_max.min(AHEAD_BYTES_MAX);
+            self.enqueue(&mut state, FileRange { bytes_max, ..range.clone() });
+        }
+    }
+
+    fn enqueue(&self, state: &mut State, range: FileRange) {
+        let place = range.place();
+        let is_known =
+            state.loading.contains(&place) || state.ahead.iter().any(|it| it.place() == place);
+        if state.has_threads && !is_known && state.ahead.len() < QUEUED_MAX {
+            state.ahead.push_back(range);
+            if state.running_ahead < self.running_ahead_max() {
+                self.queued.notify_one();
+            }
+        }
+    }
+
+    fn running_ahead_max(&self) -> usize {
+        if self.turns.is_busy() { 1 } else { READ_THREADS }
+    }
+
+    pub(crate) fn read_ahead_forever(&self) {
+        let mut state = self.state.lock();
+        while state.has_threads {
+            let may_run = state.running_ahead < self.running_ahead_max();
+            let Some(range) = state.ahead.pop_front_if(|_| may_run) else {
+                self.queued.wait(&mut state);
+                continue;
+            };
+            let place = range.place();
+            // Its reader may have come first.
+            if state.loading.contains(&place) || state.contents.run_with(place.0, place.1).is_some()
+            {
+                continue;
+            }
+            let claim = self.claim(&mut state, place);
+            state.running_ahead += 1;
+            MutexGuard::unlocked(&mut state, move || range.read_ahead(claim));
+            state.running_ahead -= 1;
+        }
+    }
+
+    pub(crate) fn stop(&self) {
+        let mut state = self.state.lock();
+        state.has_threads = false;
+        state.ahead.clear();
+        self.queued.notify_all();
     }
 }

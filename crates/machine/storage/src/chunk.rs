@@ -4,19 +4,22 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use thalweg_env::discardable::Held;
 use thalweg_env::fs::BLOCK_BYTES;
 use thalweg_log_core::EpochIndex;
 use thalweg_record::{BatchError, BatchHeader, Batches};
 use thalweg_types::Offset;
 
-use crate::backlog_cache::BacklogCache;
+use crate::backlog_cache::{BacklogCache, Claim, Lookup, Run};
 use crate::error::ReadError;
-use crate::read_cache::{Claim, Lookup, RUN_BYTES, ReadCache, Run};
 use crate::segment::{Miss, Patience, Segment, check_batch};
 
 const BLOCK: u64 = BLOCK_BYTES as u64;
 
-/// Reads of this size and more go past the page cache and fill the [`ReadCache`]: a reader that asks for so much will keep reading. Smaller
+/// What one read takes from the disk if it is kept.
+const RUN_BYTES: usize = 2 << 20;
+
+/// Reads of this size and more go past the page cache and fill the [`BacklogCache`]: a reader that asks for so much will keep reading. Smaller
 /// ones are better served by the kernel, which reads ahead for them.
 const DIRECT_BYTES_MIN: usize = 128 << 10;
 
@@ -54,11 +57,10 @@ pub struct FileRange {
     pub(crate) end: Offset,
     pub(crate) bytes_max: usize,
     pub(crate) at_least_one: bool,
-    pub(crate) cache: Arc<ReadCache>,
-    pub(crate) backlog: Arc<BacklogCache>,
+    pub(crate) cache: Arc<BacklogCache>,
 }
 
-/// Which batches a reader takes from a cache.
+/// Which batches a reader takes from the cache.
 #[derive(Debug)]
 pub(crate) struct Wanted {
     pub(crate) offsets: Range<Offset>,
@@ -114,8 +116,7 @@ impl FileRange {
 
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
-        let find = || self.backlog.find(self).or_else(|| self.cache.find(self));
-        let shared = self.is_shareable().then(find).flatten();
+        let shared = self.is_shareable().then(|| self.cache.find(self)).flatten();
         if shared.is_some() || self.is_large() {
             return Ok(shared);
         }
@@ -141,7 +142,7 @@ impl FileRange {
 
     /// Has it read in the background, because a reader will soon ask for it. Does not wait.
     pub fn prefetch(&self) {
-        if self.is_large() && self.is_shareable() && !self.backlog.has(self) {
+        if self.is_large() && self.is_shareable() {
             self.cache.expect(self);
         }
     }
@@ -177,7 +178,7 @@ impl FileRange {
         !self.segment.has_damage() && !self.segment.is_cut()
     }
 
-    /// The key in the [`ReadCache`].
+    /// The key in the [`BacklogCache`].
     pub(crate) fn place(&self) -> (u64, Offset) {
         (self.segment.id, self.from)
     }
@@ -188,7 +189,7 @@ impl FileRange {
     }
 
     fn read_waiting(&self) -> Result<FileSlice, ReadError> {
-        if let Some(slice) = self.is_shareable().then(|| self.backlog.find(self)).flatten() {
+        if let Some(slice) = self.is_shareable().then(|| self.cache.find(self)).flatten() {
             return Ok(slice);
         }
         if self.is_large() && self.is_shareable() {
@@ -199,13 +200,15 @@ impl FileRange {
             let start = self.start_position()?;
             let asked = self.bytes_max.saturating_add(WALK_BYTES + BLOCK_BYTES);
             let kept = self.positions(start, asked.max(RUN_BYTES));
-            let has_room = self.cache.make_room(whole_blocks(&kept));
+            let has_room = self.cache.has_room(whole_blocks(&kept));
             let positions = if has_room { kept } else { self.positions(start, asked) };
-            if let Some(run) = self.read_run(positions)? {
+            if let Some((run, held)) = self.read_run(positions)? {
                 if has_room {
-                    claim.keep(&run);
+                    claim.keep(&self.segment, Arc::clone(&run), held);
                 }
-                return Ok(self.cache.serve(&run, self));
+                if let Some(slice) = self.cache.serve(run, self) {
+                    return Ok(slice);
+                }
             }
         }
         self.read_with(Patience::Wait).map_err(Miss::into_error)
@@ -214,14 +217,12 @@ impl FileRange {
     /// Loads a run into the cache, if that has room. Its reader meets a failure again, and reports it.
     pub(crate) fn read_ahead(&self, claim: Claim<'_>) {
         let start = self.position.or_else(|| self.start_position().ok());
-        let Some(start) = start.filter(|_| self.is_shareable() && !self.backlog.has(self)) else {
-            return;
-        };
+        let Some(start) = start.filter(|_| self.is_shareable()) else { return };
         let positions = self.positions(start, self.bytes_max.max(RUN_BYTES));
-        if self.cache.make_room(whole_blocks(&positions))
-            && let Ok(Some(run)) = self.read_run(positions)
+        if self.cache.has_room(whole_blocks(&positions))
+            && let Ok(Some((run, held))) = self.read_run(positions)
         {
-            claim.keep(&run);
+            claim.keep(&self.segment, run, held);
         }
     }
 
@@ -252,34 +253,24 @@ impl FileRange {
     }
 
     /// One read past the page cache; `None` when that does not bring the whole first batch.
-    fn read_run(&self, positions: Range<u64>) -> Result<Option<Run>, ReadError> {
-        let (blocks, skipped) = (whole_blocks(&positions), positions.start % BLOCK);
+    fn read_run(&self, positions: Range<u64>) -> Result<Option<(Arc<Run>, Held)>, ReadError> {
+        let skipped = positions.start % BLOCK;
         let start = positions.start - skipped;
-        // Buffers of one size can all be reused, and a huge page is the cheapest.
-        let mut buffer = self.cache.buffers.take(if blocks > RUN_BYTES * 3 / 4 {
-            blocks.max(RUN_BYTES)
-        } else {
-            blocks
-        });
+        let Some(mut pages) = self.cache.pool.take(whole_blocks(&positions)) else {
+            return Ok(None);
+        };
         let read_piece = |piece: &mut [u8], at| self.segment.read_blocks(piece, start + at);
-        let read = self.cache.turns.read(&mut buffer[..blocks], read_piece)?;
-        let (memory_bytes, readable) = (buffer.len(), (positions.end - start) as usize);
-        let bytes = self.cache.buffers.lend(buffer).slice(..read.min(readable));
-        let Some((at, first)) = self.find_first(&bytes, skipped as usize) else { return Ok(None) };
+        let read = self.cache.turns.read(&mut pages, read_piece)?;
+        let bytes = &pages[..read.min((positions.end - start) as usize)];
+        let Some(at) = self.find_first(bytes, skipped as usize) else { return Ok(None) };
         // The index may point to a place where no batch begins. The slow path decides whether there is damage.
         let position = start + at as u64;
-        let checked = self.check_batches(&bytes[at..], position).ok();
-        Ok(checked.filter(|(kept, _)| *kept > 0).map(|(kept, next_offset)| Run {
-            bytes: bytes.slice(at..at + kept),
-            base_offset: first.base_offset,
-            next_offset,
-            end_position: position + kept as u64,
-            memory_bytes,
-        }))
+        let kept = self.check_batches(&bytes[at..], position).map_or(0, |(kept, _)| kept);
+        Ok(Run::new(pages, at..at + kept, position))
     }
 
-    /// The batch in `bytes` that holds the wanted offset. Whatever does not fit is left to the slow way to report.
-    fn find_first(&self, bytes: &[u8], mut at: usize) -> Option<(usize, BatchHeader)> {
+    /// Where the batch with the wanted offset begins in `bytes`. Whatever does not fit is left to the slow way to report.
+    fn find_first(&self, bytes: &[u8], mut at: usize) -> Option<usize> {
         let mut expected = None;
         loop {
             let header = BatchHeader::parse(bytes.get(at..)?).ok()?;
@@ -290,7 +281,7 @@ impl FileRange {
             expected = Some(header.next_offset());
             if header.next_offset() > self.from {
                 let fits = header.base_offset <= self.from && header.next_offset() <= self.end;
-                return fits.then_some((at, header));
+                return fits.then_some(at);
             }
             at += header.size_bytes();
         }
@@ -332,6 +323,7 @@ impl FileRange {
             return Err(self.segment.corrupt(first.position, reason).into());
         }
         bytes.truncate(kept);
+        self.cache.count_miss(kept);
         Ok(FileSlice { bytes: bytes.freeze(), next_offset })
     }
 

@@ -15,12 +15,12 @@ use thalweg_env::{Clock, Random};
 use thalweg_panics::Critical;
 use thalweg_types::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition};
 
+use crate::backlog_cache::{CacheFigures, READ_THREADS};
 use crate::checkpoint::LogCheckpoint;
 use crate::damage::Damage;
 use crate::error::{DirFailed, OpenError, StorageError, WriteError};
 use crate::layout::{self, StorageMeta};
 use crate::log::Log;
-use crate::read_cache::READ_THREADS;
 
 mod background;
 mod checkpoints;
@@ -61,11 +61,11 @@ pub struct LogDirOptions {
     pub journal_bytes_max: u64,
     /// Memory for the newest batches of all logs. Default 256 MiB.
     pub tail_bytes_max: u64,
-    /// Memory for batches that were read from segments. Default 512 MiB.
+    /// The part of the backlog cache that is only for reads. It also bounds what is read ahead, and what responses hold. Default 512 MiB.
     pub read_cache_bytes_max: u64,
     /// Memory for the offset indexes that readers have loaded. Default 64 MiB.
     pub index_bytes_max: usize,
-    /// Free memory for the batches that were written last. Default: none.
+    /// The rest of the backlog cache, for what was written or read. Default: none.
     pub backlog_cache_bytes_max: u64,
     /// The bytes for each flush from which a busy log bypasses the journal; `None` for never. Default 128 KiB.
     pub bypass_bytes_min: Option<u64>,
@@ -239,7 +239,7 @@ impl LogDir {
             .and_then(|()| self.start_thread("log-reclaim", Inner::reclaim_forever))
             .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever))
             .and_then(|()| {
-                let read_ahead = |inner: &Inner| inner.shared.read_cache.read_ahead_forever();
+                let read_ahead = |inner: &Inner| inner.shared.backlog_cache.read_ahead_forever();
                 (0..READ_THREADS)
                     .try_for_each(|it| self.start_thread(&format!("log-read-{it}"), read_ahead))
             });
@@ -380,19 +380,13 @@ impl LogDir {
         self.inner.shared.tail_budget.bytes()
     }
 
-    /// Bytes in memory of batches that were read from segments.
-    pub fn read_cache_bytes(&self) -> u64 {
-        self.inner.shared.read_cache.bytes() as u64
-    }
-
     /// Bytes in memory of the offset indexes that readers have loaded.
     pub fn index_bytes(&self) -> u64 {
         self.inner.shared.open_files.indexes.bytes() as u64
     }
 
-    /// An upper bound of the free memory that holds written batches.
-    pub fn backlog_cache_bytes(&self) -> u64 {
-        self.inner.shared.backlog_cache.bytes() as u64
+    pub fn backlog_cache(&self) -> CacheFigures {
+        self.inner.shared.backlog_cache.figures()
     }
 
     /// Segment files open now, besides those kept for readers of deleted segments.

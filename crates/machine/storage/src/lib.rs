@@ -9,11 +9,11 @@
 //!     │
 //!     └─────► tail (newest batches, in memory) ──► write behind ──► segments ──► checkpoint ──► journal space is freed
 //!                                    ▲                                ▲
-//!  read ─────────────────────────────┴── else ──► two caches ── else ─┘
+//!  read ─────────────────────────────┴── else ──► the cache ─── else ─┘
 //! ```
 //!
 //! The few logs that carry most of the bytes are flushed in their segments instead, and so written once (`log::bypass`, `dir::saturation`).
-//! The `backlog_cache` has what was written last, and the `read_cache` what is being read from the disk.
+//! The `backlog_cache` keeps what was written and what was read in free memory.
 //!
 //! This crate executes; what may be appended, where a segment ends and what retention may take is decided in `log-core`. Two threads
 //! belong to an open dir, one that flushes and one that writes behind; both only loop over [`LogDir::step_flush`] and
@@ -55,13 +55,13 @@ mod layout;
 mod log;
 mod open_files;
 mod parallel;
-mod read_cache;
 mod replay;
 mod scrub;
 mod segment;
 mod swap;
 mod tail;
 
+pub use backlog_cache::CacheFigures;
 pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
 pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};

@@ -37,6 +37,7 @@ use crate::tail::{self, Tail, TailBatch};
 mod aborted;
 mod age;
 mod bypass;
+mod demand;
 mod maintain;
 mod marks;
 mod read;
@@ -49,6 +50,7 @@ mod truncate;
 mod write_behind;
 
 use bypass::Bypass;
+use demand::Demand;
 use truncate::Cuts;
 
 pub(crate) use aborted::Aborted;
@@ -59,7 +61,7 @@ pub(crate) use rewrite::{Claim, Rewrite};
 pub use time::TimedOffset;
 pub(crate) use time::Unpacking;
 pub(crate) use truncate::BeingCut;
-pub(crate) use write_behind::{Unsynced, checkpoint_of, failed_sync, read_snapshot};
+pub(crate) use write_behind::{UnderWay, Unsynced, checkpoint_of, failed_sync, read_snapshot};
 
 /// One partition's log. Every method is safe to call from any thread; those that may wait for a disk say so.
 #[derive(Debug)]
@@ -100,8 +102,7 @@ struct State {
     understated: Option<(Offset, Timestamp)>,
     /// Base offset of a segment that became the active one with batches, but without an index of aborts.
     unindexed: Option<Offset>,
-    /// It has led, or a consumer has read it, since the segment writer last came by. Other followers would waste the backlog cache.
-    fills_backlog_cache: bool,
+    demand: Demand,
 }
 
 /// What only the holder of the `files` lock changes: what is on disk, beside the segments themselves.
@@ -217,7 +218,7 @@ impl Log {
                 noted_log_start: None,
                 truncated_at: 0,
                 understated: None,
-                fills_backlog_cache: false,
+                demand: Demand::default(),
             }),
             files: Mutex::new(Files {
                 durable_active_base: if parts.is_checkpointed {
@@ -278,7 +279,7 @@ impl Log {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
-        state.fills_backlog_cache = true;
+        state.demand.led();
         let header = header_to_store(produced);
         state.prepare_for(&header);
         let decision = state.core.decide_append(&header, origin, now)?;
@@ -352,7 +353,7 @@ impl Log {
         let now = self.shared.clock.now();
         stamp(&mut bytes, header.base_offset, epoch);
         let mut state = self.state.lock();
-        state.fills_backlog_cache = true;
+        state.demand.led();
         self.append_placed(&mut state, bytes, &BatchHeader { leader_epoch: epoch, ..header }, now)
     }
 

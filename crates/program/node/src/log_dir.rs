@@ -57,7 +57,7 @@ pub(super) async fn open(
     Ok(Arc::new(log_dir))
 }
 
-/// Follows the read cache, which shrinks with a container's memory limit.
+/// Follows the budget for reads, which shrinks with a container's memory limit.
 fn index_bytes_max(read_cache_bytes_max: u64) -> usize {
     usize::try_from(read_cache_bytes_max / 8).unwrap_or(usize::MAX).max(INDEX_BYTES_LEAST)
 }

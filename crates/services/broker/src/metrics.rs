@@ -1,5 +1,6 @@
 //! The broker's metrics. Every handle is resolved once, here, so the hot path only adds to atomics.
 
+mod backlog_cache;
 mod hosted;
 mod maintenance;
 mod share;
@@ -20,6 +21,7 @@ use thalweg_types::ErrorCode;
 use crate::error::AppendError;
 use crate::partition::{Partition, Pending};
 use crate::topic_metrics::TopicMetrics;
+use backlog_cache::CacheMetrics;
 use hosted::HostedMetrics;
 use maintenance::MaintenanceMetrics;
 use share::ShareMetrics;
@@ -46,7 +48,7 @@ pub struct Metrics {
     pub(crate) disk_reserve_bytes: Gauge,
     pub(crate) stray_replicas: Gauge,
     pub(crate) stray_bytes: Gauge,
-    pub(crate) backlog_cache_bytes: Gauge,
+    pub(crate) backlog_cache: CacheMetrics,
     pub(crate) index_cache_bytes: Gauge,
     pub(crate) tiered_storage: TieringMetrics,
     pub(crate) maintenance: MaintenanceMetrics,
@@ -92,7 +94,7 @@ impl Metrics {
             disk_reserve_bytes: Gauge::default(),
             stray_replicas: Gauge::default(),
             stray_bytes: Gauge::default(),
-            backlog_cache_bytes: Gauge::default(),
+            backlog_cache: CacheMetrics::default(),
             index_cache_bytes: Gauge::default(),
             tiered_storage: TieringMetrics::default(),
             maintenance: MaintenanceMetrics::default(),
@@ -196,12 +198,7 @@ impl Metrics {
             Unit::Bytes,
             metrics.stray_bytes.clone(),
         );
-        registry.register_with_unit(
-            "backlog_cache",
-            "Free memory with recent records, including what the kernel has taken back unnoticed",
-            Unit::Bytes,
-            metrics.backlog_cache_bytes.clone(),
-        );
+        metrics.backlog_cache.register(registry);
         registry.register_with_unit(
             "index_cache",
             "Offset indexes that readers have loaded",

@@ -382,7 +382,7 @@ async fn beat(
             () = session.beat_now.notified() => {}
         }
         metrics.disk(log_dir.disk_space());
-        metrics.backlog_cache_bytes.set(log_dir.backlog_cache_bytes().cast_signed());
+        metrics.backlog_cache.set(log_dir.backlog_cache());
         metrics.index_cache_bytes.set(log_dir.index_bytes().cast_signed());
         metrics.damaged_places.set(i64::try_from(log_dir.damages().len()).unwrap_or(i64::MAX));
         metrics.log_dir_failed.set(i64::from(log_dir.failure().is_some()));

@@ -30,7 +30,7 @@ impl BlockBuffer {
     pub fn new(bytes: usize) -> Self {
         let bytes = bytes.next_multiple_of(BLOCK_BYTES);
         if bytes >= HUGE_PAGE_BYTES
-            && let Some(mapping) = Mapping::new(bytes, HUGE_PAGE_BYTES)
+            && let Some(mapping) = Mapping::of_huge_pages(bytes)
         {
             return Self { room: Room::Mapped(mapping), start: 0, bytes };
         }

@@ -4,6 +4,7 @@ mod direct;
 
 use std::fs;
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use rustix::fs::{Access, AtFlags, CWD, FlockOperation};
 use rustix::io::Errno;
 use thalweg_types::Timestamp;
 
-use super::{DirEntry, DirLock, EntryKind, File, Fs, OpenMode, Space, Volume};
+use super::{BLOCK_BYTES, DirEntry, DirLock, EntryKind, File, Fs, OpenMode, Space, Volume};
 use crate::os;
 use direct::DirectHandle;
 
@@ -183,7 +184,14 @@ impl File for RealFile {
 
     fn sync_and_forget(&self) -> io::Result<()> {
         self.file.sync_data()?;
-        os::forget(&self.file)
+        os::forget(&self.file, None)
+    }
+
+    fn forget_before(&self, position: u64) {
+        let whole_blocks = NonZeroU64::new(position - position % BLOCK_BYTES as u64);
+        if whole_blocks.is_some() {
+            let _ = os::forget(&self.file, whole_blocks);
+        }
     }
 
     fn sync_all(&self) -> io::Result<()> {

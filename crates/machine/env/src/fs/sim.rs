@@ -605,7 +605,7 @@ impl Fs for SimFs {
 }
 
 impl Volume for SimVolume {
-    fn sync_files(&self) -> io::Result<()> {
+    fn sync_files_and_names(&self) -> io::Result<()> {
         let mut disk = self.disk.lock();
         disk.require_power()?;
         if disk.life != self.life {
@@ -617,21 +617,14 @@ impl Volume for SimVolume {
             Node::Directory(_) => None,
         });
         match fault {
-            None => {
-                files.for_each(FileNode::sync);
-                Ok(())
-            }
-            Some(Fault::PowerCut) => Err(power_is_off()),
+            None => files.for_each(FileNode::sync),
+            Some(Fault::PowerCut) => return Err(power_is_off()),
             Some(_) => {
                 files.for_each(FileNode::lose);
-                Err(input_output_error())
+                return Err(input_output_error());
             }
         }
-    }
-
-    fn sync_files_and_names(&self) -> io::Result<()> {
-        self.sync_files()?;
-        for node in self.disk.lock().nodes.values_mut() {
+        for node in disk.nodes.values_mut() {
             if let Node::Directory(directory) = node {
                 directory.sync();
             }

@@ -86,7 +86,7 @@ fn a_volume_syncs_the_files_of_all_directories_or_fails_for_all() {
     let path = directory.path().join("f");
     replace_whole(&real, &path, b"real").unwrap();
     if let Some(volume) = real.volume(directory.path()).unwrap() {
-        volume.sync_files().unwrap();
+        volume.sync_files_and_names().unwrap();
     }
 
     for seed in 0..32 {
@@ -98,11 +98,11 @@ fn a_volume_syncs_the_files_of_all_directories_or_fails_for_all() {
             fs.open(path, OpenMode::ReadWrite).unwrap()
         });
         files.iter().for_each(|file| file.write_all_at(&[1; 600], 0).unwrap());
-        volume.sync_files().unwrap();
+        volume.sync_files_and_names().unwrap();
         files.iter().for_each(|file| file.write_all_at(&[2; 600], 0).unwrap());
         fs.inject(fs.operations(), Fault::Io);
-        assert_eq!(volume.sync_files().unwrap_err().raw_os_error(), Some(5));
-        volume.sync_files().unwrap();
+        assert_eq!(volume.sync_files_and_names().unwrap_err().raw_os_error(), Some(5));
+        volume.sync_files_and_names().unwrap();
         for file in &files {
             assert!(file.sync_data().is_err(), "whoever wrote it is told, once");
             file.sync_data().unwrap();
@@ -112,7 +112,7 @@ fn a_volume_syncs_the_files_of_all_directories_or_fails_for_all() {
             let bytes = read_whole(&fs, path, 1024).unwrap().unwrap();
             assert!(bytes.len() == 600 && bytes.iter().all(|byte| *byte != 0), "{bytes:?}");
         }
-        assert!(volume.sync_files().is_err(), "handles do not survive");
+        assert!(volume.sync_files_and_names().is_err(), "handles do not survive");
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
@@ -14,6 +15,10 @@ use rustix::mm::Advice;
 use crate::fs::Volume;
 
 pub(crate) const HUGE_PAGES: Option<Advice> = None;
+
+pub(crate) const SMALL_PAGES: Option<Advice> = None;
+
+pub(crate) const PROVIDE_PAGES: Option<Advice> = None;
 
 /// Discardable memory relies on the exact rules of Linux's `MADV_FREE`, which another kernel need not follow.
 pub(crate) const OFFER_PAGES: Option<Advice> = None;
@@ -40,7 +45,7 @@ pub(crate) fn await_writeback(_: &fs::File) -> io::Result<()> {
 }
 
 /// The page cache keeps what it has.
-pub(crate) fn forget(_: &fs::File) -> io::Result<()> {
+pub(crate) fn forget(_: &fs::File, _: Option<NonZeroU64>) -> io::Result<()> {
     Ok(())
 }
 

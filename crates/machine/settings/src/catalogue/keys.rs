@@ -502,8 +502,8 @@ pub const KEYS: &[Key] = &[
         512 * MIB,
         0,
         UNBOUNDED,
-        "Memory for records that lagging consumers read from disk. It holds read-ahead and \
-         records that a slower consumer will soon reach, and is released when idle.",
+        "The part of the backlog cache that is only for records read from disk. It also bounds \
+         read-ahead, and how much of the cache unsent responses may keep from the kernel.",
     )
     .within_memory(16),
     Key::integer(
@@ -511,8 +511,8 @@ pub const KEYS: &[Key] = &[
         32 * 1024 * MIB,
         0,
         128 * 1024 * MIB,
-        "How much free memory may cache recent records for lagging consumers. The kernel reclaims \
-         it when needed, like the page cache.",
+        "How much more free memory may cache written and read records for lagging consumers. The \
+         kernel reclaims it when needed, like the page cache.",
     )
     .within_memory(2),
     Key::integer(

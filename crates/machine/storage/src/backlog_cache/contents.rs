@@ -1,188 +1,229 @@
-//! Which runs the read cache keeps: those that a reader is about to reach.
+//! Which runs the backlog cache keeps.
 //!
-//! Evicting the least recently used run would fail a backlog that is larger than the cache, because that is the one which a slower
-//! reader needs next. So the cache notes where readers stand. Runs that all have passed go first, which lets a lone reader reuse a
-//! little memory. The cache grows only for readers behind others. At its bound, the run that is farthest ahead of a reader goes.
-//!
-//! ```text
-//!   runs of a segment   [passed] [passed] [ 1 ] [ 2 ] [ 3 ] [ 4 ] [ 1 ] [ 2 ]      numbers: the distance
-//!   readers                               ^                       ^
-//! ```
+//! Written and read runs wait in separate queues, and each kind may fill what the other leaves free. When both need more, each gets half. So
+//! a consumer of old records cannot displace the newest, and producers cannot displace a backlog that is read again. What was read for a
+//! reader that has not reached it yet stays, also against the kernel, because it would only be read twice.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Weak};
 
+use thalweg_env::discardable::Held;
 use thalweg_types::Offset;
 
 use super::Run;
+use crate::segment::Segment;
 
-/// Passed runs stay while the cache is smaller than this, for readers that start a moment later.
-const FLOOR_BYTES: usize = 64 << 20;
+/// A reader that has not taken its run for this long has left.
+const AWAITED_NS: u64 = 5_000_000_000;
 
-/// Runs this close to a reader are being read or were read ahead for it. Evicting one would only have it read twice.
-const NEAR_RUNS: usize = 2;
+/// A cache that is only for reads drops a run that nobody has used for this long.
+const IDLE_NS: u64 = 30_000_000_000;
 
-/// A reader that has not come back for this long has left.
-const READER_NS: u64 = 5_000_000_000;
+/// A segment's id, and the offset after a run.
+type Key = (u64, Offset);
 
-/// A run that nobody waits for is dropped after this long.
-const RUN_NS: u64 = 30_000_000_000;
-
-/// Positions remembered for one segment.
-const READERS_MAX: usize = 64;
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Written,
+    /// Read from the disk, and no reader has reached its end.
+    Awaited,
+    Read,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Contents {
+    written_bytes_max: usize,
+    bytes_max: usize,
     /// By the segment's id.
-    segments: BTreeMap<u64, Cached>,
-    memory_bytes: usize,
-}
-
-/// The cached runs and the readers of one segment. Times are on the monotonic clock.
-#[derive(Debug, Default)]
-struct Cached {
-    /// By their next offset, with the time at which each was loaded. They may overlap.
-    runs: BTreeMap<Offset, (Run, u64)>,
-    /// Oldest first. Fetches do not say who reads, so a reader is recognised by the offset that it asks for.
-    readers: Vec<Reader>,
+    segments: HashMap<u64, Cached>,
+    /// By [`Kind`].
+    queues: [Queue; 3],
+    next_ticket: u64,
+    /// What has left. The caller drops it without the lock, because that takes system calls.
+    pub(super) gone: Vec<Arc<Run>>,
 }
 
 #[derive(Debug)]
-struct Reader {
-    /// The offsets that it read last. It usually continues at their end, but comes back for the rest if it had no room for all.
-    got: Range<Offset>,
-    read_ns: u64,
+struct Cached {
+    segment: Weak<Segment>,
+    /// By their next offset. They may overlap, but none contains another.
+    entries: BTreeMap<Offset, Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    run: Arc<Run>,
+    /// While it is awaited.
+    held: Option<Held>,
+    kind: Kind,
+    ticket: u64,
+    /// A reader of the batches from here on is the one for whom the disk has read them.
+    unserved_from: Offset,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// By ticket, with the time on the monotonic clock at which each was queued.
+    keys: BTreeMap<u64, (Key, u64)>,
+    bytes: usize,
 }
 
 impl Contents {
-    pub(super) fn run_with(&self, segment: u64, offset: Offset) -> Option<&Run> {
-        let (_, (run, _)) =
-            self.segments.get(&segment)?.runs.range(Offset(offset.0 + 1)..).next()?;
-        run.offsets().contains(&offset).then_some(run)
+    pub(super) fn new(written_bytes_max: usize, bytes_max: usize) -> Self {
+        Self { written_bytes_max, bytes_max, ..Self::default() }
     }
 
-    /// The last of the runs that follow on from `run` without a gap, or the first that `is_enough`.
-    pub(super) fn last_following<'a>(
-        &'a self,
+    pub(super) fn bytes(&self) -> usize {
+        self.queues.iter().map(|queue| queue.bytes).sum()
+    }
+
+    fn queue(&self, kind: Kind) -> &Queue {
+        &self.queues[kind as usize]
+    }
+
+    fn entries_after(&self, segment: u64, offset: Offset) -> impl Iterator<Item = &Entry> {
+        let after = move |cached| Cached::after(cached, offset);
+        self.segments.get(&segment).into_iter().flat_map(after)
+    }
+
+    pub(super) fn run_with(&self, segment: u64, offset: Offset) -> Option<&Arc<Run>> {
+        let run = &self.entries_after(segment, offset).next()?.run;
+        run.offsets.contains(&offset).then_some(run)
+    }
+
+    /// A run that is `held` was read for a reader, and any other was written.
+    pub(super) fn insert(
+        &mut self,
+        segment: &Arc<Segment>,
+        run: Arc<Run>,
+        held: Option<Held>,
+        now_ns: u64,
+    ) {
+        let kind = if held.is_some() { Kind::Awaited } else { Kind::Written };
+        let (start, end) = (run.offsets.start, run.offsets.end);
+        if self.run_with(segment.id, start).is_some_and(|known| known.offsets.end >= end) {
+            return;
+        }
+        let overlapping = self.entries_after(segment.id, start).map(|it| it.run.offsets.clone());
+        let contained = overlapping.take_while(|it| it.end <= end).filter(|it| it.start >= start);
+        for offsets in Vec::from_iter(contained) {
+            self.remove((segment.id, offsets.end));
+        }
+        let ticket = self.enqueue(kind, (segment.id, end), run.weight_bytes(), now_ns);
+        let unserved_from = if kind == Kind::Written { end } else { start };
+        let new = || Cached { segment: Arc::downgrade(segment), entries: BTreeMap::new() };
+        let cached = self.segments.entry(segment.id).or_insert_with(new);
+        cached.entries.insert(end, Entry { run, held, kind, ticket, unserved_from });
+        while let Some(oldest) = self.excess() {
+            self.remove(oldest);
+        }
+    }
+
+    fn excess(&self) -> Option<Key> {
+        let bytes_max = self.bytes_max;
+        let (written, is_over) = (self.queue(Kind::Written).bytes, self.bytes() > bytes_max);
+        let kind = if written > self.written_bytes_max || (is_over && written > bytes_max / 2) {
+            Kind::Written
+        } else {
+            is_over.then_some(Kind::Read)?
+        };
+        self.queue(kind).keys.values().next().map(|(key, _)| *key)
+    }
+
+    fn enqueue(&mut self, kind: Kind, key: Key, bytes: usize, now_ns: u64) -> u64 {
+        self.next_ticket += 1;
+        let queue = &mut self.queues[kind as usize];
+        queue.keys.insert(self.next_ticket, (key, now_ns));
+        queue.bytes += bytes;
+        self.next_ticket
+    }
+
+    fn dequeue(&mut self, kind: Kind, ticket: u64, bytes: usize) {
+        let queue = &mut self.queues[kind as usize];
+        queue.keys.remove(&ticket);
+        queue.bytes -= bytes;
+    }
+
+    fn entry_mut(&mut self, (segment, end): Key) -> Option<&mut Entry> {
+        self.segments.get_mut(&segment)?.entries.get_mut(&end)
+    }
+
+    /// A reader has got `from..to` of `run`. Returns whether that has spared the disk a read.
+    pub(super) fn served(
+        &mut self,
         segment: u64,
-        mut run: &'a Run,
-        is_enough: impl Fn(&Run) -> bool,
-    ) -> &'a Run {
-        while !is_enough(run)
-            && let Some(next) = self.run_with(segment, run.next_offset)
+        run: &Run,
+        (from, to): (Offset, Offset),
+        now_ns: u64,
+    ) -> bool {
+        let key = (segment, run.offsets.end);
+        let Some(entry) = self.entry_mut(key) else { return false };
+        let is_hit = from < entry.unserved_from;
+        entry.unserved_from = entry.unserved_from.max(to);
+        if entry.kind != Kind::Written && to == run.offsets.end {
+            self.mark_read(key, now_ns);
+        }
+        is_hit
+    }
+
+    /// Makes it the newest of the read runs.
+    fn mark_read(&mut self, key: Key, now_ns: u64) {
+        let Some(entry) = self.entry_mut(key) else { return };
+        let (kind, old, bytes) = (entry.kind, entry.ticket, entry.run.weight_bytes());
+        self.dequeue(kind, old, bytes);
+        let ticket = self.enqueue(Kind::Read, key, bytes, now_ns);
+        if let Some(entry) = self.entry_mut(key) {
+            (entry.kind, entry.ticket, entry.held) = (Kind::Read, ticket, None);
+        }
+    }
+
+    fn remove(&mut self, (segment, end): Key) {
+        let entry = self.segments.get_mut(&segment).and_then(|it| it.entries.remove(&end));
+        if let Some(Entry { run, kind, ticket, .. }) = entry {
+            self.dequeue(kind, ticket, run.weight_bytes());
+            self.gone.push(run);
+        }
+    }
+
+    /// The kernel has taken `run`. Also removes the lost runs that follow it, so that they are read ahead.
+    pub(super) fn remove_lost(&mut self, segment: u64, run: &Run) {
+        let following = self.entries_after(segment, run.offsets.end).map(|it| &it.run);
+        let lost = following.take_while(|it| it.memory.seems_lost()).map(|it| it.offsets.end);
+        for end in Vec::from_iter(lost.chain([run.offsets.end])) {
+            self.remove((segment, end));
+        }
+    }
+
+    /// Removes the runs of segments that are gone, which may hold erased records, and gives up on readers that have left.
+    pub(super) fn expire(&mut self, now_ns: u64) {
+        let dead = self.segments.iter().filter(|(_, cached)| cached.segment.strong_count() == 0);
+        let keys = dead.flat_map(|(id, cached)| cached.entries.keys().map(|end| (*id, *end)));
+        Vec::from_iter(keys).into_iter().for_each(|key| self.remove(key));
+        while let Some(key) = self.older_than(Kind::Awaited, AWAITED_NS, now_ns) {
+            self.mark_read(key, now_ns);
+        }
+        while self.written_bytes_max == 0
+            && let Some(key) = self.older_than(Kind::Read, IDLE_NS, now_ns)
         {
-            run = next;
+            self.remove(key);
         }
-        run
+        self.segments.retain(|_, cached| !cached.entries.is_empty());
     }
 
-    /// Whether `offset` is not here, and a reader has yet to reach it.
-    pub(super) fn is_wanted(&self, segment: u64, offset: Offset) -> bool {
-        let hindmost = self.segments.get(&segment).and_then(Cached::hindmost_reader);
-        hindmost.is_some_and(|it| it <= offset) && self.run_with(segment, offset).is_none()
+    fn older_than(&self, kind: Kind, age_ns: u64, now_ns: u64) -> Option<Key> {
+        let (key, queued_ns) = self.queue(kind).keys.values().next()?;
+        (now_ns >= queued_ns + age_ns).then_some(*key)
     }
 
-    pub(super) fn insert(&mut self, segment: u64, run: Run, now_ns: u64) {
-        self.memory_bytes += run.memory_bytes;
-        let runs = &mut self.segments.entry(segment).or_default().runs;
-        if let Some((replaced, _)) = runs.insert(run.next_offset, (run, now_ns)) {
-            self.memory_bytes -= replaced.memory_bytes;
-        }
-    }
-
-    /// The reader that stood at `from`, or a new one, stands at `to` now.
-    pub(super) fn move_reader(&mut self, segment: u64, from: Offset, to: Offset, now_ns: u64) {
-        let readers = &mut self.segments.entry(segment).or_default().readers;
-        let came_back = || readers.iter().position(|it| it.got.start < from && from < it.got.end);
-        let known = readers.iter().position(|it| it.got.end == from).or_else(came_back);
-        if let Some(at) = known.or_else(|| (readers.len() == READERS_MAX).then_some(0)) {
-            readers.remove(at);
-        }
-        readers.push(Reader { got: from..to, read_ns: now_ns });
-    }
-
-    /// Evicts passed runs, oldest first, until a run of `bytes` fits below the floor.
-    pub(super) fn evict_passed(&mut self, bytes: usize, bytes_max: usize) -> Vec<Run> {
-        let mut evicted = Vec::new();
-        while self.memory_bytes + bytes > FLOOR_BYTES.min(bytes_max / 2) {
-            let passed = self.segments.iter().filter_map(|(segment, cached)| {
-                let (key, (_, loaded_ns)) = cached.runs.first_key_value()?;
-                cached.is_passed(*key).then_some((*loaded_ns, *segment, *key))
-            });
-            let Some((_, segment, key)) = passed.min() else { break };
-            evicted.extend(self.remove(segment, key));
-        }
-        evicted
-    }
-
-    /// Evicts the run that will be needed last, unless every run is near a reader.
-    pub(super) fn evict_farthest(&mut self) -> Option<Run> {
-        let distances = self.segments.iter().flat_map(|(segment, cached)| {
-            cached.distances().map(|(distance, key)| (distance, *segment, key))
-        });
-        let (_, segment, key) = distances.max().filter(|(distance, ..)| *distance > NEAR_RUNS)?;
-        self.remove(segment, key)
-    }
-
-    fn remove(&mut self, segment: u64, key: Offset) -> Option<Run> {
-        let (run, _) = self.segments.get_mut(&segment)?.runs.remove(&key)?;
-        self.memory_bytes -= run.memory_bytes;
-        Some(run)
-    }
-
-    /// Forgets readers that have left, and evicts old runs that nobody waits for. Also says whether nothing is left.
-    pub(super) fn expire(&mut self, now_ns: u64) -> (Vec<Run>, bool) {
-        let mut expired = Vec::new();
-        self.segments.retain(|_, cached| {
-            cached.readers.retain(|reader| now_ns < reader.read_ns + READER_NS);
-            while let Some((key, (_, loaded_ns))) = cached.runs.first_key_value()
-                && cached.is_passed(*key)
-                && now_ns >= loaded_ns + RUN_NS
-            {
-                expired.extend(cached.runs.pop_first().map(|(_, (run, _))| run));
-            }
-            !cached.runs.is_empty() || !cached.readers.is_empty()
-        });
-        self.memory_bytes -= expired.iter().map(|run| run.memory_bytes).sum::<usize>();
-        (expired, self.segments.is_empty())
+    #[cfg(test)]
+    pub(super) fn discard(&self) {
+        let entries = self.segments.values().flat_map(|cached| cached.entries.values());
+        entries.for_each(|entry| entry.run.memory.discard());
     }
 }
 
 impl Cached {
-    fn hindmost_reader(&self) -> Option<Offset> {
-        self.readers.iter().map(|reader| reader.got.end).min()
-    }
-
-    fn is_passed(&self, next_offset: Offset) -> bool {
-        self.hindmost_reader().is_none_or(|reader| reader >= next_offset)
-    }
-
-    /// For each run, its key and how many runs the nearest reader behind it reads until it has that one.
-    fn distances(&self) -> impl Iterator<Item = (usize, Offset)> {
-        self.runs.keys().scan((usize::MAX, Offset::NONE), |(distance, previous), key| {
-            let is_entered = self.readers.iter().any(|it| (*previous..*key).contains(&it.got.end));
-            *distance = if is_entered { 1 } else { distance.saturating_add(1) };
-            *previous = *key;
-            Some((*distance, *key))
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_reader_that_comes_back_for_the_rest_leaves_nobody_behind() {
-        let mut contents = Contents::default();
-        let mut hindmost_after = |from, to| {
-            contents.move_reader(1, Offset(from), Offset(to), 0);
-            contents.segments[&1].hindmost_reader()
-        };
-        hindmost_after(0, 100);
-        assert_eq!(hindmost_after(90, 200), Some(Offset(200)));
-        assert_eq!(hindmost_after(200, 300), Some(Offset(300)));
-        assert_eq!(hindmost_after(200, 250), Some(Offset(250)), "a second reader");
-        assert_eq!(hindmost_after(300, 400), Some(Offset(250)));
+    fn after(&self, offset: Offset) -> impl Iterator<Item = &Entry> {
+        self.entries.range(Offset(offset.0 + 1)..).map(|(_, entry)| entry)
     }
 }

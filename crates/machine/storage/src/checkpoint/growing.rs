@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, BytesMut};
-use thalweg_env::fs::{self, File, Fs, OpenMode};
+use thalweg_env::fs::{self, BLOCK_BYTES, File, Fs, OpenMode};
 use thalweg_types::{Offset, TopicIdPartition};
 
 use super::{
@@ -55,7 +55,10 @@ impl Growing {
         let bytes = (HEAD_BYTES + whole.len()) as u64;
         fs::replace_whole(fs, path, &[&head(bytes), whole].concat())?;
         let bytes_max = (bytes + bytes.max(CHANGE_BYTES_MIN)).min(BYTES_MAX);
-        Ok(Self { file: fs.open(path, OpenMode::ReadWrite)?, bytes, bytes_max })
+        let file = fs.open(path, OpenMode::ReadWrite)?;
+        // The page cache holds a large write in large pieces, and each change of the head would make one of them dirty.
+        file.forget_before(bytes.next_multiple_of(BLOCK_BYTES as u64));
+        Ok(Self { file, bytes, bytes_max })
     }
 
     /// Appends durably. Returns `None`, and appends nothing, if the file should be replaced instead.

@@ -106,7 +106,6 @@ impl LogDir {
     /// Makes the provisional folders, whole and durable.
     fn fill_folders(&self, logs: &[Placed<'_>], position: u64) -> Vec<Outcome<()>> {
         let shared = &self.inner.shared;
-        // Use a separate handle from the segment writer's, because each handle reports a failure only once.
         if logs.len() >= FEW_LOGS
             && let Ok(Some(volume)) = shared.fs.volume(&shared.path)
         {

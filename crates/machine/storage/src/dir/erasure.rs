@@ -32,7 +32,15 @@ const TURN_NS: u64 = 250_000_000;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sweep {
     /// On the monotonic clock.
-    pub(super) begun_ns: u64,
+    begun_ns: u64,
+    /// It cannot go on before the segments have what the journal holds.
+    pub(super) is_waiting: bool,
+}
+
+impl Sweep {
+    pub(super) fn begin(now_ns: u64) -> Self {
+        Self { begun_ns: now_ns, is_waiting: false }
+    }
 }
 
 /// The sweeps since the start.
@@ -98,7 +106,10 @@ impl Inner {
             || counts.awaited.load(Ordering::SeqCst) > counts.ended.load(Ordering::SeqCst);
         if self.is_as_old(*sweep, if is_awaited() { 0 } else { WAIT_NS }) {
             shared.check_health()?;
-            match self.erase_for_a_turn() {
+            let erasing = self.erase_for_a_turn();
+            let is_waiting = matches!(erasing, Ok(Erasing::Waiting | Erasing::Switched));
+            *sweep = sweep.map(|it| Sweep { is_waiting, ..it });
+            match erasing {
                 Ok(Erasing::Zeroed | Erasing::Switched) => return Ok(true),
                 Ok(Erasing::Waiting) => {}
                 Ok(Erasing::Done) => {
@@ -113,7 +124,7 @@ impl Inner {
         if sweep.is_none() && (shared.has_erased.swap(false, Ordering::AcqRel) || is_awaited()) {
             counts.begun.fetch_add(1, Ordering::SeqCst);
             shared.journal().mark_stale();
-            *sweep = Some(Sweep { begun_ns: shared.clock.monotonic_ns() });
+            *sweep = Some(Sweep::begin(shared.clock.monotonic_ns()));
         }
         Ok(false)
     }

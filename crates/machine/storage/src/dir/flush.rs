@@ -53,7 +53,7 @@ impl Inner {
         let mut flushing = self.flushing.lock();
         shared.check_health()?;
         let (begun_ns, was_writing) = (shared.clock.monotonic_ns(), self.writing.is_locked());
-        let mut turn = shared.read_cache.turns.begin_flush();
+        let mut turn = shared.backlog_cache.turns.begin_flush();
         let deferring = self.take_deferring();
         let writes =
             self.begin_segment_flushes(&deferring, flushing.saturation.is_turn_of_journal())?;

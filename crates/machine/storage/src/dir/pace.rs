@@ -74,10 +74,10 @@ impl<'a> Pacer<'a> {
         pace.piece_bytes
     }
 
-    /// The last piece was shorter than it was allowed to be.
-    pub(crate) fn wrote_only(&mut self, bytes: u64) {
+    /// The last piece had this size, whatever it was told.
+    pub(crate) fn wrote(&mut self, bytes: u64) {
         if let Some((pace, _)) = &mut self.present {
-            pace.period = pace.period.mul_f64((bytes as f64 / pace.piece_bytes as f64).min(1.0));
+            pace.period = pace.period.mul_f64(bytes as f64 / pace.piece_bytes as f64);
         }
     }
 

@@ -31,7 +31,6 @@ use crate::layout::{self, StorageMeta};
 use crate::log::{Log, Unpacking};
 use crate::open_files::OpenFiles;
 use crate::parallel::{self, in_parallel};
-use crate::read_cache::ReadCache;
 use crate::scrub::Scrubber;
 use crate::segment::Segment;
 use crate::tail::TailBudget;
@@ -69,8 +68,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
     let was_clean = clean_mark.is_some();
     let checkpoints = read_checkpoint(&*fs, &path).map_err(at("read the checkpoint"))?;
 
-    let volume = fs.volume(&path).map_err(at("open"))?;
-    let shared = Arc::new(shared(&options, volume));
+    let shared = Arc::new(shared(&options));
     let mut replay = Replay {
         shared,
         checkpoints,
@@ -143,11 +141,10 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
     })
 }
 
-fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Shared {
+fn shared(options: &LogDirOptions) -> Shared {
     Shared {
         path: options.path.clone(),
         fs: Arc::clone(&options.fs),
-        volume,
         room: Room::new(options.reserve),
         ballast: Arc::new(Ballast::new(
             Arc::clone(&options.fs),
@@ -155,14 +152,11 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
             options.ballast_bytes,
         )),
         open_files: Arc::new(OpenFiles::new(options.segment_files_max, options.index_bytes_max)),
-        read_cache: Arc::new(ReadCache::new(
-            usize::try_from(options.read_cache_bytes_max).unwrap_or(usize::MAX),
-            Arc::clone(&options.clock),
-            options.threads,
-        )),
         backlog_cache: Arc::new(BacklogCache::new(
             usize::try_from(options.backlog_cache_bytes_max).unwrap_or(usize::MAX),
             usize::try_from(options.read_cache_bytes_max).unwrap_or(usize::MAX),
+            Arc::clone(&options.clock),
+            options.threads,
         )),
         unpacking: Unpacking::default(),
         clock: Arc::clone(&options.clock),
@@ -181,6 +175,7 @@ fn shared(options: &LogDirOptions, volume: Option<Box<dyn fs::Volume>>) -> Share
         deferred_bytes_passed: AtomicU64::new(0),
         evict_below: AtomicU64::new(0),
         written_behind_bytes: AtomicU64::new(0),
+        gathered_bytes: AtomicU64::new(0),
         append_rate: AtomicU64::new(0),
         is_saturated: false.into(),
         failed: OnceLock::new(),

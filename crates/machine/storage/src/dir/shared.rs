@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::Wake;
 
 use parking_lot::{Condvar, Mutex};
-use thalweg_env::fs::{Ballast, Fs, Volume, check_present, is_out_of_space};
+use thalweg_env::fs::{Ballast, Fs, check_present, is_out_of_space};
 use thalweg_env::{Clock, Random};
 use thalweg_types::TopicIdPartition;
 
@@ -23,7 +23,6 @@ use crate::error::{AppendError, DirFailed, WriteError};
 use crate::journal::{Journal, Written};
 use crate::log::Unpacking;
 use crate::open_files::OpenFiles;
-use crate::read_cache::ReadCache;
 use crate::scrub::Scrubber;
 use crate::segment::Segment;
 use crate::tail::TailBudget;
@@ -33,12 +32,9 @@ use crate::tail::TailBudget;
 pub(crate) struct Shared {
     pub(crate) path: PathBuf,
     pub(crate) fs: Arc<dyn Fs>,
-    /// To sync very many files at once; `None` where that cannot be relied on.
-    pub(super) volume: Option<Box<dyn Volume>>,
     pub(crate) room: Room,
     pub(crate) ballast: Arc<Ballast>,
     pub(crate) open_files: Arc<OpenFiles>,
-    pub(crate) read_cache: Arc<ReadCache>,
     pub(crate) backlog_cache: Arc<BacklogCache>,
     pub(crate) unpacking: Unpacking,
     pub(crate) clock: Arc<dyn Clock>,
@@ -60,6 +56,8 @@ pub(crate) struct Shared {
     pub(super) deferred_bytes_passed: AtomicU64,
     /// What the segment writer has written so far, to segments and to journal files.
     pub(crate) written_behind_bytes: AtomicU64,
+    /// How much the segment writer leaves unwritten on purpose, so that it has more for each of very many logs.
+    pub(super) gathered_bytes: AtomicU64,
     /// Bytes a second, lately.
     pub(super) append_rate: AtomicU64,
     /// The disk cannot write everything twice (`saturation.rs`).
@@ -239,7 +237,7 @@ impl Shared {
     pub(super) fn stop(&self) {
         self.stop.store(true, Ordering::Release);
         self.background.wake();
-        self.read_cache.stop();
+        self.backlog_cache.stop();
         let _guard = self.signal.lock();
         self.flusher.notify_all();
         self.writer.notify_all();
@@ -252,7 +250,12 @@ impl Shared {
 
     /// Whether the segment writer is behind although it hardly rests. A smaller backlog is normal on a busy machine, because it is paced.
     pub(super) fn is_behind(&self) -> bool {
-        self.tail_budget.unwritten_bytes() > 3 * self.pass_bytes() || self.is_short()
+        self.overdue_bytes() > 3 * self.pass_bytes() || self.is_short()
+    }
+
+    fn overdue_bytes(&self) -> u64 {
+        let gathered_bytes = self.gathered_bytes.load(Ordering::Relaxed);
+        self.tail_budget.unwritten_bytes().saturating_sub(gathered_bytes)
     }
 
     /// A pacer for writing segments, or for preparing journal files.
@@ -265,7 +268,8 @@ impl Shared {
             return Pace::FULL;
         }
         let append_rate = self.append_rate.load(Ordering::Relaxed);
-        Pace::of(self.tail_budget.unwritten_bytes(), self.tail_bytes_max / 2, append_rate)
+        let full_bytes = self.tail_bytes_max / 2 - self.gathered_bytes.load(Ordering::Relaxed);
+        Pace::of(self.overdue_bytes(), full_bytes, append_rate)
     }
 
     /// Until this is dropped, segments are written as fast as the disk can: the caller waits for them, or for what their writer holds.
@@ -333,7 +337,7 @@ impl Shared {
         self.observer.disk_space_changed(is_low);
     }
 
-    pub(super) fn report_room(&self) {
+    pub(crate) fn report_room(&self) {
         if self.room_wanted.load(Ordering::Acquire)
             && self.has_room()
             && self.room_wanted.swap(false, Ordering::AcqRel)

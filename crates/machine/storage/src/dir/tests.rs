@@ -183,7 +183,7 @@ pub(super) fn read_all(log: &Log, mut from: Offset) -> Vec<(Offset, Vec<u8>)> {
                 Chunk::File(range) => {
                     let read = range.read().unwrap();
                     if let Some(cached) = range.read_cached().unwrap() {
-                        // A run of the read cache may end earlier.
+                        // A run of the backlog cache may end earlier.
                         assert!(!cached.bytes.is_empty() && read.bytes.starts_with(&cached.bytes));
                     }
                     read.bytes.to_vec()

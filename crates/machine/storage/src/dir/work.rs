@@ -4,7 +4,6 @@ use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use thalweg_env::fs;
 use thalweg_types::TopicIdPartition;
@@ -17,32 +16,19 @@ use super::presence::Presence;
 use crate::checkpoint::Growing;
 use crate::error::{StorageError, WriteError};
 use crate::journal::PREWRITE_BYTES;
-use crate::log::{Log, Unsynced};
+use crate::log::{Log, UnderWay, Unsynced};
 use crate::parallel::in_parallel;
 use crate::segment::Segment;
 
 /// A pass that writes less for each log than this costs more for opening and syncing files than for what it writes.
 const WORTHWHILE_BYTES: u64 = 256 << 10;
 
-/// With so few logs, a pass is cheap whatever it writes.
+/// With fewer logs, a pass is cheap whatever it writes. More are written in groups of this size.
 pub(super) const FEW_LOGS: usize = 64;
-
-/// How long a pass waits to become worthwhile.
-const PUT_OFF_MAX: Duration = Duration::from_secs(1);
-
-/// A sync of the whole volume that took longer had to wait for what other programs write there.
-const TOGETHER_MAX: Duration = Duration::from_secs(1);
-
-/// How many passes sync each file by itself after that.
-const ALONE_PASSES: u32 = 32;
 
 /// What the segment writer remembers from one pass to the next.
 #[derive(Debug, Default)]
 pub(super) struct Writing {
-    /// Since when, on the monotonic clock, a pass is put off because it would write little to each of many logs.
-    put_off_since_ns: Option<u64>,
-    /// Passes that are still to sync each file by itself.
-    alone_passes: u32,
     presence: Presence,
     /// When, on the monotonic clock, the last attempt to write the checkpoint began.
     pub(super) checkpointed_at_ns: u64,
@@ -54,7 +40,7 @@ pub(super) struct Writing {
 impl Writing {
     /// Of a dir that was opened at this time of the monotonic clock.
     pub(super) fn new(now_ns: u64) -> Self {
-        Self { sweep: Some(Sweep { begun_ns: now_ns }), ..Self::default() }
+        Self { sweep: Some(Sweep::begin(now_ns)), ..Self::default() }
     }
 }
 
@@ -68,13 +54,8 @@ impl Inner {
         let mut done = self.empty_trash();
         self.shared.measure_space();
         let journal = self.shared.journal();
-        let is_short = self.shared.is_short();
-        let target = if is_short { u64::MAX } else { journal.write_behind_target() };
-        let passed = if is_short || !self.is_put_off(target, &mut writing) {
-            self.write_behind_noting_space(target, &mut writing)
-        } else {
-            Ok(false)
-        };
+        let target = if self.shared.is_short() { u64::MAX } else { self.target(writing.sweep) };
+        let passed = self.write_behind_noting_space(target, &mut writing);
         if passed.is_ok() && !self.shared.room.is_low() {
             self.shared.ballast.replenish();
             done |= journal.prepare_ahead(self.next_piece(self.shared.pacer())).unwrap_or_else(
@@ -98,26 +79,21 @@ impl Inner {
         Ok(done)
     }
 
-    /// Whether to let more gather before the next pass, while memory and the journal have room: it would open, write and sync the files of
-    /// very many logs for little in each. Not while the journal is written through the page cache, where one more file costs more.
-    fn is_put_off(&self, target: u64, writing: &mut Writing) -> bool {
-        let logs = self.logs.read();
+    /// The journal position below which frames are due now. Very many logs with little in each are left to gather more, unless a sweep waits
+    /// for them. Nor do they gather while the journal is written through the page cache, where one more file costs more.
+    fn target(&self, sweep: Option<Sweep>) -> u64 {
+        let (shared, journal) = (&self.shared, self.shared.journal());
+        let (target, logs) = (journal.write_behind_target(), self.logs.read());
         let due = logs.values().map(|log| log.oldest_uncovered()).filter(|oldest| *oldest < target);
         let (count, oldest) =
             due.fold((0, target), |(count, least), oldest| (count + 1, least.min(oldest)));
-        let is_worthwhile = (target - oldest) / (count as u64).max(1) >= WORTHWHILE_BYTES
-            || !self.shared.journal().is_staged();
-        if count < FEW_LOGS || is_worthwhile || !self.shared.doomed.lock().is_empty() {
-            writing.put_off_since_ns = None;
-            return false;
-        }
-        let now_ns = self.shared.clock.monotonic_ns();
-        let since_ns = *writing.put_off_since_ns.get_or_insert(now_ns);
-        let is_over = now_ns.saturating_sub(since_ns) >= PUT_OFF_MAX.as_nanos() as u64;
-        if is_over {
-            writing.put_off_since_ns = None;
-        }
-        !is_over
+        let gathers =
+            count >= FEW_LOGS && journal.is_staged() && !sweep.is_some_and(|it| it.is_waiting);
+        let wanted = (count as u64 * WORTHWHILE_BYTES)
+            .min(shared.tail_bytes_max.min(journal.bytes_max()) / 8 * 3);
+        shared.gathered_bytes.store(if gathers { wanted } else { 0 }, Ordering::Relaxed);
+        // The writer comes by when a file has ended, so the nearest end counts.
+        if gathers && target - oldest + journal.file_bytes() / 2 < wanted { 0 } else { target }
     }
 
     /// A pass that finds no space makes the dir refuse records; one that succeeds ends that.
@@ -182,9 +158,8 @@ impl Inner {
         let named: HashSet<_> = doomed.iter().map(|(id, _)| id).chain(wanted).copied().collect();
         let is_due = |log: &&Arc<Log>| log.oldest_uncovered() < target || named.contains(&log.id());
         let due: Vec<Arc<Log>> = logs.iter().filter(is_due).cloned().collect();
-        let outcomes = self
-            .write_segments(&due, writing)
-            .map_err(|error| self.shared.fail("write segments", error))?;
+        let outcomes =
+            self.write_segments(&due).map_err(|error| self.shared.fail("write segments", error))?;
         let mut written = HashMap::new();
         for (log, outcome) in due.into_iter().zip(outcomes) {
             match outcome {
@@ -221,30 +196,40 @@ impl Inner {
     }
 
     /// Brings the segments of these logs up to date, each with its own outcome, in their order.
-    fn write_segments(
-        &self,
-        logs: &[Arc<Log>],
-        writing: &mut Writing,
-    ) -> io::Result<Vec<Result<(), WriteError>>> {
-        let workers = if self.shared.pace().is_gentle() { 1 } else { self.shared.workers };
-        let volume = self.shared.volume.as_ref().filter(|_| logs.len() >= FEW_LOGS);
-        let Some(volume) = volume.filter(|_| writing.alone_passes == 0) else {
-            writing.alone_passes = writing.alone_passes.saturating_sub(1);
-            return in_parallel(logs, workers, |log| log.write_behind());
-        };
-        let written = in_parallel(logs, workers, |log| log.write_unsynced())?;
-        let begun_ns = self.shared.clock.monotonic_ns();
-        // The failure may concern another program's files. In that case each file is synced separately.
-        let is_durable = volume.sync_files().is_ok();
-        let took_ns = self.shared.clock.monotonic_ns().saturating_sub(begun_ns);
-        if took_ns > TOGETHER_MAX.as_nanos() as u64 {
-            writing.alone_passes = ALONE_PASSES;
+    fn write_segments(&self, logs: &[Arc<Log>]) -> io::Result<Vec<Result<(), WriteError>>> {
+        if logs.len() < FEW_LOGS {
+            return in_parallel(logs, self.workers(), |log| log.write_behind());
         }
-        let conclude = |(log, written): (&Arc<Log>, Result<Option<Unsynced>, _>)| match written? {
-            Some(unsynced) => log.conclude_unsynced(unsynced, is_durable),
-            None => Ok(()),
+        let mut outcomes = Vec::with_capacity(logs.len());
+        for group in logs.chunks(FEW_LOGS) {
+            outcomes.extend(self.write_group(group)?);
+            self.shared.move_eviction();
+            group.iter().for_each(|log| log.evict(self.shared.evict_below()));
+            self.shared.report_room();
+        }
+        Ok(outcomes)
+    }
+
+    /// Writes all and then syncs them, newest first. The file system commits once, and the other syncs find little to do.
+    fn write_group(&self, logs: &[Arc<Log>]) -> io::Result<Vec<Result<(), WriteError>>> {
+        let under_way = UnderWay::default();
+        let written = in_parallel(logs, self.workers(), |log| log.write_unsynced(&under_way))?;
+        under_way.finish()?;
+        let unsynced: Vec<_> = written.iter().rev().flatten().flatten().collect();
+        let synced = in_parallel(&unsynced, self.workers(), |it| it.sync())?;
+        synced.into_iter().collect::<io::Result<()>>()?;
+        // A sync that succeeds after a failed one proves nothing (D1).
+        if let Err(failed) = self.shared.check_health() {
+            return Ok(logs.iter().map(|_| Err(failed.clone().into())).collect());
+        }
+        let conclude = |(log, written): (&Arc<Log>, Result<Option<Unsynced>, _>)| {
+            written?.map_or(Ok(()), |synced| log.conclude_synced(synced))
         };
         Ok(logs.iter().zip(written).map(conclude).collect())
+    }
+
+    fn workers(&self) -> usize {
+        if self.shared.pace().is_gentle() { 1 } else { self.shared.workers }
     }
 
     /// Without space for segments or the checkpoint, deleted segments may still go where the journal alone remembers their deletion.
@@ -320,17 +305,14 @@ impl Inner {
         done
     }
 
-    /// Releases the written batches that readers who keep up have passed, and what the caches need no more.
+    /// Releases the written batches that readers who keep up have passed, and what the cache needs no more.
     fn evict(&self) {
         let shared = &self.shared;
-        // A region's unfilled rest is lost, so only a pass of some size ends one.
-        shared.backlog_cache.offer_partial(shared.pass_bytes() as usize / 32);
         if shared.tail_budget.bytes() > shared.recent_bytes() {
             shared.move_eviction();
             self.logs.read().values().for_each(|log| log.evict(shared.evict_below()));
         }
         shared.backlog_cache.expire();
-        shared.read_cache.expire();
     }
 
     pub(super) fn write_behind_forever(&self) {

@@ -32,6 +32,10 @@ impl Journal {
         self.limits.file_bytes
     }
 
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.limits.bytes_max
+    }
+
     /// Of all its files.
     pub(crate) fn total_bytes(&self) -> u64 {
         self.inner.lock().total_bytes()

@@ -13,7 +13,6 @@
 //! the segment cannot be written at once. After each sync a small frame says how far the segment reaches, so that recovery can tell damage
 //! from the torn end of a write (D3).
 
-use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -22,7 +21,7 @@ use thalweg_env::fs::{File, is_out_of_space};
 use thalweg_record::BatchHeader;
 use thalweg_types::{Durability, Offset};
 
-use super::write_behind::bytes_of;
+use super::write_behind::{bytes_of, write_at_once};
 use super::{Files, Log, State};
 use crate::error::{AppendError, DirFailed};
 use crate::journal::EntryKind;
@@ -36,10 +35,6 @@ const SATURATED_SHARE_DIVISOR: u64 = 64;
 
 /// Journaled batches that a flush writes to the segment on its way. More are left to the segment writer, because producers would wait.
 const BACKLOG_BYTES_MAX: u64 = 4 << 20;
-
-/// From this size on, a write goes past the page cache. A smaller one is cheaper as one request to the disk than as three (`env`'s
-/// `direct.rs`), and the disk can take it beside those of other logs.
-const UNCACHED_BYTES_MIN: u64 = 512 << 10;
 
 /// A log's way to the disk.
 #[derive(Debug, Default)]
@@ -193,7 +188,7 @@ impl Log {
         let (Some(segment), Some(last)) = (segment, batches.last()) else { return Ok(None) };
         // The journal's files are open already.
         let Ok(file) = segment.log_file() else { return Ok(None) };
-        match write(&*file, &batches) {
+        match write_at_once(&*file, &batches) {
             Ok(()) => {
                 let (end, bytes) = (last.next_offset, bytes_of(&batches));
                 Ok(Some(SegmentWrite { log: self, _files: files, file, end, bytes }))
@@ -206,18 +201,6 @@ impl Log {
             Err(error) => Err(self.shared.fail("write segments", error)),
         }
     }
-}
-
-fn write(file: &dyn File, batches: &[TailBatch]) -> io::Result<()> {
-    let mut slices: Vec<_> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
-    let position = batches[0].placement.position;
-    if bytes_of(batches) < UNCACHED_BYTES_MIN {
-        file.write_all_vectored_at(&mut slices, position)?;
-    } else {
-        file.write_all_uncached_at(&mut slices, position)?;
-    }
-    file.start_writeback();
-    Ok(())
 }
 
 impl SegmentWrite<'_> {

@@ -100,10 +100,13 @@ impl Log {
             });
         }
         let end = end.min(offsets.log_end());
+        if audience == Audience::Consumer {
+            let is_in_segment = from < end && state.tail.from(from).is_none();
+            state.demand.read(from, is_in_segment);
+        }
         if from >= end {
             return Ok(ReadSlice::default());
         }
-        state.fills_backlog_cache |= audience == Audience::Consumer;
         if let Some(batches) = state.tail.from(from) {
             let mut slice = ReadSlice::default();
             let mut needs_one = at_least_one;
@@ -153,8 +156,7 @@ impl Log {
             end,
             bytes_max,
             at_least_one,
-            cache: Arc::clone(&self.shared.read_cache),
-            backlog: Arc::clone(&self.shared.backlog_cache),
+            cache: Arc::clone(&self.shared.backlog_cache),
         };
         Ok(ReadSlice { chunks: vec![Chunk::File(range)], bytes: bytes_max.min(left) })
     }

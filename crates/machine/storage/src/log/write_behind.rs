@@ -4,7 +4,7 @@
 //! say is taken in the same moment as the batches, so that the two agree. The journal may forget the frames only after that checkpoint
 //! is durable, which the dir tells by [`Log::covered`].
 //!
-//! Very many logs are written first and then synced together: a sync for each costs the disk more than what it writes.
+//! Very many logs are written in groups, through the page cache, and each group is then synced (ADR 10).
 //!
 //! [`Placement`]: thalweg_log_core::Placement
 
@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 use thalweg_env::fs::{
     BLOCK_BYTES, File, Fs, OpenMode, is_out_of_space, read_whole, remove_file_if_there,
 };
@@ -32,6 +32,13 @@ const BLOCK: u64 = BLOCK_BYTES as u64;
 
 /// A log that is to bypass the journal is written again and again, until little has come in the meantime. Other logs must get their turn.
 const CATCH_UP_ROUNDS_MAX: u32 = 4;
+
+/// Writes of a group at a time. A flush of the journal waits behind them, and more are no faster.
+const UNDER_WAY_MAX: usize = 4;
+
+/// From this size on, a write goes past the page cache. A smaller one is cheaper as one request to the disk than as three (`env`'s
+/// `direct.rs`), and the disk can take it beside those of other logs.
+const UNCACHED_BYTES_MIN: u64 = 512 << 10;
 
 /// Producer snapshots kept besides the one that the checkpoint names, should that be damaged.
 const OLDER_SNAPSHOTS_KEPT: usize = 1;
@@ -69,9 +76,34 @@ pub(crate) struct Unsynced {
     segment: Arc<Segment>,
     /// The handle that did the write. It reports failures that a handle opened later would miss.
     file: Arc<dyn File>,
-    end_position: u64,
     /// [`Files::passes`] at that time.
     pass: u64,
+}
+
+/// The files of a group whose writes the disk has been given, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct UnderWay(Mutex<VecDeque<Arc<dyn File>>>);
+
+impl Unsynced {
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.file.sync_data()
+    }
+}
+
+impl UnderWay {
+    /// Waits for the oldest write if this one is too many.
+    fn add(&self, file: &Arc<dyn File>) -> io::Result<()> {
+        let mut files = self.0.lock();
+        files.push_back(Arc::clone(file));
+        let is_full = files.len() >= UNDER_WAY_MAX;
+        let oldest = files.pop_front_if(|_| is_full);
+        drop(files);
+        oldest.map_or(Ok(()), |file| file.await_writeback().map_err(failed_sync))
+    }
+
+    pub(crate) fn finish(self) -> io::Result<()> {
+        self.0.into_inner().iter().try_for_each(|file| file.await_writeback())
+    }
 }
 
 impl Log {
@@ -107,11 +139,9 @@ impl Log {
             state.segments.insert(segment.base_offset, segment);
         }
         let has_more = state.tail.unwritten().nth(work.batches.len()).is_some();
-        let fills_backlog_cache = state.fills_backlog_cache;
-        // Batches that came meanwhile may be the last for a long time.
-        state.fills_backlog_cache &= has_more;
-        if fills_backlog_cache {
-            for batches in by_segment(&work.batches) {
+        if let Some(from) = state.demand.take(self.shared.clock.monotonic_ns(), has_more) {
+            let wanted = &work.batches[work.batches.partition_point(|it| it.next_offset <= from)..];
+            for batches in by_segment(wanted) {
                 let segment =
                     state.segments.get(&batches[0].placement.segment_base_offset).cloned();
                 let keep = |it| self.shared.backlog_cache.keep(&it, batches);
@@ -131,42 +161,55 @@ impl Log {
         files.passes += 1;
     }
 
-    /// The first half of [`Log::write_behind`] where many logs are synced together: writes and does not sync. `None` when the log was
-    /// brought up to date for good, because more is to be done than to lengthen a segment.
-    pub(crate) fn write_unsynced(&self) -> Result<Option<Unsynced>, WriteError> {
+    /// The first half of [`Log::write_behind`] for a log in a group: writes and does not sync. `None` when the log was brought up to date
+    /// for good, because it has much to write, or more to do than to lengthen a segment.
+    pub(crate) fn write_unsynced(
+        &self,
+        under_way: &UnderWay,
+    ) -> Result<Option<Unsynced>, WriteError> {
         let mut files = self.files.lock();
         self.choose_way();
         let work = self.collect(&self.state.lock(), &files);
-        let Some(segment) = self.lengthened(&work, &files) else {
+        let bytes = bytes_of(&work.batches);
+        let Some(segment) = self.lengthened(&work, &files).filter(|_| bytes < UNCACHED_BYTES_MIN)
+        else {
             self.write_behind_holding(&mut files)?;
+            drop(files);
+            self.shared.report_room();
             return Ok(None);
         };
+        let mut pacer = self.shared.pacer();
+        pacer.next_piece();
         let written = segment.log_file().and_then(|file| {
-            let end_position = self.write_batches(&*file, &work.batches, work.stored_to)?;
+            let stored_count = work.batches.partition_point(|it| it.base_offset < work.stored_to);
+            write_at_once(&*file, &work.batches[stored_count..])?;
             if work.epochs_changed {
                 self.write_epochs(&work.checkpoint)?;
             }
-            Ok((file, end_position))
+            under_way.add(&file)?;
+            Ok(file)
         });
-        let (file, end_position) = written.map_err(|error| self.classify(error))?;
-        Ok(Some(Unsynced { work, segment, file, end_position, pass: files.passes }))
+        let file = written.map_err(|error| self.classify(error))?;
+        let pass = files.passes;
+        drop(files);
+        self.shared.written_behind_bytes.fetch_add(bytes, Ordering::Relaxed);
+        pacer.wrote(bytes);
+        pacer.rest();
+        Ok(Some(Unsynced { work, segment, file, pass }))
     }
 
-    /// The second half. `is_durable` says that all files were synced since; if not, this one is.
-    pub(crate) fn conclude_unsynced(
-        &self,
-        unsynced: Unsynced,
-        is_durable: bool,
-    ) -> Result<(), WriteError> {
-        let Unsynced { work, segment, file, end_position, pass } = unsynced;
+    /// The second half, after [`Unsynced::sync`].
+    pub(crate) fn conclude_synced(&self, synced: Unsynced) -> Result<(), WriteError> {
+        let Unsynced { work, segment, file, pass } = synced;
         let mut files = self.files.lock();
         if files.passes != pass {
             // Another thread has written the same batches since, or truncated them.
             return Ok(());
         }
-        let synced = if is_durable { Ok(()) } else { file.sync_data().map_err(failed_sync) };
-        synced
-            .and_then(|()| cover_batches(&segment, &work.batches, end_position))
+        let end_position = work.batches[0].placement.position + bytes_of(&work.batches);
+        // These pages are cheaper for the next group than new ones.
+        file.forget_before(end_position);
+        cover_batches(&segment, &work.batches, end_position)
             .map_err(|error| self.classify(error))?;
         self.conclude(work, Vec::new(), &mut files);
         Ok(())
@@ -333,7 +376,7 @@ impl Log {
             take(&mut rest, piece_end - position, &mut piece);
             file.write_all_uncached_at(&mut piece, position)?;
             self.shared.written_behind_bytes.fetch_add(piece_end - position, Ordering::Relaxed);
-            pacer.wrote_only(piece_end - position);
+            pacer.wrote(piece_end - position);
             position = piece_end;
         }
         pacer.rest();
@@ -464,6 +507,19 @@ fn place_producers(
         Some((at, since)) => ProducersAt::Snapshot { at, since: since.snapshot(log_end).into() },
         None => ProducersAt::snapshot_of(log_end),
     }
+}
+
+/// Has the disk begin to write consecutive batches of one segment.
+pub(super) fn write_at_once(file: &dyn File, batches: &[TailBatch]) -> io::Result<()> {
+    let Some(position) = batches.first().map(|it| it.placement.position) else { return Ok(()) };
+    let mut slices: Vec<_> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
+    if bytes_of(batches) < UNCACHED_BYTES_MIN {
+        file.write_all_vectored_at(&mut slices, position)?;
+    } else {
+        file.write_all_uncached_at(&mut slices, position)?;
+    }
+    file.start_writeback();
+    Ok(())
 }
 
 /// Moves so many bytes from the front of `from` to `to`.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
@@ -25,10 +26,6 @@ const SYNCFS_TRUSTED_TYPES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 struct RealVolume(fs::File);
 
 impl Volume for RealVolume {
-    fn sync_files(&self) -> io::Result<()> {
-        self.sync_files_and_names()
-    }
-
     fn sync_files_and_names(&self) -> io::Result<()> {
         rustix::fs::syncfs(&self.0)?;
         // ext4 without a journal writes inodes after it has flushed the disk's own cache: this flushes it again.
@@ -88,9 +85,9 @@ fn sync_file_range(file: &fs::File, flags: libc::c_uint) -> io::Result<()> {
     if outcome == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Drops the file's clean pages from the page cache.
-pub(crate) fn forget(file: &fs::File) -> io::Result<()> {
-    match rustix::fs::fadvise(file, 0, None, Advice::DontNeed) {
+/// Drops the file's clean pages from the page cache: all, or those in its first `bytes`.
+pub(crate) fn forget(file: &fs::File, bytes: Option<NonZeroU64>) -> io::Result<()> {
+    match rustix::fs::fadvise(file, 0, bytes, Advice::DontNeed) {
         // A file system without it has no such memory, or keeps it.
         Ok(()) | Err(Errno::INVAL | Errno::NOSYS) => Ok(()),
         Err(errno) => Err(errno.into()),

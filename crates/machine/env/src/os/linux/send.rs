@@ -1,6 +1,6 @@
-//! Zero copy: a socket gets references to the pages of a held region, by way of a pipe (`vmsplice`, `splice`).
+//! Zero copy: a socket gets references to held pages of discardable memory, by way of a pipe (`vmsplice`, `splice`).
 //!
-//! The socket may read those pages long after the call. That is safe only because such a region is never written again.
+//! The socket may read those pages long after the call. That is safe only because those pages are never written again.
 
 use std::cell::Cell;
 use std::fs::File;
@@ -11,7 +11,7 @@ use rustix::io::Errno;
 use rustix::net::{SendFlags, sendmsg};
 use rustix::pipe::{self, IoSliceRaw, PipeFlags, SpliceFlags};
 
-use crate::discardable::{HELD, REGION_BYTES};
+use crate::discardable;
 
 /// Fewer bytes are copied faster than two system calls are made.
 const BYTES_MIN: usize = 64 << 10;
@@ -34,9 +34,7 @@ struct Pipe {
 
 /// Whether [`send`] saves a copy of these bytes.
 pub fn is_sendable(bytes: &[u8]) -> bool {
-    bytes.len() >= BYTES_MIN
-        && !IS_FORBIDDEN.get()
-        && HELD.read().contains(&(bytes.as_ptr().addr() / REGION_BYTES * REGION_BYTES))
+    bytes.len() >= BYTES_MIN && !IS_FORBIDDEN.get() && discardable::contains(bytes)
 }
 
 /// Sends the start of `bytes` as a write to a socket that does not block would. It copies them where it must. With `has_more`, the caller
@@ -48,7 +46,7 @@ pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], has_more: bool) -> io::Result<
     }
     let Some(pipe) = PIPE.take().or_else(|| Pipe::new().ok()) else { return copy() };
     #[expect(unsafe_code, reason = "the kernel keeps references to the pages")]
-    // SAFETY: the inlet is open only for writing, so the kernel only reads the bytes. They lie in a held region.
+    // SAFETY: the inlet is open only for writing, so the kernel only reads the bytes. They are held, and never written again.
     let piped = unsafe {
         pipe::vmsplice(&pipe.inlet, &[IoSliceRaw::from_slice(bytes)], SpliceFlags::NONBLOCK)
     };
@@ -97,16 +95,17 @@ mod tests {
     use std::io::Read as _;
     use std::net::{TcpListener, TcpStream};
     use std::os::fd::AsFd as _;
-    use std::sync::Arc;
 
     use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
     use super::*;
-    use crate::discardable::Region;
+    use crate::discardable::Pool;
+
+    const BYTES: usize = 4 << 20;
 
     #[test]
-    fn sockets_that_take_a_part_at_a_time_each_get_their_own_bytes_also_after_the_region_is_gone() {
-        send_a_region_to_two_slow_sockets();
+    fn sockets_that_take_a_part_at_a_time_each_get_their_own_bytes_also_after_the_pages_are_gone() {
+        send_pages_to_two_slow_sockets();
         assert!(!IS_FORBIDDEN.get());
     }
 
@@ -124,19 +123,19 @@ mod tests {
                     machine.unwrap(),
                 );
                 seccompiler::apply_filter(&BpfProgram::try_from(filter.unwrap()).unwrap()).unwrap();
-                send_a_region_to_two_slow_sockets();
+                send_pages_to_two_slow_sockets();
                 assert!(IS_FORBIDDEN.get());
             });
             filtered.join().unwrap();
         }
     }
 
-    fn send_a_region_to_two_slow_sockets() {
-        let bytes: Vec<u8> = (0..REGION_BYTES).map(|at| (at % 251) as u8).collect();
-        let mut region = Region::new().unwrap();
-        region.copy_from_slice(&bytes);
-        let region = Arc::new(region.offer(REGION_BYTES).unwrap());
-        let held = region.hold(0..REGION_BYTES).unwrap();
+    fn send_pages_to_two_slow_sockets() {
+        let bytes: Vec<u8> = (0..BYTES).map(|at| (at % 251) as u8).collect();
+        let mut pages = Pool::default().take(BYTES).unwrap();
+        pages.copy_from_slice(&bytes);
+        let memory = pages.seal().memory();
+        let held = memory.hold(0..BYTES).unwrap();
         assert!(is_sendable(&held.as_ref()[5..]) && !is_sendable(&bytes));
 
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -146,7 +145,7 @@ mod tests {
             rustix::net::sockopt::set_socket_send_buffer_size(&sender, 100_000).unwrap();
             (sender, listener.accept().unwrap().0, start, bytes[..start].to_vec())
         });
-        while connections.iter().any(|it| it.2 < REGION_BYTES) {
+        while connections.iter().any(|it| it.2 < BYTES) {
             for (sender, receiver, sent, got) in &mut connections {
                 match send(sender.as_fd(), &held.as_ref()[*sent..], false) {
                     Ok(count) => *sent += count,
@@ -157,7 +156,7 @@ mod tests {
                 }
             }
         }
-        drop((held, region));
+        drop((held, memory));
         for (sender, mut receiver, _, mut got) in connections {
             drop(sender);
             receiver.read_to_end(&mut got).unwrap();

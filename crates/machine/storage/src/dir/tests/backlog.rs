@@ -56,7 +56,7 @@ fn read_by_turns(bench: &Bench, dir: &LogDir, log: &Log, readers: &mut [i64]) ->
     while readers.iter().any(|from| *from < END.0) {
         for from in readers.iter_mut().filter(|from| **from < END.0) {
             *from = checked(*from, &range(log, *from).read().unwrap());
-            memory_bytes = memory_bytes.max(dir.read_cache_bytes());
+            memory_bytes = memory_bytes.max(dir.backlog_cache().bytes);
         }
     }
     (bench.fs.reads() - before, memory_bytes)
@@ -74,32 +74,53 @@ fn four_readers_take_from_the_disk_what_one_does() {
 }
 
 #[test]
-fn a_lone_reader_reuses_half_of_the_cache_and_all_is_given_back() {
+fn a_cache_that_is_only_for_reads_keeps_its_bound_and_gives_all_back() {
     let (bench, dir, log) = backlog(|options| options.read_cache_bytes_max = 24 << 20);
-    let (_, memory_bytes) = read_by_turns(&bench, &dir, &log, &mut [0]);
-    assert!((2 << 20..=12 << 20).contains(&memory_bytes), "{memory_bytes}");
-    bench.idle(&dir, 31);
-    assert_eq!(dir.read_cache_bytes(), 0);
-}
-
-#[test]
-fn the_cache_grows_for_a_slower_reader_up_to_its_bound_and_keeps_what_that_needs_first() {
-    let (bench, dir, log) = backlog(|options| options.read_cache_bytes_max = 24 << 20);
-    let slower = checked(0, &range(&log, 0).read().unwrap());
     let (_, memory_bytes) = read_by_turns(&bench, &dir, &log, &mut [0]);
     assert!((20 << 20..=24 << 20).contains(&memory_bytes), "{memory_bytes}");
-    let (reads, _) = read_by_turns(&bench, &dir, &log, &mut [slower]);
-    assert!(reads <= RUNS / 2 + 2, "{reads}");
+    bench.idle(&dir, 31);
+    assert_eq!(dir.backlog_cache().bytes, 0);
 }
 
 #[test]
-fn responses_that_are_not_sent_yet_count_and_readers_go_on_without_the_cache() {
-    let (_bench, dir, log) = backlog(|options| options.read_cache_bytes_max = 4 << 20);
-    let unsent = [0, 100].map(|from| range(&log, from).read().unwrap());
-    assert_eq!(checked(200, &range(&log, 200).read().unwrap()), 210);
-    assert!(range(&log, 200).read_cached().unwrap().is_none());
-    assert_eq!(dir.read_cache_bytes(), 4 << 20);
+#[cfg_attr(feature = "portable-io", ignore = "only Linux takes memory back")]
+fn a_second_reading_comes_from_memory_also_after_the_kernel_took_the_first() {
+    let (bench, dir, log) = backlog(|options| {
+        (options.read_cache_bytes_max, options.backlog_cache_bytes_max) = (8 << 20, 64 << 20);
+    });
+    for readings in [1, 2] {
+        assert!(read_by_turns(&bench, &dir, &log, &mut [0]).0 >= RUNS);
+        bench.idle(&dir, 60);
+        assert_eq!(read_by_turns(&bench, &dir, &log, &mut [0]).0, 0);
+        let (figures, bytes) = (dir.backlog_cache(), log.inspect(|core| core.size_bytes()));
+        assert_eq!((figures.hit_bytes, figures.miss_bytes), (readings * bytes, readings * bytes));
+        dir.inner.shared.backlog_cache.discard();
+    }
+}
+
+#[test]
+fn what_was_read_for_one_reader_is_not_evicted_for_another() {
+    let (bench, dir, log) = backlog(|options| options.read_cache_bytes_max = 4 << 20);
+    let slower = [0, 100].map(|from| checked(from, &range(&log, from).read().unwrap()));
+    read_by_turns(&bench, &dir, &log, &mut [200]);
+    assert!(slower.iter().all(|from| range(&log, *from).read_cached().unwrap().is_some()));
+    bench.idle(&dir, 5);
+    read_by_turns(&bench, &dir, &log, &mut [200]);
+    assert!(range(&log, END.0 - 1).read_cached().unwrap().is_some(), "they have left");
+}
+
+#[test]
+fn unsent_responses_hold_no_more_than_the_bound_and_further_readers_get_copies() {
+    let (bench, dir, log) = backlog(|options| options.read_cache_bytes_max = 4 << 20);
+    let unsent: Vec<_> =
+        (0..END.0).step_by(20).map(|from| (from, range(&log, from).read().unwrap())).collect();
+    let held_bytes = dir.backlog_cache().held_bytes;
+    assert!((2 << 20..=4 << 20).contains(&held_bytes), "{held_bytes}");
+    dir.inner.shared.backlog_cache.discard();
+    assert!(unsent.iter().all(|(from, slice)| checked(*from, slice) == from + 10));
     drop(unsent);
+    bench.idle(&dir, 5);
+    assert_eq!(dir.backlog_cache().held_bytes, 0);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_power_cut_anywhere_while_many_logs_are_synced_together_loses_nothing() {
     let begun = bench.fs.operations();
     dir.write_all_behind().unwrap();
     let operations = bench.fs.operations() - begun;
-    assert!(operations < 3 * PARTITIONS as u64, "{operations}: not each is synced by itself");
+    assert!(operations < 3 * PARTITIONS as u64, "{operations}: more than a write and a sync each");
 
     for cut_in in (0..operations).step_by(7).chain(operations - 6..operations) {
         let bench = roomy(cut_in);
@@ -111,17 +111,15 @@ fn a_power_cut_anywhere_while_many_logs_are_synced_together_loses_nothing() {
 }
 
 #[test]
-fn when_the_volume_cannot_be_synced_whoever_wrote_there_is_told() {
+fn a_failed_sync_in_a_group_fails_the_dir_and_releases_no_batch_of_that_group() {
     let bench = roomy(6);
-    let (dir, logs) = second_round(&bench);
-    let written: Vec<_> = logs.iter().map(|log| log.write_unsynced().unwrap()).collect();
-    let volume = bench.fs.volume(Path::new("/data")).unwrap().unwrap();
-    bench.fs.inject(bench.fs.operations(), thalweg_env::fs::Fault::Io);
-    volume.sync_files().unwrap_err();
-    for (log, written) in logs.iter().zip(written) {
-        assert!(log.conclude_unsynced(written.unwrap(), false).is_err());
-    }
-    drop(dir);
+    let (dir, _logs) = second_round(&bench);
+    let unwritten = || dir.inner.shared.tail_budget.unwritten_bytes();
+    let each = unwritten() / PARTITIONS as u64;
+    // The writes and syncs of the first group, and the writes of the second.
+    bench.fs.inject(bench.fs.operations() + 3 * 64 + 5, thalweg_env::fs::Fault::Io);
+    assert!(matches!(dir.write_all_behind(), Err(StorageError::Failed(_))));
+    assert_eq!(unwritten(), each * (PARTITIONS as u64 - 64));
 }
 
 #[test]
@@ -129,9 +127,10 @@ fn what_was_written_and_taken_back_before_the_sync_is_forgotten() {
     let bench = roomy(7);
     let (dir, logs) = second_round(&bench);
     let log = &logs[0];
-    let written = log.write_unsynced().unwrap().unwrap();
+    let written = log.write_unsynced(&Default::default()).unwrap().unwrap();
     log.truncate(Offset(1), false).unwrap();
-    log.conclude_unsynced(written, true).unwrap();
+    written.sync().unwrap();
+    log.conclude_synced(written).unwrap();
     assert_eq!(read_all(log, Offset(0)).len(), 1);
     append(log, batch(&[b"another"], 1, None)).unwrap();
     while dir.step_flush().unwrap() {}
@@ -143,37 +142,68 @@ fn what_was_written_and_taken_back_before_the_sync_is_forgotten() {
     assert_eq!(read_all(&bench.open().log(&id(0)).unwrap(), Offset(0)), before);
 }
 
-#[test]
-fn a_pass_over_many_logs_with_little_in_each_waits_for_more_but_not_for_long() {
-    let mut bench = roomy(3);
+/// More than a journal file, in small shares.
+fn gathering(seed: u64) -> (Bench, LogDir, u64) {
+    let mut bench = roomy(seed);
     bench.options.journal_file_bytes = 64 << 10;
     let dir = bench.open();
+    // The sweep with which a dir begins.
+    bench.idle(&dir, 20);
     for partition in 0..PARTITIONS {
         append(&new_log(&dir, partition), batch(&[&[7; 1_000]], 1, None)).unwrap();
     }
-    while dir.step_flush().unwrap() {}
+    let all = dir.inner.shared.tail_budget.unwritten_bytes();
+    bench.idle(&dir, 60);
+    assert!(all > 64 << 10 && dir.inner.shared.tail_budget.unwritten_bytes() == all, "{all}");
+    (bench, dir, all)
+}
+
+#[test]
+fn a_pass_over_many_logs_waits_until_three_eighths_of_the_tail_have_gathered() {
+    let (_bench, dir, _) = gathering(3);
     let unwritten = || dir.inner.shared.tail_budget.unwritten_bytes();
-    let all = unwritten();
-    assert!(all > 64 << 10, "a journal file has ended: {all}");
-
-    for _ in 0..3 {
-        dir.step_write_behind().unwrap();
-        assert_eq!(unwritten(), all);
-        bench.clock.advance_ms(300);
-    }
-    bench.clock.advance_ms(100);
-    dir.step_write_behind().unwrap();
-    let left = unwritten();
-    assert!(left < all / 2, "{left} of {all} bytes left");
-
-    // Memory running short does not wait.
-    let log = dir.logs().into_iter().next().unwrap();
-    while unwritten() <= 512 << 10 {
-        append(&log, batch(&[&[7; 8_000]], 1, None)).unwrap();
+    let mut most = 0;
+    for log in dir.logs().iter().cycle().take(3 * PARTITIONS as usize) {
+        append(log, batch(&[&[7; 1_000]], 1, None)).unwrap();
         while dir.step_flush().unwrap() {}
+        most = most.max(unwritten());
+        dir.step_write_behind().unwrap();
     }
-    dir.step_write_behind().unwrap();
-    assert_eq!(unwritten(), 0);
+    assert!((300 << 10..420 << 10).contains(&most), "{most}");
+}
+
+#[test]
+fn an_erasure_does_not_wait_for_more_to_gather() {
+    let (bench, dir, _) = gathering(8);
+    let erasure = dir.begin_erasure();
+    bench.idle(&dir, 5);
+    assert!(dir.has_erased(erasure).unwrap());
+}
+
+#[test]
+fn indexes_that_a_power_cut_left_short_still_serve_truncations_and_look_ups_by_time() {
+    for seed in 0..4 {
+        let bench = roomy(seed);
+        let dir = bench.open();
+        let logs: Vec<_> = (0..64).map(|partition| new_log(&dir, partition)).collect();
+        for round in 0..6 {
+            for log in &logs {
+                append(log, batch(&[&[7; 5_000]], 100 * round, None)).unwrap();
+            }
+            while dir.step_flush().unwrap() {}
+            dir.write_all_behind().unwrap();
+        }
+        drop((dir, logs));
+        bench.fs.restart_after_power_cut();
+        for log in bench.open().logs() {
+            let offset_at =
+                |time| log.offset_for_timestamp(Timestamp(time)).unwrap().map(|it| it.offset.0);
+            assert_eq!([0, 250, 500, 501].map(offset_at), [Some(0), Some(3), Some(5), None]);
+            log.truncate(Offset(4), true).unwrap();
+            assert_eq!([300, 301].map(offset_at), [Some(3), None]);
+            assert_eq!(read_all(&log, Offset(2)).len(), 2);
+        }
+    }
 }
 
 #[test]
