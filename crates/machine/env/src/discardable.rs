@@ -8,7 +8,7 @@
 //! The pages are small ones. A reader or a socket that holds one byte of a huge page would hold all of it, and some kernels discard a huge
 //! page although it was written after the offer.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Deref, DerefMut, Range};
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -37,18 +37,22 @@ static ARENAS: RwLock<BTreeMap<usize, usize>> = RwLock::new(BTreeMap::new());
 pub struct Pool {
     /// The newest arena, and how much of it was given out.
     open: Mutex<Option<(Arc<Arena>, usize)>>,
+    /// Whole grains that may be filled again, oldest first.
+    spare: Mutex<VecDeque<Pages>>,
     held_bytes: Arc<AtomicUsize>,
+    never_offers: bool,
 }
 
-/// No part of it is given out twice, because a socket may refer to its pages for as long as it likes.
+/// No part that a reader has held is given out again, because a socket may refer to its pages for as long as it likes.
 #[derive(Debug)]
 struct Arena {
     mapping: Mapping,
     /// The pool's counter.
     held_bytes: Arc<AtomicUsize>,
+    offer: Option<Advice>,
 }
 
-/// Zeroed memory that is being filled. It is aligned for direct I/O.
+/// Memory that is being filled. It is aligned for direct I/O, and its bytes mean nothing until they are written.
 #[derive(Debug)]
 pub struct Pages {
     arena: Arc<Arena>,
@@ -69,6 +73,7 @@ struct Holders {
     count: usize,
     /// Covers all that was held since the count was last zero.
     span: Range<usize>,
+    has_had_reader: bool,
 }
 
 /// Bytes that stay until this is dropped.
@@ -95,6 +100,11 @@ pub(crate) fn contains(bytes: &[u8]) -> bool {
 }
 
 impl Pool {
+    /// For tests that expect hits: some machines take offered pages although they have free ones.
+    pub fn that_never_offers() -> Self {
+        Self { never_offers: true, ..Self::default() }
+    }
+
     /// `None` if the system has no address space to give.
     pub fn take(&self, bytes: usize) -> Option<Pages> {
         let taken = bytes.max(1).next_multiple_of(GRAIN_BYTES);
@@ -116,7 +126,47 @@ impl Pool {
         let mapping = Mapping::of_small_pages(bytes)?;
         let start = mapping.start().addr();
         ARENAS.write().insert(start, start + mapping.bytes());
-        Some(Arc::new(Arena { mapping, held_bytes: Arc::clone(&self.held_bytes) }))
+        let offer = os::OFFER_PAGES.filter(|_| !self.never_offers);
+        Some(Arc::new(Arena { mapping, held_bytes: Arc::clone(&self.held_bytes), offer }))
+    }
+
+    /// Keeps memory that no reader has held for [`Pool::take_spare`], and frees any other.
+    pub fn recycle(&self, memory: Discardable) {
+        let Discardable { mut pages, holders, .. } = memory;
+        if holders.into_inner().has_had_reader {
+            return;
+        }
+        pages.place = in_grains(&pages.place);
+        let mut spare = self.spare.lock();
+        match spare.back_mut() {
+            Some(last)
+                if last.at(last.place.len()) == pages.at(0)
+                    && Arc::ptr_eq(&last.arena, &pages.arena) =>
+            {
+                last.place.end = std::mem::take(&mut pages.place).end;
+            }
+            _ => spare.push_back(pages),
+        }
+    }
+
+    /// Between `least` and `most` bytes of recycled memory, which is cheaper than new memory. The newest spare is left to grow until it
+    /// has `most`, or else the pieces would become ever smaller.
+    pub fn take_spare(&self, least: usize, most: usize) -> Option<Pages> {
+        let mut spare = self.spare.lock();
+        while spare.front()?.place.len() < most {
+            spare.get(1)?;
+            if let Some(pages) = spare.pop_front().filter(|it| it.place.len() >= least) {
+                return Some(pages);
+            }
+        }
+        let front = spare.front_mut()?;
+        let start = front.place.start;
+        front.place.start += most.next_multiple_of(GRAIN_BYTES);
+        Some(Pages { arena: Arc::clone(&front.arena), place: start..start + most })
+    }
+
+    pub fn free_spare(&self) {
+        self.spare.lock().clear();
     }
 
     /// The memory that is held, and that the kernel therefore cannot take back.
@@ -132,6 +182,16 @@ impl Drop for Arena {
 }
 
 impl Pages {
+    /// Keeps the first `bytes`, and leaves nothing of earlier contents behind them.
+    pub fn truncate(&mut self, bytes: usize) {
+        self.place = in_grains(&self.place);
+        let (page_end, end) = (bytes.next_multiple_of(PAGE_BYTES), self.place.len());
+        // The advice is refused where pages are larger.
+        let is_discarded = self.advise_exactly(page_end..end, os::DISCARD_PAGES);
+        self[bytes..if is_discarded { page_end } else { end }].fill(0);
+        self.place.end = self.place.start + bytes;
+    }
+
     /// Ends the filling. They are offered to the kernel whenever nobody holds any of them.
     pub fn seal(self) -> Held {
         let witness = |page: &[u8]| {
@@ -141,7 +201,7 @@ impl Pages {
         let (witnesses, range) = (self.chunks(PAGE_BYTES).map(witness).collect(), 0..self.len());
         let span = in_grains(&range);
         self.arena.held_bytes.fetch_add(span.len(), Ordering::Relaxed);
-        let holders = Mutex::new(Holders { count: 1, span });
+        let holders = Mutex::new(Holders { count: 1, span, has_had_reader: false });
         Held { memory: Arc::new(Discardable { pages: self, witnesses, holders }), range }
     }
 
@@ -181,7 +241,7 @@ impl Deref for Pages {
 
     fn deref(&self) -> &[u8] {
         #[expect(unsafe_code, reason = "the rest of the arena belongs to others")]
-        // SAFETY: the bytes are mapped, belong to this value alone, and are not on offer: `Discardable` never makes this reference.
+        // SAFETY: the bytes are mapped and belong to this value alone. A recycled page is on offer until it is written, and nobody reads it before.
         unsafe {
             std::slice::from_raw_parts(self.at(0), self.place.len())
         }
@@ -214,7 +274,7 @@ impl Discardable {
             span = span.start.min(holders.span.start)..span.end.max(holders.span.end);
         }
         self.pages.arena.held_bytes.fetch_add(span.len() - holders.span.len(), Ordering::Relaxed);
-        *holders = Holders { count: holders.count + 1, span };
+        *holders = Holders { count: holders.count + 1, span, has_had_reader: true };
         drop(holders);
         let mut pages = range.start / PAGE_BYTES..range.end.div_ceil(PAGE_BYTES);
         let held = Held { memory: Arc::clone(self), range };
@@ -266,7 +326,7 @@ impl Drop for Held {
         if holders.count == 0 {
             let span = std::mem::take(&mut holders.span);
             pages.arena.held_bytes.fetch_sub(span.len(), Ordering::Relaxed);
-            pages.advise(span, os::OFFER_PAGES);
+            pages.advise(span, pages.arena.offer);
         }
     }
 }
@@ -341,6 +401,22 @@ mod tests {
         assert!(memory.seems_lost());
         let is_there = |page| memory.hold(page * PAGE_BYTES..page * PAGE_BYTES + 1).is_some();
         assert_eq!([0, 1, 2, 3].map(is_there), [false, true, false, false]);
+    }
+
+    #[test]
+    fn only_memory_that_no_reader_has_held_is_filled_again_and_neighbours_merge() {
+        let pool = Pool::default();
+        let all = [1, 2, 3].map(|byte| offered(&pool, &vec![byte; GRAIN_BYTES - 1]));
+        let start = all[0].pages.at(0);
+        drop(all[2].hold(0..1));
+        all.into_iter().for_each(|it| pool.recycle(Arc::into_inner(it).unwrap()));
+        assert!(pool.take_spare(1, 2 * GRAIN_BYTES + 1).is_none());
+        let mut pages = pool.take_spare(1, GRAIN_BYTES + 10).unwrap();
+        assert_eq!((pages.at(0), pages.len()), (start, GRAIN_BYTES + 10));
+        assert!(pool.take_spare(1, 1).is_none());
+        pages.truncate(5);
+        pages.place.end = pages.place.start + 2 * GRAIN_BYTES;
+        assert!(pages[5..].iter().all(|byte| *byte == 0), "earlier contents stay");
     }
 
     #[test]

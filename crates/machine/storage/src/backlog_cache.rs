@@ -28,8 +28,11 @@ use contents::Contents;
 pub(crate) use run::Run;
 use turns::DiskTurns;
 
-/// A run of written batches ends with the one that brings it to this size.
+/// The largest run of several written batches.
 const WRITTEN_RUN_BYTES: usize = 4 << 20;
+
+/// How long evicted memory waits for further written batches.
+const SPARE_NS: u64 = 1_000_000_000;
 
 /// Smaller parts are copied together, so that a reader of a slow partition gets a full response.
 const LENT_BYTES_MIN: usize = 256 << 10;
@@ -52,6 +55,8 @@ pub(crate) struct BacklogCache {
     /// What reads ahead and unsent responses may keep from the kernel. Beyond it, readers get copies.
     held_bytes_max: usize,
     clock: Arc<dyn Clock>,
+    /// When, on the monotonic clock, written batches were last kept.
+    kept_ns: AtomicU64,
     hit_bytes: AtomicU64,
     miss_bytes: AtomicU64,
     state: Mutex<State>,
@@ -107,11 +112,12 @@ impl BacklogCache {
         let free_bytes_max = if discardable::is_supported() { free_bytes_max } else { 0 };
         let contents = Contents::new(free_bytes_max, free_bytes_max.saturating_add(read_bytes_max));
         Self {
-            pool: Pool::default(),
+            pool: if cfg!(test) { Pool::that_never_offers() } else { Pool::default() },
             turns: DiskTurns::new(Arc::clone(&clock)),
             keeps_written: free_bytes_max > 0,
             held_bytes_max: read_bytes_max,
             clock,
+            kept_ns: AtomicU64::new(0),
             hit_bytes: AtomicU64::new(0),
             miss_bytes: AtomicU64::new(0),
             state: Mutex::new(State { contents, has_threads, ..State::default() }),
@@ -123,33 +129,45 @@ impl BacklogCache {
     /// `segment` has these consecutive batches now.
     pub(crate) fn keep(&self, segment: &Arc<Segment>, mut batches: &[TailBatch]) {
         while self.keeps_written
-            && let Some(position) = batches.first().map(|it| it.placement.position)
+            && let Some(first) = batches.first()
         {
-            let start_of = |batch: &TailBatch| (batch.placement.position - position) as usize;
-            let count = batches.partition_point(|it| start_of(it) < WRITTEN_RUN_BYTES);
-            let (now, later) = batches.split_at(count);
-            let bytes = now.iter().map(|batch| batch.bytes.len()).sum();
-            let Some(mut pages) = self.pool.take(bytes) else { return };
-            for batch in now {
-                pages[start_of(batch)..][..batch.bytes.len()].copy_from_slice(&batch.bytes);
+            let position = first.placement.position;
+            let end_of =
+                |it: &TailBatch| (it.placement.position - position) as usize + it.bytes.len();
+            let within =
+                |bytes| &batches[..batches.partition_point(|it| end_of(it) <= bytes).max(1)];
+            let most = within(WRITTEN_RUN_BYTES).last().map_or(0, end_of);
+            let spare = self.pool.take_spare(first.bytes.len(), most);
+            let Some(mut pages) = spare.or_else(|| self.pool.take(most)) else { return };
+            let (copied, mut bytes) = (within(pages.len()), 0);
+            for batch in copied {
+                pages[bytes..end_of(batch)].copy_from_slice(&batch.bytes);
+                bytes = end_of(batch);
             }
+            pages.truncate(bytes);
             let Some((run, _)) = Run::new(pages, 0..bytes, position) else { return };
-            self.change(|contents, now_ns| contents.insert(segment, run, None, now_ns));
-            batches = later;
+            let evicted =
+                self.change(|contents, now_ns| contents.insert(segment, run, None, now_ns));
+            let unshared = |run| Arc::into_inner(Arc::<Run>::into_inner(run)?.memory);
+            evicted.into_iter().filter_map(unshared).for_each(|it| self.pool.recycle(it));
+            self.kept_ns.store(self.clock.monotonic_ns(), Ordering::Relaxed);
+            batches = &batches[copied.len()..];
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Contents, u64)) {
+    /// Returns the runs that have left, so that they are freed without the lock.
+    fn change(&self, change: impl FnOnce(&mut Contents, u64)) -> Vec<Arc<Run>> {
         let mut state = self.state.lock();
         change(&mut state.contents, self.clock.monotonic_ns());
-        let gone = std::mem::take(&mut state.contents.gone);
-        drop(state);
-        drop(gone);
+        std::mem::take(&mut state.contents.gone)
     }
 
     /// Frees what nobody can ask for any more.
     pub(crate) fn expire(&self) {
         self.change(Contents::expire);
+        if self.clock.monotonic_ns() >= self.kept_ns.load(Ordering::Relaxed) + SPARE_NS {
+            self.pool.free_spare();
+        }
     }
 
     pub(crate) fn figures(&self) -> CacheFigures {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use thalweg_record::{Batches, verify_crc};
 use thalweg_testkit::{Server, skip};
 
-use super::reading::{ask, records};
+use super::reading::{ask, ask_for, records};
 use super::{BATCH_BYTES, Producer, create_topic};
 use crate::hostile::wire::Connection;
 
@@ -21,7 +21,7 @@ struct ControlGroup {
 }
 
 impl ControlGroup {
-    fn with_limit(bytes: u64) -> io::Result<Self> {
+    fn with_limit(test: &str, bytes: u64) -> io::Result<Self> {
         let memberships = fs::read_to_string("/proc/self/cgroup")?;
         let (parent, limit_file, usage_file) =
             match memberships.lines().find_map(|line| line.split_once(":memory:")) {
@@ -31,7 +31,7 @@ impl ControlGroup {
                 // In version 2, a group with processes can have no limited children.
                 None => (String::new(), "memory.max", "memory.current"),
             };
-        let name = format!("thalweg-test-{}", std::process::id());
+        let name = format!("thalweg-test-{}-{}", std::process::id(), test.replace(' ', "-"));
         let group = Self { path: Path::new("/sys/fs/cgroup").join(parent).join(name), usage_file };
         fs::create_dir(&group.path)?;
         fs::write(group.path.join(limit_file), bytes.to_string())?;
@@ -62,22 +62,56 @@ impl Drop for ControlGroup {
     }
 }
 
-#[test]
-#[ignore = "writes 3 GiB and needs root; `make soak` runs it"]
-fn the_kernel_takes_the_backlog_cache_back_and_readers_still_get_every_batch() {
-    const TEST: &str = "a server in 1 GiB";
-    const BATCHES: usize = 3 * LIMIT_BYTES as usize / BATCH_BYTES;
-    let group = match ControlGroup::with_limit(LIMIT_BYTES) {
+/// A server with its topic, in a group of its own. The group is dropped last, because it must be empty then.
+fn limited(test: &str) -> Option<(ControlGroup, Server)> {
+    let group = match ControlGroup::with_limit(test, LIMIT_BYTES) {
         Ok(group) => group,
-        Err(error) => return skip(TEST, &format!("cannot make a control group: {error}")),
+        Err(error) => {
+            skip(test, &format!("cannot make a control group: {error}"));
+            return None;
+        }
     };
-    let settings = [("broker.backlog_cache_bytes_max", "8589934592")];
-    let Some(mut server) = Server::prepare(TEST, &settings) else { return };
+    let mut server = Server::prepare(test, &[("broker.backlog_cache_bytes_max", "8589934592")])?;
     let script = server.data_directory().with_file_name("limited");
     group.wrap(server.program(), &script).unwrap();
     server.set_program(script);
     server.restart();
     create_topic(&server);
+    Some((group, server))
+}
+
+#[test]
+#[ignore = "writes 2 GiB and needs root; `make soak` runs it"]
+fn paused_readers_keep_from_the_kernel_only_what_they_were_sent() {
+    const STEP_BYTES: usize = 4 << 20;
+    const STEP: usize = STEP_BYTES / BATCH_BYTES;
+    let Some((group, mut server)) = limited("paused readers in 1 GiB") else { return };
+    let mut producer = Producer::connect(server.kafka());
+    // The readers stay behind the tail.
+    producer.produce(20 * STEP);
+    let pause = |step| {
+        producer.produce(STEP);
+        let mut reader = Connection::open(server.kafka());
+        ask_for(&mut reader, (step * STEP) as i64, 400_000);
+        reader
+    };
+    let readers: Vec<_> = (0..2 * LIMIT_BYTES as usize / STEP_BYTES).map(pause).collect();
+    assert!(server.is_running(), "{}", server.log());
+    let working_set = group.working_set_bytes().unwrap();
+    assert!(working_set < LIMIT_BYTES / 2, "the working set has {working_set} bytes");
+    for (step, mut reader) in readers.into_iter().enumerate() {
+        let records = records(&mut reader);
+        let (header, batch) = Batches::new(&records).next().unwrap().unwrap();
+        verify_crc(batch, &header).unwrap();
+        assert_eq!(header.base_offset.0, (step * STEP) as i64);
+    }
+}
+
+#[test]
+#[ignore = "writes 3 GiB and needs root; `make soak` runs it"]
+fn the_kernel_takes_the_backlog_cache_back_and_readers_still_get_every_batch() {
+    const BATCHES: usize = 3 * LIMIT_BYTES as usize / BATCH_BYTES;
+    let Some((group, mut server)) = limited("a server in 1 GiB") else { return };
     Producer::connect(server.kafka()).produce(BATCHES);
     assert!(server.discardable_bytes() > 0, "the cache is empty");
     let working_set = group.working_set_bytes().unwrap();

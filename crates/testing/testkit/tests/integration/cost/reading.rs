@@ -13,8 +13,11 @@ const BACKLOG_CACHE: &str = "broker.backlog_cache_bytes_max";
 const END: i64 = WARM_UP_BATCHES as i64 + 1;
 
 pub(super) fn ask(reader: &mut Connection, fetch_offset: i64) {
-    let partition =
-        FetchPartition { fetch_offset, partition_max_bytes: 1 << 20, ..Default::default() };
+    ask_for(reader, fetch_offset, 1 << 20);
+}
+
+pub(super) fn ask_for(reader: &mut Connection, fetch_offset: i64, partition_max_bytes: i32) {
+    let partition = FetchPartition { fetch_offset, partition_max_bytes, ..Default::default() };
     let topic =
         FetchTopic { topic: TOPIC.into(), partitions: vec![partition], ..Default::default() };
     let request = FetchRequest {
