@@ -3,6 +3,7 @@
 //! A folder is filled under a provisional name, made durable, and only then renamed. So a folder with its final name and no valid
 //! `partition.metadata` was damaged, and is not left from an interrupted creation.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
 use std::path::PathBuf;
@@ -64,8 +65,13 @@ impl LogDir {
     /// open it.
     pub fn create_all_apart(&self, logs: &[NewLog]) -> Vec<Outcome<Arc<Log>>> {
         let _folders = self.inner.folders.lock();
-        let (open, suspects) = (self.logs(), self.suspects());
-        let mut taken: HashSet<_> = open.iter().map(|log| log.folder().to_owned()).collect();
+        let (suspects, mut new) = (self.suspects(), HashSet::new());
+        // Most names are free, and then the other logs are not visited.
+        let open: LazyCell<HashSet<_>, _> =
+            LazyCell::new(|| self.logs().iter().map(|log| log.folder().to_owned()).collect());
+        let is_free = |folder: &PathBuf| {
+            matches!(self.inner.shared.fs.kind(folder), Ok(None)) || !open.contains(folder)
+        };
         let place = |log: &'_ NewLog| {
             let plain = self.plain_folder(log);
             let apart = self.folder_with(log, layout::APART_FOLDER_SUFFIX);
@@ -73,7 +79,7 @@ impl LogDir {
             let is_apart = suspects.iter().any(|it| {
                 it.folder == apart || it.folder == plain && it.id.is_some_and(|id| id != log.id())
             });
-            if is_apart || !taken.insert(plain.clone()) { apart } else { plain }
+            if is_apart || !is_free(&plain) || !new.insert(plain.clone()) { apart } else { plain }
         };
         let placed = logs.iter().zip(logs.iter().map(place));
         self.create_placed(&placed.map(|(log, folder)| Placed { log, folder }).collect::<Vec<_>>())
