@@ -8,11 +8,14 @@ use thalweg_record::BatchBuilder;
 use thalweg_testkit::{Operator as _, Server, wait_until};
 use thalweg_types::{CompressionType, Timestamp};
 
-use super::rounds::{PARTITIONS, PATIENCE, Rounds, to_partitions};
+use super::rounds::{PATIENCE, Rounds, to_partitions};
 use super::{figure, written_bytes};
 use crate::hostile::wire::{Arrival, Connection, frame};
 use crate::hostile::words::{PRODUCE, produce_request, produced};
 use crate::releases::unpack_program;
+
+/// Of each topic.
+const PARTITIONS: i32 = 200;
 
 /// The batches of one producer that a partition remembers.
 const WINDOW: i64 = 5;
@@ -107,7 +110,7 @@ fn create(server: &Server, partition_count: i32, producer_count: i64) -> Rounds 
     for topic in &topics {
         server.ok(&format!("topic create {topic} --partitions {PARTITIONS}"));
     }
-    Rounds::new(server.kafka(), topics, producer_count as usize)
+    Rounds::new(server.kafka(), topics, PARTITIONS, producer_count as usize)
 }
 
 /// So many rounds are read back. The oldest batch in the windows and the newest of each producer are known as duplicates.

@@ -21,9 +21,6 @@ use crate::hostile::words::{
     FETCH, LIST_OFFSETS, end_offset_request, fetch_request, produce_request,
 };
 
-/// Of each topic.
-pub(super) const PARTITIONS: i32 = 200;
-
 const PRODUCE: i16 = 3;
 const IN_FLIGHT: usize = 16;
 pub(super) const PATIENCE: Duration = Duration::from_secs(60);
@@ -31,6 +28,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(60);
 pub(super) struct Rounds {
     address: SocketAddr,
     topics: Vec<String>,
+    /// Of each topic.
+    partition_count: i32,
     producers: Vec<i64>,
     begun_ms: i64,
 }
@@ -44,7 +43,12 @@ pub(super) struct Failure {
 
 impl Rounds {
     /// The node at `address` leads all partitions of the topics, which are empty.
-    pub(super) fn new(address: SocketAddr, topics: Vec<String>, producer_count: usize) -> Self {
+    pub(super) fn new(
+        address: SocketAddr,
+        topics: Vec<String>,
+        partition_count: i32,
+        producer_count: usize,
+    ) -> Self {
         let mut connection = Connection::open(address);
         let mut producers = Vec::new();
         wait_repeatable("the producers have ids", || {
@@ -54,7 +58,7 @@ impl Rounds {
             producers.len() == producer_count
         });
         let begun_ms = UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
-        let rounds = Self { address, topics, producers, begun_ms };
+        let rounds = Self { address, topics, partition_count, producers, begun_ms };
         rounds.wait_committed(0);
         rounds
     }
@@ -64,7 +68,7 @@ impl Rounds {
         let mut connection = Connection::open(self.address);
         let requests = rounds.flat_map(|round| self.topics.iter().map(move |topic| (round, topic)));
         let request = |(round, topic): (i64, &String)| {
-            frame(to_partitions(topic, PARTITIONS, &self.batch(round)), PRODUCE)
+            frame(to_partitions(topic, self.partition_count, &self.batch(round)), PRODUCE)
         };
         let mut frames = requests.clone().map(request);
         frames.by_ref().take(IN_FLIGHT - 1).for_each(|frame| connection.send(&frame));
@@ -90,7 +94,7 @@ impl Rounds {
             let mut request = end_offset_request(topic);
             let end =
                 |partition_index| with!(ListOffsetsPartition { partition_index, timestamp: -1 });
-            request.topics[0].partitions = (0..PARTITIONS).map(end).collect();
+            request.topics[0].partitions = (0..self.partition_count).map(end).collect();
             wait_until(&format!("{topic} has {count} records in each partition"), || {
                 let response: ListOffsetsResponse = connection.call(LIST_OFFSETS, request.clone());
                 let mut partitions = response.topics[0].partitions.iter();

@@ -1,7 +1,7 @@
-//! A cluster goes through a year of short-lived clients, while one broker stores the index entries of a terabyte.
+//! A cluster goes through a year of short-lived clients, while one broker stores a tenth of a terabyte's index entries.
 //!
 //! After each third of the year it rests until everything has expired, and every process is measured. The first third warms it up, and the
-//! last figures are compared with the first. Only one broker stores the terabyte, so the other shows what the clients alone leave behind.
+//! last figures are compared with the first. Only one broker stores that history, so the other shows what the clients alone leave behind.
 
 use std::fs;
 use std::ops::Range;
@@ -18,7 +18,7 @@ use thalweg_types::ErrorCode;
 use tokio::task::{JoinSet, LocalSet};
 
 use super::clients::{Client, Route, Work};
-use super::rounds::{PARTITIONS, Rounds};
+use super::rounds::Rounds;
 use super::{figure, written_bytes};
 use crate::retries::calls::item;
 use crate::retries::streams::connect;
@@ -37,8 +37,11 @@ const CONCURRENT_CLIENTS: usize = 100;
 /// A controller keeps its last 4,096 entries. These topics fill that history before the year begins.
 const WARM_UP_TOPICS: usize = 2_048;
 
-/// In a year, they make as many batches as a terabyte has of 16 KiB: 61 million.
-const ROUNDS_PER_DAY: i64 = 837;
+/// The history has 6.1 million batches, also in a shortened year. A terabyte has ten times as many of 16 KiB.
+const ROUNDS: i64 = 122_000;
+const PARTITIONS: i32 = 50;
+/// The history is written in pieces of so many rounds, each followed by reads.
+const PIECE_ROUNDS: i64 = 200;
 
 const HISTORY: &str = "history";
 const HISTORY_BROKER: Party = Party::Broker(1);
@@ -59,7 +62,7 @@ const IDLE: Duration = Duration::from_secs(15);
 /// A coordinator looks for expired offsets at least every ten minutes.
 const EXPIRY_TIME_MAX: Duration = Duration::from_secs(11 * 60);
 
-const SETTINGS: [(&str, &str); 13] = [
+const SETTINGS: [(&str, &str); 16] = [
     ("controller.snapshot_after_entries", "200"),
     ("broker.log.segment_bytes", "1048576"),
     ("broker.log.max_message_bytes", "1048576"),
@@ -67,8 +70,11 @@ const SETTINGS: [(&str, &str); 13] = [
     ("broker.log.retention_check_interval_ms", "1000"),
     ("broker.offsets_topic_partitions", "4"),
     ("broker.transactions_topic_partitions", "4"),
-    // These caches must be full after the first third of the year.
-    ("broker.backlog_cache_bytes_max", "67108864"),
+    // These budgets must be full after the first third of the year.
+    ("broker.tail_bytes_max", "8388608"),
+    ("broker.journal.file_bytes", "4194304"),
+    ("broker.journal.space_bytes_max", "16777216"),
+    ("broker.backlog_cache_bytes_max", "16777216"),
     ("broker.read_cache_bytes_max", "33554432"),
     ("coordinator.groups.initial_rebalance_delay_ms", "0"),
     ("coordinator.groups.consumer_session_timeout_ms", "10000"),
@@ -87,21 +93,23 @@ struct Figures {
 }
 
 #[test]
-#[ignore = "takes over ten minutes and 6 GB of disk; part of make soak"]
+#[ignore = "takes about twenty minutes; part of make soak"]
 fn memory_descriptors_and_idle_writes_level_off() {
     let days = std::env::var("THALWEG_AGE_DAYS").map_or(YEAR_DAYS, |it| it.parse().unwrap());
     let folder = tempfile::tempdir().unwrap();
     let Some(cluster) = start(folder.path()) else { return };
-    let history = Rounds::new(cluster.kafka_itself(HISTORY_BROKER), vec![HISTORY.into()], 1);
+    let history =
+        Rounds::new(cluster.kafka_itself(HISTORY_BROKER), vec![HISTORY.into()], PARTITIONS, 1);
     let (begun, mut rests, mut segments) = (Instant::now(), Vec::new(), Vec::new());
     block_on(run((0..WARM_UP_TOPICS).map(|number| client(&cluster, Work::Topic, -1, number)), 4));
     println!("the topics of the warm-up took {:.0?}", begun.elapsed());
     for third in 0..3 {
         let span = third * days / 3..(third + 1) * days / 3;
+        let rounds = third * ROUNDS / 3..(third + 1) * ROUNDS / 3;
         // Groups that await their expiry must not count in the first figures. A shortened run does not wait for them.
         let abandons_groups = third == 1 && days >= YEAR_DAYS;
         thread::scope(|scope| {
-            scope.spawn(|| store(&history, span.clone()));
+            scope.spawn(|| store(&history, rounds.clone()));
             block_on(serve(&cluster, span.clone(), abandons_groups));
         });
         println!("day {} ended after {:.0?}", span.end, begun.elapsed());
@@ -109,7 +117,7 @@ fn memory_descriptors_and_idle_writes_level_off() {
             wait_until_groups_expire(&cluster);
         }
         rests.push(rest(&cluster));
-        segments.push(count_segments(&cluster, span.end));
+        segments.push(count_segments(&cluster, rounds.end));
     }
     judge(&cluster, &rests, segments[2] - segments[0]);
 }
@@ -131,7 +139,7 @@ fn start(folder: &Path) -> Option<Cluster> {
     // A broker keeps segments open in proportion to this limit, which a year's segments exceed.
     let (limited, command) = (folder.join("limited"), cluster.bare_command(HISTORY_BROKER));
     let program = command.get_program().display();
-    fs::write(&limited, format!("#!/bin/sh\nulimit -n 2048\nexec '{program}' \"$@\"\n")).unwrap();
+    fs::write(&limited, format!("#!/bin/sh\nulimit -n 768\nexec '{program}' \"$@\"\n")).unwrap();
     fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).unwrap();
     cluster.set_program(HISTORY_BROKER, limited);
     cluster.start_all();
@@ -164,12 +172,12 @@ fn start(folder: &Path) -> Option<Cluster> {
     Some(cluster)
 }
 
-/// Writes each day's batches, and reads some of an earlier day.
-fn store(history: &Rounds, days: Range<i64>) {
-    let mut dice = Dice::new(days.start as u64);
-    for day in days {
-        let end = (day + 1) * ROUNDS_PER_DAY;
-        history.write(day * ROUNDS_PER_DAY..end).unwrap();
+/// Writes the rounds, and reads earlier ones at random.
+fn store(history: &Rounds, rounds: Range<i64>) {
+    let mut dice = Dice::new(rounds.start as u64);
+    for start in rounds.clone().step_by(PIECE_ROUNDS as usize) {
+        let end = rounds.end.min(start + PIECE_ROUNDS);
+        history.write(start..end).unwrap();
         let partition = dice.below(PARTITIONS as u64 - 9) as i32;
         let round = dice.below(end as u64 - 99) as i64;
         history.assert_stored(partition..partition + 10, round..round + 100);
@@ -273,12 +281,12 @@ fn rest(cluster: &Cluster) -> Vec<Figures> {
 }
 
 /// Also checks that the history's batches have brought their index entries.
-fn count_segments(cluster: &Cluster, days: i64) -> u64 {
+fn count_segments(cluster: &Cluster, rounds: i64) -> u64 {
     let directory = cluster.data_directory(HISTORY_BROKER);
     let files = |it| Folder::new(&directory, HISTORY, it).files(".index");
     let indexes: Vec<_> = (0..PARTITIONS).flat_map(files).collect();
     let entries: u64 = indexes.iter().map(|it| it.metadata().unwrap().len() / 8).sum();
-    let batches = (days * ROUNDS_PER_DAY) as u64 * PARTITIONS as u64;
+    let batches = rounds as u64 * PARTITIONS as u64;
     println!("{batches} batches, {entries} index entries, {} segments", indexes.len());
     assert!(entries >= batches / 100 * 99, "too few index entries");
     indexes.len() as u64
