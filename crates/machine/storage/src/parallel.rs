@@ -7,7 +7,7 @@ use std::io;
 const WORKERS_MAX: usize = 16;
 
 /// Logs that are not worth a thread of their own.
-const SHARE_MIN: usize = 16;
+const SHARE_MIN: usize = 8;
 
 /// How many threads to use on this machine: beyond the processors, more bring a little where the disk is waited for.
 pub(crate) fn workers() -> usize {

@@ -267,9 +267,13 @@ impl Shared {
         if !self.has_threads || self.is_stopping() || self.waiting.is_any() || self.is_short() {
             return Pace::FULL;
         }
+        let gathered_bytes = self.gathered_bytes.load(Ordering::Relaxed);
+        // A pass over very many logs takes long, and frees the journal only at its end.
+        if gathered_bytes > 0 && self.journal().is_half_full() {
+            return Pace::FULL;
+        }
         let append_rate = self.append_rate.load(Ordering::Relaxed);
-        let full_bytes = self.tail_bytes_max / 2 - self.gathered_bytes.load(Ordering::Relaxed);
-        Pace::of(self.overdue_bytes(), full_bytes, append_rate)
+        Pace::of(self.overdue_bytes(), self.tail_bytes_max / 2 - gathered_bytes, append_rate)
     }
 
     /// Until this is dropped, segments are written as fast as the disk can: the caller waits for them, or for what their writer holds.

@@ -198,7 +198,9 @@ impl Inner {
     /// Brings the segments of these logs up to date, each with its own outcome, in their order.
     fn write_segments(&self, logs: &[Arc<Log>]) -> io::Result<Vec<Result<(), WriteError>>> {
         if logs.len() < FEW_LOGS {
-            return in_parallel(logs, self.workers(), |log| log.write_behind());
+            // These shares are large, so one or two threads keep the disk busy.
+            let workers = self.workers().min(logs.len().div_ceil(FEW_LOGS / 2));
+            return in_parallel(logs, workers, |log| log.write_behind());
         }
         let mut outcomes = Vec::with_capacity(logs.len());
         for group in logs.chunks(FEW_LOGS) {

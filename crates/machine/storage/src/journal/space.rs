@@ -36,6 +36,11 @@ impl Journal {
         self.limits.bytes_max
     }
 
+    /// Whether ended files that are not freed yet take more than half of the bound.
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.inner.lock().live.len() as u64 * self.limits.file_bytes > self.limits.bytes_max / 2
+    }
+
     /// Of all its files.
     pub(crate) fn total_bytes(&self) -> u64 {
         self.inner.lock().total_bytes()

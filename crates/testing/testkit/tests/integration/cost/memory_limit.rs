@@ -73,7 +73,7 @@ fn limited(test: &str) -> Option<(ControlGroup, Server)> {
     };
     let mut server = Server::prepare(test, &[("broker.backlog_cache_bytes_max", "8589934592")])?;
     let script = server.data_directory().with_file_name("limited");
-    group.wrap(server.program(), &script).unwrap();
+    group.wrap(server.program(), &script).expect("its folder is writable");
     server.set_program(script);
     server.restart();
     create_topic(&server);
