@@ -112,7 +112,8 @@ impl BacklogCache {
         let free_bytes_max = if discardable::is_supported() { free_bytes_max } else { 0 };
         let contents = Contents::new(free_bytes_max, free_bytes_max.saturating_add(read_bytes_max));
         Self {
-            pool: if cfg!(test) { Pool::that_never_offers() } else { Pool::default() },
+            // A dir without threads is stepped by a test or a simulator, whose run must depend on its seed alone.
+            pool: if has_threads { Pool::default() } else { Pool::that_never_offers() },
             turns: DiskTurns::new(Arc::clone(&clock)),
             keeps_written: free_bytes_max > 0,
             held_bytes_max: read_bytes_max,
