@@ -38,7 +38,7 @@ pub(crate) struct Compare {
     /// Multiplies all amounts and the warm-up; 0.1 gives a first impression.
     #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
     scale: f64,
-    /// The file system on the slow disk.
+    /// The file system on the slow disk and the model volumes.
     #[arg(long, default_value = "ext4", value_parser = ["ext4", "xfs"])]
     file_system: String,
 }
@@ -82,6 +82,8 @@ enum Stage {
     OneNode,
     ThreeNodes,
     SlowDisk,
+    /// With so many bytes a second.
+    ModelVolume(u64),
 }
 
 impl Stage {
@@ -90,8 +92,18 @@ impl Stage {
         match self {
             Self::OneNode => (0.2, 120.0),
             Self::ThreeNodes => (2.0, 70.0),
-            Self::SlowDisk => (0.2, 70.0),
+            Self::SlowDisk | Self::ModelVolume(_) => (0.2, 70.0),
         }
+    }
+
+    /// The limit of a stage that has one.
+    fn bytes_per_second(self) -> u64 {
+        if let Self::ModelVolume(limit) = self { limit } else { disk::SLOW_BYTES_PER_SECOND }
+    }
+
+    /// Kafka does not wait for a disk's latency, so the loads on a model volume would only fill its page cache.
+    fn admits(self, system: &System) -> bool {
+        system.is_ours() || !matches!(self, Self::ModelVolume(_))
     }
 }
 
@@ -116,7 +128,7 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
     for cases in cases.chunk_by(|a, b| a.group.stage == b.group.stage) {
         let stage = cases[0].group.stage;
         let outcome = match stage {
-            Stage::SlowDisk => run.on_slow_disk(cases),
+            Stage::SlowDisk | Stage::ModelVolume(_) => run.on_slow_disk(stage, cases),
             _ => run.on(&arguments.contest.site, stage, cases),
         };
         run.note(cases[0].group.title, outcome);
@@ -125,10 +137,10 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
 }
 
 impl Run<'_> {
-    fn on_slow_disk(&mut self, cases: &[Case]) -> Result<(), Error> {
+    fn on_slow_disk(&mut self, stage: Stage, cases: &[Case]) -> Result<(), Error> {
         let site = &self.arguments.contest.site;
-        match SlowDisk::make(site, self.arguments.scale, &self.arguments.file_system) {
-            Ok(disk) => self.on(&site.on(disk.path()), Stage::SlowDisk, cases),
+        match SlowDisk::make(site, stage, self.arguments.scale, &self.arguments.file_system) {
+            Ok(disk) => self.on(&site.on(disk.path()), stage, cases),
             Err(error) => {
                 println!("The slow disk is skipped: {error}\n");
                 Ok(())
@@ -142,12 +154,14 @@ impl Run<'_> {
         let ceilings = match stage {
             Stage::OneNode => Some(Ceilings::of_machine(site.volume(), scale, rounds)?),
             Stage::ThreeNodes => None,
-            Stage::SlowDisk => Some(Ceilings::of_slow_disk(site.volume())?),
+            Stage::SlowDisk | Stage::ModelVolume(_) => {
+                Some(Ceilings::of_slow_disk(site.volume(), stage.bytes_per_second())?)
+            }
         };
         ceilings.iter().for_each(|ceilings| println!("{ceilings}"));
         let sites: Vec<_> = (0..self.systems.len()).map(|index| site.part(index)).collect();
         let mut contenders = Vec::new();
-        for (system, site) in self.systems.iter().zip(&sites) {
+        for (system, site) in self.systems.iter().filter(|it| stage.admits(it)).zip(&sites) {
             let started = Contender::start(site, system, stage == Stage::ThreeNodes);
             contenders.push(started.map_err(|error| error.during(&system.name))?);
         }

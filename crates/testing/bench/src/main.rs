@@ -20,6 +20,7 @@ mod fetch;
 mod grpc;
 mod kafka;
 mod measurement;
+mod model_volume;
 mod pace;
 mod produce;
 mod summary;
@@ -65,6 +66,9 @@ enum Command {
     },
     /// Measure tiered storage: writing, reading, reassignment and restore, with the program that THALWEG_BIN names.
     TieredStorage(tiered_storage::TieredStorage),
+    /// A process of its own, because one that waits for a disk that it serves could not be killed.
+    #[command(hide = true)]
+    ModelVolume(model_volume::ModelVolume),
 }
 
 /// How the server is talked to.
@@ -191,6 +195,7 @@ fn main() -> ExitCode {
         Command::Paths(arguments) => ("paths", compare::paths::run(&arguments)),
         Command::Chart { page, svg } => ("chart", chart::run(&page, &svg).map_err(Into::into)),
         Command::TieredStorage(arguments) => ("tiered-storage", tiered_storage::run(&arguments)),
+        Command::ModelVolume(it) => ("model-volume", model_volume::run(&it).map_err(Into::into)),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

@@ -61,6 +61,8 @@ pub(super) fn all() -> Vec<Case> {
     let many = one("many partitions");
     let three = Group { title: "three nodes", stage: Stage::ThreeNodes };
     let slow = Group { title: "disk of 125 MB/s", stage: Stage::SlowDisk };
+    let [base, larger] = [125_000_000, 250_000_000]
+        .map(|limit| Group { title: "model volume", stage: Stage::ModelVolume(limit) });
     let case = |group, name, run| Case { group, name, run };
     vec![
         case(tail, "10 MB/s, 1 live reader", |turn| live(turn, 1)),
@@ -109,6 +111,13 @@ pub(super) fn all() -> Vec<Case> {
             "slow disk, away for two minutes",
             cloud_volume::returning_consumer,
         ),
+        case(base, "volume of 125 MB/s, 1 partition", |turn| cloud_volume::steady(turn, 1, 100)),
+        case(base, "volume of 125 MB/s, 1,000 partitions", |turn| {
+            cloud_volume::steady(turn, 1000, 800)
+        }),
+        case(larger, "volume of 250 MB/s, 1,000 partitions", |turn| {
+            cloud_volume::steady(turn, 1000, 1000)
+        }),
     ]
 }
 

@@ -12,7 +12,6 @@ use std::time::Instant;
 use rustix::fs::OFlags;
 use thalweg_env::fs::BlockBuffer;
 
-use super::disk::SLOW_BYTES_PER_SECOND;
 use crate::batches::Noise;
 use crate::error::Error;
 use crate::summary::{Spread, median};
@@ -56,12 +55,12 @@ impl Ceilings {
     }
 
     /// Fails unless the limit holds, also for writes through the page cache.
-    pub(super) fn of_slow_disk(directory: &Path) -> Result<Self, Error> {
-        let (mut ceilings, bytes) = (Self::default(), 1.5 * SLOW_BYTES_PER_SECOND as f64);
+    pub(super) fn of_slow_disk(directory: &Path, bytes_per_second: u64) -> Result<Self, Error> {
+        let (mut ceilings, bytes) = (Self::default(), 1.5 * bytes_per_second as f64);
         ceilings.add_disk(directory, bytes)?;
         ceilings.buffered_write.push(disk_rates(directory, bytes, OFlags::empty())?.0);
         let rates = [&ceilings.direct_write, &ceilings.buffered_write, &ceilings.direct_read];
-        if rates.iter().any(|rate| rate[0] * 1e6 > SLOW_BYTES_PER_SECOND as f64 * LIMIT_TOLERANCE) {
+        if rates.iter().any(|rate| rate[0] * 1e6 > bytes_per_second as f64 * LIMIT_TOLERANCE) {
             return Err(Error::Failed("the disk's limit".to_owned(), format!("\n\n{ceilings}")));
         }
         Ok(ceilings)

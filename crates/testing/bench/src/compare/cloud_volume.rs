@@ -1,4 +1,4 @@
-//! The loads that run only on the slow disk, which has the limits of a cloud volume.
+//! The loads that run only on the slow disk or a model volume, which have the limits of a cloud volume.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -36,6 +36,31 @@ pub(super) fn thin_producers(turn: &mut Turn<'_>) -> Result<Readings, Error> {
     let load =
         Produce { batch_bytes: 16 << 10, in_flight: 3 * 5, ..Produce::at_full_speed(place, bytes) };
     sustained(turn, bytes as f64, || Ok((bytes as f64, produce::run(&load)?.elapsed.as_secs_f64())))
+}
+
+/// The batches that one default producer has in flight: five requests, each for up to twelve partitions. A lead-in fills the broker's tail,
+/// so that the measured part begins and ends with the same work left to do.
+pub(super) fn steady(
+    turn: &mut Turn<'_>,
+    partitions: i32,
+    megabytes: u64,
+) -> Result<Readings, Error> {
+    let topic = turn.new_topic(partitions)?;
+    let connections = partitions.min(PARTITIONS).unsigned_abs();
+    let place = Place { connections, ..turn.place(&topic, partitions) };
+    let send = |megabytes: u64| {
+        let load = Produce::at_full_speed(place.clone(), turn.scaled(megabytes * 1_000_000));
+        produce::run(&Produce { batch_bytes: 16 << 10, ..load })
+    };
+    let (lead_in, sent) = (send(megabytes / 2)?, send(megabytes)?);
+    Ok(vec![
+        (WRITE_RATE, sent.megabytes_per_second()),
+        (Figure::new("longest wait, ms", 0), sent.answered_ms(1.0).unwrap_or(f64::NAN)),
+        (
+            Figure::new("longest wait of the lead-in, ms", 0),
+            lead_in.answered_ms(1.0).unwrap_or(f64::NAN),
+        ),
+    ])
 }
 
 /// The topic becomes the turn's backlog, if it has none.

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::fs::{Advice, fadvise, major, minor};
 
+use super::Stage;
 use crate::error::Error;
 use crate::system::Site;
 
@@ -18,6 +19,7 @@ const SLOW_REQUESTS_PER_SECOND: u64 = 3_000;
 
 /// Holds one turn's topics and every system's journal.
 const SLOW_DISK_BYTES: f64 = 12e9;
+const MODEL_VOLUME_BYTES: f64 = 6e9;
 
 /// The kernel counts in these, whatever the device's own sector is.
 const SECTOR_BYTES: f64 = 512.0;
@@ -72,16 +74,27 @@ pub(super) struct SlowDisk {
 }
 
 impl SlowDisk {
-    pub(super) fn make(site: &Site, scale: f64, file_system: &str) -> Result<Self, Error> {
+    pub(super) fn make(
+        site: &Site,
+        stage: Stage,
+        scale: f64,
+        file_system: &str,
+    ) -> Result<Self, Error> {
         let path = site.new_file("slow-disk")?;
-        let bytes = (SLOW_DISK_BYTES * scale.max(0.4)) as u64;
+        let (bytes, model) = match stage {
+            Stage::ModelVolume(_) => {
+                (MODEL_VOLUME_BYTES * scale.max(0.7), Some(std::env::current_exe()?))
+            }
+            _ => (SLOW_DISK_BYTES * scale.max(0.4), None),
+        };
+        let bytes = (bytes as u64).next_multiple_of(1 << 20);
         let mut command = Command::new("sh");
         command.args(["-c", include_str!("slow-disk.sh"), "slow-disk"]).arg(&path);
         command.args(
-            [bytes, SLOW_BYTES_PER_SECOND, SLOW_REQUESTS_PER_SECOND]
+            [bytes, stage.bytes_per_second(), SLOW_REQUESTS_PER_SECOND]
                 .map(|number| number.to_string()),
         );
-        command.arg(file_system);
+        command.arg(file_system).args(model);
         // Out of reach of the terminal's Ctrl-C.
         command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut disk = Self { keeper: command.spawn()?, path };
