@@ -20,7 +20,7 @@ const SHOWN: [[&str; 4]; 10] = [
     ["full speed, defaults", "MB/s", "Write throughput", "1 producer, fast disk"],
     ["slow disk, four kcats", "MB/s", "Read throughput", "4 consumers, slow disk"],
     ["slow disk, defaults", "sustained MB/s", "Write throughput", "1 producer, slow disk"],
-    ["slow disk, defaults", "disk bytes written per byte", "Few bytes written to disk", "1 producer, slow disk"],
+    ["full speed, defaults", "disk bytes written per byte", "Few bytes written to disk", "1 producer, fast disk"],
     ["1,000 partitions, one at a time", "MB/s", "Read throughput", "1,000 partitions, one after another"],
 ];
 
