@@ -83,7 +83,13 @@ fn a_directory_whose_checkpoint_was_too_large_for_release_0_4_0_opens_and_works(
     server.expect_panic();
     server.restart();
     let rounds = create(&server, MANY_PARTITIONS, MANY_PRODUCERS);
-    let failure = rounds.write(0..FULL).err();
+    // That release opens the segments of all written partitions at once, and would run out of descriptors before it panics.
+    let [first, second, last] = rounds.thirds();
+    for third in [first, second] {
+        third.write(0..FULL).unwrap();
+        turn_journal_over(&server);
+    }
+    let failure = last.write(0..FULL).err();
     failure.iter().for_each(|it| println!("0.4.0 failed in round {}: {}", it.round, it.why));
     let mut connection = Connection::open(server.kafka());
     wait_until("release 0.4.0 panics", || {

@@ -63,6 +63,14 @@ impl Rounds {
         rounds
     }
 
+    /// The same producers, each time with a third of the topics.
+    pub(super) fn thirds(&self) -> [Self; 3] {
+        [0, 1, 2].map(|third| {
+            let topics = self.topics.iter().skip(third).step_by(3).cloned().collect();
+            Self { topics, producers: self.producers.clone(), ..*self }
+        })
+    }
+
     /// Writes these rounds, or repeats them. A repeated batch that is stored again has the wrong offset.
     pub(super) fn write(&self, rounds: Range<i64>) -> Result<(), Failure> {
         let mut connection = Connection::open(self.address);
