@@ -172,16 +172,39 @@ impl Client {
     }
 
     async fn join_classic(&self, coordinator: &mut Connection) -> Result<(), Error> {
+        let mut member = String::new();
+        retried(async || {
+            self.join_and_leave(coordinator, &mut member).await.map_err(|mut error| {
+                // When the group's partition changes its leader, a member joins again, as Kafka's clients do.
+                match error.code {
+                    ErrorCode::UnknownMemberId => member.clear(),
+                    ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration => {}
+                    _ => return error,
+                }
+                error.retriable = true;
+                error
+            })
+        })
+        .await?;
+        self.commit(coordinator).await
+    }
+
+    async fn join_and_leave(
+        &self,
+        coordinator: &mut Connection,
+        member: &mut String,
+    ) -> Result<(), Error> {
         // Before version 4, a member joins in one step.
-        let joined: k::JoinGroupResponse = call(coordinator, 3, join(&self.name, "")).await;
+        let request =
+            k::JoinGroupRequest { session_timeout_ms: 10_000, ..join(&self.name, member) };
+        let joined: k::JoinGroupResponse = call(coordinator, 3, request).await;
         check(joined.error_code)?;
-        let (member, generation) = (joined.member_id, joined.generation_id);
-        let request = sync(&self.name, generation, &member, &[&member]);
+        *member = joined.member_id.to_string();
+        let request = sync(&self.name, joined.generation_id, member, &[member]);
         check(call::<_, k::SyncGroupResponse>(coordinator, 5, request).await.error_code)?;
         let group_id = self.name.as_str().into();
-        let leave = with!(k::LeaveGroupRequest { group_id, member_id: member });
-        check(call::<_, k::LeaveGroupResponse>(coordinator, 2, leave).await.error_code)?;
-        self.commit(coordinator).await
+        let leave = with!(k::LeaveGroupRequest { group_id, member_id: joined.member_id });
+        check(call::<_, k::LeaveGroupResponse>(coordinator, 2, leave).await.error_code)
     }
 
     async fn join_by_heartbeat(&self, coordinator: &mut Connection) -> Result<(), Error> {
