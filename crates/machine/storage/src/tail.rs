@@ -25,6 +25,9 @@ use aborts::RecentAborts;
 /// A buffer with more spare room than this is not kept for the sake of its batch.
 const SPARE_BYTES_MAX: usize = 4096;
 
+/// An empty tail keeps the room for at least so many batches.
+const ROOM_KEPT: usize = 16;
+
 /// Memory of all tails of a dir, and how much of it waits for its segment.
 #[derive(Debug, Default)]
 pub(crate) struct TailBudget {
@@ -170,6 +173,11 @@ impl Tail {
         budget.bytes.fetch_sub(batch.bytes.len() as u64, Ordering::Relaxed);
         if batch.note.is_some() {
             self.aborts.evict_through(batch.base_offset);
+        }
+        // Otherwise every log would keep the room for its largest burst ever.
+        let needed = self.batches.len().max(ROOM_KEPT);
+        if self.batches.capacity() > 4 * needed {
+            self.batches.shrink_to(needed);
         }
     }
 
