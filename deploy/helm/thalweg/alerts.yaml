@@ -86,6 +86,17 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "broker {{ $labels.instance }} is degraded: {{ $labels.cause }}" }
 
+      - alert: ThalwegClockWrong
+        expr: abs(thalweg_clock_ahead_seconds) >= 30
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: "the clock of {{ $labels.job }} {{ $labels.instance }} is off by {{ $value }} s" }
+
+      - alert: ThalwegClocksJumped
+        expr: max(abs(thalweg_clock_jump_seconds)) > 0
+        labels: { severity: warning }
+        annotations: { summary: "all clocks have jumped by {{ $value }} s; if they are wrong, correct them before data expires" }
+
       - alert: ThalwegDiskFillsUp
         expr: >-
           predict_linear(thalweg_broker_disk_available_bytes[1h], 6 * 3600) < thalweg_broker_disk_reserve_bytes

@@ -6,6 +6,7 @@
 //! The session of a coordinator or gateway is in `session`. The stream that closes when a node dies is in `hold`.
 
 mod administration;
+mod clock;
 mod heartbeat_log;
 mod hold;
 mod mirrors;
@@ -21,6 +22,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use thalweg_env::{Clock as _, ClusterClock};
 use thalweg_login::Roster;
 use thalweg_metadata_core::{
     ConfigTarget, DiskPast, Endpoint, Flush, HAS_BUCKET, HealthReport, NodeRole, Seen,
@@ -50,6 +52,7 @@ pub struct ControllerClient {
     outlived: watch::Sender<Option<Error>>,
     observer: Option<Arc<dyn ChangeObserver>>,
     roster: Option<Roster>,
+    clock: Option<Arc<ClusterClock>>,
     /// `None` leaves the time of a call to the channel.
     time_max: Option<Duration>,
 }
@@ -215,6 +218,7 @@ impl ControllerClient {
             outlived,
             observer: None,
             roster: None,
+            clock: None,
             time_max: None,
         }
     }
@@ -275,7 +279,9 @@ impl ControllerClient {
             }),
             stock: node.stock,
         };
+        let set_clock = self.time_call();
         let answer = self.client.clone().register_node(self.timed(request)).await?.into_inner();
+        set_clock(answer.time);
         Ok(Registered {
             cluster_id: ClusterId(uuid(&answer.cluster_id)?),
             node_id: NodeId(answer.node_id),
@@ -297,7 +303,10 @@ impl ControllerClient {
             unreachable: beat.health.unreachable.iter().map(|id| id.0).collect(),
             log_dir_failed: beat.log_dir_failed,
             seen: Some(codec::seen_to_proto(beat.seen)),
+            clock_ms: self.clock.as_ref().map(|clock| clock.machine_now().0),
+            disk_filling: beat.health.disk_filling,
         };
+        let set_clock = self.time_call();
         let answer = self.client.clone().heartbeat(self.timed(request)).await.map_err(Error::from);
         let answer = answer.inspect_err(|error| {
             if error.code == ErrorCode::StaleControllerEpoch {
@@ -305,6 +314,7 @@ impl ControllerClient {
             }
         });
         let answer = answer?.into_inner();
+        set_clock(answer.time);
         if *self.voters.borrow() != answer.voters {
             self.channel.learn(&answer.voters);
             self.voters.send_replace(answer.voters);

@@ -234,7 +234,7 @@ impl NodeSession {
 
 impl Shared {
     fn now(&self) -> Moment {
-        Moment(self.clock.monotonic_ns() / 1_000_000)
+        self.clock.moment()
     }
 }
 

@@ -101,7 +101,18 @@ impl<'a> View<'a> {
     ) -> Self {
         let live = nodes.iter().filter(|node| !node.fenced);
         let near = live.filter(|node| own.rack.is_none() || node.rack == own.rack || node.id == me);
-        let near = near.map(|node| node.id).collect();
+        let mut near: Vec<_> = near.map(|node| node.id).collect();
+        let gateways = || image.nodes().filter(|node| node.role == NodeRole::Gateway);
+        if gateways().any(|node| node.degraded.is_some()) {
+            // A gateway whose clock is wrong leads only if no other can (W2).
+            let healthy = gateways().filter(|node| image.is_healthy(node.id));
+            let healthy: Vec<_> = healthy
+                .filter_map(|node| Some(Listed::of(node, listener)?.id_of_address()))
+                .collect();
+            if near.iter().any(|id| healthy.contains(id)) {
+                near.retain(|id| healthy.contains(id));
+            }
+        }
         Self { image, listener, me, own_id: own.id, nodes, is_gateways: true, near }
     }
 

@@ -11,6 +11,7 @@ mod remote_logs;
 mod security;
 mod security_change;
 mod stock;
+mod time;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -33,6 +34,7 @@ pub use remote_logs::{
 pub use security::{rule_from_proto, rule_to_proto};
 pub use security_change::{security_request_from_proto, security_request_to_proto};
 pub use stock::{apply_facts, facts_to_proto, stock_from_proto, stock_to_proto};
+pub use time::{time_from_proto, time_to_proto};
 
 /// The bytes or message are not a fact that this build knows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

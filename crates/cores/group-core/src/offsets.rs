@@ -20,7 +20,7 @@ mod transactions;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use thalweg_types::{GroupId, PartitionIndex, TopicId, TopicName};
+use thalweg_types::{FutureTimes, GroupId, PartitionIndex, TopicId, TopicName};
 
 use crate::record::{CommittedOffset, OffsetKey, Record};
 use crate::request::TopicRef;
@@ -44,6 +44,7 @@ pub(crate) struct Offsets {
     guards: Guards,
     authors: Authors,
     renames: Renames,
+    future_times: FutureTimes,
 }
 
 type GroupOffsets = BTreeMap<TopicName, BTreeMap<PartitionIndex, CommittedOffset>>;

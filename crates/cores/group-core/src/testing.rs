@@ -116,7 +116,7 @@ impl World {
             groups: Groups::new(config.clone()),
             config,
             topics: FakeTopics::with(topics),
-            now: Now { moment: Moment(1_000), wall: Timestamp(1_000_000) },
+            now: Now::assumed(Moment(1_000), Timestamp(1_000_000)),
             log: Vec::new(),
             answers: BTreeMap::new(),
             last_token: 0,
@@ -192,7 +192,7 @@ impl World {
     fn advance_to(&mut self, moment: Moment) {
         let ms = moment.ms_since(self.now.moment);
         let wall = self.now.wall.saturating_add_ms(ms as i64);
-        self.now = Now { moment, wall };
+        self.now = Now::assumed(moment, wall);
     }
 
     pub(crate) fn change_topics(&mut self, change: impl FnOnce(&mut FakeTopics)) {

@@ -19,6 +19,8 @@ pub struct LogOffsets {
     high_watermark: Offset,
     recovery_point: Offset,
     log_end: Offset,
+    /// See [`Self::await_write`]. It is [`Offset::MAX`] while no record waits.
+    unwritten_from: Offset,
     durability: Durability,
 }
 
@@ -31,6 +33,7 @@ impl LogOffsets {
             high_watermark: start,
             recovery_point: start,
             log_end: start,
+            unwritten_from: Offset::MAX,
             durability,
         }
     }
@@ -52,6 +55,7 @@ impl LogOffsets {
             high_watermark,
             recovery_point: log_end,
             log_end,
+            unwritten_from: Offset::MAX,
             durability,
         }
     }
@@ -69,10 +73,22 @@ impl LogOffsets {
         self.log_end = log_end;
     }
 
+    /// The records from `from` on would not outlive the process yet. Even on a `replicated` topic, they count only once they are written.
+    pub fn await_write(&mut self, from: Offset) {
+        self.unwritten_from = self.unwritten_from.min(from);
+    }
+
+    /// The operating system has everything below `end`.
+    pub fn written(&mut self, end: Offset) {
+        let from = self.unwritten_from.max(end);
+        self.unwritten_from = if from < self.log_end { from } else { Offset::MAX };
+    }
+
     /// A successful flush covers everything below `recovery_point`. An older flush that reports late changes nothing; one that
     /// began before a truncation may report an end that is gone, which counts only up to what is left.
     pub fn flushed(&mut self, recovery_point: Offset) {
         self.recovery_point = self.recovery_point.max(recovery_point.min(self.log_end));
+        self.written(recovery_point);
     }
 
     /// Everything below `to` is known to be on every in-sync replica: the leader's way to commit. Moving to a lower place changes
@@ -163,11 +179,16 @@ impl LogOffsets {
         self.recovery_point
     }
 
-    /// Everything below counts as durable here: flushed, or on a `replicated` topic appended.
+    /// The first record that waits for [`Self::written`], if any does.
+    pub fn unwritten_from(&self) -> Option<Offset> {
+        Some(self.unwritten_from).filter(|from| *from < self.log_end)
+    }
+
+    /// Everything below counts as durable here: flushed, or on a `replicated` topic written.
     pub fn durable_end(&self) -> Offset {
         match self.durability {
             Durability::Fsync => self.recovery_point,
-            Durability::Replicated => self.log_end,
+            Durability::Replicated => self.log_end.min(self.unwritten_from),
         }
     }
 

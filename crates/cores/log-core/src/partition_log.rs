@@ -6,7 +6,7 @@
 //! and its application nothing else may change the log; the shell holds its lock over both.
 
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{AgreedTime, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 use crate::compaction;
 use crate::config::LogConfig;
@@ -126,6 +126,16 @@ impl PartitionLog {
 
     // ---- Progress ----
 
+    /// See [`LogOffsets::await_write`].
+    pub fn await_write(&mut self, from: Offset) {
+        self.offsets.await_write(from);
+    }
+
+    /// The operating system has everything below `end`.
+    pub fn written(&mut self, end: Offset) {
+        self.offsets.written(end);
+    }
+
     /// A successful flush covers everything below `recovery_point`.
     pub fn flushed(&mut self, recovery_point: Offset) {
         self.offsets.flushed(recovery_point);
@@ -165,20 +175,44 @@ impl PartitionLog {
         self.epochs.truncate_from_start(self.offsets.log_start());
     }
 
-    /// What retention does now; `verified_end` as in [`retention::plan`].
-    pub fn plan_retention(&self, verified_end: Offset, now: Timestamp) -> retention::Plan {
-        let mut plan =
-            retention::plan(&self.segments, &self.offsets, &self.config, verified_end, now);
+    /// What retention does now on the leader; `verified_end` as in [`retention::plan`].
+    pub fn plan_retention(&self, verified_end: Offset, now: AgreedTime) -> retention::Plan {
+        self.plan_retention_by(&self.config, verified_end, now)
+    }
+
+    /// Any other replica deletes only what lies below the log start, which it takes from its leader (W5).
+    pub fn plan_follower_retention(&self, now: AgreedTime) -> retention::Plan {
+        let config = LogConfig { retention_ms: None, retention_bytes: None, ..self.config.clone() };
+        self.plan_retention_by(&config, Offset::ZERO, now)
+    }
+
+    fn plan_retention_by(
+        &self,
+        config: &LogConfig,
+        verified_end: Offset,
+        now: AgreedTime,
+    ) -> retention::Plan {
+        let mut plan = retention::plan(&self.segments, &self.offsets, config, verified_end, now);
         plan.roll_active |= self.is_active_past_its_age(now);
         plan
     }
 
     /// Uses local time only, because there is no new batch to take a timestamp from. A restart resets the segment's age.
-    pub(crate) fn is_active_past_its_age(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_active_past_its_age(&self, now: AgreedTime) -> bool {
         let active = active(&self.segments);
         let jitter_ms = segment::jitter_ms(&self.config, self.jitter_seed, active.base_offset);
         let age_max_ms = self.config.segment_age_ms_max().saturating_sub(jitter_ms);
-        !active.is_empty() && now.ms_since(active.created_at) > age_max_ms
+        // The beginning of the next segment then dates this one (W4).
+        let is_misdated = now.is_future(active.created_at.max(active.appended_at));
+        !active.is_empty() && (is_misdated || now.ms_since(active.created_at) > age_max_ms)
+    }
+
+    /// An empty active segment that is from the future begins now instead, so that it can date those before it (W4).
+    pub fn redate_empty_segment(&mut self, now: AgreedTime) {
+        if let Some(empty) = self.segments.last_mut().filter(|active| active.is_empty()) {
+            (empty.created_at, empty.appended_at) =
+                (now.cap(empty.created_at), now.cap(empty.appended_at));
+        }
     }
 
     /// Forgets the planned segments and moves the log start past them. Their files may go once the new log start cannot be lost.
@@ -214,7 +248,7 @@ impl PartitionLog {
     }
 
     /// Forgets producers not heard of for `producer.id.expiration.ms` and says how many they were.
-    pub fn expire_producers(&mut self, now: Timestamp) -> usize {
+    pub fn expire_producers(&mut self, now: AgreedTime) -> usize {
         self.producers.expire(
             now,
             self.config.producer_id_expiration_ms,

@@ -17,8 +17,8 @@ use std::collections::VecDeque;
 use thalweg_invariants::{PRODUCER_STATE, check};
 use thalweg_record::{BatchHeader, ControlRecord};
 use thalweg_types::{
-    AbortedRange, CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId, Sequence,
-    Timestamp, TransactionProtocol, TransactionResult,
+    AbortedRange, AgreedTime, CoordinatorEpoch, ErrorCode, Offset, ProducerEpoch, ProducerId,
+    Sequence, Timestamp, TransactionProtocol, TransactionResult,
 };
 
 mod snapshot;
@@ -305,9 +305,13 @@ impl ProducerStates {
 
     /// Forgets the producers not heard of for `expiration_ms` and says how many they were. A producer stays while it has a transaction
     /// open, or a marker at or above `high_watermark`, whose truncation would open one again.
-    pub fn expire(&mut self, now: Timestamp, expiration_ms: i64, high_watermark: Offset) -> usize {
+    pub fn expire(&mut self, now: AgreedTime, expiration_ms: i64, high_watermark: Offset) -> usize {
         let before = self.producers.len();
         self.producers.retain(|_, state| {
+            state.last_heard = now.cap(state.last_heard);
+            if let Some(open) = &mut state.open {
+                open.opened_at = now.cap(open.opened_at);
+            }
             now.ms_since(state.last_heard) < expiration_ms
                 || state.open.is_some()
                 || state.last_marker.is_some_and(|marker| marker.offset >= high_watermark)

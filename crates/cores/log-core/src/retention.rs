@@ -6,8 +6,11 @@
 //! A segment's largest timestamp comes from batch headers, and release 0.1.0 stored those as clients sent them, often too small. Replication
 //! copies such batches into new files, too. So headers alone never expire a segment that was written within `retention.ms`: its records must
 //! be read first.
+//!
+//! A timestamp that only a wrong clock can have let in would keep its segment, and all later ones, until that time comes. Such a segment
+//! counts from when it was written instead (W4).
 
-use thalweg_types::{Offset, Timestamp};
+use thalweg_types::{AgreedTime, Offset, Timestamp};
 
 use crate::config::LogConfig;
 use crate::offsets::LogOffsets;
@@ -54,7 +57,7 @@ pub fn plan(
     offsets: &LogOffsets,
     config: &LogConfig,
     verified_end: Offset,
-    now: Timestamp,
+    now: AgreedTime,
 ) -> Plan {
     let mut plan = Plan::default();
     let mut size_bytes: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
@@ -67,10 +70,11 @@ pub fn plan(
         }
         // A segment without timestamps may consist of holes, which must not keep later segments alive.
         let may_be_holes = segment.max_timestamp.is_none() && config.cleanup_policy.compact;
-        let newest = if may_be_holes { Timestamp::NONE } else { segment.newest_timestamp() };
+        let onward = &segments[position..];
+        let newest = if may_be_holes { Timestamp::NONE } else { newest_time(onward, config, now) };
         let looks_old = is_expired(newest, config, now);
         let is_certain =
-            segment.next_offset <= verified_end || is_expired(segment.appended_at, config, now);
+            segment.next_offset <= verified_end || is_expired(written_by(onward, now), config, now);
         let reason = if end <= offsets.log_start() {
             Reason::BelowLogStart
         } else if looks_old && is_certain {
@@ -89,9 +93,37 @@ pub fn plan(
 }
 
 /// Whether a record of this time is older than the log keeps records.
-pub fn is_expired(timestamp: Timestamp, config: &LogConfig, now: Timestamp) -> bool {
+pub fn is_expired(timestamp: Timestamp, config: &LogConfig, now: AgreedTime) -> bool {
     config.cleanup_policy.delete
         && config.retention_ms.is_some_and(|limit| now.ms_since(timestamp) > limit)
+}
+
+/// The time from which the age of the first of these segments counts. The others are all that follow it.
+pub fn newest_time(segments: &[SegmentFacts], config: &LogConfig, now: AgreedTime) -> Timestamp {
+    let (newest, appended_at) = (segments[0].newest_timestamp(), segments[0].appended_at);
+    if is_misdated(newest, appended_at, config.timestamp_after_max_ms, now) {
+        written_by(segments, now)
+    } else {
+        newest
+    }
+}
+
+/// Whether a timestamp is in the future by the fault of a broker's clock, and not because the topic lets producers choose such times.
+pub fn is_misdated(
+    timestamp: Timestamp,
+    appended_at: Timestamp,
+    after_max_ms: i64,
+    now: AgreedTime,
+) -> bool {
+    now.is_future(timestamp)
+        && (now.is_future(appended_at) || now.is_future(timestamp.saturating_add_ms(-after_max_ms)))
+}
+
+/// When the first of these segments was last appended to, at the latest. If its own time is from the future, a later segment's is taken.
+pub fn written_by(segments: &[SegmentFacts], now: AgreedTime) -> Timestamp {
+    let later = segments[1..].iter().map(|it| it.created_at.min(it.appended_at));
+    let own = segments[0].appended_at;
+    [own].into_iter().chain(later).find(|time| !now.is_future(*time)).unwrap_or(own)
 }
 
 fn is_large_enough(log_bytes: u64, config: &LogConfig) -> bool {

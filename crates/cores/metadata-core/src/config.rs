@@ -36,7 +36,7 @@ pub(crate) use remote_log::{
     REMOTE_STORAGE_CONFIG, check_buckets, check_tiering, is_tiered_by_default,
 };
 pub use topic::TopicConfig;
-pub use topic::delete_grace_ms;
+pub use topic::{clock_jump_grace_ms, delete_grace_ms};
 pub use unknown::Hint;
 
 /// Set on a broker whose disk is lost for good: one empty disk may join at its address (R13.1).

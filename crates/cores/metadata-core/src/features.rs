@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
 use crate::access::{ALLOW_EVERYONE, SecurityFact};
-use crate::record::Record;
+use crate::record::{Degradation, Record};
 
 /// A feature this build knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +68,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
 /// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
 /// | 3 | see [`HEALTH_LEVEL`] |
-/// | 4 | see [`CHECKPOINT_LEVEL`] |
+/// | 4 | see [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -88,6 +88,9 @@ pub const HEALTH_LEVEL: i16 = 3;
 
 /// The level of [`THALWEG_VERSION`] at which a broker appends to its checkpoint. Release 0.4.0 would take that file for damaged.
 pub const CHECKPOINT_LEVEL: i16 = 4;
+
+/// The level of [`THALWEG_VERSION`] at which a node is degraded for its clock (W2). Release 0.4.0 cannot read that cause.
+pub const CLOCK_LEVEL: i16 = 4;
 
 /// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
 ///
@@ -278,6 +281,13 @@ impl Record {
                 level: LINEAGE_LEVEL,
                 subject: "recording the history of the metadata",
             }),
+            Self::BrokerDegraded { cause: Some(Degradation::ClockWrong), .. } => {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: CLOCK_LEVEL,
+                    subject: "relieving a node whose clock is wrong",
+                })
+            }
             Self::BrokerDegraded { .. } => Some(RequiredLevel {
                 feature: THALWEG_VERSION,
                 level: HEALTH_LEVEL,

@@ -1,4 +1,4 @@
-//! Which live brokers cannot do their job, as the active controller judges it from their heartbeats (R21).
+//! Which live nodes cannot do their job, as the active controller judges it from their heartbeats (R21, W2).
 //!
 //! ```text
 //!  well ── a symptom ──► suspected ── it lasts ──► degraded ── no symptom for the probation ──► well
@@ -7,34 +7,31 @@
 //! Only the verdict is stored as a fact. No safety rule depends on it: a wrong verdict costs an election. A broker is judged only when its
 //! heartbeat arrives; [`Sessions`](crate::Sessions) deals with silent brokers. All durations derive from the session timeout.
 
+mod disk;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{Moment, NodeId};
 
-use crate::features::{HEALTH_LEVEL, THALWEG_VERSION};
+use crate::features::{CLOCK_LEVEL, HEALTH_LEVEL, THALWEG_VERSION};
 use crate::image::Image;
-use crate::record::{Degradation, Record};
-
-/// A write hangs if it takes this many usual flushes. A healthy one can take a dozen, as when segments roll.
-const HANG_FACTOR: u64 = 30;
-
-/// A disk is slow if it delays a flush by this many times what the other brokers' flushes take, and by [`SLOW_MS_MIN`].
-const SLOW_FACTOR: u64 = 10;
-const SLOW_MS_MIN: u64 = 250;
-
-/// The time that a flush needs at this rate is no delay, so a busy disk is not taken for a sick one. It is a sixth of a cheap cloud disk's.
-const BYTES_PER_MS_MIN: u64 = 20_000;
+use crate::record::{Degradation, NodeRole, Record};
+use disk::DiskWaits;
 
 /// The probation is a session timeout, and doubles with each relapse up to this many.
 const PROBATION_TIMEOUTS_MAX: u64 = 64;
 
-/// What a broker says of itself in a heartbeat.
+/// What a heartbeat shows of its node. All but the clock concerns only brokers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HealthReport {
+    /// The controller fills this in.
+    pub is_clock_wrong: bool,
+    /// See [`JumpGrace`](crate::JumpGrace).
+    pub disk_filling: bool,
     pub disk_full: bool,
     /// How long it has been waiting for one write to its disk.
     pub disk_wait_ms: u64,
-    /// The median of its latest flushes. `None` if it has not flushed lately.
+    /// What its flushes take at present. `None` if it has not flushed lately.
     pub flush: Option<Flush>,
     /// The brokers that have not answered its pings for [`health_patience_ms`].
     pub unreachable: BTreeSet<NodeId>,
@@ -46,7 +43,7 @@ pub struct Flush {
     pub bytes: u64,
 }
 
-/// How long a disk or another broker may be unresponsive. With the time to confirm a symptom, this is a little under the session timeout.
+/// How long another broker may be unresponsive. With the time to confirm a symptom, this is a little under the session timeout.
 pub fn health_patience_ms(session_timeout_ms: u64) -> u64 {
     session_timeout_ms / 3 * 2
 }
@@ -54,7 +51,7 @@ pub fn health_patience_ms(session_timeout_ms: u64) -> u64 {
 #[derive(Debug, Clone)]
 pub(crate) struct Health {
     timeout_ms: u64,
-    brokers: BTreeMap<NodeId, Observed>,
+    nodes: BTreeMap<NodeId, Observed>,
 }
 
 #[derive(Debug, Clone)]
@@ -64,15 +61,14 @@ struct Observed {
     symptom: Option<Degradation>,
     /// Since when every heartbeat has shown that symptom, or none.
     since: Moment,
-    /// When a write last took a third of [`health_patience_ms`].
-    stalled_at: Option<Moment>,
+    disk: DiskWaits,
     /// In session timeouts. 0: it has not been degraded for a long time.
     probation: u64,
 }
 
 impl Health {
     pub(crate) fn new(session_timeout_ms: u64) -> Self {
-        Self { timeout_ms: session_timeout_ms, brokers: BTreeMap::new() }
+        Self { timeout_ms: session_timeout_ms, nodes: BTreeMap::new() }
     }
 
     /// Takes in a heartbeat's report, and returns the facts that follow from it.
@@ -83,7 +79,7 @@ impl Health {
         report: HealthReport,
         now: Moment,
     ) -> Vec<Record> {
-        let Some(node) = image.live_brokers().find(|node| node.id == broker) else {
+        let Some(node) = image.node(broker).filter(|node| node.is_live()) else {
             return Vec::new();
         };
         if image.feature_level(THALWEG_VERSION) < HEALTH_LEVEL {
@@ -94,6 +90,9 @@ impl Health {
         let mut records = Vec::new();
         if verdict != node.degraded {
             records.push(Record::BrokerDegraded { node_id: broker, cause: verdict });
+        }
+        if node.role != NodeRole::Broker {
+            return image.with_coordinators(records);
         }
         // A broker on probation keeps what it has. After a stall of all disks, the first to recover would otherwise get everything.
         if verdict.is_some() && symptom.is_some() {
@@ -112,22 +111,25 @@ impl Health {
         report: HealthReport,
         now: Moment,
     ) -> (Option<Degradation>, u64) {
-        let before = self.brokers.remove(&broker);
+        let before = self.nodes.remove(&broker);
+        if before.is_none() {
+            // Coordinators and gateways get a new id at each start.
+            self.nodes.retain(|id, _| image.node(*id).is_some());
+        }
         let probation = before.as_ref().map_or(0, |it| it.probation);
         let before = before.filter(|it| self.is_fresh(it, now));
-        let stalls = report.disk_wait_ms >= health_patience_ms(self.timeout_ms) / 3;
-        let stalled_at =
-            if stalls { Some(now) } else { before.as_ref().and_then(|it| it.stalled_at) };
-        let mut observed =
-            Observed { report, reported_at: now, symptom: None, since: now, stalled_at, probation };
-        self.brokers.insert(broker, observed.clone());
-        observed.symptom = self.symptom(image, broker, &observed.report, now);
-        if let Some(before) = before.filter(|it| it.symptom == observed.symptom) {
-            observed.since = before.since;
-        }
-        let outcome = (observed.symptom, now.ms_since(observed.since));
-        self.brokers.insert(broker, observed);
-        outcome
+        let (symptom, since, mut disk) = before.map_or_else(
+            || (None, now, DiskWaits::default()),
+            |it| (it.symptom, it.since, it.disk),
+        );
+        disk.note(&report, self.timeout_ms, now);
+        let observed = Observed { report, reported_at: now, symptom, since, disk, probation };
+        self.nodes.insert(broker, observed);
+        let found = self.symptom(image, broker, now);
+        let goes_on = found == symptom || is_about_waits(found) && is_about_waits(symptom);
+        let since = if goes_on { since } else { now };
+        self.nodes.entry(broker).and_modify(|it| (it.symptom, it.since) = (found, since));
+        (found, now.ms_since(since))
     }
 
     fn verdict(
@@ -138,17 +140,19 @@ impl Health {
         lasted_ms: u64,
     ) -> Option<Degradation> {
         let timeout_ms = self.timeout_ms;
-        let Some(Observed { probation, .. }) = self.brokers.get_mut(&broker) else {
+        let Some(Observed { probation, disk, reported_at, .. }) = self.nodes.get_mut(&broker)
+        else {
             return current;
         };
         // Wait long enough for the other brokers to report the same symptom, in case all of them have it.
         let needed_ms = match symptom {
             Some(Degradation::DiskFull) => timeout_ms / 9,
-            Some(Degradation::DiskHangs | Degradation::CutOff) => timeout_ms / 9 * 2,
-            Some(Degradation::DiskSlow) => timeout_ms,
+            Some(_) => timeout_ms / 9 * 2,
             None => timeout_ms.saturating_mul((*probation).max(1)),
         };
-        if lasted_ms < needed_ms {
+        // One stall that is over keeps the share up for a while, but is no reason to move anything.
+        let is_over = is_about_waits(symptom) && !disk.has_waited(0, *reported_at);
+        if lasted_ms < needed_ms || is_over {
             return current;
         }
         match (current, symptom) {
@@ -161,68 +165,41 @@ impl Health {
         symptom
     }
 
-    fn symptom(
-        &self,
-        image: &Image,
-        broker: NodeId,
-        report: &HealthReport,
-        now: Moment,
-    ) -> Option<Degradation> {
-        // Its own flushes are out of date if all disks have just become slower.
-        let others = self.flushes_of_others(image, broker, now);
-        let usual = report.flush.max(others.get(others.len().saturating_sub(1) / 2).copied());
-        let usual_ms = usual.map_or(0, |flush| flush.ms);
-        let patience_ms = health_patience_ms(self.timeout_ms);
-        match () {
-            // There is nobody to hand over to.
-            () if image.live_brokers().all(|node| node.id == broker) => None,
-            () if report.disk_wait_ms >= patience_ms.max(usual_ms.saturating_mul(HANG_FACTOR)) => {
-                Some(Degradation::DiskHangs)
-            }
-            () if report.disk_full => Some(Degradation::DiskFull),
-            () if self.cut_off(image, now).contains(&broker) => Some(Degradation::CutOff),
-            () if report.flush.is_some_and(|flush| self.is_slow(image, broker, flush, now)) => {
-                Some(Degradation::DiskSlow)
-            }
-            () => None,
+    fn symptom(&self, image: &Image, broker: NodeId, now: Moment) -> Option<Degradation> {
+        let Observed { report, disk, .. } = self.nodes.get(&broker)?;
+        let is_wrong = report.is_clock_wrong && image.feature_level(THALWEG_VERSION) >= CLOCK_LEVEL;
+        let of_clock = is_wrong.then_some(Degradation::ClockWrong);
+        // The only broker has nobody to compare with.
+        if image.node(broker)?.role != NodeRole::Broker || image.live_brokers().count() == 1 {
+            return of_clock;
+        }
+        let others = self.brokers(image, now).filter(|(id, _)| *id != broker);
+        let others: Vec<_> = others.map(|(_, it)| &it.disk).collect();
+        match disk.symptom(&others, self.timeout_ms, now) {
+            hangs @ Some(Degradation::DiskHangs) if disk.has_waited(0, now) => hangs,
+            _ if report.disk_full => Some(Degradation::DiskFull),
+            _ if self.cut_off(image, now).contains(&broker) => Some(Degradation::CutOff),
+            of_disk => of_clock.or(of_disk),
         }
     }
 
     /// Whether a broker can take over. One whose own disk has stalled lately may be about to hang as well.
     fn is_well(&self, image: &Image, broker: NodeId, now: Moment) -> bool {
-        let observed = self.brokers.get(&broker).filter(|it| self.is_fresh(it, now));
+        let observed = self.nodes.get(&broker).filter(|it| self.is_fresh(it, now));
+        let (stall_ms, lately) =
+            (self.timeout_ms / 9 * 2, Moment(now.0.saturating_sub(self.timeout_ms)));
         image.is_healthy(broker)
-            && observed.is_some_and(|it| {
-                it.symptom.is_none()
-                    && it.stalled_at.is_none_or(|at| now.ms_since(at) >= self.timeout_ms)
-            })
-    }
-
-    /// Compares with the upper median of the others, so at most half of the brokers are ever slow.
-    fn is_slow(&self, image: &Image, broker: NodeId, flush: Flush, now: Moment) -> bool {
-        let delay_ms = flush.ms.saturating_sub(flush.bytes / BYTES_PER_MS_MIN);
-        if delay_ms < SLOW_MS_MIN {
-            return false;
-        }
-        let others = self.flushes_of_others(image, broker, now);
-        others.get(others.len() / 2).is_some_and(|usual| delay_ms / SLOW_FACTOR >= usual.ms)
-    }
-
-    /// The fastest first.
-    fn flushes_of_others(&self, image: &Image, broker: NodeId, now: Moment) -> Vec<Flush> {
-        let others = self.reports(image, now).filter(|(id, _)| *id != broker);
-        let mut others: Vec<_> = others.filter_map(|(_, report)| report.flush).collect();
-        others.sort_unstable();
-        others
+            && observed
+                .is_some_and(|it| it.symptom.is_none() && !it.disk.has_waited(stall_ms, lately))
     }
 
     /// A few brokers without which all others reach each other. Empty if that takes more than half of them.
     fn cut_off(&self, image: &Image, now: Moment) -> BTreeSet<NodeId> {
-        let is_heard = |id: &&NodeId| self.reports(image, now).any(|(other, _)| other == **id);
+        let is_heard = |id: &&NodeId| self.brokers(image, now).any(|(other, _)| other == **id);
         let mut cuts: Vec<(NodeId, NodeId)> = self
-            .reports(image, now)
-            .flat_map(|(from, report)| {
-                report.unreachable.iter().filter(is_heard).map(move |to| (from, *to))
+            .brokers(image, now)
+            .flat_map(|(from, it)| {
+                it.report.unreachable.iter().filter(is_heard).map(move |to| (from, *to))
             })
             .collect();
         let mut blamed = BTreeSet::new();
@@ -233,18 +210,21 @@ impl Health {
         if blamed.len() * 2 > image.live_brokers().count() { BTreeSet::new() } else { blamed }
     }
 
-    /// The recent reports of the live brokers.
-    fn reports(&self, image: &Image, now: Moment) -> impl Iterator<Item = (NodeId, &HealthReport)> {
-        let heard = self
-            .brokers
-            .iter()
-            .filter(move |(id, it)| image.is_live(**id) && self.is_fresh(it, now));
-        heard.map(|(id, it)| (*id, &it.report))
+    /// The live brokers that have reported recently.
+    fn brokers(&self, image: &Image, now: Moment) -> impl Iterator<Item = (NodeId, &Observed)> {
+        let heard =
+            image.live_brokers().filter_map(|node| Some((node.id, self.nodes.get(&node.id)?)));
+        heard.filter(move |(_, it)| self.is_fresh(it, now))
     }
 
     fn is_fresh(&self, observed: &Observed, now: Moment) -> bool {
         now.ms_since(observed.reported_at) <= self.timeout_ms / 3
     }
+}
+
+/// The two causes follow from one rule, and differ only in what they tell the operator.
+fn is_about_waits(symptom: Option<Degradation>) -> bool {
+    matches!(symptom, Some(Degradation::DiskHangs | Degradation::DiskSlow))
 }
 
 /// The broker with the most broken links. Ties go to one that is degraded already, so that the verdict is stable, and then to the one that

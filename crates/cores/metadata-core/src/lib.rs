@@ -40,6 +40,7 @@
 
 pub mod access;
 mod balancer;
+mod clocks;
 pub mod config;
 mod decide;
 mod error;
@@ -59,6 +60,7 @@ mod shared_map;
 pub use balancer::{
     Balancer, Balancing, DiskSpace, MoveProgress, Progress, ReplicaReport, StorageReport,
 };
+pub use clocks::{ClockOwner, Clocks, JumpGrace, TIME_STORED_EVERY_MS};
 pub use config::{StaticConfigs, TopicConfig};
 pub use decide::{
     AlterConfigs, AlterMirror, AlterPartition, AlteredResource, BackupChange, BalanceStep,
@@ -73,10 +75,10 @@ pub use decide::{
 };
 pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
-    ARCHIVE_VERSION, CHECKPOINT_LEVEL, COMPACTION_LEVEL, FEATURES, Feature, GROUP_VERSION,
-    HAS_BUCKET, HEALTH_LEVEL, LINEAGE_LEVEL, MIRROR_VERSION, REGISTRY_VERSION, RequiredLevel,
-    SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION,
-    TRANSACTION_VERSION,
+    ARCHIVE_VERSION, CHECKPOINT_LEVEL, CLOCK_LEVEL, COMPACTION_LEVEL, FEATURES, Feature,
+    GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, LINEAGE_LEVEL, MIRROR_VERSION, REGISTRY_VERSION,
+    RequiredLevel, SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures,
+    THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{

@@ -177,7 +177,7 @@ pub struct Registration {
     pub degraded: Option<Degradation>,
 }
 
-/// Why a live broker cannot do its job.
+/// Why a live node cannot do its job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Degradation {
     DiskFull,
@@ -186,6 +186,8 @@ pub enum Degradation {
     DiskSlow,
     /// It and other brokers cannot reach each other.
     CutOff,
+    /// Its clock is far from the cluster's time. This is the only cause for a node that is no broker.
+    ClockWrong,
 }
 
 /// What a node does.
@@ -290,7 +292,8 @@ impl NodeRole {
 }
 
 impl Degradation {
-    pub const ALL: [Self; 4] = [Self::DiskFull, Self::DiskHangs, Self::DiskSlow, Self::CutOff];
+    pub const ALL: [Self; 5] =
+        [Self::DiskFull, Self::DiskHangs, Self::DiskSlow, Self::CutOff, Self::ClockWrong];
 
     /// As operators read it in the API, metrics and logs.
     pub fn name(self) -> &'static str {
@@ -299,6 +302,7 @@ impl Degradation {
             Self::DiskHangs => "disk hangs",
             Self::DiskSlow => "disk slow",
             Self::CutOff => "cut off",
+            Self::ClockWrong => "clock wrong",
         }
     }
 }

@@ -137,6 +137,13 @@ impl Follower {
             State::Handshaking { until, .. } if now >= until => {}
             _ => return,
         }
+        // The leader of a `replicated` topic would commit up to the handshake's log end. A write usually takes microseconds.
+        if self.ends.unwritten_from.is_some() {
+            self.state = State::Connecting {
+                not_before: now.saturating_add_ms(self.timing.retry_ms.div_ceil(10)),
+            };
+            return;
+        }
         if mutant!(Mutant::M6) && self.ends.high_watermark < self.ends.log_end {
             self.state = State::Cutting;
             let to = self.ends.high_watermark;
@@ -271,7 +278,9 @@ impl Follower {
 
     /// A report to send now, if there is progress that the leader does not know of.
     pub(crate) fn take_report(&mut self) -> Option<Report> {
-        let progress = self.progress();
+        // On a `replicated` topic the leader commits up to the reported log end, so that leaves out what is not written yet.
+        let log_end = self.ends.written_end().max(self.flushed_start);
+        let progress = ReportedProgress { log_end, ..self.progress() };
         let State::Following(following) = &mut self.state else { return None };
         if following.reported == progress {
             return None;

@@ -67,7 +67,7 @@ impl Leader {
         now: Moment,
     ) -> Self {
         let durable = DurableRule::new(partition.durability);
-        let durable_end = durable.end(ends.flushed_end, ends.log_end);
+        let durable_end = durable.end(ends.flushed_end, ends.written_end());
         let high_watermark = ends.high_watermark.min(durable_end);
         let mut leader = Self {
             me,

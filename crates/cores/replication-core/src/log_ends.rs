@@ -13,6 +13,15 @@ pub struct LogEnds {
     pub flushed_end: Offset,
     /// Offset the next appended record will get.
     pub log_end: Offset,
+    /// The records from here on would not outlive the process yet.
+    pub unwritten_from: Option<Offset>,
+}
+
+impl LogEnds {
+    /// What counts as durable on a `replicated` topic.
+    pub(crate) fn written_end(&self) -> Offset {
+        self.unwritten_from.unwrap_or(self.log_end)
+    }
 }
 
 /// A read-only view of the local log.
@@ -45,6 +54,7 @@ impl From<LogOffsets> for LogEnds {
             high_watermark: offsets.high_watermark(),
             flushed_end: offsets.recovery_point(),
             log_end: offsets.log_end(),
+            unwritten_from: offsets.unwritten_from(),
         }
     }
 }

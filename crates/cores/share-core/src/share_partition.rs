@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::coordination::Now;
-use thalweg_types::{Moment, Offset, Timestamp};
+use thalweg_types::{CLOCK_SKEW_MS_MAX, Moment, Offset, Timestamp};
 
 use crate::block::{BLOCK_OFFSETS, ShareMemberId};
-use crate::config::ShareConfig;
+use crate::config::{DELAY_MS_MAX, ShareConfig};
 
 pub use acknowledge::{Ack, AckError, AckType, CAUSE_BYTES_MAX, SessionEnd};
 pub use acquire::{AcquiredRange, Acquisition, FetchBudget, PendingAcquisition, Read};
@@ -48,6 +48,8 @@ pub struct SharePartition {
     unkeyed_from: Option<i64>,
     /// No acquisition lock expires before this moment. It can be too early, because an acknowledgement does not update it.
     next_lock_expiry: Option<Moment>,
+    /// The time of the last [`Self::advance`].
+    advanced_at: Option<Now>,
     changed_blocks: BTreeSet<i64>,
     stored_frontier: i64,
     /// The average over the last batch that was read. It is used to estimate the size of the next read.
@@ -113,6 +115,7 @@ pub struct RecordCounts {
 impl SharePartition {
     /// Expires locks and ends delays up to `now`. Call it before any other method, because they assume that this has been done.
     pub fn advance(&mut self, config: &ShareConfig, now: Now) {
+        self.correct_delays(config, now);
         self.expire_locks(config, now);
         if config.is_ordered {
             self.skip_to_unkeyed(0);
@@ -123,6 +126,30 @@ impl SharePartition {
             self.delayed.pop_first();
             self.available.entry(offset).and_modify(|available| available.due = None);
             self.mark_ready_if_unblocked(offset);
+        }
+    }
+
+    /// A clock that was ahead must not prolong the delays of released records (W4). A time that a producer has asked for stays as it is.
+    fn correct_delays(&mut self, config: &ShareConfig, now: Now) {
+        let before = self.advanced_at.replace(now);
+        let expected = before
+            .map(|it| it.wall.saturating_add_ms(now.moment.ms_since(it.moment).cast_signed()));
+        if expected.is_some_and(|it| it <= now.wall || !it.is_far_from(now.wall)) {
+            return;
+        }
+        let set_back_ms = expected.map_or(0, |it| it.ms_since(now.wall));
+        for (due, offset) in self.delayed.clone() {
+            let progress = self.available[&offset].progress;
+            let mut corrected = due.saturating_add_ms(-set_back_ms);
+            // No release asks for so long, so the clock was set back before this state was loaded.
+            if corrected.ms_since(now.wall) > (DELAY_MS_MAX + CLOCK_SKEW_MS_MAX).cast_signed() {
+                let delay_ms = config.backoff_after(progress.deliveries.max(1)).min(DELAY_MS_MAX);
+                corrected = now.wall.saturating_add_ms(delay_ms.cast_signed());
+            }
+            if progress.deliveries > 0 && corrected != due {
+                self.remove_available(offset);
+                self.make_available(offset, progress, Some(corrected));
+            }
         }
     }
 

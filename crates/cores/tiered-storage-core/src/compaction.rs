@@ -18,12 +18,13 @@ use bytes::{Bytes, BytesMut};
 use thalweg_log_core::CompactionConfig;
 use thalweg_log_core::compaction::{Backlog, Cleanable, Fate, Mapping, Round, Wait};
 use thalweg_record::{BatchHeader, Batches};
-use thalweg_types::{Offset, Timestamp, TopicIdPartition};
+use thalweg_types::{Offset, TopicIdPartition};
 
 use crate::entry::Entry;
 use crate::footer::{Aborted, Footer};
 use crate::format::{Address, FormatError};
 use crate::manifest::Manifest;
+use crate::retention::Ages;
 use crate::upload::{Object, ObjectWriter, Sizes, UploadError};
 
 /// The most objects in one group. Reading each of them costs a request.
@@ -68,11 +69,11 @@ pub fn cleanable(
     dirty_start: Offset,
     active_start: Offset,
     config: &CompactionConfig,
-    now: Timestamp,
+    ages: Ages,
 ) -> Cleanable {
-    let is_too_young = |line: &&Entry| {
-        config.lag_ms_min > 0 && now.ms_since(line.newest_timestamp()) < config.lag_ms_min
-    };
+    let ages = ages.within(manifest, dirty_start);
+    let is_too_young =
+        |line: &&Entry| config.lag_ms_min > 0 && ages.age_ms(line) < config.lag_ms_min;
     let first_young = manifest.lines().filter(|line| line.end > dirty_start).find(is_too_young);
     let (end, obstacle) = match first_young {
         Some(line) if line.start < active_start => (line.start, Wait::MinLag),

@@ -1,8 +1,9 @@
 //! What a remote log means for a replica's local log: what it may upload and drop, and where it must begin.
 
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::retention::written_by;
 use thalweg_log_core::{EpochIndex, LogOffsets, ProducerStates, SegmentFacts};
-use thalweg_types::{Offset, RemoteLog, Timestamp};
+use thalweg_types::{AgreedTime, Offset, RemoteLog};
 
 /// A follower that lacks more than this of the remote log skips to its end, instead of copying it from the leader.
 const COPIED_BYTES_MAX: u128 = 256 << 20;
@@ -84,21 +85,25 @@ impl LocalRetention {
     /// Where the local log should begin: at the end of the last segment that is not wanted and ends at or below `limit`.
     ///
     /// A segment expires by its append time at the latest, so that timestamps in the future cannot pin the disk.
-    pub fn start(self, segments: &[SegmentFacts], limit: Offset, now: Timestamp) -> Offset {
+    pub fn start(self, segments: &[SegmentFacts], limit: Offset, now: AgreedTime) -> Offset {
         let mut left: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
-        let is_unwanted = |segment: &&SegmentFacts| {
+        let is_unwanted = |(position, segment): &(usize, &SegmentFacts)| {
             left -= segment.size_bytes;
-            let age_ms = now.ms_since(segment.newest_timestamp().min(segment.appended_at));
+            let written_by = written_by(&segments[*position..], now);
+            let age_ms = now.ms_since(segment.newest_timestamp().min(written_by));
             let is_old = self.ms.is_some_and(|ms| age_ms > ms);
             segment.next_offset <= limit
                 && (is_old || self.bytes.is_some_and(|bytes| left >= bytes))
         };
-        segments.iter().take_while(is_unwanted).last().map_or(Offset::ZERO, |last| last.next_offset)
+        let unwanted = segments.iter().enumerate().take_while(is_unwanted);
+        unwanted.last().map_or(Offset::ZERO, |(_, last)| last.next_offset)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use thalweg_types::Timestamp;
+
     use super::*;
 
     #[test]
@@ -118,8 +123,11 @@ mod tests {
             (None, Some(150), 30, 10),
             (None, Some(0), 30, 30),
         ] {
-            let found =
-                LocalRetention { ms, bytes }.start(&segments, Offset(limit), Timestamp(3_000));
+            let found = LocalRetention { ms, bytes }.start(
+                &segments,
+                Offset(limit),
+                AgreedTime::assumed(Timestamp(3_000)),
+            );
             assert_eq!(found, Offset(start), "{ms:?} {bytes:?} {limit}");
         }
     }

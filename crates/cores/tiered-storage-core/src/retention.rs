@@ -1,8 +1,11 @@
 //! Which objects leave a remote log: whole ones, oldest first, by Kafka's rules for segments.
 
-use thalweg_types::{Offset, Timestamp};
+use thalweg_log_core::PartitionLog;
+use thalweg_log_core::retention::is_misdated;
+use thalweg_types::{AgreedTime, Offset, Timestamp};
 
 use crate::entry::Entry;
+use crate::manifest::Manifest;
 
 /// `retention.ms` and `retention.bytes`. `None` sets no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -11,11 +14,55 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
+/// Finds the ages of a remote log's objects, also of those that a wrong clock has dated (W4).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ages {
+    pub now: AgreedTime,
+    timestamp_after_max_ms: i64,
+    /// Everything below this offset was appended by this time.
+    written: (Offset, Timestamp),
+}
+
+impl Ages {
+    /// For the remote log of the leader's `log`.
+    pub fn of(log: &PartitionLog, now: AgreedTime) -> Self {
+        let written = (log.offsets().log_end(), log.active_segment().appended_at);
+        Self { now, timestamp_after_max_ms: log.config().timestamp_after_max_ms, written }
+    }
+
+    /// Takes every time at its word.
+    pub fn assumed(now: Timestamp) -> Self {
+        let (now, written) = (AgreedTime::assumed(now), (Offset::ZERO, now));
+        Self { now, timestamp_after_max_ms: i64::MAX, written }
+    }
+
+    /// Dates the first misdated objects after `from` by the line that follows them. A busy log's last append would keep them young.
+    #[must_use]
+    pub fn within(self, manifest: &Manifest, from: Offset) -> Self {
+        let is_future = |line: &Entry| self.now.is_future(line.appended_at);
+        let mut lines = manifest.lines().skip_while(|line| line.end <= from || !is_future(line));
+        let next = lines.find(|line| !is_future(line) && line.appended_at > Timestamp::NONE);
+        Self { written: next.map_or(self.written, |line| (line.end, line.appended_at)), ..self }
+    }
+
+    pub fn age_ms(&self, entry: &Entry) -> i64 {
+        let Self { now, timestamp_after_max_ms, written: (end, written_by) } = *self;
+        let (newest, appended_at) = (entry.newest_timestamp(), entry.appended_at);
+        now.ms_since(if !is_misdated(newest, appended_at, timestamp_after_max_ms, now) {
+            newest
+        } else if now.is_future(appended_at) && entry.end <= end {
+            written_by
+        } else {
+            appended_at
+        })
+    }
+}
+
 /// The state of retention while it walks through a remote log, oldest object first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expiry {
     pub retention: Retention,
-    pub now: Timestamp,
+    pub ages: Ages,
     /// The remote log's start. It moves past each entry that is dropped.
     pub start: Offset,
     /// The size of the remaining entries, plus that of the local log beyond them.
@@ -25,10 +72,9 @@ pub struct Expiry {
 impl Expiry {
     /// Whether retention drops `oldest`, the oldest remaining entry.
     pub fn drops(&self, oldest: &Entry) -> bool {
-        let newest = oldest.newest_timestamp();
         let rest_bytes = self.bytes.saturating_sub(oldest.bytes);
         oldest.end <= self.start
-            || self.retention.ms.is_some_and(|ms| self.now.ms_since(newest) > ms)
+            || self.retention.ms.is_some_and(|ms| self.ages.age_ms(oldest) > ms)
             || self.retention.bytes.is_some_and(|bytes| rest_bytes >= bytes)
     }
 

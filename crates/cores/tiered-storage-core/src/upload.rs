@@ -5,7 +5,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use thalweg_log_core::ProducerStates;
 use thalweg_record::{BatchError, BatchHeader, Batches, ControlRecord, verify_crc};
 use thalweg_types::{
-    AbortedRange, ClusterId, LeaderEpoch, ObjectId, ObjectName, Offset, Timestamp,
+    AbortedRange, AgreedTime, ClusterId, LeaderEpoch, ObjectId, ObjectName, Offset, Timestamp,
 };
 
 use crate::entry::Entry;
@@ -279,7 +279,7 @@ impl Object {
 pub fn snapshot(
     mut producers: ProducerStates,
     end: Offset,
-    now: Timestamp,
+    now: AgreedTime,
     expiration_ms: i64,
 ) -> Bytes {
     // A marker that was lost in a restore never comes, and its transaction would stay for ever. No replica takes over open ones (O5).

@@ -91,10 +91,18 @@ impl Backups {
 
     /// The number of the oldest backup that is young enough, or the newest complete one, or the newest that is stored.
     fn first_kept(&self, image: &Image) -> u64 {
-        let (now, keep_ms) = (self.parts.clock.now(), self.config().keep_ms);
-        let young = image.backups().find(
-            |it| matches!(it.stage, BackupStage::Stored { at, .. } if now.ms_since(at) <= keep_ms),
-        );
+        let (now, keep_ms) = (self.parts.clock.agreed(), self.config().keep_ms);
+        let (mut young, mut age_ms) = (None, 0);
+        for backup in image.backups().rev() {
+            let BackupStage::Stored { at, .. } = backup.stage else { continue };
+            // A backup from the future is at least as old as the next one (W4).
+            if !now.is_future(at) {
+                age_ms = now.ms_since(at);
+            }
+            if age_ms <= keep_ms {
+                young = Some(backup);
+            }
+        }
         let kept = [young, newest_complete(image), stored(image).next_back()];
         kept.into_iter().flatten().map(|it| it.name.number).min().unwrap_or(0)
     }

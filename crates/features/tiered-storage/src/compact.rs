@@ -14,7 +14,7 @@ use thalweg_tiered_storage_core::format::Address;
 use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_tiered_storage_core::upload::{Names, UploadError};
-use thalweg_types::{Offset, RemoteLog, Timestamp, TopicIdPartition};
+use thalweg_types::{AgreedTime, Offset, RemoteLog, TopicIdPartition};
 use tokio::task::spawn_blocking;
 
 use crate::cache::Need;
@@ -102,7 +102,7 @@ impl TieredStorage {
         mut compaction: Compaction,
         remote_log: &RemoteLog,
         names: &mut Names,
-        now: Timestamp,
+        now: AgreedTime,
     ) -> Result<Compacted, TieredStorageError> {
         let manifest = self.manifest(compaction.id, remote_log, Need::Now).await?;
         let next = match std::mem::replace(&mut compaction.stage, Stage::Done) {
@@ -124,7 +124,7 @@ impl TieredStorage {
         mut mapping: Box<Mapping>,
         remote_log: &RemoteLog,
         manifest: &Manifest,
-        now: Timestamp,
+        now: AgreedTime,
     ) -> Result<(), TieredStorageError> {
         let (id, end, remote_log) = (compaction.id, compaction.left.end, *remote_log);
         let Group { entries, .. } = self.next_group(compaction, manifest).await?;

@@ -13,8 +13,9 @@ use rand::{RngExt as _, SeedableRng as _};
 use thalweg_bucket::{Bucket, Fault, Faults};
 use thalweg_log_core::compaction::{MapLimits, Mapping};
 use thalweg_tiered_storage_core::layout::object_path;
+use thalweg_tiered_storage_core::retention::Ages;
 use thalweg_types::{
-    ClusterId, LeaderEpoch, Offset, PartitionIndex, RemoteLog, Timestamp, TopicId,
+    AgreedTime, ClusterId, LeaderEpoch, Offset, PartitionIndex, RemoteLog, Timestamp, TopicId,
     TopicIdPartition, Uuid,
 };
 use tokio::sync::Notify;
@@ -94,7 +95,7 @@ impl Leader {
             is_whole: false,
             retention: self.retention,
             unuploaded_bytes: 0,
-            now: self.now,
+            ages: Ages::assumed(self.now),
         };
         let next = self.tiered_storage.advance(pass).await?;
         self.commit(next);
@@ -140,7 +141,12 @@ impl Leader {
                 CompactionTerms { delete_retention_ms: DELETE_RETENTION_MS, span_ms_max: None };
             Compaction::new(ID, mapping, self.remote_log.end, terms)
         });
-        let step = self.tiered_storage.compact(round, &self.remote_log, &mut self.names, self.now);
+        let step = self.tiered_storage.compact(
+            round,
+            &self.remote_log,
+            &mut self.names,
+            AgreedTime::assumed(self.now),
+        );
         let Compacted { compaction, remote_log } = step.await?;
         self.round = Some(compaction).filter(|round| !round.is_done());
         self.commit(remote_log);

@@ -12,7 +12,7 @@ use thalweg_log_core::ProducerStates;
 use thalweg_tiered_storage_core::format::Address;
 use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::manifest::Manifest;
-use thalweg_tiered_storage_core::retention::{Expiry, Retention};
+use thalweg_tiered_storage_core::retention::{Ages, Expiry, Retention};
 use thalweg_tiered_storage_core::upload::{Names, Object, ObjectWriter, snapshot};
 use thalweg_types::{AbortedRange, Offset, RemoteLog, Timestamp, TopicIdPartition};
 use tokio::sync::OwnedSemaphorePermit;
@@ -43,7 +43,7 @@ pub struct Pass<'a> {
     pub retention: Retention,
     /// The size of the local log beyond the remote log. It counts for `retention.bytes`, and shows whether one more object would be full.
     pub unuploaded_bytes: u64,
-    pub now: Timestamp,
+    pub ages: Ages,
 }
 
 /// The leader's log.
@@ -72,8 +72,8 @@ impl TieredStorage {
         let (id, before) = (pass.id, pass.remote_log);
         let previous = self.manifest(id, &before, Need::Now).await?;
         let bytes = previous.bytes().saturating_add(pass.unuploaded_bytes);
-        let mut expiry =
-            Expiry { retention: pass.retention, now: pass.now, start: before.start, bytes };
+        let ages = pass.ages.within(&previous, before.start);
+        let mut expiry = Expiry { retention: pass.retention, ages, start: before.start, bytes };
         let is_expiring = previous.oldest().is_some_and(|oldest| expiry.drops(oldest));
         if !is_expiring && pass.upload_to <= before.next_offset() {
             return Ok(None);
@@ -119,7 +119,7 @@ impl TieredStorage {
                 Some(producers) => producers,
                 none => none.insert(carried_producers(pass, manifest)?),
             };
-            object.carry(producers, manifest.end, pass.now);
+            object.carry(producers, manifest.end, pass.ages.now.latest());
             manifest.entries.push(object.entry);
             (manifest.end, manifest.end_epoch) = (object.entry.end, object.end_epoch);
             (from, left_bytes) = (manifest.end, left_bytes.saturating_sub(object.entry.bytes));
@@ -130,7 +130,7 @@ impl TieredStorage {
         }
         let Some(producers) = producers else { return Ok(false) };
         let expiration_ms = self.0.producer_expiration_ms.load(Ordering::Relaxed);
-        manifest.snapshot = snapshot(producers, manifest.end, pass.now, expiration_ms);
+        manifest.snapshot = snapshot(producers, manifest.end, pass.ages.now, expiration_ms);
         Ok(true)
     }
 

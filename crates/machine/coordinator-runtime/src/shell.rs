@@ -36,6 +36,13 @@ const PAUSES_PER_TRY: u32 = 8;
 
 const FAILURES_PER_WARNING: u32 = 10;
 
+/// A deadline that is this late shows that the process was paused, or starved for as long.
+const LATE_MS: u64 = 2_000;
+
+/// After such a pause, how often and how many times the task looks whether its lease is back.
+const RESUME_INTERVAL: Duration = Duration::from_millis(250);
+const RESUME_TRIES: u32 = 12;
+
 /// Longest pause of the task when nothing is due.
 const PAUSE_MS_MAX: u64 = 60_000;
 
@@ -167,7 +174,7 @@ where
         F: Fn() -> C + Send + 'static,
         P: LogPort,
     {
-        let now = now_of(&*options.clock);
+        let now = options.clock.read();
         let (limits, node, epoch) = (options.limits, options.node, options.epoch);
         let make: Box<dyn Fn() -> C + Send> = Box::new(make);
         let driver = Driver {
@@ -289,9 +296,12 @@ impl<C: Core> Shared<C> {
                 return Here::NotDecided(request);
             }
         }
+        let now = driver.now();
+        if driver.is_late(now.moment) {
+            return Here::NotDecided(request);
+        }
         driver.here = Some((token, None));
         driver.renew_lease();
-        let now = driver.now();
         driver.machine.handle_call(token, request, now);
         driver.act(&self.standing);
         let here = match driver.here.take() {
@@ -322,19 +332,42 @@ impl<C: Core> Shared<C> {
             }
             inputs.waiting.drain(..count).collect()
         };
+        // A heartbeat that has waited out a pause must not renew a session that its member has given up. The group would wait for that member.
+        if driver.is_late(driver.options.clock.moment()) {
+            driver.take_deadline();
+        }
         for input in some {
             driver.take(input);
         }
         // Check deadlines in every round, because a busy partition never pauses.
-        if driver.next_due() <= driver.now().moment {
+        if driver.next_due() <= driver.options.clock.moment() {
             driver.take_deadline();
         }
         driver.act(&self.standing);
-        let now = driver.now().moment;
+        let now = driver.options.clock.moment();
         driver.wakes_for = driver.next_due().min(now.saturating_add_ms(PAUSE_MS_MAX));
         // A deadline is met a moment after it, never before.
         let pause_ms = driver.wakes_for.ms_since(now) + 1;
         Some((std::mem::take(&mut driver.jobs), Duration::from_millis(pause_ms)))
+    }
+
+    /// After a pause, waits a little longer than this node needs to renew its lease. A leader that was paused too refuses appends until it has
+    /// renewed its own, and the new load would give a whole session to the members that are gone.
+    async fn resume(&self) {
+        for _ in 0..RESUME_TRIES {
+            let has_lease = {
+                let driver = self.driver.lock();
+                let now = driver.options.clock.moment();
+                if !driver.is_late(now) {
+                    return;
+                }
+                (driver.options.lease)().is_some_and(|until| now < until)
+            };
+            tokio::time::sleep(RESUME_INTERVAL).await;
+            if has_lease {
+                return;
+            }
+        }
     }
 
     /// Stops accepting inputs and drops the queued ones, so that their callers stop waiting.
@@ -410,6 +443,7 @@ async fn run<C: Core>(shared: Arc<Shared<C>>, log: impl LogPort, orders: impl Or
             Some((ticket, result)) = running.next() => shared.driver.lock().take_executed(ticket, result),
             () = tokio::time::sleep(pause) => {}
         }
+        shared.resume().await;
     }
     let mut driver = shared.driver.lock();
     driver.machine.stop();
@@ -420,7 +454,7 @@ async fn run<C: Core>(shared: Arc<Shared<C>>, log: impl LogPort, orders: impl Or
 
 impl<C: Core> Driver<C> {
     fn now(&self) -> Now {
-        now_of(&*self.options.clock)
+        self.options.clock.read()
     }
 
     fn renew_lease(&mut self) {
@@ -430,6 +464,10 @@ impl<C: Core> Driver<C> {
     /// The next deadline; a time far off if there is none.
     fn next_due(&self) -> Moment {
         self.machine.next_deadline().unwrap_or(Moment(u64::MAX))
+    }
+
+    fn is_late(&self, now: Moment) -> bool {
+        now.ms_since(self.wakes_for) >= LATE_MS
     }
 
     fn take(&mut self, input: Input<C>) {
@@ -554,8 +592,4 @@ impl<C: Core> Driver<C> {
             }
         }
     }
-}
-
-fn now_of(clock: &dyn Clock) -> Now {
-    Now { moment: Moment(clock.monotonic_ns() / 1_000_000), wall: clock.now() }
 }

@@ -4,7 +4,8 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use thalweg_types::Timestamp;
+use thalweg_types::coordination::Now;
+use thalweg_types::{AgreedTime, Moment, Timestamp};
 
 /// The machine's two clocks.
 pub trait Clock: Debug + Send + Sync + 'static {
@@ -13,6 +14,37 @@ pub trait Clock: Debug + Send + Sync + 'static {
 
     /// Nanoseconds since an arbitrary start; never goes back. For measuring and for deadlines.
     fn monotonic_ns(&self) -> u64;
+
+    fn moment(&self) -> Moment {
+        Moment(self.monotonic_ns() / 1_000_000)
+    }
+
+    /// The time for a core's input.
+    fn read(&self) -> Now {
+        Now { moment: self.moment(), wall: self.now(), agreed: self.agreed() }
+    }
+
+    // The other methods differ only for a `ClusterClock`, which every node uses.
+
+    /// The time by which things are deleted or expired.
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::assumed(self.now())
+    }
+
+    /// See [`thalweg_types::ClusterTime::agreed_for_disks`].
+    fn agreed_for_disks(&self) -> AgreedTime {
+        self.agreed()
+    }
+
+    /// What the machine's wall clock shows, however wrong that is.
+    fn machine_now(&self) -> Timestamp {
+        self.now()
+    }
+
+    /// Whether the machine's clock has just jumped, and it is not known yet whether the others have jumped too. That lasts two seconds at most.
+    fn is_in_doubt(&self) -> bool {
+        false
+    }
 }
 
 /// The operating system's clocks.

@@ -20,7 +20,7 @@ mod sim;
 
 pub use ballast::Ballast;
 pub use blocks::{BLOCK_BYTES, BlockBuffer};
-pub use real::RealFs;
+pub use real::{RealFs, free_idle_buffers};
 pub use sim::{Fault, SimFs};
 
 /// How [`Fs::open`] opens a file.

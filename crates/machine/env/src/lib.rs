@@ -4,6 +4,7 @@
 //! on a simulated one that loses power at a chosen write. The traits are synchronous: the threads that use them may block.
 
 mod clock;
+mod cluster_clock;
 pub mod discardable;
 pub mod fs;
 mod mapping;
@@ -12,4 +13,5 @@ mod random;
 pub mod simulation;
 
 pub use clock::{Clock, SimClock, SystemClock};
+pub use cluster_clock::ClusterClock;
 pub use random::{OsRandom, Random, SeededRandom};

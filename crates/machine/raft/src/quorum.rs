@@ -290,7 +290,7 @@ impl Quorum {
         self.engine.elect().await
     }
 
-    fn voter_ids(&self) -> Vec<u64> {
+    pub fn voter_ids(&self) -> Vec<u64> {
         self.metrics.borrow_watched().membership_config.voter_ids().collect()
     }
 

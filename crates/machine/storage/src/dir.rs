@@ -37,6 +37,7 @@ mod saturation;
 mod shared;
 mod space;
 mod strays;
+mod unflushed;
 mod work;
 
 pub(crate) use background::Throttle;
@@ -84,7 +85,7 @@ pub struct LogDirOptions {
 /// Receives a log dir's progress reports. It is called without any log's lock held, and must not create or delete logs.
 pub trait LogObserver: std::fmt::Debug + Send + Sync + 'static {
     /// A flush made everything of this log below `durable_end` durable. Called once per log and flush, from the thread that flushed:
-    /// keep it short.
+    /// keep it short. On a `replicated` topic, a write to the journal counts as a flush, here and in the next two methods.
     fn flushed(&self, log: &Arc<Log>, durable_end: Offset);
 
     /// Must call `flush`, which makes one flush and reports it. The flushing thread holds no lock here, so the observer may act on the
@@ -235,6 +236,7 @@ impl LogDir {
     fn start_threads(&self) -> Result<(), OpenError> {
         let started = self
             .start_thread("log-flush", Inner::flush_forever)
+            .and_then(|()| self.start_thread("log-journal", Inner::write_unflushed_forever))
             .and_then(|()| self.start_thread("log-write", Inner::write_behind_forever))
             .and_then(|()| self.start_thread("log-reclaim", Inner::reclaim_forever))
             .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever))

@@ -21,19 +21,19 @@
 //! Flushing is group commit without timers: [`Journal::begin_flush`] takes what has gathered, the caller syncs, the next group gathers
 //! meanwhile. Which logs a group covers, and up to which offset, is noted when their frames are appended.
 //!
-//! Frames reach their file in one of two ways. As long as every batch waits for its flush, they are *staged* in memory and the flush
-//! writes them past the page cache: that costs a fraction. A batch that is acknowledged from memory (`replicated` topics) must survive
-//! the death of the process, so it has to be in the page cache when its append returns: the first one has all that is staged
-//! written, and from then on appends write to the file themselves, until the end of a file in which no such batch came.
+//! An append never touches a file: its frame is *staged* in memory. As long as every batch waits for its flush, the flush writes the frames
+//! past the page cache, which costs a fraction. A batch of a `replicated` topic waits for no flush, but must survive the death of the process.
+//! So [`Journal::write_unflushed`] brings it into the page cache before it is acknowledged. From then on all frames go through that cache, until
+//! the end of a file in which no such batch came.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::Mutex;
 use thalweg_env::fs::{BLOCK_BYTES, Ballast, File, Fs};
-use thalweg_types::Offset;
+use thalweg_types::{Offset, TopicIdPartition};
 
 use crate::frame;
 
@@ -54,8 +54,8 @@ pub(crate) use space::PREWRITE_BYTES;
 use entry::{FILE_HEADER, FileHeader};
 use erase::Remains;
 use flush::Gathering;
-use space::create_file;
-use stage::{Piece, Stage};
+use space::{Creation, create_file};
+use stage::Stage;
 
 /// Size of the very first file of a new dir: written in advance within milliseconds, so that a first start is instant.
 const FIRST_FILE_BYTES: u64 = 2 << 20;
@@ -83,6 +83,8 @@ pub(crate) struct JournalLimits {
     pub(crate) file_bytes: u64,
     /// Sum of all files.
     pub(crate) bytes_max: u64,
+    /// Whether it may start a thread to create a file.
+    pub(crate) has_threads: bool,
 }
 
 impl JournalLimits {
@@ -101,8 +103,8 @@ pub(crate) struct Journal {
     /// Random; the generations' keys follow from it.
     key: u64,
     inner: Mutex<Inner>,
-    /// `Inner::syncing` has become empty.
-    synced: Condvar,
+    /// Held while staged frames are written, so that an older state of a block never overwrites a newer one. Taken before `inner`.
+    writing: Mutex<()>,
 }
 
 #[derive(Debug)]
@@ -121,10 +123,14 @@ struct Inner {
     next_generation: u64,
     /// Earlier generations began before the last [`Journal::mark_stale`].
     first_fresh_generation: u64,
-    /// Frames that are not in the active file yet; `None` while appends write to it themselves.
-    stage: Option<Stage>,
-    /// Whether the active file holds a batch that nobody waits to be flushed.
-    holds_unawaited: bool,
+    /// Frames that are not in their files yet.
+    stage: Stage,
+    /// The end offsets of the staged batches that wait for [`Journal::write_unflushed`].
+    unwritten: BTreeMap<TopicIdPartition, Offset>,
+    /// Earlier generations are written through the page cache.
+    first_uncached_generation: u64,
+    /// A file that an append needed, and did not get in time.
+    creation: Option<Creation>,
     /// The frames appended since the last flush began.
     gathering: Gathering,
     /// Files of the group that is being flushed.
@@ -170,8 +176,6 @@ pub(crate) enum JournalError {
     NoRoom,
     /// The frame is larger than a file.
     TooLarge,
-    /// A write failed. If it found no space, the stream ends where it did before; else the dir is lost.
-    Io(&'static str, io::Error),
 }
 
 // ---- Start ----
@@ -214,14 +218,16 @@ impl Journal {
                 next_file_number,
                 next_generation: active.number + 1,
                 first_fresh_generation: active.number,
-                stage: Some(Stage::new(Arc::clone(&active.slot.file), FILE_HEADER_BYTES)),
-                holds_unawaited: false,
+                stage: Stage::new(Arc::clone(&active.slot.file), FILE_HEADER_BYTES),
+                unwritten: BTreeMap::new(),
+                first_uncached_generation: 0,
+                creation: None,
                 gathering: Gathering::default(),
                 syncing: Vec::new(),
                 dir_unsynced: false,
                 active: active.clone(),
             }),
-            synced: Condvar::new(),
+            writing: Mutex::new(()),
             fs,
             dir,
             ballast,
@@ -276,8 +282,7 @@ impl Generation {
 
 impl Journal {
     /// Adds one frame at the stream's end. `covers` is the end offset of its log that a flush of this frame covers; `awaited` says that somebody waits for
-    /// that flush. A batch that nobody waits for survives the death of the process when this returns; all else may be lost with it
-    /// until it is flushed.
+    /// that flush. A batch that waits for no flush waits for [`Journal::write_unflushed`].
     pub(crate) fn append(
         &self,
         entry: &Entry<'_>,
@@ -293,18 +298,19 @@ impl Journal {
             return Err(JournalError::TooLarge);
         }
         let mut inner = self.inner.lock();
-        let must_survive = !awaited && matches!(entry.kind, EntryKind::Batch { .. });
-        if must_survive {
-            self.end_staging(&mut inner)?;
-        }
-        if inner.stage.as_ref().is_some_and(|stage| stage.bytes() > STAGED_BYTES_MAX) {
+        if inner.stage.bytes() > STAGED_BYTES_MAX {
             return Err(JournalError::NoRoom);
         }
         let switched = inner.active_left() < bytes + kept;
         if switched {
-            self.switch_file(&mut inner, bytes + kept, must_survive)?;
+            self.switch_file(&mut inner, bytes + kept)?;
         }
-        inner.holds_unawaited |= must_survive;
+        if !awaited && matches!(entry.kind, EntryKind::Batch { .. }) {
+            inner.first_uncached_generation = inner.active.number + 2;
+            inner.unwritten.insert(entry.id, covers);
+        } else if matches!(entry.kind, EntryKind::Truncation { .. }) {
+            inner.unwritten.remove(&entry.id);
+        }
         let position = inner.position;
         let header = frame::Header::new(
             entry.kind_byte(),
@@ -316,46 +322,19 @@ impl Journal {
         )
         .to_bytes();
         let padding = frame::padding(payload.len(), attachment.len());
-        let mut put = || inner.put([&header, &payload, attachment, padding]);
-        let written = if attachment.is_empty() { self.ballast.spend_on(put) } else { put() };
-        written.map_err(|error| JournalError::Io("write to the journal", error))?;
+        inner.put(&[&header, &payload, attachment, padding]);
         let end_position = position + bytes;
         let flush_wanted = awaited || end_position - inner.durable_position > UNFLUSHED_BYTES_MAX;
         inner.gather(entry.id, covers, flush_wanted);
         Ok(Written { position, end_position, switched, flush_wanted })
     }
 
-    /// Has everything staged written, after which appends write to the active file themselves. Waits for the disk, and for a flush that
-    /// is under way.
-    fn end_staging(&self, inner: &mut MutexGuard<'_, Inner>) -> Result<(), JournalError> {
-        if inner.stage.is_none() {
-            return Ok(());
-        }
-        while !inner.syncing.is_empty() {
-            self.synced.wait(inner);
-        }
-        // Another waiting thread may have done it already.
-        let Some(mut stage) = inner.stage.take() else { return Ok(()) };
-        let mut pieces = stage.take();
-        if let Err(error) = pieces.iter_mut().try_for_each(Piece::write) {
-            stage.put_back(pieces);
-            inner.stage = Some(stage);
-            return Err(JournalError::Io("write buffered journal entries", error));
-        }
-        Ok(())
-    }
-
     /// Ends the active file and begins another one that has room for `bytes`.
-    fn switch_file(
-        &self,
-        inner: &mut Inner,
-        bytes: u64,
-        must_survive: bool,
-    ) -> Result<(), JournalError> {
+    fn switch_file(&self, inner: &mut Inner, bytes: u64) -> Result<(), JournalError> {
         let needed = bytes + FILE_HEADER_BYTES;
         let slot = match inner.free.iter().position(|slot| slot.bytes >= needed) {
             Some(at) => inner.free.swap_remove(at),
-            None => self.create_in_a_hurry(inner)?,
+            None => self.create_in_a_hurry(inner).ok_or(JournalError::NoRoom)?,
         };
         let mut ended = inner.active.clone();
         ended.slot.remains = inner.active_remains();
@@ -369,25 +348,10 @@ impl Journal {
             oldest_generation: inner.live.front().map_or(ended.number, |oldest| oldest.number),
             durable_position: inner.durable_position,
         };
-        if inner.holds_unawaited || must_survive {
-            if let Err(error) = self.write_file_header(&active, header) {
-                inner.free.push(active.slot);
-                return Err(JournalError::Io("start a new journal file", error));
-            }
-        } else {
-            let file = Arc::clone(&active.slot.file);
-            let stage = match &mut inner.stage {
-                Some(stage) => {
-                    stage.continue_in(file, 0);
-                    stage
-                }
-                ended => ended.insert(Stage::new(file, 0)),
-            };
-            let copy = active.encode_header(header);
-            stage.push(&copy);
-            stage.push(&copy);
-        }
-        inner.holds_unawaited = false;
+        inner.stage.continue_in(Arc::clone(&active.slot.file), 0);
+        let copy = active.encode_header(header);
+        inner.stage.push(&copy);
+        inner.stage.push(&copy);
         inner.next_generation += 1;
         // Whatever of the ended file is not flushed yet belongs to the same group as the new file's first frames.
         inner.position = base_position + FILE_HEADER_BYTES;
@@ -399,30 +363,16 @@ impl Journal {
         Ok(())
     }
 
-    /// A file that nobody had prepared: reserved, but not written in advance.
-    fn create_in_a_hurry(&self, inner: &mut Inner) -> Result<FileSlot, JournalError> {
-        if inner.total_bytes() + self.limits.file_bytes > self.limits.bytes_max {
-            return Err(JournalError::NoRoom);
-        }
-        let number = inner.next_file_number;
-        let slot = create_file(&*self.fs, &self.dir, number, self.limits.file_bytes, None);
-        // A full disk is no damage: nothing was written over.
-        let slot = slot.map_err(|error| {
-            tracing::warn!(%error, "cannot create a journal file");
-            JournalError::NoRoom
-        })?;
-        inner.next_file_number += 1;
-        inner.dir_unsynced = true;
-        Ok(slot)
-    }
-
     /// Whether batches find room for some time without another file being freed.
     pub(crate) fn has_room(&self) -> bool {
-        let inner = self.inner.lock();
+        let inner = &mut *self.inner.lock();
+        let late = inner.await_creation();
+        inner.free.extend(late);
         let has_file = !inner.free.is_empty()
-            || inner.total_bytes() + self.limits.file_bytes <= self.limits.bytes_max
-            || inner.active_left() > self.limits.file_bytes / 4;
-        has_file && inner.stage.as_ref().is_none_or(|stage| stage.bytes() <= STAGED_BYTES_ROOM)
+            || inner.creation.is_none()
+                && (inner.total_bytes() + self.limits.file_bytes <= self.limits.bytes_max
+                    || inner.active_left() > self.limits.file_bytes / 4);
+        has_file && inner.stage.bytes() <= STAGED_BYTES_ROOM
     }
 }
 
@@ -437,35 +387,15 @@ impl Inner {
         live + free + self.active.slot.bytes + self.in_preparation_bytes
     }
 
-    /// Puts a frame at the stream's end: into the stage, or into the file.
-    fn put(&mut self, parts: [&[u8]; 4]) -> io::Result<()> {
-        let bytes: u64 = parts.iter().map(|part| part.len() as u64).sum();
-        if let Some(stage) = &mut self.stage {
-            parts.iter().for_each(|part| stage.push(part));
-        } else {
-            let at = self.position - self.active.base_position;
-            let blank = &BLANK_PAGE[..page_padding(at, at + bytes, self.active.slot.bytes)];
-            let [header, payload, attachment, padding] = parts;
-            let mut slices = [header, payload, attachment, padding, blank].map(IoSlice::new);
-            let slot = &mut self.active.slot;
-            // A write that fails may leave a part of its batch behind the stream's end.
-            let written = slot.file.write_all_vectored_at(&mut slices, at);
-            written.inspect_err(|_| slot.remains = Remains::unknown(slot.bytes))?;
+    fn is_cached(&self) -> bool {
+        self.active.number < self.first_uncached_generation
+    }
+
+    /// Puts a frame at the stream's end.
+    fn put(&mut self, parts: &[&[u8]]) {
+        for part in parts {
+            self.stage.push(part);
+            self.position += part.len() as u64;
         }
-        self.position += bytes;
-        Ok(())
     }
 }
-
-/// Zeros that are written behind a frame from `start` to `end`, when it reaches into a page of its file that is not in memory: without
-/// them the kernel would read the rest of that page from the disk first, while the append waits.
-fn page_padding(start: u64, end: u64, file_bytes: u64) -> usize {
-    let page = BLANK_PAGE.len() as u64;
-    let begins_page = start.is_multiple_of(page) || start / page != (end - 1) / page;
-    if !begins_page || end.is_multiple_of(page) {
-        return 0;
-    }
-    usize::try_from((page - end % page).min(file_bytes - end)).unwrap_or(0)
-}
-
-const BLANK_PAGE: [u8; 4096] = [0; 4096];

@@ -2,7 +2,7 @@
 //!
 //! Three places hold a log's batches, each covering for the next one's slowness: the journal has everything at once, the tail has the
 //! newest in memory, the segments have everything but the newest, later. An append decides under the log's lock, writes one journal
-//! frame unless the log bypasses the journal, and keeps the bytes; it never waits for a disk flush.
+//! frame unless the log bypasses the journal, and keeps the bytes; it never waits for the disk.
 //!
 //! Lock order: `files` (held while segments are written, cut or deleted) before `state` (held for microseconds) before the journal's
 //! own. A reader takes `state` only to learn where to read.
@@ -14,7 +14,6 @@ use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
-use thalweg_env::fs::is_out_of_space;
 use thalweg_log_core::{
     AppendDecision, EpochEnd, LogConfig, LogOffsets, MirroredBatch, Origin, PartitionLog,
     RollReason,
@@ -255,8 +254,8 @@ impl Log {
     ///
     /// The batch is stamped in place and kept without a copy, so it should be most of the buffer it lies in. It is written to the
     /// journal, and readable at once up to the log end. It is durable when
-    /// [`LogObserver::flushed`](crate::LogObserver::flushed) reports an end past `last_offset`, or, on a `replicated` topic, counts as
-    /// such now (see [`LogOffsets::durable_end`]). Never waits for a flush. Every error but [`AppendError::Failed`] is definite:
+    /// [`LogObserver::flushed`](crate::LogObserver::flushed) reports an end past `last_offset`. On a `replicated` topic that takes
+    /// no flush (see [`LogOffsets::durable_end`]). Never waits for the disk. Every error but [`AppendError::Failed`] is definite:
     /// nothing was appended.
     pub fn append_as_leader(
         &self,
@@ -388,12 +387,12 @@ impl Log {
         if !self.shared.tail_has_space(batch.len()) {
             return Err(self.shared.throttled());
         }
+        let awaited = state.core.config().durability == Durability::Fsync;
         let deferred = self.defer(state, stamped, roll.is_some());
         let arrival = match deferred {
             Some(arrival) => arrival,
             None => {
                 let kind = EntryKind::of_batch(stamped, &batch, roll.is_some());
-                let awaited = state.core.config().durability == Durability::Fsync;
                 let written = self.write_journal(state, kind, stamped.next_offset(), awaited)?;
                 self.shared.arrival_at(written.position)
             }
@@ -401,6 +400,12 @@ impl Log {
         let kept = (tail::into_kept(batch), stamped, control);
         state.apply(kept, roll, arrival, &self.shared, now);
         state.tail.evict_below(self.shared.evict_below(), &self.shared.tail_budget);
+        if !awaited {
+            state.core.await_write(stamped.base_offset);
+            if self.shared.write_unflushed_soon()? {
+                state.core.written(stamped.next_offset());
+            }
+        }
         Ok(())
     }
 
@@ -438,13 +443,6 @@ impl Log {
                     _ => 0,
                 };
                 Err(AppendError::TooLarge { size_bytes })
-            }
-            // The journal's blocks are allocated, but a copy-on-write file system needs new ones. The failed write has no effect.
-            Err(JournalError::Io(_, error)) if is_out_of_space(&error) => {
-                Err(self.shared.no_space())
-            }
-            Err(JournalError::Io(operation, error)) => {
-                Err(self.shared.fail(operation, error).into())
             }
         }
     }
@@ -638,6 +636,17 @@ impl Log {
         let mut cuts = self.cuts.lock();
         cuts.refuse_flush()?;
         Ok(self.flushed(end_offset, position))
+    }
+
+    /// Like [`Log::flushed`], for a write without a flush. A log that is being truncated is left to the next flush.
+    pub(crate) fn written(&self, end_offset: Offset, position: u64) -> Option<Offset> {
+        self.shared.check_health().ok()?;
+        let cuts = self.cuts.lock();
+        let mut state = (!cuts.is_any()).then(|| self.state.lock())?;
+        (position >= state.truncated_at).then(|| {
+            state.core.written(end_offset);
+            state.core.offsets().durable_end()
+        })
     }
 
     pub(crate) fn oldest_uncovered(&self) -> u64 {

@@ -53,6 +53,7 @@ pub struct OpsHandle {
 #[derive(Debug, Clone)]
 struct Shared {
     registry: Arc<Registry>,
+    encoding: Arc<tokio::sync::Mutex<()>>,
     readiness: Readiness,
     security: Option<Security>,
     mounted: Arc<OnceLock<Router>>,
@@ -78,7 +79,13 @@ pub async fn serve(
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .fallback(other)
-        .with_state(Shared { registry, readiness, security, mounted: Arc::clone(&mounted) })
+        .with_state(Shared {
+            registry,
+            encoding: Arc::default(),
+            readiness,
+            security,
+            mounted: Arc::clone(&mounted),
+        })
         .merge(routes)
         .layer(middleware::from_fn_with_state(Arc::clone(&keeps_alive), answer))
         .into_make_service_with_connect_info::<Client>();
@@ -162,7 +169,14 @@ async fn metrics(
         headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok()).collect();
     let format = Format::accepted(&accept.join(","));
     let headers = [(header::CONTENT_TYPE, format.content_type()), (header::VARY, "accept")];
-    match shared.registry.encode() {
+    // A metric may need a lock whose holder waits for a disk. That must block no thread that serves clients, and only one other.
+    let (turn, registry) =
+        (Arc::clone(&shared.encoding).lock_owned().await, Arc::clone(&shared.registry));
+    let encode = move || {
+        let _turn = turn;
+        registry.encode()
+    };
+    match tokio::task::spawn_blocking(encode).await.unwrap_or(Err(std::fmt::Error)) {
         Ok(body) => (headers, format.convert(body)).into_response(),
         Err(error) => {
             tracing::error!(%error, "cannot encode metrics");

@@ -14,7 +14,11 @@ pub fn clock_words(whose: &str, ahead_ms: i64, than: &str) -> String {
     let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
     let (seconds, tenths) =
         (ahead_ms.unsigned_abs() / 1_000, ahead_ms.unsigned_abs() % 1_000 / 100);
-    format!("the clock of {whose} is {seconds}.{tenths} s {direction} that of {than}")
+    let by = match seconds {
+        ..120 => format!("{seconds}.{tenths} s"),
+        _ => thalweg_notation::amounts::age(Some(ahead_ms.saturating_abs())),
+    };
+    format!("the clock of {whose} is {by} {direction} that of {than}")
 }
 
 pub fn clock_advice() -> &'static str {

@@ -2,6 +2,7 @@
 
 mod balance;
 mod bucket;
+mod clocks;
 mod logs;
 mod mirrors;
 mod nodes;

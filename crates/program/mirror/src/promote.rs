@@ -7,7 +7,7 @@ use thalweg_mirror_core::promotion::Standstill;
 use thalweg_mirror_core::survey::{Pair, Standing, Survey, TargetTopic, Topic};
 use thalweg_mirror_core::{Direction, Obstacle, Selection};
 use thalweg_types::{
-    LeaderEpoch, Moment, NodeId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
+    LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
 };
 
 use crate::logs::Logs;
@@ -178,7 +178,7 @@ impl Promotion<'_> {
             true => clusters.compared(&pairs, Direction::Forward).await,
             false => clusters.logs(&pairs, Direction::Forward).await,
         };
-        let now = Moment(clusters.clock.monotonic_ns() / 1_000_000);
+        let now = clusters.clock.moment();
         self.ends.clear();
         for (pair, logs) in pairs.into_iter().zip(logs) {
             let Logs { ours, theirs } = logs.map_err(|error| error.of(&pair.at))?;

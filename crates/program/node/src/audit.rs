@@ -7,14 +7,21 @@ use thalweg_controller_client::ControllerClient;
 use thalweg_metadata_feed::Feed;
 use thalweg_routes::{BrokerPort, RoutedBrokers, RoutedOptions};
 use thalweg_rpc::LeaderChannel;
+use thalweg_settings::Service;
 
 use super::machine::Machine;
 
-/// A client of the controllers that reports this node's clients and their changes.
+/// A client of the controllers that reports this node's clients and their changes, and sets its clock.
 pub(super) fn controller(machine: &Machine, channel: impl Into<LeaderChannel>) -> ControllerClient {
-    ControllerClient::new(channel)
+    let client = ControllerClient::new(channel)
         .reporting(machine.policy.roster().clone())
-        .observed_by(Arc::new(machine.audit.clone()))
+        .observed_by(Arc::new(machine.audit.clone()));
+    // A standalone node's controller sets the clock itself.
+    if machine.service == Service::Standalone {
+        client
+    } else {
+        client.setting(machine.clock.clone())
+    }
 }
 
 /// Starts to write the machine's events under the name `node`.

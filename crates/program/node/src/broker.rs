@@ -85,11 +85,13 @@ impl Composition for Broker {
         machine.check_metadata(&feed);
         machine.know_users(&feed);
         logs.require_own(&feed).await?;
+        let controller = audit::controller(&machine, controllers);
+        // Recovery dates what it replays.
+        controller.ask_time().await;
         let log_dir = log_dir::open(settings, &logs.path, &machine, Arc::clone(&events)).await?;
 
         let mut endpoints = kafka.endpoints();
         endpoints.push(internal_endpoint(settings, listener.local_addr()?.port()));
-        let controller = audit::controller(&machine, controllers);
         let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
         let broker = thalweg_broker::Broker::start(Parts {
             options: options(settings, configs, endpoints, bucket, &machine),
@@ -99,7 +101,7 @@ impl Composition for Broker {
             controller: controller.clone(),
             verifier: Arc::new(RoutedVerifier::new(Arc::clone(&coordinators) as _)),
             metrics: machine.registry.register(thalweg_broker::Metrics::register),
-            clock: Arc::clone(&machine.clock),
+            clock: machine.clock.clone(),
         })
         .await?;
         let brokers = audit::routed_brokers(&feed, &controller);

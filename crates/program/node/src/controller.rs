@@ -104,7 +104,7 @@ pub(super) fn options(
         ControllerOptions::new(metadata, Arc::clone(&machine.fs), Arc::clone(&machine.random));
     options.balancing = balancing(loaded);
     options.configs = configs;
-    options.clock = Arc::clone(&machine.clock);
+    options.clock = machine.clock.clone();
     options.session_timeout = Duration::from_millis(settings.broker.session_timeout_ms);
     options.return_timeout = Duration::from_millis(settings.broker.return_timeout_ms);
     options.quorum.ballast_bytes = machine.ballast_bytes;

@@ -48,7 +48,7 @@ pub(super) fn start(
         heartbeat_interval: Duration::from_millis(own.heartbeat_interval_ms),
         session_timeout: Duration::from_millis(own.session_timeout_ms),
         return_timeout: Duration::from_millis(settings.broker.return_timeout_ms),
-        clock: Arc::clone(&machine.clock),
+        clock: machine.clock.clone(),
     };
     let session = NodeSession::start(controller.clone(), feed.clone(), options);
     let session = Arc::new(session);
@@ -63,7 +63,7 @@ pub(super) fn start(
         controller: controller.clone(),
         session: Arc::clone(&session),
         brokers,
-        clock: Arc::clone(&machine.clock),
+        clock: machine.clock.clone(),
         random: Arc::clone(&machine.random),
     });
     let metrics = Metrics::new(&coordinator);

@@ -106,6 +106,7 @@ impl Composition for Gateway {
         let node = format!("gateway-{}", registered.node_id);
         let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers) as _);
         machine.check_session(&session);
+        super::clock::check_gateway(&machine, &feed);
         machine.authorizer(&feed).require_contact(session.contact());
         let parts = KafkaParts {
             brokers: Arc::clone(&brokers),
@@ -114,7 +115,7 @@ impl Composition for Gateway {
             controller: client,
             standing: session.standing(),
             advertised: Advertised { endpoints: kafka.endpoints(), rack: rack(settings) },
-            clock: Arc::clone(&machine.clock),
+            clock: machine.clock.clone(),
             random: Arc::clone(&machine.random),
         };
         let configs = StaticConfigs::new(loaded.broker_configs())?;
@@ -199,7 +200,7 @@ fn session_options(
         heartbeat_interval: Duration::from_millis(gateway.heartbeat_interval_ms),
         session_timeout: Duration::from_millis(gateway.session_timeout_ms),
         return_timeout: Duration::from_millis(settings.broker.return_timeout_ms),
-        clock: Arc::clone(&machine.clock),
+        clock: machine.clock.clone(),
     }
 }
 
@@ -283,7 +284,7 @@ pub(super) async fn serve(
         feed,
         controller,
         session: Some(session),
-        clock: Arc::clone(&machine.clock),
+        clock: machine.clock.clone(),
         audit: machine.audit.clone(),
         metrics: Arc::new(Metrics::register(&machine.registry)),
     };

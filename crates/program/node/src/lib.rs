@@ -12,6 +12,7 @@ mod audit;
 mod broker;
 mod broker_port;
 mod bucket;
+mod clock;
 mod console;
 mod controller;
 mod coordination;

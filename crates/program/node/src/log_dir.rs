@@ -28,7 +28,7 @@ pub(super) async fn open(
     let mut options = LogDirOptions::new(
         logs.to_owned(),
         Arc::clone(&machine.fs),
-        Arc::clone(&machine.clock),
+        machine.clock.clone(),
         Arc::clone(&machine.random),
         events,
     );

@@ -10,7 +10,7 @@ use thalweg_broker::Broker;
 use thalweg_controller::{Standing, StandingWatch};
 use thalweg_controller_client::{NodeSession, Standing as NodeStanding};
 use thalweg_env::fs::{Ballast, Fs, RealFs};
-use thalweg_env::{Clock, OsRandom, Random, SystemClock};
+use thalweg_env::{ClusterClock, OsRandom, Random};
 use thalweg_kafka::faults::Faults;
 use thalweg_login::{Authenticator, Policy};
 use thalweg_metadata_core::CatchingUp;
@@ -41,7 +41,7 @@ fn raise_open_files() -> Option<u64> {
 pub(super) struct Machine {
     pub(super) service: Service,
     pub(super) fs: Arc<dyn Fs>,
-    pub(super) clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<ClusterClock>,
     pub(super) random: Arc<dyn Random>,
     pub(super) registry: Arc<Registry>,
     pub(super) readiness: Readiness,
@@ -70,9 +70,10 @@ impl Machine {
             let is_ready = asked.report().iter().all(|(_, outcome)| outcome.is_ok());
             [("ready", "1 if /readyz reports this process as ready, otherwise 0", is_ready.into())]
         });
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-        let authenticator = logins::authenticator(settings, service, &clock, &registry)?;
-        let audit = Recorder::new(Arc::clone(&clock));
+        let clock = super::clock::start(service, &registry, &readiness);
+        let authenticator =
+            logins::authenticator(settings, service, &(clock.clone() as _), &registry)?;
+        let audit = Recorder::new(clock.clone());
         // The others write no audit log.
         if !matches!(service, Service::Controller | Service::Edge) {
             audit.register_metrics(&registry);
@@ -110,7 +111,7 @@ impl Machine {
     /// The one that all listeners of the process share.
     pub(super) fn authorizer(&self, feed: &Feed) -> Authorizer {
         let (_, authorizer) = self.watchers.get_or_init(|| {
-            let authorizer = Authorizer::new(feed.clone(), Arc::clone(&self.clock));
+            let authorizer = Authorizer::new(feed.clone(), self.clock.clone());
             authorizer.register_metrics(&self.registry);
             authorizer.observe(Arc::new(self.audit.clone()));
             (feed.clone(), authorizer)

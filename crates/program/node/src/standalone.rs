@@ -122,7 +122,7 @@ impl Standalone {
             controller: client.clone(),
             verifier: Arc::new(RoutedVerifier::new(Arc::clone(&coordinators) as _)),
             metrics: machine.registry.register(thalweg_broker::Metrics::register),
-            clock: Arc::clone(&machine.clock),
+            clock: machine.clock.clone(),
         })
         .await?;
         machine.check_broker(&broker);

@@ -85,7 +85,12 @@ impl Broker {
         let timeline = self.session.events.trace.begin(&partition.name(), batch.len());
         let rules = partition.rules();
         let checked = check(rules, batch)?;
-        record_errors::check(partition, rules, &checked, self.clock.now())?;
+        record_errors::check(partition, rules, &checked, self.clock.now()).map_err(|error| {
+            // The producer's clock may have jumped too, as when a laptop wakes, and it would not send the batch again.
+            let may_be_right =
+                error.code() == ErrorCode::InvalidTimestamp && self.clock.is_in_doubt();
+            if may_be_right { AppendError::TimeInDoubt } else { error }
+        })?;
         if let Some(bytes) = checked.recompressed_bytes {
             self.metrics.recompressed(bytes);
         }

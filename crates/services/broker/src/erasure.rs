@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1::Remainder;
 use thalweg_proto::internal::broker::v1::Remainders;
-use thalweg_types::{LogIndex, Timestamp};
+use thalweg_types::LogIndex;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::blocking::blocking;
@@ -28,9 +28,8 @@ impl Broker {
         self.served(index).await;
         let end = Instant::now() + WAIT_MAX;
         let mut reasons = self.erase_remote_logs(end).await;
-        let (hosted, now) = (self.hosted.all(), self.clock.now());
-        let drop_deleted =
-            move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, now)));
+        let hosted = self.hosted.all();
+        let drop_deleted = move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it)));
         reasons.extend(blocking(drop_deleted).await);
         let erased = self.erase_files(end).await;
         reasons.extend(
@@ -79,7 +78,8 @@ impl Broker {
             }
             sleep(LOOK_INTERVAL).await;
         }
-        let (strays, feed, now) = (Arc::clone(&self.strays), self.feed.clone(), self.clock.now());
+        let (strays, feed, now) =
+            (Arc::clone(&self.strays), self.feed.clone(), self.clock.agreed());
         // A stray that cannot be deleted is named below.
         let _ = timeout_at(end, blocking(move || strays.sweep(|| feed.image(), now, 0))).await;
         let dir = dir();
@@ -98,13 +98,18 @@ impl Broker {
 }
 
 /// Deletes the segments below the log's start. Waits for the disk.
-fn drop_deleted(partition: &Partition, now: Timestamp) -> Option<Reason> {
+fn drop_deleted(partition: &Partition) -> Option<Reason> {
     let name = Some(partition.name()).filter(|name| !name.topic.is_internal())?;
-    if let Err(error) = partition.apply_retention(now) {
+    let before = partition.log().offsets().log_start();
+    if let Err(error) = partition.apply_retention() {
         return Some((format!("cannot delete segments of {name}: {error}"), true));
     }
     let (start, first) =
         partition.log().inspect(|log| (log.offsets().log_start(), log.segments()[0]));
+    // Its followers may have answered before they learnt of the new start (W5).
+    if start > before {
+        return Some((format!("records of {name} have only just expired"), true));
+    }
     if partition.remote_log().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
         return Some((format!("{name} has not dropped what its remote log no longer has"), true));
     }

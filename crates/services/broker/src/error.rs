@@ -166,6 +166,8 @@ pub enum AppendError {
     Mirror(#[from] MirrorAppendError),
     #[error("the journal or write buffer is full: segment writes are not keeping up")]
     NoRoom,
+    #[error("the broker's clock has just jumped, so it cannot check timestamps yet")]
+    TimeInDoubt,
     #[error(transparent)]
     Log(#[from] thalweg_storage::AppendError),
 }
@@ -364,6 +366,8 @@ impl AppendError {
             Self::Condition(error) => error.code(),
             Self::Transaction(error) => error.code(),
             Self::Mirror(error) => error.code(),
+            // Clients and gateways send the batch again.
+            Self::TimeInDoubt => ErrorCode::LeaderNotAvailable,
             Self::NoRoom => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }

@@ -22,6 +22,8 @@ pub struct LogEvents {
     pub(crate) room_available: Notify,
     pub(crate) trace: Arc<SlowTrace>,
     pub(crate) disk: DiskWatch,
+    /// As of the last run of retention (W3).
+    pub(crate) is_disk_filling: AtomicBool,
     disk_low: watch::Sender<bool>,
     failed: AtomicBool,
 }

@@ -42,7 +42,7 @@ use thalweg_replication_core::{self as replication, Fitness, Replica, Role};
 use thalweg_storage::{Appended, Log, StorageError};
 use thalweg_types::{
     Acks, CompressionType, Durability, LeaderEpoch, LogIndex, Moment, NodeId, Offset,
-    PartitionEpoch, Timestamp, TopicIdPartition, TopicPartition,
+    PartitionEpoch, TopicIdPartition, TopicPartition,
 };
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -355,9 +355,15 @@ impl Partition {
     }
 
     /// Deletes the segments that are past retention. May wait for the disk.
-    pub(crate) fn apply_retention(&self, now: Timestamp) -> Result<(), StorageError> {
+    pub(crate) fn apply_retention(&self) -> Result<(), StorageError> {
         let before = self.log.offsets().log_start();
-        self.log.apply_retention(now)?;
+        let (is_leader, now) =
+            (self.inner.lock().replica.as_leader().is_some(), self.hub.clock().agreed_for_disks());
+        if is_leader {
+            self.log.apply_retention(now)
+        } else {
+            self.log.apply_follower_retention(now)
+        }?;
         if self.log.offsets().log_start() > before {
             self.enter(|entered| {
                 entered.handle_local();

@@ -19,8 +19,8 @@ use thalweg_share::{Host, View};
 use thalweg_share_core::{Hidden, Read, ShareConfig, ShareError};
 use thalweg_types::coordination::Now;
 use thalweg_types::{
-    Acks, CoordinatorKey, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Moment, Offset,
-    PartitionIndex, Timestamp, TopicIdPartition, TopicName,
+    Acks, CoordinatorKey, ErrorCode, GroupId, IsolationLevel, LeaderEpoch, Offset, PartitionIndex,
+    Timestamp, TopicIdPartition, TopicName,
 };
 
 use crate::broker::{Broker, Peers, TopicRef};
@@ -82,7 +82,7 @@ impl BrokerHost {
 #[tonic::async_trait]
 impl Host for BrokerHost {
     fn now(&self) -> Now {
-        Now { moment: Moment(self.clock.monotonic_ns() / 1_000_000), wall: self.clock.now() }
+        self.clock.read()
     }
 
     fn config(&self, group: &GroupId) -> ShareConfig {

@@ -20,7 +20,7 @@ impl Broker {
         let stray_count = u32::try_from(self.metrics.stray_replicas.get()).unwrap_or(u32::MAX);
         let stray_bytes = self.metrics.stray_bytes.get().unsigned_abs();
         let (log_dir, hosted) = (Arc::clone(&self.log_dir), Arc::clone(&self.hosted));
-        let (now, maintained) = (self.clock.now(), self.replicas());
+        let (now, maintained) = (self.clock.machine_now(), self.replicas());
         let topics = if sizes { self.metrics.topics.traffic() } else { Vec::new() };
         // Asking the file system may block.
         let look = move || {

@@ -20,7 +20,9 @@ use thalweg_metadata_core::config::delete_grace_ms;
 use thalweg_metadata_core::{Image, Seen, StaticConfigs};
 use thalweg_metadata_feed::Feed;
 use thalweg_storage::{DiskSpace, LogDir, Note};
-use thalweg_types::{LeaderEpoch, LogIndex, NodeId, PartitionIndex, Timestamp, TopicIdPartition};
+use thalweg_types::{
+    AgreedTime, LeaderEpoch, LogIndex, NodeId, PartitionIndex, Timestamp, TopicIdPartition,
+};
 
 use crate::blocking::blocking;
 use crate::metrics::Metrics;
@@ -103,7 +105,7 @@ impl Strays {
     pub(crate) fn sweep(
         &self,
         image: impl Fn() -> Arc<Image>,
-        now: Timestamp,
+        now: AgreedTime,
         grace_ms: i64,
     ) -> io::Result<bool> {
         self.sweep_with(image, now, grace_ms, || self.log_dir.disk_space())
@@ -112,11 +114,12 @@ impl Strays {
     fn sweep_with(
         &self,
         image: impl Fn() -> Arc<Image>,
-        now: Timestamp,
+        now: AgreedTime,
         grace_ms: i64,
         space: impl Fn() -> DiskSpace,
     ) -> io::Result<bool> {
         let mut known = self.known.lock();
+        known.released.values_mut().for_each(|release| release.at = now.cap(release.at));
         let mut released = Vec::from_iter(&known.released);
         released.sort_by_key(|(_, release)| release.at);
         let log_bytes: u64 = self.log_dir.logs().iter().map(|log| log.size_bytes()).sum();
@@ -171,7 +174,7 @@ impl Strays {
         let (mut wait, mut has_failed) = (SWEEP_INTERVAL, false);
         loop {
             tokio::time::sleep(wait).await;
-            let (now, grace_ms) = (clock.now(), delete_grace_ms(&feed.image(), &settings));
+            let (now, grace_ms) = (clock.agreed(), delete_grace_ms(&feed.image(), &settings));
             let (strays, feed) = (Arc::clone(&self), feed.clone());
             let swept = blocking(move || strays.sweep(|| feed.image(), now, grace_ms)).await;
             if let (Err(error), false) = (&swept, has_failed) {
@@ -231,7 +234,7 @@ fn continues(image: &Image, seen: Seen) -> bool {
 }
 
 /// Other files on a shared disk only shrink the room, as they do for the controller.
-fn is_filling(space: DiskSpace, used_bytes: u64) -> bool {
+pub(crate) fn is_filling(space: DiskSpace, used_bytes: u64) -> bool {
     let free_bytes = space.available_bytes.saturating_sub(space.reserve_bytes);
     space.is_low
         || used_bytes * 100 / used_bytes.saturating_add(free_bytes).max(1) > USED_PERCENT_MAX

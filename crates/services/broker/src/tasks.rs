@@ -2,6 +2,7 @@
 
 mod abandoned_transactions;
 mod backups;
+mod retention;
 mod session_stream;
 mod voters;
 
@@ -45,9 +46,6 @@ const RENEWALS: u32 = 4;
 /// Wait before hosting a failed partition is retried.
 const HOSTING_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time between two retention runs while the disk is full.
-const FULL_DISK_RETENTION_INTERVAL: Duration = Duration::from_secs(2);
-
 /// The broker's tasks; they end with it.
 #[derive(Debug)]
 pub(crate) struct Tasks {
@@ -90,9 +88,11 @@ impl ControllerSession {
             applied,
             seen: self.feed.with_image(Image::seen),
             health: HealthReport {
+                is_clock_wrong: false,
+                disk_filling: self.events.is_disk_filling.load(Ordering::Relaxed),
                 disk_full: *self.events.disk_low().borrow(),
-                disk_wait_ms: self.events.disk.wait_ms(sent_at),
-                flush: self.events.disk.median_flush(sent_at),
+                disk_wait_ms: self.events.disk.wait_ms(),
+                flush: self.events.disk.usual_flush(),
                 unreachable: self.pings.unreachable(),
             },
             log_dir_failed: self.events.log_dir_failed(),
@@ -178,7 +178,12 @@ impl Tasks {
         );
         let mut running = replicate(session, &hosted, admission, metrics);
         let events = Arc::clone(&session.events);
-        let retaining = retain(events, Arc::clone(clock), options.retention_check_interval);
+        let retaining = retention::retain(
+            events,
+            Arc::clone(&log_dir),
+            session.feed.clone(),
+            options.retention_check_interval,
+        );
         let holding = session_stream::hold_session(session.clone(), registered);
         running.extend([
             spawn("the task that applies metadata", following),
@@ -405,38 +410,5 @@ async fn beat(
             Err(_elapsed) => log.timed_out(patience),
         }
         wait = interval.min(BEAT_RETRY_WAIT);
-    }
-}
-
-/// Applies retention and expires idle producers. Runs more often while the disk is full, because an operator is then likely to lower the
-/// retention and wait for its effect.
-async fn retain(events: Arc<LogEvents>, clock: Arc<dyn Clock>, interval: Duration) {
-    let mut disk_low = events.disk_low();
-    loop {
-        let is_low = *disk_low.borrow_and_update();
-        let interval = if is_low { interval.min(FULL_DISK_RETENTION_INTERVAL) } else { interval };
-        tokio::select! {
-            () = tokio::time::sleep(interval) => {}
-            changed = disk_low.changed() => match changed {
-                Ok(()) if *disk_low.borrow() => {}
-                Ok(()) => continue,
-                Err(_ended) => return,
-            },
-        }
-        if events.log_dir_failed() {
-            continue;
-        }
-        let (hosted, now) = (Arc::clone(&events.hosted), clock.now());
-        let work = move || {
-            for partition in hosted.all() {
-                if let Err(error) = partition.apply_retention(now) {
-                    tracing::warn!(
-                        partition = %partition.name(), %error,
-                        "cannot apply retention to the partition"
-                    );
-                }
-            }
-        };
-        blocking(work).await;
     }
 }

@@ -209,7 +209,8 @@ impl TieringTask {
         partition: &Arc<Partition>,
         view: &TieringView,
     ) -> Result<(), Failure> {
-        let (remote_log, log, now) = (&view.remote_log, partition.log(), self.broker.clock.now());
+        let (remote_log, log, now) =
+            (&view.remote_log, partition.log(), self.broker.clock.agreed_for_disks());
         let limit = if remote_log.has_records() { remote_log.end } else { remote_log.start };
         let retained =
             log.inspect(|log| self.local_retention(view).start(log.segments(), limit, now));
@@ -230,7 +231,7 @@ impl TieringTask {
         }
         if log.offsets().log_start() > before {
             let partition = Arc::clone(partition);
-            blocking(move || partition.apply_retention(now)).await?;
+            blocking(move || partition.apply_retention()).await?;
         }
         Ok(())
     }

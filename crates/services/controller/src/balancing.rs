@@ -147,7 +147,7 @@ impl Balance {
     }
 
     fn now(&self) -> Moment {
-        Moment(self.clock.monotonic_ns() / 1_000_000)
+        self.clock.moment()
     }
 }
 

@@ -17,6 +17,7 @@
 //! | Raft over gRPC | `transport` |
 //! | the metadata stream | `server::watch` |
 //! | noticing that a node has died | `server::hold` |
+//! | the cluster's time | `time` |
 //! | moving replicas | `balancing`, `server::balance` |
 //! | letting writes finish before partitions move | `drain` |
 //! | unclean leader elections | `server::unclean` |
@@ -33,6 +34,7 @@ mod reach;
 mod server;
 mod service;
 mod task;
+mod time;
 mod transport;
 mod trash;
 

@@ -26,10 +26,11 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 use thalweg_env::{Clock, Random};
 use thalweg_metadata_core::{
-    Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy, RegisterNode, Sender, Turns,
+    ClockOwner, Decision, Error as Refusal, Heartbeat, Image, LostDisk, Policy, RegisterNode,
+    Sender, Turns,
 };
 use thalweg_metadata_feed::Feed;
-use thalweg_metadata_feed::codec::stock_from_proto;
+use thalweg_metadata_feed::codec::{stock_from_proto, time_to_proto};
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::controller::v1::controller_server::Controller;
@@ -39,7 +40,7 @@ use thalweg_rpc::Error as RpcError;
 use thalweg_rpc::nodes::node_of;
 use thalweg_rpc::{Dialer, LeaderHint};
 use thalweg_types::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, Moment, NodeId, PartitionIndex, TopicId,
+    BrokerEpoch, ErrorCode, LeaderEpoch, LogIndex, NodeId, PartitionIndex, Timestamp, TopicId,
     TopicName, TopicPartition, Uuid,
 };
 use tokio::sync::watch as stop;
@@ -51,6 +52,7 @@ use crate::error::{CallError, unreadable};
 use crate::machine::AppliedState;
 use crate::reach::Callers;
 use crate::task::DecisionQueue;
+use crate::time::Timekeeper;
 use refused_topics::RefusedTopics;
 use translate::ToDetail as _;
 
@@ -65,6 +67,7 @@ pub struct Server {
     state: AppliedState,
     random: Arc<dyn Random>,
     clock: Arc<dyn Clock>,
+    time: Arc<Timekeeper>,
     dialer: Dialer,
     pub(crate) brokers: Brokers,
     callers: Callers,
@@ -94,6 +97,7 @@ pub struct Server {
 pub(crate) struct ServerEnv {
     pub(crate) random: Arc<dyn Random>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) time: Arc<Timekeeper>,
     pub(crate) dialer: Dialer,
     pub(crate) brokers: Brokers,
     pub(crate) callers: Callers,
@@ -110,13 +114,14 @@ impl Server {
         in_touch: stop::Receiver<bool>,
         stop: stop::Receiver<bool>,
     ) -> Self {
-        let ServerEnv { random, clock, dialer, brokers, callers, balance } = env;
+        let ServerEnv { random, clock, time, dialer, brokers, callers, balance } = env;
         Self {
             calls,
             quorum,
             state,
             random,
             clock,
+            time,
             dialer,
             brokers,
             callers,
@@ -225,7 +230,7 @@ impl Controller for Server {
         let image = self.state.feed.image();
         image.node_id_of(dir_id).inspect(|node_id| self.callers.note(&image, *node_id));
         let (index, (registered, predecessor)) = decided.map_err(|error| self.status(error))?;
-        let registered = translate::registered(index, registered);
+        let registered = translate::registered(index, registered, self.time.agree(&self.quorum));
         let (node_id, broker_epoch) = (registered.node_id, registered.broker_epoch);
         tracing::info!(%node_id, %role, %broker_epoch, "node registration accepted");
         if registered.has_gone_back {
@@ -253,7 +258,11 @@ impl Controller for Server {
         let (sender, request) = (sender_of(&request), request.into_inner());
         let node_id = NodeId(request.node_id);
         let broker_epoch = BrokerEpoch(request.broker_epoch);
-        let (heartbeat, health) = (translate::heartbeat(&request), translate::health(&request)?);
+        let (heartbeat, mut health) =
+            (translate::heartbeat(&request), translate::health(&request)?);
+        let (clock, heard_at) = (request.clock_ms.map(Timestamp), self.clock.moment());
+        let clocks = clock.zip(self.time.clock.cluster_time());
+        health.is_clock_wrong = clocks.is_some_and(|(clock, time)| clock.is_far_from(time.now));
         let seen = translate::seen(request.seen.as_ref())?;
         recovery::check_seen(self, seen).await.map_err(|error| self.status(error))?;
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
@@ -282,6 +291,12 @@ impl Controller for Server {
                 brokers.lock().remove(&node_id);
             }
         }
+        let waited_ms = self.clock.moment().ms_since(heard_at);
+        let clock_ms = request.clock_ms.map(|ms| ms.saturating_add_unsigned(waited_ms));
+        self.time.note(ClockOwner::Node(node_id), clock_ms);
+        if request.disk_full || request.disk_filling {
+            self.time.note_filling_disk();
+        }
         if request.disk_full {
             trash::make_room(self, node_id).await;
         }
@@ -291,6 +306,7 @@ impl Controller for Server {
             index: index.0,
             shutdown_requested: self.is_asked_to_stop(node_id, broker_epoch),
             voters: quorum::voter_endpoints(self.quorum.describe()),
+            time: Some(time_to_proto(self.time.agree(&self.quorum))),
         }))
     }
 
@@ -387,7 +403,7 @@ impl Controller for Server {
     ) -> Result<Response<proto::CreateTopicsResponse>, Status> {
         let policy = self.placement_policy()?;
         let proto::CreateTopicsRequest { topics, validate_only } = request.into_inner();
-        let now = self.clock.now();
+        let now = self.clock.moment();
         let held: Vec<_> = topics.iter().map(|it| self.refused_topics.answer(it, now)).collect();
         let topics = topics.into_iter().zip(&held).filter(|(_, answer)| answer.is_none());
         let topics: Vec<_> = topics.map(|(topic, _)| topic).collect();
@@ -421,7 +437,12 @@ impl Controller for Server {
     ) -> Result<Response<proto::DeleteTopicsResponse>, Status> {
         let proto::DeleteTopicsRequest { topics, now } = request.into_inner();
         let asked = translate::topic_references(topics)?;
-        let (topics, policy, at) = (asked.clone(), Arc::clone(&self.policy), self.clock.now());
+        // Clocks that have jumped back together must not shorten the grace period.
+        let at = self
+            .time
+            .agree(&self.quorum)
+            .map_or_else(|| self.clock.now(), |time| time.agreed().latest());
+        let (topics, policy) = (asked.clone(), Arc::clone(&self.policy));
         let decided = self.calls.decide(move |image| {
             if now {
                 Ok(image.decide_erase_topics(&topics, &policy))
@@ -651,11 +672,13 @@ impl Controller for Server {
         _: Request<proto::DescribeQuorumRequest>,
     ) -> Result<Response<proto::DescribeQuorumResponse>, Status> {
         let state = self.quorum.describe();
-        let now = Moment(self.clock.monotonic_ns() / 1_000_000);
+        let now = self.clock.moment();
         let ahead = self.stocks.ahead(&self.state.feed.image(), now);
         Ok(Response::new(proto::DescribeQuorumResponse {
             brokers_ahead: ahead.into_iter().map(|node| node.0).collect(),
-            ..quorum::described(self.quorum.own().node_id, state, self.clock.now())
+            time: Some(time_to_proto(self.time.agree(&self.quorum))),
+            clocks: self.time.describe(&self.quorum),
+            ..quorum::described(self.quorum.own().node_id, state, self.clock.machine_now())
         }))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use thalweg_env::fs::Fs;
-use thalweg_env::{Clock, Random, SystemClock};
+use thalweg_env::{ClusterClock, Random, SystemClock};
 use thalweg_metadata_core::access::{CredentialPolicy, FirstUser, SaltSecret, SecurityRefusal};
 use thalweg_metadata_core::{Balancing, Policy, SessionTiming, StaticConfigs, SupportedFeatures};
 use thalweg_metadata_feed::{Feed, own_features};
@@ -27,6 +27,7 @@ use crate::machine::MetadataMachine;
 use crate::reach::{self, Callers};
 use crate::server::{Server, ServerEnv};
 use crate::task::DecisionTask;
+use crate::time::Timekeeper;
 use crate::transport::{GrpcTransport, MESSAGE_BYTES_MAX};
 use crate::trash;
 
@@ -58,8 +59,8 @@ pub struct ControllerOptions {
     pub session_timeout: Duration,
     /// How long a node may be silent after its stream to this controller has ended.
     pub return_timeout: Duration,
-    /// Times the sessions.
-    pub clock: Arc<dyn Clock>,
+    /// The controller sets it to the cluster's time.
+    pub clock: Arc<ClusterClock>,
     /// The initial voters of a new quorum, including this one. Later they are the addresses at which the others are looked for. Empty: a
     /// quorum of one, which no other controller can reach.
     pub voters: Vec<Voter>,
@@ -85,7 +86,7 @@ impl ControllerOptions {
             configs: StaticConfigs::default(),
             session_timeout: SESSION_TIMEOUT,
             return_timeout: RETURN_TIMEOUT,
-            clock: Arc::new(SystemClock::new()),
+            clock: Arc::new(ClusterClock::new(Arc::new(SystemClock::new()))),
             voters: Vec::new(),
             balancing: Balancing::MANUAL,
             features: own_features(),
@@ -195,7 +196,12 @@ impl Controller {
         let credentials = options.credential_policy().map_err(StartError::FirstUser)?;
         let (machine, state) = MetadataMachine::new(options.features);
         let is_alone = options.voters.is_empty();
-        let transport = GrpcTransport::new(options.dialer.clone(), state.feed.clone());
+        let policy =
+            Arc::new(Policy { settings: options.configs, credentials, ..Policy::default() });
+        let (feed, clock) = (state.feed.clone(), options.clock.clone());
+        let time = Arc::new(Timekeeper::open(&options.quorum, clock, feed, Arc::clone(&policy)));
+        let transport =
+            GrpcTransport::new(options.dialer.clone(), state.feed.clone(), Arc::clone(&time));
         let quorum = if is_alone {
             Quorum::start(options.quorum, machine).await?
         } else {
@@ -207,14 +213,12 @@ impl Controller {
             return Err(StartError::Incompatible(error));
         }
         let quorum = Arc::new(quorum);
-        let policy =
-            Arc::new(Policy { settings: options.configs, credentials, ..Policy::default() });
         let (calls, active) = DecisionTask::new(
             Arc::clone(&quorum),
             state.clone(),
             Arc::clone(&options.random),
             Arc::clone(&policy),
-            Arc::clone(&options.clock),
+            options.clock.clone(),
             SessionTiming {
                 timeout_ms: milliseconds(options.session_timeout),
                 return_ms: milliseconds(options.return_timeout),
@@ -228,6 +232,8 @@ impl Controller {
             quorum.shutdown().await;
             return Err(StartError::Activation(error.to_string()));
         }
+        let timing = Arc::clone(&time).run(Arc::downgrade(&quorum), stop.clone());
+        tokio::spawn(essential("the task that keeps the cluster's time", timing));
         let (touch, in_touch) = watch::channel(true);
         tokio::spawn(critical(
             "the task that watches the quorum",
@@ -248,13 +254,13 @@ impl Controller {
             ));
         }
         let quorum_of_server = Arc::clone(&quorum);
-        let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
+        let (feed, clock) = (state.feed.clone(), options.clock.clone());
         tokio::spawn(essential(
             "the task that erases deleted topics",
             trash::erase_expired(calls.clone(), feed, clock, Arc::clone(&policy), stop.clone()),
         ));
         let brokers = Brokers::new(options.dialer.clone());
-        let (feed, clock) = (state.feed.clone(), Arc::clone(&options.clock));
+        let (feed, clock) = (state.feed.clone(), options.clock.clone());
         let balance = Arc::new(Balance::new(
             options.balancing,
             brokers.clone(),
@@ -270,7 +276,7 @@ impl Controller {
         };
         tokio::spawn(essential("the balancer", rounds.run(stop.clone())));
         let ControllerOptions { random, clock, dialer, .. } = options;
-        let env = ServerEnv { random, clock, dialer, brokers, callers, balance };
+        let env = ServerEnv { random, clock, time, dialer, brokers, callers, balance };
         let server = Server::new(calls, quorum_of_server, state, env, policy, in_touch, stop);
         Ok(Handle { server, quorum, voters: options.voters, stopping, task })
     }

@@ -27,6 +27,9 @@ const CALLS_WAITING_MAX: usize = 256;
 /// How soon a leader retries to become active, unless a call makes it retry earlier.
 const ACTIVATION_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A task that wakes this much too late was paused with its process.
+const PAUSED_MIN: Duration = Duration::from_secs(2);
+
 /// Sends calls to the decision task. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct DecisionQueue(mpsc::Sender<QueuedDecision>);
@@ -179,6 +182,7 @@ impl DecisionTask {
                 self.fence_silent().await;
                 continue;
             }
+            let slept_at = tokio::time::Instant::now();
             // Serve calls before expiring sessions: a queued heartbeat shows that its node is alive.
             let event = tokio::select! {
                 biased;
@@ -190,6 +194,10 @@ impl DecisionTask {
                 },
                 () = tokio::time::sleep(next.unwrap_or_default()), if next.is_some() => TaskEvent::SessionDue,
             };
+            if next.is_some_and(|next| slept_at.elapsed() > next + PAUSED_MIN) {
+                // The nodes were not silent, but unheard. Fencing them would make every group load again and wait for members that are gone.
+                self.sessions.take_over_again(&self.state.feed.image(), self.now());
+            }
             match event {
                 TaskEvent::Called(call) => self.serve(call).await,
                 TaskEvent::LeadershipChanged => self.handle_leadership_change().await,
@@ -250,7 +258,7 @@ impl DecisionTask {
     }
 
     fn now(&self) -> Moment {
-        Moment(self.clock.monotonic_ns() / 1_000_000)
+        self.clock.moment()
     }
 
     /// `None` if no session has a deadline, or if this node does not lead.
@@ -329,10 +337,10 @@ fn log_notable(records: &[Record]) {
             Record::Security(fact) => tracing::info!("{fact}"),
             Record::BrokerDegraded { node_id, cause: Some(cause) } => tracing::warn!(
                 %node_id, cause = cause.name(),
-                "broker is degraded; healthy replicas take over its partitions"
+                "node is degraded; healthy nodes take over its work"
             ),
             Record::BrokerDegraded { node_id, cause: None } => {
-                tracing::info!(%node_id, "broker is no longer degraded");
+                tracing::info!(%node_id, "node is no longer degraded");
             }
             _ => {}
         }

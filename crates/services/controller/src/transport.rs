@@ -10,8 +10,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
 use parking_lot::Mutex;
+use thalweg_metadata_core::ClockOwner;
 use thalweg_metadata_feed::Feed;
-use thalweg_metadata_feed::codec::lineage_to_proto;
+use thalweg_metadata_feed::codec::{lineage_to_proto, time_to_proto};
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::{Message, Start};
 use thalweg_proto::internal::raft::v1::raft_client::RaftClient;
@@ -21,6 +22,8 @@ use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
+
+use crate::time::Timekeeper;
 
 /// Largest message between voters: entries up to the limit of one proposal, plus framing.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * thalweg_raft::PROPOSAL_BYTES_MAX;
@@ -37,13 +40,14 @@ pub(crate) struct GrpcTransport {
     dialer: Dialer,
     /// This controller's applied state.
     feed: Feed,
+    time: Arc<Timekeeper>,
     /// By endpoint. Voters are few, and their addresses change rarely.
     channels: Arc<Mutex<HashMap<String, Channel>>>,
 }
 
 impl GrpcTransport {
-    pub(crate) fn new(dialer: Dialer, feed: Feed) -> Self {
-        Self { dialer, feed, channels: Arc::default() }
+    pub(crate) fn new(dialer: Dialer, feed: Feed, time: Arc<Timekeeper>) -> Self {
+        Self { dialer, feed, time, channels: Arc::default() }
     }
 
     fn client(&self, endpoint: &str) -> Result<RaftClient<Channel>, TransportError> {
@@ -75,9 +79,16 @@ impl Transport for GrpcTransport {
         let request = proto::AppendEntriesRequest {
             lineage: Some(lineage_to_proto(image.lineage())),
             applied_index: image.position().index.0,
+            time: Some(time_to_proto(self.time.clock.cluster_time())),
             ..request
         };
-        within(deadline, client.append_entries(timed(request, deadline))).await
+        let sent_at = tokio::time::Instant::now();
+        let response = within(deadline, client.append_entries(timed(request, deadline))).await?;
+        // An answer that has waited out a pause of this process would look like a clock that is behind.
+        if sent_at.elapsed() <= deadline {
+            self.time.note(ClockOwner::Controller(target.node_id), response.clock_ms);
+        }
+        Ok(response)
     }
 
     async fn vote(

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use thalweg_env::Clock;
 use thalweg_metadata_core::{Image, Policy};
 use thalweg_metadata_feed::Feed;
+use thalweg_types::FutureTimes;
 use tokio::sync::watch;
 
 use crate::task::DecisionQueue;
@@ -20,6 +22,7 @@ pub(crate) async fn erase_expired(
     policy: Arc<Policy>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let future_times = Arc::new(Mutex::new(FutureTimes::default()));
     loop {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
@@ -28,8 +31,11 @@ pub(crate) async fn erase_expired(
         if feed.with_image(|image| image.trash().next().is_none()) {
             continue;
         }
-        let (now, policy) = (clock.now(), Arc::clone(&policy));
-        let decide = move |image: &Image| Ok(image.decide_erase_expired(now, &policy));
+        let (clock, policy, times) =
+            (Arc::clone(&clock), Arc::clone(&policy), Arc::clone(&future_times));
+        let decide = move |image: &Image| {
+            Ok(image.decide_erase_expired(clock.agreed(), &mut times.lock(), &policy))
+        };
         // This controller may not be the active one.
         let Ok((_, erased)) = calls.decide(decide).await else { continue };
         for topic in erased {

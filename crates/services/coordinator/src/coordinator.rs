@@ -21,7 +21,7 @@ use thalweg_routes::{ClientRef, RoutedBrokers, RoutedCoordinators, RoutedVerifie
 use thalweg_rpc::Error;
 use thalweg_txn_core::TransactionConfig;
 use thalweg_types::{
-    CoordinatorKey, ErrorCode, GroupId, Moment, NodeId, OFFSETS_TOPIC, TopicPartition, Uuid,
+    CoordinatorKey, ErrorCode, GroupId, NodeId, OFFSETS_TOPIC, TopicPartition, Uuid,
 };
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -215,7 +215,7 @@ impl Coordinator {
     /// metadata may be out of date.
     pub(crate) async fn cut_off(&self) {
         loop {
-            let now = Moment(self.clock.monotonic_ns() / 1_000_000);
+            let now = self.clock.moment();
             let pause = match self.session.lease_until() {
                 Some(until) if until <= now => return,
                 Some(until) => Duration::from_millis(until.ms_since(now)),

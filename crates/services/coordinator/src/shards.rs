@@ -15,7 +15,7 @@ use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::{Feed, FeedStopped};
 use thalweg_routes::RoutedBrokers;
 use thalweg_types::{
-    ErrorCode, Moment, NodeId, PartitionIndex, TopicIdPartition, TopicName, TopicPartition,
+    ErrorCode, NodeId, PartitionIndex, TopicIdPartition, TopicName, TopicPartition,
     coordinator_partition,
 };
 use tokio::sync::{Mutex, watch};
@@ -178,7 +178,7 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
     fn is_given(&self, key: &str, node: NodeId) -> bool {
         let image = self.resources.feed.image();
         let assigned = Self::locate(&image, key).and_then(|id| image.coordinator_node(id));
-        let now = Moment(self.resources.clock.monotonic_ns() / 1_000_000);
+        let now = self.resources.clock.moment();
         assigned.is_some_and(|assigned| assigned.id == node)
             && (self.resources.lease)().is_some_and(|until| now < until)
     }

@@ -25,7 +25,7 @@ use thalweg_tiered_storage::TieredStorage;
 use thalweg_types::{IncarnationId, NodeId, Uuid};
 use tokio::time::sleep;
 
-use crate::clock::HostClock;
+use crate::clock::WrongClock;
 use crate::controllers::{Feeds, endpoints};
 use crate::disk::{Disk, FlushDelays};
 use crate::kafka::listener;
@@ -68,6 +68,7 @@ pub(crate) struct Seen {
     pub(crate) logs: Logs,
     pub(crate) trace: Trace,
     pub(crate) flush_delays: FlushDelays,
+    pub(crate) wrong_clock: WrongClock,
     /// The metrics of every life of every broker.
     registries: Arc<Mutex<Vec<Registry>>>,
 }
@@ -142,12 +143,14 @@ async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Re
     let channel = controllers(endpoints()).map_err(|error| other(&error))?;
     let feed = Feed::start(channel.clone(), FeedOptions::default());
     seen.feeds.lock().insert(name.to_owned(), feed.clone());
-    let disk =
-        Disk::open(fs, Arc::clone(&events), name, &seen.flush_delays).map_err(Ended::Unreadable)?;
+    let clock = seen.wrong_clock.clock_of(name);
+    let controller = ControllerClient::new(channel).setting(Arc::clone(&clock));
+    controller.ask_time().await;
+    let disk = Disk::open(fs, clock.clone(), Arc::clone(&events), name, &seen.flush_delays)
+        .map_err(Ended::Unreadable)?;
     let registry = Registry::new();
     let metrics = registry.register(Metrics::register);
     seen.registries.lock().push(registry);
-    let controller = ControllerClient::new(channel);
     let coordinators = Arc::new(RoutedCoordinators::new(feed.clone(), controller.clone()));
     let peers =
         bucket.is_some().then(|| RoutedBrokers::new(feed.clone(), RoutedOptions::default()));
@@ -160,7 +163,7 @@ async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Re
         controller,
         verifier: Arc::new(RoutedVerifier::new(Arc::clone(&coordinators) as _)),
         metrics,
-        clock: Arc::new(HostClock::new()),
+        clock,
     });
     let broker = match started.await {
         Ok(broker) => broker,
@@ -197,6 +200,7 @@ fn options(name: &str) -> BrokerOptions {
         heartbeat_interval: HEARTBEAT_INTERVAL,
         session_timeout: SESSION_TIMEOUT,
         return_timeout: RETURN_TIMEOUT,
+        retention_check_interval: Duration::from_secs(1),
         replica_lag_time_max: REPLICA_LAG_TIME_MAX,
         ..BrokerOptions::new(incarnation, vec![listener::endpoint(name), endpoint])
     }

@@ -17,6 +17,7 @@ use tokio::time::sleep;
 use turmoil::Sim;
 
 use crate::brokers::{self, BROKERS, Seen};
+use crate::clock::Jumps;
 use crate::controllers::{self, CONTROLLERS, Timing};
 use crate::coordinators::{self, COORDINATORS};
 use crate::kafka::Bootstrap;
@@ -57,6 +58,7 @@ pub struct Variant {
 struct Misfortunes {
     nemesis: Nemesis,
     rot: Rot,
+    jumps: Jumps,
     restore: Option<Restore>,
     outages: Option<Outages>,
     lasting: Option<Lasting>,
@@ -81,6 +83,7 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>, variant: Variant) -> Report {
     let clients = (1..=CLIENTS).map(client).collect();
     let mut misfortunes = Misfortunes {
         rot: Rot::new(seed, &machines),
+        jumps: Jumps::new(seed, &machines),
         nemesis: Nemesis::new(seed, machines, clients, seen.trace.clone()),
         restore: variant.restores.then(|| Restore::new(seed)),
         outages,
@@ -152,7 +155,8 @@ fn add_machines(
         let (disk, seen) = (disk(controllers::name(id), None), seen.clone());
         sim.host(controllers::name(id), move || {
             let (feeds, trace) = (Arc::clone(&seen.feeds), seen.trace.clone());
-            let life = controllers::live(id, disk.clone(), timing, feeds, trace);
+            let life =
+                controllers::live(id, disk.clone(), timing, feeds, trace, seen.wrong_clock.clone());
             unless_powerless(disk.clone(), life)
         });
     }
@@ -214,7 +218,7 @@ async fn read_all(record: Record, offsets: groups::History) -> turmoil::Result {
 /// Until everything has healed and everybody has the same.
 fn drive(
     sim: &mut Sim<'_>,
-    Misfortunes { nemesis, rot, restore, outages, lasting }: &mut Misfortunes,
+    Misfortunes { nemesis, rot, jumps, restore, outages, lasting }: &mut Misfortunes,
     seen: &Seen,
 ) -> Result<Compared, String> {
     let mut noted = Duration::ZERO;
@@ -230,6 +234,7 @@ fn drive(
             lasting.act(sim, nemesis, seen)?;
         } else if now < WORK_TIME {
             nemesis.act(sim);
+            jumps.act(now, &seen.wrong_clock, &seen.trace);
             outages.iter_mut().for_each(|it| it.act(now, &seen.trace));
             match restore {
                 Some(restore) => restore.act(sim, nemesis, seen).map_err(|it| it.to_string())?,
@@ -249,6 +254,7 @@ fn drive(
             seen.trace.note_at(now, format_args!("known: {known:?}; ends: {ends}"));
             checks::check_agreement(&images)?;
             let newest = images.iter().map(|(_, image)| image).max_by_key(|it| it.position().index);
+            newest.map_or(Ok(()), |image| replicas::check_starts(image, &seen.logs))?;
             if is_over && has_healed {
                 unsettled = newest.and_then(|image| replicas::unsettled(image, &seen.logs));
                 unsettled = unsettled.or_else(|| rot.unrepaired(seen));

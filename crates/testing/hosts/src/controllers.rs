@@ -13,7 +13,7 @@ use thalweg_raft::KvKind;
 use thalweg_rpc::{Routes, Server, ServerOptions};
 use thalweg_types::NodeId;
 
-use crate::clock::HostClock;
+use crate::clock::WrongClock;
 use crate::network;
 use crate::trace::Trace;
 
@@ -47,6 +47,7 @@ pub(crate) async fn live(
     timing: Timing,
     feeds: Feeds,
     trace: Trace,
+    wrong_clock: WrongClock,
 ) -> turmoil::Result {
     let endpoints = endpoints();
     let voters: Vec<_> = (1..)
@@ -61,7 +62,7 @@ pub(crate) async fn live(
     options.session_timeout = timing.session.unwrap_or(options.session_timeout);
     options.return_timeout = timing.returning.unwrap_or(options.return_timeout);
     options.quorum.kv = KvKind::Memory;
-    options.clock = Arc::new(HostClock::new());
+    options.clock = wrong_clock.clock_of(&name(id));
     let handle = Controller::start(options).await?;
     feeds.lock().insert(name(id), handle.feed());
     let routes = Routes::new().with(handle.service()).with(handle.peer_service());

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use thalweg_controller_client::{ControllerClient, NodeSession, SessionOptions};
 use thalweg_coordinator::{Coordinator, CoordinatorOptions, InternalService, KafkaBackend, Parts};
-use thalweg_env::{Clock, Random, SeededRandom, simulation};
+use thalweg_env::{Random, SeededRandom, simulation};
 use thalweg_metadata_core::NodeRole;
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
 use thalweg_routes::{RoutedBrokers, RoutedOptions};
@@ -17,7 +17,6 @@ use crate::brokers::{
     HAND_OVER_TIME_MAX, HEARTBEAT_INTERVAL, LOOK_INTERVAL, PORT, RESTART_WAIT, RETURN_TIMEOUT,
     SESSION_TIMEOUT, Seen, internal_endpoint,
 };
-use crate::clock::HostClock;
 use crate::controllers::endpoints;
 use crate::groups::MEMBER_TIMEOUT_MS;
 use crate::kafka::listener;
@@ -58,8 +57,8 @@ async fn start(name: &str, seen: &Seen) -> turmoil::Result<(Arc<Coordinator>, Ar
     let feed = Feed::start(channel.clone(), FeedOptions::default());
     seen.feeds.lock().insert(name.to_owned(), feed.clone());
     feed.wait_for(LogIndex(1)).await?;
-    let controller = ControllerClient::new(channel);
-    let clock: Arc<dyn Clock> = Arc::new(HostClock::new());
+    let clock = seen.wrong_clock.clock_of(name);
+    let controller = ControllerClient::new(channel).setting(Arc::clone(&clock));
     let random = Arc::new(SeededRandom::new(simulation::entropy()));
     let registration = SessionOptions {
         role: NodeRole::Coordinator,
@@ -70,7 +69,7 @@ async fn start(name: &str, seen: &Seen) -> turmoil::Result<(Arc<Coordinator>, Ar
         heartbeat_interval: HEARTBEAT_INTERVAL,
         session_timeout: SESSION_TIMEOUT,
         return_timeout: RETURN_TIMEOUT,
-        clock: Arc::clone(&clock),
+        clock: clock.clone(),
     };
     let session = Arc::new(NodeSession::start(controller.clone(), feed.clone(), registration));
     let mut options = CoordinatorOptions::default();

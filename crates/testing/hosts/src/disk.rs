@@ -11,7 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use thalweg_broker::LogEvents;
 use thalweg_env::fs::SimFs;
-use thalweg_env::{SeededRandom, simulation};
+use thalweg_env::{Clock, SeededRandom, simulation};
 use thalweg_storage::{
     DirFailed, Log, LogDir, LogDirOptions, LogObserver, OpenError, Reserve, StorageError,
     TimedFlush,
@@ -21,7 +21,6 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::clock::HostClock;
 use crate::pace::pause_between;
 
 /// As the dir's own threads: what nobody waits for is flushed after so long.
@@ -60,6 +59,7 @@ impl Disk {
     /// Recovers what the last life left.
     pub(crate) fn open(
         fs: SimFs,
+        clock: Arc<dyn Clock>,
         events: Arc<LogEvents>,
         host: &str,
         delays: &FlushDelays,
@@ -71,7 +71,7 @@ impl Disk {
         let mut options = LogDirOptions::new(
             PathBuf::from(PLACE),
             Arc::new(fs),
-            Arc::new(HostClock::new()),
+            clock,
             Arc::new(SeededRandom::new(simulation::entropy())),
             Arc::clone(&watched) as Arc<dyn LogObserver>,
         );

@@ -8,6 +8,7 @@ use thalweg_types::{LeaderEpoch, Offset, PartitionIndex, TopicIdPartition};
 use turmoil::Sim;
 
 use crate::brokers::{self, BROKERS, Seen};
+use crate::clock::TEN_YEARS_MS;
 use crate::controllers::{self, CONTROLLERS};
 use crate::coordinators::{self, COORDINATORS};
 use crate::nemesis::Nemesis;
@@ -30,6 +31,9 @@ pub enum LastingFault {
     CutFromControllers,
     /// The active controller reaches only the other controllers.
     ControllerCut,
+    ClockAhead,
+    /// Of the active controller.
+    ControllerClockAhead,
 }
 
 /// The leader epoch and the high watermark of each partition with replicas.
@@ -92,6 +96,10 @@ impl Lasting {
             LastingFault::DiskFull => nemesis.disk(&sick).set_capacity_bytes(0),
             LastingFault::DiskHangs => delay(Duration::MAX),
             LastingFault::DiskSlow => delay(SLOW_FLUSH),
+            LastingFault::ClockAhead => seen.wrong_clock.set(Some((sick, TEN_YEARS_MS))),
+            LastingFault::ControllerClockAhead => {
+                seen.wrong_clock.set(Some((active_controller(seen)?, TEN_YEARS_MS)));
+            }
             LastingFault::CutFromBrokers => nemesis.cut_for_good(sim, &sick, brokers),
             LastingFault::CutFromControllers => {
                 nemesis.cut_for_good(sim, &sick, (1..=CONTROLLERS).map(controllers::name));
@@ -107,6 +115,7 @@ impl Lasting {
     /// The nemesis mends the network.
     pub(crate) fn heal(nemesis: &Nemesis, seen: &Seen) {
         seen.flush_delays.lock().clear();
+        seen.wrong_clock.set(None);
         (1..=BROKERS).for_each(|id| nemesis.disk(&brokers::name(id)).set_capacity_bytes(u64::MAX));
     }
 }

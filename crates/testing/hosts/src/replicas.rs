@@ -201,3 +201,17 @@ fn partitions(image: &Image) -> Vec<Found<'_>> {
     });
     partitions.collect()
 }
+
+/// W1: no record of a run is old enough to expire, so every partition still starts at 0.
+pub(crate) fn check_starts(image: &Image, logs: &Logs) -> Result<(), String> {
+    for (host, (_, dir)) in logs.lock().iter() {
+        for log in dir.upgrade().iter().flat_map(|dir| dir.logs()) {
+            let start =
+                image.remote_log(log.id()).map_or_else(|| log.offsets().log_start(), |it| it.start);
+            if start > Offset::ZERO && !log.config().cleanup_policy.compact {
+                return Err(format!("W1: {} starts at {start} on {host}", log.topic_partition()));
+            }
+        }
+    }
+    Ok(())
+}

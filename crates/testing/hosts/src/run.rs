@@ -10,6 +10,7 @@ use thalweg_rpc::simulation::Network;
 use turmoil::{Builder, Sim};
 
 use crate::client::{self, CLIENT, NODE, Shared, WORK_TIME};
+use crate::clock::WrongClock;
 use crate::controllers::{self, CONTROLLERS, Feeds, Timing, name};
 use crate::nemesis::{Machine, Nemesis};
 use crate::report::{Ended, Report};
@@ -61,7 +62,14 @@ pub fn run_quorum(seed: u64) -> Report {
         let (feeds, trace) = (Arc::clone(&feeds), trace.clone());
         sim.host(name(id), move || {
             let (disk, feeds, trace) = (disk.clone(), Arc::clone(&feeds), trace.clone());
-            let life = controllers::live(id, disk.clone(), Timing::default(), feeds, trace);
+            let life = controllers::live(
+                id,
+                disk.clone(),
+                Timing::default(),
+                feeds,
+                trace,
+                WrongClock::default(),
+            );
             unless_powerless(disk, life)
         });
     }

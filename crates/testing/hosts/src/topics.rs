@@ -14,8 +14,9 @@ use crate::cluster::Variant;
 use crate::controllers::endpoints;
 use crate::trace::Trace;
 
-/// Only ended segments are compacted, and only they get flipped bits. The records' timestamps are of 1970.
-const CONFIGS: &[(&str, &str)] = &[("segment.ms", "2000"), ("retention.ms", "-1")];
+/// Only ended segments are compacted, and only they get flipped bits. The records' timestamps are of 1970, and with this retention
+/// they expire four minutes after the run has begun. No run takes so long.
+const CONFIGS: &[(&str, &str)] = &[("segment.ms", "2000"), ("retention.ms", "1700000240000")];
 
 /// Tombstones expire sooner than most faults end.
 const COMPACTED_CONFIGS: &[(&str, &str)] = &[

@@ -35,6 +35,7 @@ impl Log {
             high_watermark: offset(self.high_watermark),
             flushed_end: offset(self.flushed),
             log_end: offset(self.end()),
+            unwritten_from: None,
         };
         LogView::new(ends, &self.epochs)
     }

@@ -18,6 +18,7 @@ mod transactions;
 
 use std::collections::BTreeMap;
 
+use thalweg_env::{Clock as _, ClusterClock};
 use thalweg_log_core::{Chain, Guards};
 use thalweg_metadata_core::{Candidate, HoldId, Image};
 use thalweg_replication_core::{ControllerLease, Fitness, Identity, Lease, Replica, Timing};
@@ -26,8 +27,9 @@ use thalweg_types::{
     Timestamp, TopicIdPartition, Uuid,
 };
 
+use crate::clocks::{self, NodeClock};
 use crate::disk::DiskLog;
-use crate::env::{Env, ms};
+use crate::env::Env;
 use crate::log::Log;
 use crate::message::{Ask, CONTROLLERS, FIRST_CONTROLLER, Host, Message};
 use crate::network::Time;
@@ -39,9 +41,6 @@ use holds::Holds;
 use transactions::Question;
 
 pub(crate) const TIMING: Timing = Timing { lag_ms_max: 3_000, retry_ms: 100 };
-
-/// The wall clock when a run begins.
-const WALL_START_MS: i64 = 1_700_000_000_000;
 
 pub(crate) struct Broker {
     pub(crate) host: Host,
@@ -56,6 +55,7 @@ pub(crate) struct Broker {
     /// Of the life before, when it ended cleanly.
     proof: Option<BrokerEpoch>,
     image: Image,
+    clock: NodeClock,
     contact: ControllerLease,
     /// What that was worth when it was looked at last.
     lease: Lease,
@@ -182,6 +182,7 @@ impl Broker {
             session: None,
             proof: None,
             image: Image::default(),
+            clock: NodeClock::new(),
             contact: ControllerLease::new(SESSION_MS, RETURN_MS),
             lease: Lease::Ended,
             parts: BTreeMap::new(),
@@ -228,9 +229,14 @@ impl Broker {
         (moment.0 + 1) * 1_000_000 / self.faults.rate + 1
     }
 
+    fn clock(&self, env: &Env) -> &ClusterClock {
+        self.clock.at(clocks::wall(env.now, self.faults.skew_ms), self.moment(env))
+    }
+
+    /// Simulated records have no timestamps. What a start finds gets the true time in their place.
     fn wall(&self, env: &Env) -> Timestamp {
-        let ms = i64::try_from(ms(env.now)).unwrap_or(i64::MAX);
-        Timestamp(WALL_START_MS + ms + self.faults.skew_ms)
+        let clock = self.clock(env);
+        clock.cluster_time().map_or_else(|| clocks::wall(env.now, 0), |_| clock.now())
     }
 
     // ---- Accessors ----

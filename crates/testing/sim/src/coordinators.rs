@@ -362,7 +362,7 @@ impl Coordinator {
 
     fn now(&self, env: &Env) -> Now {
         let wall = Timestamp(i64::try_from(ms(env.now)).unwrap_or(i64::MAX));
-        Now { moment: Moment(ms(env.now)), wall }
+        Now::assumed(Moment(ms(env.now)), wall)
     }
 }
 

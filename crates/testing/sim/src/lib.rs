@@ -27,6 +27,7 @@
 mod broker;
 mod checker;
 mod clients;
+mod clocks;
 mod coordinators;
 mod disk;
 mod env;

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::compaction::Marks;
+use thalweg_log_core::retention::Plan;
 use thalweg_log_core::{
     AbortBlock, AbortEntry, AppendDecision, AppendError, EpochIndex, LogConfig, Origin,
     PartitionLog, ProducerStates, RecoveredLog, SegmentFacts, TruncateError,
@@ -231,13 +232,11 @@ impl Log {
     }
 
     /// Gives up what retention takes. Says whether anything went.
-    pub(crate) fn retain(&mut self, now: Timestamp) -> bool {
-        // Simulated batches are only headers, so those are right.
-        let plan = self.core.plan_retention(self.core.offsets().log_end(), now);
+    pub(crate) fn retain(&mut self, plan: &Plan, now: Timestamp) -> bool {
         if plan.is_empty() {
             return false;
         }
-        self.core.apply_retention(&plan, now);
+        self.core.apply_retention(plan, now);
         self.disk.log_start = self.log_start();
         self.note_segments();
         if let Some(first) = self.disk.segments.first().copied() {

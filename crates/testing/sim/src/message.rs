@@ -8,9 +8,9 @@ use thalweg_metadata_core::{
 };
 use thalweg_replication_core::{AlterOutcome, Handshake, HandshakeAnswer, Proposal, Report};
 use thalweg_types::{
-    AbortedRange, Acks, BrokerEpoch, CoordinatorEpoch, Durability, ErrorCode, LeaderEpoch,
-    LogIndex, Marker, NodeId, Offset, Outcome, PartitionEpoch, TopicId, TopicIdPartition,
-    TopicPartition,
+    AbortedRange, Acks, BrokerEpoch, ClusterTime, CoordinatorEpoch, Durability, ErrorCode,
+    LeaderEpoch, LogIndex, Marker, NodeId, Offset, Outcome, PartitionEpoch, Timestamp, TopicId,
+    TopicIdPartition, TopicPartition,
 };
 
 use crate::coordinators::{Asking, Telling};
@@ -106,6 +106,7 @@ pub(crate) enum Ask {
         want_shutdown: bool,
         /// `None` in runs whose brokers do not report.
         health: Option<HealthReport>,
+        clock: Timestamp,
     },
     /// Opens a stream to the active controller that ends with this process.
     Hold {
@@ -174,7 +175,7 @@ pub(crate) enum Admin {
 #[derive(Debug, Clone)]
 pub(crate) enum Told {
     Registered { node: NodeId, epoch: BrokerEpoch },
-    Heartbeat { fenced: bool, may_shut_down: bool },
+    Heartbeat { fenced: bool, may_shut_down: bool, time: Option<ClusterTime> },
     Altered(Box<AlterOutcome>),
     ProducerIds(ProducerIdBlock),
     Done,

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use thalweg_metadata_core::Balancer;
 use thalweg_types::{Durability, TopicIdPartition};
 
+use crate::clocks::jump_ms;
 use crate::env::Event;
 use crate::message::{CONTROLLERS, FIRST_CONTROLLER, Host};
 use crate::network::{MS, SECOND};
@@ -300,11 +301,17 @@ impl Sim {
                 "has a slow disk"
             }
             4 => {
-                faults.skew_ms = i64::try_from(rng.below(7_200_000)).unwrap_or(0) - 3_600_000;
-                "has its clock set"
+                let drawn = rng.below(7_200_000);
+                let controller = Some((drawn / 10 % 8) as usize).filter(|at| *at < CONTROLLERS);
+                self.nemesis.rng = rng;
+                return self.set_clock(
+                    controller.map_or(host, |at| FIRST_CONTROLLER + at),
+                    jump_ms(drawn),
+                );
             }
             _ => {
                 faults.slow_disk = false;
+                faults.skew_ms = 0;
                 faults.disk_full = false;
                 "has a good disk"
             }

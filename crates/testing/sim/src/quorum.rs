@@ -7,10 +7,11 @@
 
 mod decide;
 mod holds;
+mod time;
 
 use std::collections::VecDeque;
 
-use thalweg_metadata_core::{Image, Policy, Position, Record, SessionTiming, Sessions};
+use thalweg_metadata_core::{Clocks, Image, Policy, Position, Record, SessionTiming, Sessions};
 use thalweg_types::{ClusterId, ControllerEpoch, ErrorCode, LogIndex, Moment, NodeId, Uuid};
 
 use crate::env::{Env, Event, ms};
@@ -37,6 +38,9 @@ pub(crate) struct Quorum {
     /// What it amounted to after every entry.
     history: Vec<Image>,
     controllers: [Controller; CONTROLLERS],
+    clocks: [Clocks; CONTROLLERS],
+    /// The one controller whose clock is off, and by how much.
+    pub(crate) skew: Option<(usize, i64)>,
     term: u64,
     policy: Policy,
     cluster_id: ClusterId,
@@ -99,6 +103,8 @@ impl Quorum {
             image: Image::default(),
             history: Vec::new(),
             controllers: [controller(), controller(), controller()],
+            clocks: std::array::from_fn(|id| Clocks::new(id as u64, None)),
+            skew: None,
             term: 0,
             policy: Policy::default(),
             cluster_id: ClusterId(Uuid::from_random_bits(rng.bits_128())),

@@ -170,6 +170,8 @@ catalogue! {
     M100 "A copier that has just started moves a group's offsets back.",
     M101 "The planner forgets the bytes that moves in progress will bring.",
     M102 "The planner gives replicas to a degraded broker, because its load is low.",
+    M103 "A node goes by its own clock.",
+    M104 "The active controller takes its own clock for the cluster's time.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -2,19 +2,29 @@
 
 use std::convert::Infallible;
 
+use crate::agreed_time::AgreedTime;
 use crate::time::{Moment, Timestamp};
 
 /// Identifies one call from its arrival to its answer. The host never gives a core the same token twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// The time of an input, on both clocks.
+/// The time of an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// For deadlines.
     pub moment: Moment,
     /// For what is stored or shown to people.
     pub wall: Timestamp,
+    /// For what expires by a stored time.
+    pub agreed: AgreedTime,
+}
+
+impl Now {
+    /// See [`AgreedTime::assumed`].
+    pub const fn assumed(moment: Moment, wall: Timestamp) -> Self {
+        Self { moment, wall, agreed: AgreedTime::assumed(wall) }
+    }
 }
 
 /// The result of one input. The core has already changed its state to match.

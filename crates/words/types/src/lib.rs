@@ -7,6 +7,7 @@
 //! `-1` ("none" in the Kafka protocol) is a named constant, never a bare literal; conversions to raw integers are explicit.
 
 pub mod access;
+mod agreed_time;
 mod caller;
 pub mod coordination;
 mod coordinator_key;
@@ -27,6 +28,7 @@ mod topic;
 mod transaction;
 mod uuid;
 
+pub use agreed_time::{AgreedTime, CLOCK_SKEW_MS_MAX, ClusterTime, FutureTimes};
 pub use caller::{Caller, Identity, Proof};
 pub use coordinator_key::{CoordinatorKey, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 pub use credential::{SCRAM_ITERATIONS, ScramCredential, ScramMechanism};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Milliseconds since the Unix epoch. Only for what people and records see; no rule of safety depends on it.
+/// Milliseconds since the Unix epoch. Whether one is old enough to delete is decided by [`AgreedTime`](crate::AgreedTime).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(pub i64);
 
@@ -20,6 +20,11 @@ impl Timestamp {
     #[must_use]
     pub fn ms_since(self, earlier: Self) -> i64 {
         self.0.saturating_sub(earlier.0)
+    }
+
+    /// Whether two clocks that show these times disagree.
+    pub fn is_far_from(self, other: Self) -> bool {
+        self.0.abs_diff(other.0) > crate::CLOCK_SKEW_MS_MAX
     }
 }
 

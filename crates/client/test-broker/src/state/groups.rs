@@ -98,6 +98,6 @@ impl State {
     }
 
     pub(crate) fn group_now(&self) -> Now {
-        Now { moment: self.clock.moment(), wall: self.clock.wall() }
+        Now::assumed(self.clock.moment(), self.clock.wall())
     }
 }

@@ -120,6 +120,6 @@ impl State {
     }
 
     fn transaction_now(&self) -> Now {
-        Now { moment: self.clock.moment(), wall: self.clock.wall() }
+        Now::assumed(self.clock.moment(), self.clock.wall())
     }
 }

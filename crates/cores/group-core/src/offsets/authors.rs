@@ -62,8 +62,12 @@ impl Authors {
 
     /// Removes old entries, `count_max` at most. Returns how many.
     pub(super) fn expire(&mut self, step: &mut Step<'_>, count_max: usize) -> usize {
-        let old =
-            self.by_age.iter().take_while(|(since, _)| step.now.wall.ms_since(*since) >= LIFE_MS);
+        let now = step.now.agreed;
+        while let Some(&(since, id)) = self.by_age.last().filter(|(since, _)| now.is_future(*since))
+        {
+            self.apply(id, Some(MarkerAuthor { since: now.cap(since), ..self.by_producer[&id] }));
+        }
+        let old = self.by_age.iter().take_while(|(since, _)| now.ms_since(*since) >= LIFE_MS);
         let old: Vec<ProducerId> =
             old.take(count_max).map(|(_, producer_id)| *producer_id).collect();
         old.iter().for_each(|producer_id| self.store(step, *producer_id, None));

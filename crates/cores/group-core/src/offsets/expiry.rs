@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use thalweg_types::{GroupId, Timestamp, TopicName};
 
 use super::Offsets;
-use crate::record::{CommittedOffset, OffsetKey};
+use crate::record::OffsetKey;
 use crate::step::Step;
 
 /// When the retention time starts.
@@ -39,7 +39,9 @@ impl Offsets {
         let Some(topics) = self.groups.get(group) else {
             return ExpiryScan { offsets: 0, expired: 0 };
         };
-        let commits = topics.values().flat_map(BTreeMap::values).map(|offset| offset.committed_at);
+        let now = step.now.agreed;
+        let mut capped = |time| self.future_times.cap(time, now);
+        let commits = topics.values().flat_map(BTreeMap::values).map(|it| capped(it.committed_at));
         let last_commit = commits.max().unwrap_or(Timestamp::NONE);
         let mut offsets = 0;
         let mut expired = Vec::new();
@@ -51,10 +53,18 @@ impl Offsets {
             for (partition, offset) in partitions {
                 let since = match expiry {
                     Expiry::Never => continue,
-                    Expiry::SinceCommit => offset.committed_at,
-                    Expiry::SinceEmpty(since) => since.max(last_commit),
+                    Expiry::SinceCommit => capped(offset.committed_at),
+                    Expiry::SinceEmpty(since) => capped(since).max(last_commit),
                 };
-                if expired.len() < expired_max && is_expired(offset, since, step) {
+                // A client's own retention time replaces ours.
+                let is_expired = match offset.expires_at {
+                    Some(at) => {
+                        now.ms_since(capped(offset.committed_at))
+                            >= at.ms_since(offset.committed_at)
+                    }
+                    None => now.ms_since(since).unsigned_abs() >= step.config.offsets_retention_ms,
+                };
+                if expired.len() < expired_max && is_expired {
                     let (group, topic) = (group.clone(), topic.clone());
                     let key = OffsetKey { group, topic, partition: *partition };
                     // Keep an offset that has a pending commit: it applies again if the transaction aborts.
@@ -70,15 +80,5 @@ impl Offsets {
             step.record(record);
         }
         scan
-    }
-}
-
-/// A client's own expiry time replaces the retention time. The caller has already skipped offsets that are in use.
-fn is_expired(offset: &CommittedOffset, since: Timestamp, step: &Step<'_>) -> bool {
-    let now = step.now.wall;
-    match offset.expires_at {
-        Some(expires_at) => now >= expires_at,
-        None => u64::try_from(now.ms_since(since))
-            .is_ok_and(|age_ms| age_ms >= step.config.offsets_retention_ms),
     }
 }

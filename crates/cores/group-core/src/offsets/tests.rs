@@ -184,6 +184,20 @@ fn offsets_of_a_simple_group_expire_a_retention_after_their_commit() {
 }
 
 #[test]
+fn an_offset_from_the_future_expires_a_retention_after_the_clock_is_corrected() {
+    let mut world = World::new(&[("t", 4)]);
+    let right = world.now;
+    world.now.wall = right.wall.saturating_add_ms(1 << 40);
+    world.commit("", -1, "t", 42);
+    world.now = right;
+    world.reload();
+    world.pass(WEEK_MS - 1);
+    assert_eq!(world.committed("t").0, 42);
+    world.pass(1_200_001);
+    assert_eq!(world.committed("t").0, -1);
+}
+
+#[test]
 fn the_progress_through_dead_letters_never_expires() {
     let mut world = World::new(&[("t", 4)]);
     let groups = ["workers.dead-letters", "workers"];

@@ -3,11 +3,12 @@
 use std::ops::Range;
 
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_types::{Offset, Timestamp};
+use thalweg_types::{AgreedTime, Offset, Timestamp};
 
 use super::Tombstone;
 use crate::config::{CompactionConfig, LogConfig};
 use crate::partition_log::PartitionLog;
+use crate::retention::newest_time;
 use crate::segment::SegmentFacts;
 
 /// Segments in one group. Their files are all open during the swap.
@@ -16,7 +17,7 @@ const GROUP_SEGMENTS_MAX: usize = 64;
 /// The inputs to planning a round, besides the log.
 #[derive(Debug, Clone, Copy)]
 pub struct Occasion {
-    pub now: Timestamp,
+    pub now: AgreedTime,
     /// An operator wants the log to be clean up to here, whatever its dirty ratio.
     pub requested_to: Offset,
     /// Other replicas still need the tombstones from here on (K4). `None`: tombstones are left as they are.
@@ -128,7 +129,7 @@ pub fn plan_for(
         Err(cleanable.obstacle)
     } else if dirty.start < occasion.requested_to {
         Ok(Urgency::Requested)
-    } else if backlog.oldest_dirty.is_some_and(|oldest| now.ms_since(oldest) > config.lag_ms_max) {
+    } else if backlog.oldest_dirty.is_some_and(|oldest| is_overdue(oldest, config, now)) {
         Ok(Urgency::Overdue)
     } else if ppm > config.dirty_ppm_min {
         Ok(Urgency::Dirty { ppm })
@@ -138,6 +139,12 @@ pub fn plan_for(
     let urgency = urgency
         .or_else(|wait| tombstone_urgency(config, cleanable, occasion).unwrap_or(Err(wait)))?;
     Ok(Plan { dirty, urgency })
+}
+
+/// A record from the future may be of any age, so it must not put off a round that `max.compaction.lag.ms` promises (W4).
+fn is_overdue(oldest: Timestamp, config: &CompactionConfig, now: AgreedTime) -> bool {
+    now.ms_since(oldest) > config.lag_ms_max
+        || now.is_future(oldest) && config.lag_ms_max < i64::MAX
 }
 
 /// Whether the active segment of a compacted log should end now, so that it can be cleaned.
@@ -187,11 +194,12 @@ fn tombstone_urgency(
     let (tombstone, erase_below) = cleanable.tombstone.zip(occasion.erase_below)?;
     let retention_ms = config.delete_retention_ms;
     // A horizon is too late if the retention was lowered after it was set.
-    let is_too_late = tombstone.horizon > occasion.now.saturating_add_ms(retention_ms);
+    let is_too_late = tombstone.horizon > occasion.now.latest().saturating_add_ms(retention_ms);
     if tombstone.horizon == Timestamp::NONE || is_too_late {
         return Some(Ok(Urgency::Tombstones));
     }
-    let has_expired = tombstone.horizon <= occasion.now && tombstone.offset < cleanable.last_record;
+    let has_expired =
+        occasion.now.has_reached(tombstone.horizon) && tombstone.offset < cleanable.last_record;
     let is_replicated = tombstone.offset < erase_below;
     has_expired.then_some(if is_replicated { Ok(Urgency::Tombstones) } else { Err(Wait::Replica) })
 }
@@ -207,10 +215,12 @@ fn is_start_undecided(log: &PartitionLog) -> bool {
 }
 
 /// Where a round can end at most, and what stops it there.
-fn cleanable_end(log: &PartitionLog, dirty_start: Offset, now: Timestamp) -> (Offset, Wait) {
+fn cleanable_end(log: &PartitionLog, dirty_start: Offset, now: AgreedTime) -> (Offset, Wait) {
     let lag_ms_min = log.config().compaction.lag_ms_min;
     let mut end = dirty_start;
-    for segment in log.segments().iter().filter(|segment| segment.next_offset > dirty_start) {
+    for (position, segment) in
+        log.segments().iter().enumerate().filter(|(_, it)| it.next_offset > dirty_start)
+    {
         if segment.base_offset == log.active_segment().base_offset {
             return (end, Wait::ActiveSegment);
         }
@@ -220,7 +230,8 @@ fn cleanable_end(log: &PartitionLog, dirty_start: Offset, now: Timestamp) -> (Of
         if !is_stable && !mutant!(Mutant::M42) {
             return (end, Wait::Uncommitted);
         }
-        if lag_ms_min > 0 && now.ms_since(segment.newest_timestamp()) < lag_ms_min {
+        let newest = || newest_time(&log.segments()[position..], log.config(), now);
+        if lag_ms_min > 0 && now.ms_since(newest()) < lag_ms_min {
             return (end, Wait::MinLag);
         }
         end = segment.next_offset;

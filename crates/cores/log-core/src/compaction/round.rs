@@ -17,7 +17,7 @@ use std::ops::Range;
 use bytes::BytesMut;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_record::{BatchError, BatchHeader, DecompressLimits, Record, Records, stamp_settled};
-use thalweg_types::{Offset, Timestamp};
+use thalweg_types::{AgreedTime, Offset, Timestamp};
 
 use super::offset_map::{KeyHash, MapLimits, OffsetMap};
 use super::plan::last_record;
@@ -48,7 +48,7 @@ pub struct Mapping {
 /// The inputs to the second half of a round, besides the log.
 #[derive(Debug, Clone, Copy)]
 pub struct Terms<'a> {
-    pub now: Timestamp,
+    pub now: AgreedTime,
     /// The durable log start. Records below it are removed.
     pub log_start: Offset,
     /// The states at [`Mapping::batch_end`]. Those at the log end would not do, because their batches can still be truncated.
@@ -71,7 +71,7 @@ pub struct Round {
 
 #[derive(Debug)]
 struct Tombstones {
-    now: Timestamp,
+    now: AgreedTime,
     /// For tombstones that this round meets first.
     horizon: Timestamp,
     last_record: Offset,
@@ -181,7 +181,7 @@ impl Mapping {
     /// A round over the only copy of the batches, which no replica continues and no producer's state is rebuilt from.
     pub fn into_sole_round(
         self,
-        now: Timestamp,
+        now: AgreedTime,
         log_start: Offset,
         delete_retention_ms: i64,
         last_record: Offset,
@@ -193,7 +193,7 @@ impl Mapping {
             cleaned: Marks::NONE.cleaned,
             tombstones: Tombstones {
                 now,
-                horizon: now.saturating_add_ms(delete_retention_ms).min(HORIZON_MAX),
+                horizon: now.latest().saturating_add_ms(delete_retention_ms).min(HORIZON_MAX),
                 last_record,
                 erase_below: None,
                 erased_to: Offset::ZERO,
@@ -340,7 +340,7 @@ impl Tombstones {
     /// Decides whether the tombstone at `offset` is erased, and notes the result.
     fn erase(&mut self, offset: Offset, header: &BatchHeader) -> bool {
         let is_erased = self.first_kept.is_none()
-            && header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
+            && header.delete_horizon().is_some_and(|horizon| self.now.has_reached(horizon))
             && self.erase_below.is_some_and(|limit| offset < limit.min(self.last_record));
         if is_erased {
             self.erased_to = Offset(offset.0 + 1);

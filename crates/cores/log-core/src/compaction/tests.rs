@@ -1,6 +1,6 @@
 //! The plan and the marks. `storage` compares whole rounds with a model.
 
-use thalweg_types::LeaderEpoch;
+use thalweg_types::{AgreedTime, LeaderEpoch};
 
 use super::*;
 use crate::test_batch::{Vary, batch};
@@ -9,7 +9,7 @@ use crate::{
 };
 
 const NOW: Occasion = Occasion {
-    now: Timestamp(1_000),
+    now: AgreedTime::assumed(Timestamp(1_000)),
     requested_to: Offset::ZERO,
     erase_below: Some(Offset(i64::MAX)),
 };
@@ -19,7 +19,7 @@ fn log(clean_end: i64, change: impl FnOnce(&mut CompactionConfig)) -> PartitionL
     let cleanup_policy = CleanupPolicy { delete: false, compact: true };
     let mut config = LogConfig { cleanup_policy, ..LogConfig::default() };
     change(&mut config.compaction);
-    let mut log = PartitionLog::new(config, 0, NOW.now);
+    let mut log = PartitionLog::new(config, 0, NOW.now.latest());
     (0..5).for_each(|_| add_segment(&mut log));
     log.follow_high_watermark(Offset(50));
     log.set_compaction(state(clean_end, 0));
@@ -28,8 +28,8 @@ fn log(clean_end: i64, change: impl FnOnce(&mut CompactionConfig)) -> PartitionL
 
 fn add_segment(log: &mut PartitionLog) {
     let end = log.offsets().log_end().0;
-    log.roll_active(NOW.now);
-    log.apply_append(&batch(10).at(end).epoch(1).time(100 + end * 10), None, NOW.now);
+    log.roll_active(NOW.now.latest());
+    log.apply_append(&batch(10).at(end).epoch(1).time(100 + end * 10), None, NOW.now.latest());
 }
 
 fn state(clean_end: i64, erased_to: i64) -> State {

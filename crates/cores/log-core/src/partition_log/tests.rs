@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 use thalweg_record::{Attributes, BatchHeader};
-use thalweg_types::{Durability, TimestampType};
+use thalweg_types::{AgreedTime, Durability, TimestampType};
 
 use super::*;
 use crate::append::{AppendDecision, AppendError, Origin};
@@ -459,7 +459,7 @@ proptest! {
                     log.move_log_start(to);
                 }
                 Step::Retain => {
-                    let plan = log.plan_retention(log.offsets().log_end(), NOW);
+                    let plan = log.plan_retention(log.offsets().log_end(), AgreedTime::assumed(NOW));
                     let size = log.size_bytes();
                     log.apply_retention(&plan, NOW);
                     prop_assert!(size < 3_000 || log.size_bytes() >= 3_000 || log.offsets().log_start() > Offset::ZERO);

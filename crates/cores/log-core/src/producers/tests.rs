@@ -144,8 +144,8 @@ fn a_producer_id_without_a_proper_epoch_and_sequence_is_refused() {
 fn producers_expire_when_not_heard_of_for_the_whole_time() {
     let mut states = after(1);
     states.apply(&batch(1).at(10).from(9, 0, 0), NOW.saturating_add_ms(500));
-    assert_eq!(states.expire(NOW.saturating_add_ms(999), 1000, Offset(0)), 0);
-    assert_eq!(states.expire(NOW.saturating_add_ms(1000), 1000, Offset(0)), 1);
+    assert_eq!(states.expire(AgreedTime::assumed(NOW.saturating_add_ms(999)), 1000, Offset(0)), 0);
+    assert_eq!(states.expire(AgreedTime::assumed(NOW.saturating_add_ms(1000)), 1000, Offset(0)), 1);
     assert_eq!(states.iter().map(|(id, _)| id).collect::<Vec<_>>(), [ProducerId(9)]);
 }
 
@@ -153,7 +153,7 @@ fn producers_expire_when_not_heard_of_for_the_whole_time() {
 fn a_record_from_long_ago_does_not_shorten_its_producers_protection() {
     let mut states = ProducerStates::default();
     states.apply(&batch(1).at(0).time(5).from(7, 0, 0), NOW);
-    assert_eq!(states.expire(NOW.saturating_add_ms(999), 1000, Offset(0)), 0);
+    assert_eq!(states.expire(AgreedTime::assumed(NOW.saturating_add_ms(999)), 1000, Offset(0)), 0);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use thalweg_types::Durability;
 
 use super::*;
 use crate::config::CleanupPolicy;
+use crate::test_batch::{Vary, batch};
 
 const NOW: Timestamp = Timestamp(10_000);
 
@@ -35,7 +36,7 @@ fn plan(
     config: &LogConfig,
     now: Timestamp,
 ) -> Plan {
-    super::plan(segments, offsets, config, offsets.log_end(), now)
+    super::plan(segments, offsets, config, offsets.log_end(), AgreedTime::assumed(now))
 }
 
 fn deleted(plan: &Plan) -> Vec<(i64, Reason)> {
@@ -46,7 +47,13 @@ fn deleted(plan: &Plan) -> Vec<(i64, Reason)> {
 fn headers_alone_do_not_expire_a_segment_that_was_written_lately() {
     let (segments, offsets) = (segments(&[0, 0, 9_500]), offsets(0, 30, 30));
     let planned = |config, verified_end| {
-        let plan = super::plan(&segments, &offsets, &config, Offset(verified_end), NOW);
+        let plan = super::plan(
+            &segments,
+            &offsets,
+            &config,
+            Offset(verified_end),
+            AgreedTime::assumed(NOW),
+        );
         (plan.delete.len(), plan.unverified.map(|segment| segment.base_offset.0))
     };
     assert_eq!(planned(keep(Some(1_000), None), 0), (0, Some(0)));
@@ -85,6 +92,37 @@ fn a_segment_without_timestamps_is_as_old_as_its_last_append() {
     assert!(plan(&segments, &offsets(0, 20, 20), &keep(Some(1_000), None), NOW).is_empty());
     let plan = plan(&segments, &offsets(0, 20, 20), &keep(Some(999), None), NOW);
     assert_eq!(plan.delete.len(), 2);
+}
+
+#[test]
+fn a_segment_that_a_wrong_clock_has_dated_counts_from_when_it_was_written() {
+    const FUTURE: i64 = 1 << 40;
+    let mut segments = segments(&[FUTURE, 1_000, 9_500]);
+    let count = |segments: &[SegmentFacts], retention_ms, timestamp_after_max_ms| {
+        let config = LogConfig { timestamp_after_max_ms, ..keep(Some(retention_ms), None) };
+        plan(segments, &offsets(0, 30, 30), &config, NOW).delete.len()
+    };
+    assert_eq!([count(&segments, 1_000, 0), count(&segments, 999, 0)], [0, 2]);
+    assert_eq!(count(&segments, 999, i64::MAX), 0, "the topic lets producers choose such times");
+    segments[0].appended_at = Timestamp(FUTURE);
+    assert_eq!([count(&segments, 1_000, i64::MAX), count(&segments, 999, i64::MAX)], [0, 2]);
+}
+
+#[test]
+fn an_idle_log_from_the_future_is_rolled_and_then_expires_on_its_leader_only() {
+    let (future, at) = (Timestamp(1 << 40), |ms| AgreedTime::assumed(Timestamp(ms)));
+    let mut log = crate::PartitionLog::new(keep(Some(1_000), None), 0, future);
+    log.apply_append(&batch(10).at(0).epoch(1).time(future.0), None, future);
+    log.flushed(Offset(10));
+    log.advance_high_watermark(Offset(10));
+    let plan = log.plan_retention(Offset::ZERO, at(5_000));
+    assert_eq!((plan.delete.len(), plan.roll_active), (0, true));
+    log.apply_retention(&plan, Timestamp(5_000));
+    assert!(log.plan_retention(Offset::ZERO, at(6_000)).is_empty());
+    assert_eq!(deleted(&log.plan_retention(Offset::ZERO, at(6_001))), [(0, Reason::Age)]);
+    assert!(log.plan_follower_retention(at(i64::MAX)).is_empty());
+    log.move_log_start(Offset(10));
+    assert_eq!(log.plan_follower_retention(AgreedTime::UNKNOWN).delete.len(), 1);
 }
 
 #[test]

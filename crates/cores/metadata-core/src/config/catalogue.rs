@@ -399,6 +399,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Time between two backups.";
     "thalweg.backup.keep.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
         "How long backups are kept. The newest complete backup always stays.";
+    "thalweg.clock.jump.grace.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
+        "How long a jump of all clocks, or a long stop of the cluster, does not count for the age of anything.";
     "thalweg.delete.grace.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
         "How long a deleted topic can be restored. Needs the feature archive.version.";
     "thalweg.durability" String Some("fsync"), Allowed::OneOf(DURABILITIES), [], AllBrokers,

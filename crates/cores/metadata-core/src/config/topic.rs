@@ -108,6 +108,13 @@ pub fn delete_grace_ms(image: &Image, settings: &StaticConfigs) -> i64 {
         .number("thalweg.delete.grace.ms")
 }
 
+/// See [`JumpGrace`](crate::JumpGrace).
+pub fn clock_jump_grace_ms(image: &Image, settings: &StaticConfigs) -> u64 {
+    let ms: i64 = Values(Resolver { image, topic: None, broker: None, settings })
+        .number("thalweg.clock.jump.grace.ms");
+    ms.unsigned_abs()
+}
+
 /// Looks up values by name. Only valid values are committed, but a newer release may accept more. A value that this build cannot read is
 /// replaced by the config's default.
 pub(super) struct Values<'a>(pub(super) Resolver<'a>);

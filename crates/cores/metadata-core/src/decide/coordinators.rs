@@ -26,7 +26,7 @@ struct Share {
 
 impl Image {
     /// `records`, followed by the coordinator assignments that they make necessary.
-    pub(super) fn with_coordinators(&self, mut records: Vec<Record>) -> Vec<Record> {
+    pub(crate) fn with_coordinators(&self, mut records: Vec<Record>) -> Vec<Record> {
         if records.iter().any(|record| self.concerns_coordinators(record)) {
             records.extend(self.with(&records).coordinators_settled());
         }
@@ -39,6 +39,7 @@ impl Image {
             Record::NodeUnfenced { node_id }
             | Record::NodeFenced { node_id }
             | Record::NodeShuttingDown { node_id }
+            | Record::BrokerDegraded { node_id, .. }
             | Record::NodeUnregistered { node_id } => {
                 self.node(*node_id).is_some_and(|node| node.role == NodeRole::Coordinator)
             }
@@ -49,8 +50,10 @@ impl Image {
 
     /// One fact for each partition of an internal topic whose coordinator must change.
     pub(super) fn coordinators_settled(&self) -> Vec<Record> {
-        let mut shares: Shares =
-            self.live_coordinators().map(|node| (node.id, Share::default())).collect();
+        // A degraded coordinator is better than none (W2).
+        let has_healthy = self.live_coordinators().any(|node| node.degraded.is_none());
+        let able = self.live_coordinators().filter(|node| node.degraded.is_none() || !has_healthy);
+        let mut shares: Shares = able.map(|node| (node.id, Share::default())).collect();
         let mut records = Vec::new();
         for topic in self.topics().filter(|topic| topic.name.is_internal()) {
             records.extend(self.settle_topic(topic, &mut shares));

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use thalweg_types::{NodeId, Timestamp, TopicId, TopicName};
+use thalweg_types::{AgreedTime, FutureTimes, NodeId, Timestamp, TopicId, TopicName};
 
 use super::topics::valid_name;
 use super::{Decision, ItemResult, Policy, RemovedTopic, TopicReference};
 use crate::config::delete_grace_ms;
 use crate::error::Error;
-use crate::image::{Image, Topic, Trashed};
+use crate::image::{Image, Topic};
 use crate::record::Record;
 
 /// Replicas in the trash take memory and files, and a test system may create and delete topics all day. The largest topic fits.
@@ -96,34 +96,35 @@ impl Image {
     /// Erases the topics whose grace has passed, and the oldest of a trash that is too full. Returns their old names.
     pub fn decide_erase_expired(
         &self,
-        now: Timestamp,
+        now: AgreedTime,
+        future_times: &mut FutureTimes,
         policy: &Policy,
     ) -> Decision<Vec<TopicName>> {
         let grace_ms = delete_grace_ms(self, &policy.settings);
-        let mut newest_first: Vec<_> = self.trash().collect();
-        newest_first.sort_by_key(|(_, trashed)| Reverse(trashed.at));
+        let mut newest_first: Vec<_> =
+            self.trash().map(|(topic, it)| (topic, future_times.cap(it.at, now))).collect();
+        newest_first.sort_by_key(|(_, at)| Reverse(*at));
         let mut partition_count = 0;
-        let fitting = newest_first.iter().map_while(|(topic, _)| {
+        let kept = newest_first.iter().map_while(|(topic, at)| {
             partition_count += topic.partitions.len();
-            (partition_count <= TRASH_PARTITIONS_MAX).then_some(topic.id)
+            (partition_count <= TRASH_PARTITIONS_MAX && now.ms_since(*at) < grace_ms)
+                .then_some(topic.id)
         });
-        let fitting: BTreeSet<_> = fitting.collect();
-        self.erase_trashed(|topic, trashed| {
-            now.ms_since(trashed.at) >= grace_ms || !fitting.contains(&topic.id)
-        })
+        let kept: BTreeSet<_> = kept.collect();
+        self.erase_trashed(|topic| !kept.contains(&topic.id))
     }
 
     /// Erases the topics in the trash that take room on a broker's disk, and returns their old names.
     pub fn decide_erase_trash_on(&self, broker: NodeId) -> Decision<Vec<TopicName>> {
-        self.erase_trashed(|topic, _| {
+        self.erase_trashed(|topic| {
             topic.partitions.values().any(|state| state.replicas.contains(&broker))
         })
     }
 
-    fn erase_trashed(&self, is_due: impl Fn(&Topic, &Trashed) -> bool) -> Decision<Vec<TopicName>> {
+    fn erase_trashed(&self, is_due: impl Fn(&Topic) -> bool) -> Decision<Vec<TopicName>> {
         let (records, response) = self
             .trash()
-            .filter(|(topic, trashed)| is_due(topic, trashed))
+            .filter(|(topic, _)| is_due(topic))
             .map(|(topic, it)| (Record::TopicDeleted { topic_id: topic.id }, it.name.clone()))
             .unzip();
         Decision { records, response }

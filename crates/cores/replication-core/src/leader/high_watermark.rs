@@ -41,7 +41,7 @@ impl Leader {
     }
 
     pub(super) fn own_durable_end(&self) -> Offset {
-        self.durable.end(self.ends.flushed_end, self.ends.log_end)
+        self.durable.end(self.ends.flushed_end, self.ends.written_end())
     }
 
     /// Uses only progress accepted in this epoch and in the follower's current session.

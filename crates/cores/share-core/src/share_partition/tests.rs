@@ -21,7 +21,7 @@ struct Rig {
 impl Rig {
     fn new(configs: &[(&str, &'static str)]) -> Self {
         let config = ShareConfig::of(|name| configs.iter().find(|it| it.0 == name).map(|it| it.1));
-        let now = Now { moment: Moment(0), wall: Timestamp(0) };
+        let now = Now::assumed(Moment(0), Timestamp(0));
         Self { share_partition: SharePartition::default(), config, log: Vec::new(), end: 0, now }
     }
 
@@ -87,10 +87,10 @@ impl Rig {
     }
 
     fn pass(&mut self, ms: u64) {
-        self.now = Now {
-            moment: self.now.moment.saturating_add_ms(ms),
-            wall: self.now.wall.saturating_add_ms(ms as i64),
-        };
+        self.now = Now::assumed(
+            self.now.moment.saturating_add_ms(ms),
+            self.now.wall.saturating_add_ms(ms as i64),
+        );
     }
 }
 
@@ -195,6 +195,25 @@ fn a_hot_key_or_many_delays_fill_the_share_partition_and_no_more() {
         rig.acknowledge(ANN, &[(0, 0)][..first], &AckType::Accept).unwrap();
         rig.pass(5_000);
         assert_eq!(rig.acquire(BOB, 1), [100_500]);
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_prolong_a_backoff() {
+    for (ahead_ms, is_reloaded) in [(7_200_000, false), (1 << 40, false), (1 << 40, true)] {
+        let mut rig = Rig::new(&[("thalweg.share.retry.backoff.ms", "8000")]);
+        rig.append("k", None);
+        rig.now.wall = Timestamp(ahead_ms);
+        assert_eq!(rig.acquire(ANN, 1), [0]);
+        rig.pass(30_000);
+        assert_eq!(rig.acquire(BOB, 1), [0; 0], "the lock has expired, and the backoff begins");
+        rig.now.wall = Timestamp(30_000);
+        rig.share_partition.advanced_at.take_if(|_| is_reloaded);
+        let counts = [0, 7_999, 1].map(|ms| {
+            rig.pass(ms);
+            rig.acquire(BOB, 1).len()
+        });
+        assert_eq!(counts, [0, 0, 1], "{ahead_ms} {is_reloaded}");
     }
 }
 

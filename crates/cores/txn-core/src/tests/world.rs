@@ -47,7 +47,7 @@ impl World {
         let mut world = Self {
             core: Transactions::new(config.clone(), CoordinatorEpoch(0)),
             config,
-            now: Now { moment: Moment(1_000), wall: Timestamp(1_000_000_000) },
+            now: Now::assumed(Moment(1_000), Timestamp(1_000_000_000)),
             log: Vec::new(),
             answers: BTreeMap::new(),
             markers: Vec::new(),
@@ -152,7 +152,7 @@ impl World {
     fn advance_to(&mut self, moment: Moment) {
         let ms = moment.ms_since(self.now.moment);
         self.now.moment = self.now.moment.saturating_add_ms(ms);
-        self.now.wall = self.now.wall.saturating_add_ms(ms as i64);
+        self.now = Now::assumed(self.now.moment, self.now.wall.saturating_add_ms(ms as i64));
     }
 
     // ---- Calls ----

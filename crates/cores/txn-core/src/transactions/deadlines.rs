@@ -1,6 +1,6 @@
 //! Deadlines: transactions time out (X8), failed markers are retried, idle ids expire and calls stop waiting.
 
-use thalweg_types::{Moment, Timestamp, TransactionalId};
+use thalweg_types::{Moment, TransactionalId};
 
 use super::{Step, Transactions};
 use crate::effects::Now;
@@ -46,18 +46,20 @@ impl Transactions {
         match transaction.state {
             State::Ongoing => {
                 let timeout_ms = u64::try_from(transaction.timeout_ms).unwrap_or(0);
-                Some(after(transaction.started_at, timeout_ms, now))
+                Some(after(now.wall.ms_since(transaction.started_at), timeout_ms, now))
             }
             State::Prepare(_) => None,
-            State::Empty | State::Complete(_) => {
-                Some(after(transaction.updated_at, self.config.id_expiration_ms, now))
-            }
+            State::Empty | State::Complete(_) => Some(after(
+                now.agreed.ms_since(transaction.updated_at),
+                self.config.id_expiration_ms,
+                now,
+            )),
         }
     }
 }
 
-/// The moment `span_ms` after `since`. Another node's clock may have been ahead, so it is never more than `span_ms` from now.
-fn after(since: Timestamp, span_ms: u64, now: Now) -> Moment {
-    let passed_ms = u64::try_from(now.wall.ms_since(since)).unwrap_or(0);
+/// The end of a span of which `passed_ms` are over. Another node's clock may have been ahead, so it is never more than `span_ms` from now.
+fn after(passed_ms: i64, span_ms: u64, now: Now) -> Moment {
+    let passed_ms = u64::try_from(passed_ms).unwrap_or(0);
     now.moment.saturating_add_ms(span_ms.saturating_sub(passed_ms))
 }

@@ -10,6 +10,7 @@ use thalweg_tiered_storage::{
     BrokenObject, Local, ManifestRepair, Merging, Pass, Retention, RewriteProgress, Source,
     SourceRead, Terms, TieredStorageError,
 };
+use thalweg_tiered_storage_core::retention::Ages;
 use thalweg_types::CompressionType;
 use tokio::sync::{MappedMutexGuard, MutexGuard, Notify};
 
@@ -211,7 +212,7 @@ impl Site {
             is_whole: false,
             retention: Retention { ms: None, bytes: config.retention_bytes },
             unuploaded_bytes: 0,
-            now: Timestamp(0),
+            ages: Ages::assumed(Timestamp(0)),
         };
         Ok(self.backups.parts.tiered_storage.advance(pass).await?)
     }

@@ -123,7 +123,7 @@ impl World {
 
     pub(crate) fn now(&self) -> Now {
         let ms = self.ms();
-        Now { moment: Moment(ms as u64), wall: Timestamp(ms) }
+        Now::assumed(Moment(ms as u64), Timestamp(ms))
     }
 
     /// `None` unless the node believes to lead.

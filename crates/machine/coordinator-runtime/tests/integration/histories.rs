@@ -66,7 +66,7 @@ fn serving_without_a_fence_is_found_out() {
 /// Two counts are on their way. The first one is lost, and its outcome unknown; the second one is so late that the partition has been loaded
 /// and fenced anew, and finds the very end that it names. Returns whether the log takes it.
 fn takes_an_append_of_a_load_given_up(log_knows_chains: bool) -> bool {
-    let now = |ms| Now { moment: Moment(ms), wall: Timestamp(0) };
+    let now = |ms| Now::assumed(Moment(ms), Timestamp(0));
     let mut log = Log::new(log_knows_chains);
     let (node, epoch) = (NodeId(1), CoordinatorEpoch(1));
     let limits = Limits::default();
@@ -147,7 +147,7 @@ fn serving(lease_until: Moment, now: Now) -> Machine<Ledger, fn() -> Ledger> {
 
 /// The log says nothing more; somebody has counted, and waits.
 fn waiting_for_a_silent_log(lease_until: Moment) -> Machine<Ledger, fn() -> Ledger> {
-    let now = Now { moment: Moment(1), wall: Timestamp(0) };
+    let now = Now::assumed(Moment(1), Timestamp(0));
     let mut machine = serving(lease_until, now);
     machine.handle_call(Token(1), Ask::Add(1), now);
     assert!(matches!(machine.poll_action(), Some(Action::Append { .. })));
@@ -157,7 +157,7 @@ fn waiting_for_a_silent_log(lease_until: Moment) -> Machine<Ledger, fn() -> Ledg
 /// A leader that has lost the controllers as well vouches for no end of its log: it would leave a check unanswered.
 #[test]
 fn who_has_no_lease_proves_by_a_record_that_nobody_has_taken_over() {
-    let now = Now { moment: Moment(1), wall: Timestamp(0) };
+    let now = Now::assumed(Moment(1), Timestamp(0));
     for (lease_until, is_checked) in [(Moment(2), true), (Moment(0), false)] {
         let mut machine = serving(lease_until, now);
         machine.handle_call(Token(1), Ask::Look, now);
@@ -179,7 +179,7 @@ fn who_has_no_lease_proves_by_a_record_that_nobody_has_taken_over() {
 
 #[test]
 fn a_call_whose_append_may_have_landed_is_never_told_that_nothing_was_stored() {
-    let now = Now { moment: Moment(1), wall: Timestamp(0) };
+    let now = Now::assumed(Moment(1), Timestamp(0));
     let mut machine = serving(Moment(u64::MAX), now);
     machine.handle_call(Token(1), Ask::Add(1), now);
     let Some(Action::Append { ticket, .. }) = machine.poll_action() else { panic!("no append") };
@@ -199,7 +199,7 @@ fn a_silent_log_is_waited_for_while_the_lease_holds_and_no_longer() {
     let silence_ms_max = Limits::default().silence_ms_max;
     let lease_until = Moment(10 * silence_ms_max);
     let is_refused_at = |machine: &mut Machine<_, _>, moment| {
-        machine.handle_deadline(Now { moment, wall: Timestamp(0) });
+        machine.handle_deadline(Now::assumed(moment, Timestamp(0)));
         let refused = Action::Answer { token: Token(1), answer: Err(Refusal::NotCoordinator) };
         std::iter::from_fn(|| machine.poll_action()).any(|action| action == refused)
     };

@@ -2,6 +2,8 @@
 
 mod direct;
 
+pub use direct::free_idle_buffers;
+
 use std::fs;
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;

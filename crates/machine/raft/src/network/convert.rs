@@ -156,7 +156,7 @@ pub(crate) fn write_append_response(
             answer::Result::HigherVote(answer::HigherVote { vote })
         }
     };
-    proto::AppendEntriesResponse { result: Some(result) }
+    proto::AppendEntriesResponse { result: Some(result), clock_ms: None }
 }
 
 pub(super) fn append_entries_response(

@@ -100,7 +100,7 @@ impl Work<'_> {
 
         let producers = log.producers_before(mapping.batch_end())?;
         let terms =
-            Terms { now: shared.clock.now(), log_start: durable.start, producers: &producers };
+            Terms { now: shared.clock.agreed(), log_start: durable.start, producers: &producers };
         // A copy, because sorting the map takes too long for the log's lock.
         let mut round = mapping.into_round(&log.inspect(Clone::clone), terms);
         if round.cleaned_end() > log.offsets().recovery_point().max(durable.end) {

@@ -137,7 +137,7 @@ impl Log {
             return Err(Activity::Failed(failure.error.clone()));
         }
         Ok(Occasion {
-            now: self.shared.clock.now(),
+            now: self.shared.clock.agreed(),
             requested_to: cleaning.requested_to,
             erase_below,
         })

@@ -152,8 +152,8 @@ impl Inner {
         flushed_ns: &mut u64,
     ) -> Result<Option<u64>, WriteError> {
         let shared = &self.shared;
-        let Some(mut group) = shared.journal().begin_flush(only_wanted) else { return Ok(None) };
-        let synced = shared.journal().sync(&mut group);
+        let Some(group) = shared.journal().begin_flush(only_wanted) else { return Ok(None) };
+        let synced = shared.journal().sync(&group);
         shared.room.flushed(!synced.as_ref().is_err_and(fs::is_out_of_space));
         synced.map_err(|error| shared.classify("flush the journal", error))?;
         *flushed_ns = shared.clock.monotonic_ns();

@@ -100,6 +100,7 @@ pub(super) fn open(options: LogDirOptions) -> Result<Inner, OpenError> {
     let limits = JournalLimits {
         file_bytes: options.journal_file_bytes,
         bytes_max: options.journal_bytes_max,
+        has_threads: options.threads,
     };
     let ballast = Arc::clone(&replay.shared.ballast);
     let journal = Journal::start(
@@ -194,6 +195,7 @@ fn shared(options: &LogDirOptions) -> Shared {
         signal: Mutex::new(()),
         flusher: Condvar::new(),
         writer: Condvar::new(),
+        unflushed: Arc::default(),
     }
 }
 

@@ -17,6 +17,7 @@ use super::background::Background;
 use super::erasure::SweepCounts;
 use super::pace::{Hurry, Pace, Pacer, Waiting};
 use super::space::{DiskSpace, Room};
+use super::unflushed::WriteWanted;
 use crate::backlog_cache::BacklogCache;
 use crate::clean::CleanerConfig;
 use crate::error::{AppendError, DirFailed, WriteError};
@@ -85,6 +86,7 @@ pub(crate) struct Shared {
     pub(super) signal: Mutex<()>,
     pub(super) flusher: Condvar,
     pub(super) writer: Condvar,
+    pub(super) unflushed: Arc<WriteWanted>,
 }
 
 /// Wakes the flusher.
@@ -237,6 +239,7 @@ impl Shared {
     pub(super) fn stop(&self) {
         self.stop.store(true, Ordering::Release);
         self.background.wake();
+        self.unflushed.set();
         self.backlog_cache.stop();
         let _guard = self.signal.lock();
         self.flusher.notify_all();

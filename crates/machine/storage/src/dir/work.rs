@@ -88,7 +88,7 @@ impl Inner {
         let (count, oldest) =
             due.fold((0, target), |(count, least), oldest| (count + 1, least.min(oldest)));
         let gathers =
-            count >= FEW_LOGS && journal.is_staged() && !sweep.is_some_and(|it| it.is_waiting);
+            count >= FEW_LOGS && !journal.is_cached() && !sweep.is_some_and(|it| it.is_waiting);
         let wanted = (count as u64 * WORTHWHILE_BYTES)
             .min(shared.tail_bytes_max.min(journal.bytes_max()) / 8 * 3);
         shared.gathered_bytes.store(if gathers { wanted } else { 0 }, Ordering::Relaxed);
@@ -315,6 +315,7 @@ impl Inner {
             self.logs.read().values().for_each(|log| log.evict(shared.evict_below()));
         }
         shared.backlog_cache.expire();
+        thalweg_env::fs::free_idle_buffers();
     }
 
     pub(super) fn write_behind_forever(&self) {

@@ -16,7 +16,7 @@ use std::io;
 use thalweg_env::fs::{BLOCK_BYTES, is_out_of_space};
 
 use super::space::fill;
-use super::{FILE_HEADER_BYTES, FileSlot, Inner, Journal, JournalError};
+use super::{FILE_HEADER_BYTES, FileSlot, Inner, Journal};
 
 /// Zeros written by one call. The file is not available for appends meanwhile, and the segment writer has other work.
 const STEP_BYTES: u64 = 4 << 20;
@@ -110,11 +110,7 @@ impl Journal {
             let _ = self.prepare_ahead(next_piece);
             return Ok(Erasing::Waiting);
         }
-        match self.switch_file(&mut inner, 0, false) {
-            Ok(()) => Ok(Erasing::Switched),
-            Err(JournalError::Io(_, error)) => Err(error),
-            Err(JournalError::NoRoom | JournalError::TooLarge) => Ok(Erasing::Waiting),
-        }
+        Ok(self.switch_file(&mut inner, 0).map_or(Erasing::Waiting, |()| Erasing::Switched))
     }
 }
 

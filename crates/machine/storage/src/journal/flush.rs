@@ -30,7 +30,6 @@ pub(crate) struct Group {
     pub(crate) covered: BTreeMap<TopicIdPartition, Offset>,
     /// To be synced; none if there is nothing but a mark to write.
     files: Vec<Arc<dyn File>>,
-    pieces: Vec<Piece>,
     sync_dir: bool,
     /// Stream position that the group reaches to.
     pub(crate) position: u64,
@@ -68,8 +67,11 @@ impl Journal {
     /// must be synced before the next is begun.
     pub(crate) fn begin_flush(&self, only_wanted: bool) -> Option<Group> {
         let mut inner = self.inner.lock();
-        let has_mark = inner.stage.as_ref().is_some_and(|stage| stage.has_news());
+        let has_mark = inner.stage.has_news();
         let is_empty = inner.gathering.files.is_empty() && !has_mark;
+        if is_empty && !only_wanted {
+            inner.stage.free_large_spares();
+        }
         if is_empty || (only_wanted && !inner.gathering.wanted) {
             return None;
         }
@@ -82,7 +84,6 @@ impl Journal {
         Some(Group {
             covered: gathered.covered,
             files: gathered.files,
-            pieces: inner.stage.as_mut().map(|stage| stage.take()).unwrap_or_default(),
             sync_dir: std::mem::take(&mut inner.dir_unsynced),
             position: inner.position,
             bytes: inner.position - inner.durable_position,
@@ -91,30 +92,59 @@ impl Journal {
 
     /// Makes a group durable. A group that finds no space is gathered again, to be part of the next one. After any other error nothing in
     /// this journal may be relied on.
-    pub(crate) fn sync(&self, group: &mut Group) -> io::Result<()> {
+    pub(crate) fn sync(&self, group: &Group) -> io::Result<()> {
         let synced = self.write_and_sync(group);
         let mut inner = self.inner.lock();
         inner.syncing.clear();
-        self.synced.notify_all();
         if synced.as_ref().is_err_and(is_out_of_space) {
             inner.gather_again(group);
-        } else if let Some(stage) = &mut inner.stage {
-            stage.bring_back(std::mem::take(&mut group.pieces));
         }
         synced?;
         if group.files.is_empty() {
             return Ok(());
         }
         inner.durable_position = inner.durable_position.max(group.position);
-        // A mark that finds no space can be skipped, because the next frame carries the durable position too.
-        inner.mark().or_else(|error| if is_out_of_space(&error) { Ok(()) } else { Err(error) })
+        inner.mark();
+        Ok(())
     }
 
-    fn write_and_sync(&self, group: &mut Group) -> io::Result<()> {
-        let bytes: usize = group.pieces.iter().map(Piece::bytes).sum();
-        let mut write = || group.pieces.iter_mut().try_for_each(Piece::write);
+    /// Writes the batches that wait for no flush. Returns the end offset that this covers in each of their logs, and the stream position.
+    /// After an error, they wait for the next flush.
+    pub(crate) fn write_unflushed(&self) -> io::Result<(BTreeMap<TopicIdPartition, Offset>, u64)> {
+        let (covered, position) = {
+            let mut inner = self.inner.lock();
+            (std::mem::take(&mut inner.unwritten), inner.position)
+        };
+        if !covered.is_empty() {
+            self.write_staged().inspect_err(|_| self.inner.lock().gathering.wanted = true)?;
+        }
+        Ok((covered, position))
+    }
+
+    /// On success, the files have every frame that was appended before the call.
+    fn write_staged(&self) -> io::Result<()> {
+        let _writing = self.writing.lock();
+        let (mut pieces, is_cached) = {
+            let mut inner = self.inner.lock();
+            (inner.stage.take(), inner.is_cached())
+        };
         // Deletions and new epochs are small. Records would use the ballast up.
-        if bytes as u64 <= Ballast::PIECE_BYTES { self.ballast.spend_on(write) } else { write() }?;
+        let is_small =
+            pieces.iter().map(Piece::bytes).sum::<usize>() as u64 <= Ballast::PIECE_BYTES;
+        let mut write = || pieces.iter_mut().try_for_each(|piece| piece.write(is_cached));
+        let written = if is_small { self.ballast.spend_on(write) } else { write() };
+        let stage = &mut self.inner.lock().stage;
+        // After any error they stay, or the other caller would take them for written.
+        if written.is_ok() {
+            stage.bring_back(pieces)
+        } else {
+            stage.put_back(pieces)
+        }
+        written
+    }
+
+    fn write_and_sync(&self, group: &Group) -> io::Result<()> {
+        self.write_staged()?;
         if mutant!(Mutant::M36) {
             return Ok(());
         }
@@ -124,10 +154,7 @@ impl Journal {
 }
 
 impl Inner {
-    fn gather_again(&mut self, group: &mut Group) {
-        if let Some(stage) = &mut self.stage {
-            stage.put_back(std::mem::take(&mut group.pieces));
-        }
+    fn gather_again(&mut self, group: &Group) {
         for (id, covers) in &group.covered {
             // If the log has appended since, its newer offset stays.
             self.gathering.covered.entry(*id).or_insert(*covers);
@@ -139,14 +166,14 @@ impl Inner {
 
     /// Notes how far the stream is durable, unless frames that are under way do. Without it, damage to the last flushed frames would look
     /// like the torn end of a write. Nobody waits for the mark itself to be durable.
-    fn mark(&mut self) -> io::Result<()> {
+    fn mark(&mut self) {
         let bytes = frame::frame_bytes(0, 0);
         if !self.gathering.files.is_empty() || self.active_left() < bytes {
-            return Ok(());
+            return;
         }
         let (position, durable) = (self.position, self.durable_position);
         let mut mark = bytes::BytesMut::new();
         frame::encode(&mut mark, MARK, self.active.key, position, durable, &[]);
-        self.put([&mark, &[], &[], &[]])
+        self.put(&[&mark]);
     }
 }

@@ -2,19 +2,72 @@
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
 
 use thalweg_env::fs::{BLOCK_BYTES, BlockBuffer, File, Fs, OpenMode, is_out_of_space};
 
 use super::entry::FREE_FILE;
 use super::erase::zero_leftover;
-use super::{FileSlot, Generation, HEADER_COPY_BYTES, Journal, Remains};
+use super::{FileSlot, Generation, HEADER_COPY_BYTES, Inner, Journal, Remains};
 use crate::frame;
 use crate::log::failed_sync;
 
 /// How much is written at a time, at most, when a file is prepared.
 pub(crate) const PREWRITE_BYTES: usize = 1 << 20;
 
+/// How long appends wait for one new file, together. A sound disk needs a millisecond. After that they are refused until the file is there.
+const CREATION_TIME_MAX: Duration = Duration::from_millis(250);
+
+/// A file that another thread creates, because a disk that hangs must not take the thread of an append with it.
+#[derive(Debug)]
+pub(super) struct Creation {
+    outcome: Receiver<io::Result<FileSlot>>,
+    bytes: u64,
+    deadline: Instant,
+}
+
+impl Inner {
+    /// The new file, if it is there by its deadline.
+    pub(super) fn await_creation(&mut self) -> Option<FileSlot> {
+        let Creation { outcome, bytes, deadline } = self.creation.as_ref()?;
+        let created = match outcome.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
+            Ok(created) => created,
+            Err(RecvTimeoutError::Timeout) => return None,
+            Err(RecvTimeoutError::Disconnected) => Err(io::Error::other("cannot start a thread")),
+        };
+        self.in_preparation_bytes -= bytes;
+        self.creation = None;
+        self.dir_unsynced |= created.is_ok();
+        // A full disk is no damage: nothing was written over.
+        created.inspect_err(|error| tracing::warn!(%error, "cannot create a journal file")).ok()
+    }
+}
+
 impl Journal {
+    /// A file that nobody had prepared: reserved, but not written in advance.
+    pub(super) fn create_in_a_hurry(&self, inner: &mut Inner) -> Option<FileSlot> {
+        let bytes = self.limits.file_bytes;
+        if inner.creation.is_none() && inner.total_bytes() + bytes <= self.limits.bytes_max {
+            let (fs, dir, number) =
+                (Arc::clone(&self.fs), self.dir.clone(), inner.next_file_number);
+            let ((sender, outcome), deadline) = (channel(), Instant::now() + CREATION_TIME_MAX);
+            inner.creation = Some(Creation { outcome, bytes, deadline });
+            inner.in_preparation_bytes += bytes;
+            inner.next_file_number += 1;
+            let create = move || drop(sender.send(create_file(&*fs, &dir, number, bytes, None)));
+            if self.limits.has_threads {
+                // A failure drops the sender, which the receiver reports.
+                let _ = std::thread::Builder::new().name("log-worker".to_owned()).spawn(create);
+            } else {
+                create();
+            }
+        }
+        inner.await_creation()
+    }
+
     /// Stream position below which everything should be written to segments, so that ended files can be freed.
     pub(crate) fn write_behind_target(&self) -> u64 {
         let inner = self.inner.lock();
@@ -57,9 +110,9 @@ impl Journal {
         used.chain(&inner.free).map(|slot| file_path(&self.dir, slot.number)).collect()
     }
 
-    /// Whether frames go past the page cache. If not, each further file in use is that much of the cache touched for the first time.
-    pub(crate) fn is_staged(&self) -> bool {
-        self.inner.lock().stage.is_some()
+    /// Whether frames go through the page cache. Then each further file in use is that much of the cache touched for the first time.
+    pub(crate) fn is_cached(&self) -> bool {
+        self.inner.lock().is_cached()
     }
 
     /// Whether an ended file that lies below `position` waits for a flush.

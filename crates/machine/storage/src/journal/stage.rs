@@ -8,7 +8,7 @@
 //!
 //! A flush takes what has gathered; the block that is not full is written with zeros behind its frames, stays here as well, and is
 //! written again, fuller, by the next one. That is no worse than what the page cache does with such a block. What is here dies with the
-//! process: nothing that is acknowledged before it is flushed may be staged.
+//! process: nothing is acknowledged before it is written.
 
 use std::io;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ impl Stage {
         pieces
     }
 
-    /// The pieces are written, or never will be.
+    /// The pieces are written.
     pub(super) fn bring_back(&mut self, pieces: Vec<Piece>) {
         for piece in pieces {
             self.taken_bytes -= piece.bytes;
@@ -127,10 +127,15 @@ impl Stage {
         }
     }
 
-    /// The pieces found no space: they are the first that are taken next.
+    /// The pieces could not be written: they are the first that are taken next.
     pub(super) fn put_back(&mut self, pieces: Vec<Piece>) {
         self.taken_bytes -= pieces.iter().map(Piece::bytes).sum::<usize>();
         self.full.splice(..0, pieces);
+    }
+
+    /// Frees the buffers that only a past burst has needed.
+    pub(super) fn free_large_spares(&mut self) {
+        self.spare.retain(|buffer| buffer.len() < BUFFER_BYTES);
     }
 
     fn keep_spare(&mut self, buffer: BlockBuffer) {
@@ -155,11 +160,16 @@ impl Piece {
         self.bytes > self.taken
     }
 
-    /// Writes the piece, zeros up to the end of its last block included.
-    pub(super) fn write(&mut self) -> io::Result<()> {
+    /// Writes the piece, zeros up to the end of its last block included. The page cache would otherwise read that block first.
+    pub(super) fn write(&mut self, is_cached: bool) -> io::Result<()> {
         let end = self.bytes.next_multiple_of(BLOCK_BYTES);
         self.buffer[self.bytes..end].fill(0);
-        self.file.write_blocks_at(&self.buffer[..end], self.position)
+        let (blocks, at) = (&self.buffer[..end], self.position);
+        if is_cached {
+            self.file.write_all_at(blocks, at)
+        } else {
+            self.file.write_blocks_at(blocks, at)
+        }
     }
 }
 
@@ -173,7 +183,7 @@ mod tests {
 
     fn write_all(stage: &mut Stage) -> usize {
         let mut pieces = stage.take();
-        pieces.iter_mut().for_each(|piece| piece.write().unwrap());
+        pieces.iter_mut().for_each(|piece| piece.write(false).unwrap());
         let count = pieces.len();
         stage.bring_back(pieces);
         count

@@ -6,7 +6,7 @@ use thalweg_log_core::SegmentFacts;
 use thalweg_log_core::retention::is_expired;
 use thalweg_panics::contain;
 use thalweg_record::{BatchHeader, Batches, DecompressLimits, records, summarize};
-use thalweg_types::{Offset, Timestamp};
+use thalweg_types::{AgreedTime, Offset, Timestamp};
 
 use super::Log;
 
@@ -16,7 +16,7 @@ const READ_BYTES: usize = 1 << 20;
 impl Log {
     /// Reads the segments that retention asks for, oldest first, and returns the end of those that are expired. Waits for the disk, without
     /// a lock of the log.
-    pub(super) fn verify_expired(&self, now: Timestamp) -> Offset {
+    pub(super) fn verify_expired(&self, now: AgreedTime) -> Offset {
         let config = self.config();
         let mut verified_end = Offset::ZERO;
         loop {

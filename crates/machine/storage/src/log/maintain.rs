@@ -6,10 +6,12 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::MutexGuard;
 use thalweg_env::fs::{check_present, is_out_of_space, remove_file_if_there};
-use thalweg_types::{Offset, Timestamp};
+use thalweg_log_core::retention::Plan;
+use thalweg_log_core::{PartitionLog, SegmentFacts};
+use thalweg_types::{AgreedTime, Offset};
 
 use super::{Files, Log, State};
-use crate::error::{AppendError, StorageError, WriteError};
+use crate::error::{AppendError, StorageError};
 use crate::journal::EntryKind;
 use crate::layout;
 use crate::segment::Segment;
@@ -23,49 +25,51 @@ pub struct Retained {
 }
 
 impl Log {
-    /// Deletes the segments that retention no longer keeps, and ends the active one when it is past its age. May wait for the disk. Their files go after the next checkpoint.
-    pub fn apply_retention(&self, now: Timestamp) -> Result<Retained, StorageError> {
+    /// As the leader: deletes the segments that retention no longer keeps, and ends the active one when it is past its age. May wait for the
+    /// disk. Their files go after the next checkpoint.
+    pub fn apply_retention(&self, now: AgreedTime) -> Result<Retained, StorageError> {
         self.usable()?;
         let verified_end = self.verify_expired(now);
+        self.retain(&|core| core.plan_retention(verified_end, now), now)
+    }
+
+    /// The same on any other replica, which deletes only the segments below the log start (W5).
+    pub fn apply_follower_retention(&self, now: AgreedTime) -> Result<Retained, StorageError> {
+        self.retain(&|core| core.plan_follower_retention(now), now)
+    }
+
+    fn retain(
+        &self,
+        plan: &dyn Fn(&PartitionLog) -> Plan,
+        now: AgreedTime,
+    ) -> Result<Retained, StorageError> {
         let mut files = self.usable_files()?;
         let mut done = Retained::default();
-        {
-            let mut state = self.state.lock();
-            done.producers_expired = state.core.expire_producers(now);
-            if state.core.plan_retention(verified_end, now).is_empty() {
+        let ending = {
+            let core = &mut self.state.lock().core;
+            done.producers_expired = core.expire_producers(now);
+            core.redate_empty_segment(now);
+            let plan = plan(core);
+            if plan.is_empty() {
                 return Ok(done);
             }
-        }
-        // Files are deleted and begun at the end of what is written, so that should be everything.
-        let mut is_full = match self.write_behind_holding(&mut files) {
-            Ok(()) => false,
-            Err(WriteError::NoSpace) => true,
-            Err(WriteError::Failed(failed)) => return Err(failed.into()),
+            plan.roll_active.then(|| request_roll(core))
         };
-        if !is_full && self.inspect(|core| core.plan_retention(verified_end, now).roll_active) {
-            // Without the last entry of its time index, the next start would read the whole segment.
-            let active = files.checkpoint.active;
-            let ended = self.end_segment(active.base_offset, &[active], &[]);
-            if let Err(WriteError::Failed(failed)) = ended.map_err(|error| self.classify(error)) {
-                return Err(failed.into());
-            }
-        }
-        let mut state = self.state.lock();
-        let mut plan = state.core.plan_retention(verified_end, now);
-        if plan.roll_active && !is_full {
-            if state.tail.unwritten().next().is_some() {
-                // An append came in between. The next run of retention decides again whether the segment has expired.
-                return Ok(done);
-            }
-            match self.begin_empty_segment(&mut files, &mut state) {
-                Err(StorageError::NoSpace) => is_full = true,
-                begun => begun?,
-            }
-        }
+        // Files are deleted and begun at the end of what is written, so that should be everything.
+        let is_full = match self.write_and_roll(&mut files, ending) {
+            Ok(()) => false,
+            Err(StorageError::NoSpace) => true,
+            Err(error) => return Err(error),
+        };
+        let (mut state, now) = (self.state.lock(), self.shared.clock.now());
+        let mut plan = plan(&state.core);
+        let last_begun = state.segments.keys().next_back().copied();
+        // An append may have come in between. The next run of retention decides about the segments that it has touched.
+        plan.delete.retain(|expired| Some(expired.base_offset) < last_begun);
+        plan.roll_active = false;
         if is_full {
             // Segments that are already in files can still be deleted, which is what frees space.
             plan.delete.retain(|expired| expired.base_offset < files.durable_active_base);
-            plan.roll_active = false;
         }
         let Some(last) = plan.delete.last() else {
             state.core.apply_retention(&plan, now);
@@ -100,22 +104,37 @@ impl Log {
     /// Ends the active segment, unless it is empty. Waits for the disk.
     pub fn roll(&self) -> Result<(), StorageError> {
         let mut files = self.usable_files()?;
-        let ending = {
-            let mut state = self.state.lock();
-            state.core.request_roll();
-            *state.core.active_segment()
-        };
-        self.write_behind_holding(&mut files)?;
-        // On a busy log, an append has rolled it by now, and no producer waits for the files below.
+        let ending = request_roll(&mut self.state.lock().core);
+        self.write_and_roll(&mut files, Some(ending))
+    }
+
+    /// Brings the folder up to the log end, and then ends the segment whose roll was requested. Appends go on meanwhile: the first one begins
+    /// the same segment that is created here.
+    fn write_and_roll(
+        &self,
+        files: &mut Files,
+        ending: Option<SegmentFacts>,
+    ) -> Result<(), StorageError> {
+        self.write_behind_holding(files)?;
+        let Some(ending) = ending.filter(|ending| !ending.is_empty()) else { return Ok(()) };
         let is_active = |state: &State| *state.core.active_segment() == ending;
-        if ending.is_empty() || !is_active(&self.state.lock()) {
-            return Ok(());
-        }
+        let beginning = {
+            let state = self.state.lock();
+            // On a busy log, an append has rolled it by now.
+            if !is_active(&state) {
+                return Ok(());
+            }
+            state.beginning()
+        };
+        // Without the last entry of its time index, the next start would read the whole segment. A start that finds the new segment does
+        // not begin it again, so its producer states must be there first.
         self.end_segment(ending.base_offset, &[ending], &[])
+            .and_then(|()| self.write_beginnings(beginning.as_slice(), files))
             .map_err(|error| self.classify(error))?;
+        let segment = self.create_empty_segment(ending.next_offset)?;
         let mut state = self.state.lock();
+        state.segments.insert(segment.base_offset, Arc::new(segment));
         if is_active(&state) {
-            self.begin_empty_segment(&mut files, &mut state)?;
             state.core.roll_active(self.shared.clock.now());
         }
         Ok(())
@@ -158,15 +177,7 @@ impl Log {
     }
 
     /// A file for the segment that begins at the log end, durable before the ones before it go: its name remembers the log end.
-    fn begin_empty_segment(
-        &self,
-        files: &mut Files,
-        state: &mut State,
-    ) -> Result<(), StorageError> {
-        // A start that finds the segment does not begin it again, so its producer states must be there first.
-        self.write_beginnings(state.beginning().as_slice(), files)
-            .map_err(|error| self.classify(error))?;
-        let base_offset = state.core.offsets().log_end();
+    fn create_empty_segment(&self, base_offset: Offset) -> Result<Segment, StorageError> {
         let segment = self.new_segment(base_offset);
         let created = segment.create_log().and_then(|()| self.shared.fs.sync_dir(&self.folder));
         if let Err(source) = created {
@@ -183,8 +194,7 @@ impl Log {
                 .map_err(|error| self.shared.fail("remove a partially created segment", error))?;
             return Err(StorageError::NoSpace);
         }
-        state.segments.insert(base_offset, Arc::new(segment));
-        Ok(())
+        Ok(segment)
     }
 
     /// From now on nothing is appended, and readers find nothing. Returns the segments that it had.
@@ -233,6 +243,12 @@ impl Log {
     }
 }
 
+/// Returns the segment that the next append will end.
+fn request_roll(core: &mut PartitionLog) -> SegmentFacts {
+    core.request_roll();
+    *core.active_segment()
+}
+
 pub(super) fn append_error(error: AppendError) -> StorageError {
     match error {
         AppendError::Failed(failed) => StorageError::Failed(failed),
@@ -255,7 +271,7 @@ mod tests {
         let changes: [Change; 3] = [
             |log| log.truncate(Offset::ZERO, true).map(drop),
             |log| log.restart(Offset(9)),
-            |log| log.apply_retention(Timestamp(i64::MAX)).map(drop),
+            |log| log.apply_retention(AgreedTime::UNKNOWN).map(drop),
         ];
         for change in changes {
             let dir = Bench::new(1).open();

@@ -62,7 +62,9 @@ impl Log {
         let state = change(before);
         // The folder name of a deleted log may belong to another one.
         if state != before && !self.is_deleted() {
-            swap::store(self.place(), state)
+            self.shared
+                .ballast
+                .spend_on(|| swap::store(self.place(), state))
                 .map_err(|error| self.shared.classify("store the compaction state", error))?;
             self.state.lock().core.set_compaction(state);
         }

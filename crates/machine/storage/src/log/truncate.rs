@@ -125,6 +125,10 @@ pub(crate) struct BeingCut;
 pub(crate) struct Cutting<'a>(&'a Log);
 
 impl Cuts {
+    pub(super) fn is_any(&self) -> bool {
+        self.running > 0
+    }
+
     pub(super) fn refuse_flush(&mut self) -> Result<(), BeingCut> {
         self.flush_refused = self.running > 0;
         if self.flush_refused { Err(BeingCut) } else { Ok(()) }
@@ -314,7 +318,8 @@ impl Log {
         let snapshot = (producers != ProducersAt::Empty).then_some(log_end);
         let checkpoint = checkpoint_of(self.id, &core, written.end_position, producers);
         let place = self.place();
-        if let Err(error) = cut::decide(place, &checkpoint) {
+        // A follower's retention frees nothing until it follows its leader again (W5).
+        if let Err(error) = self.shared.ballast.spend_on(|| cut::decide(place, &checkpoint)) {
             return Err(self.not_decided(state, before, error));
         }
         let active_base = checkpoint.active.base_offset;

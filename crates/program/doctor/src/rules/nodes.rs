@@ -1,4 +1,4 @@
-//! Checks brokers and coordinators for missing nodes, and for problems with disks, clocks, limits or versions.
+//! Checks brokers and coordinators for missing nodes, and for problems with disks, limits or versions.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,7 @@ use thalweg_proto::admin::v1 as proto;
 use super::{agreeing, ids, named};
 use crate::facts::Facts;
 use crate::finding::Finding;
-use crate::limits::{
-    CLOCK_MS_MAX, OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCENT, clock_advice,
-    clock_words,
-};
+use crate::limits::{OPEN_FILES_ENOUGH, SPACE_LITTLE_PERCENT, SPACE_SCARCE_PERCENT};
 
 /// As DescribeCluster names them. All other listeners speak the Kafka protocol.
 const GRPC_LISTENERS: [&str; 2] = ["internal", "public"];
@@ -26,7 +23,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     for broker in &facts.storage.brokers {
         storage(broker, findings);
     }
-    clocks(facts, findings);
+    super::clocks::judge(facts, findings);
     versions(facts, findings);
     features(facts, findings);
 }
@@ -145,6 +142,7 @@ fn degraded(facts: &Facts, findings: &mut Vec<Finding>) {
     for node in of_role(facts, "broker").filter(|node| !node.degraded.is_empty()) {
         let remedy = match node.degraded.as_str() {
             "disk full" => "free space on its disk",
+            "clock wrong" => "correct its machine's clock",
             "cut off" => "check the network between its internal address and the other brokers'",
             _ => "check its disk, and what else uses it",
         };
@@ -222,25 +220,6 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
             format!("broker {id} has an open file limit of {files}"),
             format!("raise its limit (ulimit -n, LimitNOFILE) to {OPEN_FILES_ENOUGH} or more"),
         ));
-    }
-}
-
-fn clocks(facts: &Facts, findings: &mut Vec<Finding>) {
-    let before = findings.len();
-    let told = facts.storage.brokers.iter().filter(|broker| broker.error.is_none());
-    let brokers = told.map(|broker| {
-        (format!("broker {}", broker.node_id), broker.clock_ahead_ms, broker.clock_error_ms)
-    });
-    let own_ahead_ms = facts.now_ms.saturating_sub(facts.storage.now_ms);
-    let own = ("this machine".to_owned(), own_ahead_ms, facts.asked_for_ms);
-    for (whose, ahead_ms, error_ms) in brokers.chain([own]) {
-        if ahead_ms.unsigned_abs().saturating_sub(error_ms) > CLOCK_MS_MAX {
-            let what = clock_words(&whose, ahead_ms, "the gateway");
-            findings.push(Finding::warning("clock", what, clock_advice()));
-        }
-    }
-    if findings.len() == before {
-        findings.push(Finding::ok("clock", "all clocks agree within a second"));
     }
 }
 

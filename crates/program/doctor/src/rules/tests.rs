@@ -452,3 +452,18 @@ fn a_mirror_topic_is_named_when_it_halts_drains_for_long_or_has_an_old_recovery_
     assert_eq!(found(link(State::Mirroring, None), &[]), [(WARNING, 1)]);
     assert_eq!(found(link(State::Promoted, Some(HOUR_AGO_MS)), &[]), []);
 }
+
+#[test]
+fn the_controller_names_wrong_clocks_of_any_role_and_a_jump_of_all() {
+    let said = |jump_ms, ahead_ms, wrong| {
+        let nodes = vec![proto::NodeClock { role: "coordinator".into(), id: 7, ahead_ms, wrong }];
+        let mut facts = well();
+        facts.quorum.as_mut().unwrap().clocks =
+            Some(proto::Clocks { nodes, jump_ms, ..Default::default() });
+        troubles(&facts)
+    };
+    assert_eq!(said(0, -1_500, false), [], "the heartbeat may have been slow");
+    assert_eq!(said(0, 9_000, false), [(WARNING, "clock")]);
+    assert_eq!(said(0, 7_200_000, true), [(ERROR, "clock")]);
+    assert_eq!(said(7_200_000, 0, false), [(WARNING, "clock")]);
+}

@@ -23,8 +23,7 @@ use thalweg_mirror_core::way_back::filler_producer;
 use thalweg_mirror_core::{Bounds, Halt};
 use thalweg_record::{BatchHeader, Batches};
 use thalweg_types::{
-    ErrorCode, Moment, NodeId, Offset, ProducerId, TopicId, TopicName, TopicPartition,
-    TransactionResult,
+    ErrorCode, NodeId, Offset, ProducerId, TopicId, TopicName, TopicPartition, TransactionResult,
 };
 use tokio::time::sleep;
 
@@ -378,7 +377,7 @@ impl Target for Link {
             });
             let wanted: Vec<_> =
                 current.map(|it| (it.times.topic_id, it.is_writing_back)).collect();
-            let now = Moment(world.clock.monotonic_ns() / 1_000_000);
+            let now = world.clock.moment();
             Ok(world.leases.claim(&world.image, copier, &wanted, now).into_iter().collect())
         })
         .await

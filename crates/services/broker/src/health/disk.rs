@@ -1,19 +1,20 @@
 //! Measures how long the broker waits for its disk.
 //!
-//! Disk threads only register their operations. Heartbeats measure the time, because a thread that hangs can report nothing.
+//! Disk threads only register their operations. Heartbeats report them, because a thread that hangs can report nothing.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_metadata_core::Flush;
 use thalweg_storage::TimedFlush;
-use thalweg_types::Moment;
+use tokio::time::Instant;
 
 /// Flushes that the median is taken of. They are few, because a slow disk makes few.
 const FLUSHES_KEPT: usize = 9;
 
 /// Older flushes say nothing about the disk of an idle broker.
-const FLUSH_AGE_MS_MAX: u64 = 30_000;
+const FLUSH_AGE_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub(crate) struct DiskWatch(Mutex<Watched>);
@@ -21,13 +22,11 @@ pub(crate) struct DiskWatch(Mutex<Watched>);
 #[derive(Debug, Default)]
 struct Watched {
     begun_count: u64,
-    /// The operations in progress, by number.
-    waits: Vec<(u64, SeenAt)>,
-    flushes: VecDeque<(Flush, SeenAt)>,
+    /// The operations in progress, oldest first, each with its number and its start.
+    waits: Vec<(u64, Instant)>,
+    /// The newest first, each with its end.
+    flushes: VecDeque<(Flush, Instant)>,
 }
-
-/// When a heartbeat first saw it.
-type SeenAt = Option<Moment>;
 
 /// An operation that waits for the disk. Drop it when the operation has ended.
 #[derive(Debug)]
@@ -41,35 +40,37 @@ impl DiskWatch {
         let mut watched = self.0.lock();
         watched.begun_count += 1;
         let number = watched.begun_count;
-        watched.waits.push((number, None));
+        watched.waits.push((number, Instant::now()));
         DiskWait { watch: self, number }
     }
 
     pub(crate) fn flushed(&self, TimedFlush { took, bytes, .. }: TimedFlush) {
-        let flush = Flush { ms: u64::try_from(took.as_millis()).unwrap_or(u64::MAX), bytes };
+        let flush = Flush { ms: milliseconds(took), bytes };
         let flushes = &mut self.0.lock().flushes;
         flushes.truncate(FLUSHES_KEPT - 1);
-        flushes.push_front((flush, None));
+        flushes.push_front((flush, Instant::now()));
     }
 
     /// The longest wait in progress, in milliseconds.
-    pub(crate) fn wait_ms(&self, now: Moment) -> u64 {
-        let waits = &mut self.0.lock().waits;
-        waits.iter_mut().map(|(_, seen_at)| age_ms(seen_at, now)).max().unwrap_or(0)
+    pub(crate) fn wait_ms(&self) -> u64 {
+        self.0.lock().waits.first().map_or(0, |(_, start)| milliseconds(start.elapsed()))
     }
 
-    /// `None` without enough recent flushes to outvote a few unlucky ones.
-    pub(crate) fn median_flush(&self, now: Moment) -> Option<Flush> {
+    /// The median of the latest flushes, or the last one if that was slower. The other brokers' disks are measured by it, so it must show at
+    /// once that all disks have become slow.
+    pub(crate) fn usual_flush(&self) -> Option<Flush> {
         let flushes = &mut self.0.lock().flushes;
-        flushes.retain_mut(|(_, seen_at)| age_ms(seen_at, now) <= FLUSH_AGE_MS_MAX);
-        let mut sorted: Vec<_> = flushes.iter().map(|(flush, _)| *flush).collect();
-        sorted.sort_unstable();
-        (sorted.len() > FLUSHES_KEPT / 2).then(|| sorted[sorted.len() / 2])
+        flushes.retain(|(_, end)| end.elapsed() <= FLUSH_AGE_MAX);
+        let mut latest: Vec<_> = flushes.iter().map(|(flush, _)| *flush).collect();
+        // The very last may have written only a mark, which is not synced.
+        let last = latest.iter().take(2).copied().max()?;
+        latest.sort_unstable();
+        Some(last.max(latest[latest.len() / 2]))
     }
 }
 
-fn age_ms(seen_at: &mut SeenAt, now: Moment) -> u64 {
-    now.ms_since(*seen_at.get_or_insert(now))
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 impl Drop for DiskWait<'_> {
@@ -80,38 +81,39 @@ impl Drop for DiskWait<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use tokio::time::advance;
 
     use super::*;
 
-    #[test]
-    fn one_long_wait_counts_and_many_short_ones_do_not() {
+    #[tokio::test(start_paused = true)]
+    async fn the_longest_wait_in_progress_is_reported() {
         let watch = DiskWatch::default();
-        for second in 0..10 {
-            let _short = watch.begin();
-            assert_eq!(watch.wait_ms(Moment(second * 1_000)), 0);
-        }
         let long = watch.begin();
-        assert_eq!(watch.wait_ms(Moment(10_000)), 0);
-        drop(watch.begin());
-        assert_eq!(watch.wait_ms(Moment(17_000)), 7_000);
+        advance(Duration::from_secs(5)).await;
+        let short = watch.begin();
+        advance(Duration::from_secs(2)).await;
+        assert_eq!(watch.wait_ms(), 7_000);
         drop(long);
-        assert_eq!(watch.wait_ms(Moment(18_000)), 0);
+        assert_eq!(watch.wait_ms(), 2_000);
+        drop(short);
+        assert_eq!(watch.wait_ms(), 0);
     }
 
-    #[test]
-    fn the_median_follows_most_of_the_latest_flushes_and_expires() {
+    #[tokio::test(start_paused = true)]
+    async fn the_usual_flush_rises_at_once_falls_with_the_median_and_expires() {
         let watch = DiskWatch::default();
-        let median_after = |count, ms, now| {
+        let usual_after = |count, ms| {
             let took = Duration::from_millis(ms);
             let flush = TimedFlush { took, bytes: 1, beside_segment_writes: false };
             (0..count).for_each(|_| watch.flushed(flush));
-            watch.median_flush(Moment(now)).map(|flush| flush.ms)
+            watch.usual_flush().map(|flush| flush.ms)
         };
-        assert_eq!(median_after(1, 900, 0), None);
-        assert_eq!(median_after(100, 2, 0), Some(2));
-        assert_eq!(median_after(4, 900, 0), Some(2));
-        assert_eq!(median_after(1, 900, 0), Some(900));
-        assert_eq!(median_after(0, 0, FLUSH_AGE_MS_MAX + 1), None);
+        assert_eq!(usual_after(100, 2), Some(2));
+        assert_eq!(usual_after(1, 900), Some(900));
+        assert_eq!(usual_after(2, 2), Some(2));
+        assert_eq!(usual_after(100, 900), Some(900));
+        assert_eq!(usual_after(4, 2), Some(900));
+        advance(2 * FLUSH_AGE_MAX).await;
+        assert_eq!(usual_after(0, 0), None);
     }
 }

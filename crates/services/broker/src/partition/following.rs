@@ -145,6 +145,11 @@ impl Partition {
         })
     }
 
+    /// Whether [`Self::handle_push`] may reset the log first, which waits for the disk.
+    pub(crate) fn may_restart_for(&self, push: &ReceivedPush) -> bool {
+        push.spans.first().is_some_and(|first| first.base_offset < self.log.offsets().log_start())
+    }
+
     /// The leader's log start may lie inside a batch, and batches are pushed whole. So an empty log that starts there is reset to the
     /// batch's base offset. The records below the log start are then dropped, as on the leader.
     fn begin_at_batch(&self, entered: &mut Entered<'_>, push: &ReceivedPush) {

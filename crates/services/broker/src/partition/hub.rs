@@ -157,7 +157,7 @@ impl PartitionHub {
 
     /// The machine's monotonic clock, as the rules measure time.
     pub(crate) fn now(&self) -> Moment {
-        Moment(self.clock.monotonic_ns() / 1_000_000)
+        self.clock.moment()
     }
 
     /// Whether the lease has not ended.

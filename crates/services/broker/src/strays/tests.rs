@@ -74,7 +74,14 @@ fn left(fixture: &Fixture, image: &Image, now_ms: i64, free_percent: u64) -> usi
         reserve_bytes: 500,
         is_low: false,
     };
-    strays.sweep_with(|| Arc::new(image.clone()), Timestamp(now_ms), GRACE_MS, space).unwrap();
+    strays
+        .sweep_with(
+            || Arc::new(image.clone()),
+            AgreedTime::assumed(Timestamp(now_ms)),
+            GRACE_MS,
+            space,
+        )
+        .unwrap();
     let count = fixture.log_dir.stray_folders().unwrap().len();
     assert_eq!(usize::try_from(strays.metrics.stray_replicas.get()), Ok(count));
     assert_eq!(strays.metrics.stray_bytes.get() > 0, count > 0);

@@ -9,6 +9,7 @@ use thalweg_storage::{Activity, CompactionStatus, RoundReport};
 use thalweg_tiered_storage::{Compacted, Compaction, CompactionTerms};
 use thalweg_tiered_storage_core::compaction as rules;
 use thalweg_tiered_storage_core::manifest::Manifest;
+use thalweg_tiered_storage_core::retention::Ages;
 use thalweg_types::Offset;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -131,8 +132,12 @@ impl TieringTask {
         let total_bytes = running.total_bytes;
         let done_bytes = running.compaction.mapped_bytes + running.compaction.bytes_before;
         report(Activity::Running { done_bytes: done_bytes.min(total_bytes), total_bytes });
-        let step =
-            tiered_storage.compact(running.compaction, &remote_log, names, self.broker.clock.now());
+        let step = tiered_storage.compact(
+            running.compaction,
+            &remote_log,
+            names,
+            self.broker.clock.agreed(),
+        );
         let Compacted { compaction, remote_log: next } = step.await?;
         running.compaction = compaction;
         if let Some(next) = next {
@@ -169,7 +174,7 @@ impl TieringTask {
             backlog.dirty_start,
             active.base_offset,
             config,
-            occasion.now,
+            Ages::of(log, occasion.now),
         );
         if cleanable.obstacle == Wait::Clean && remote_log.next_offset() < active.next_offset {
             let is_ended = remote_log.next_offset() < active.base_offset;
@@ -217,7 +222,7 @@ impl TieringTask {
 
     /// The remote log is the only copy of its tombstones, so none waits for a replica.
     fn occasion(&self, view: &TieringView) -> Occasion {
-        let now = self.broker.clock.now();
+        let now = self.broker.clock.agreed();
         Occasion { now, requested_to: view.requested_to, erase_below: Some(Offset::MAX) }
     }
 }

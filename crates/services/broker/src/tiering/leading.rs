@@ -8,7 +8,10 @@ use thalweg_log_core::{LogConfig, PartitionLog, retention};
 use thalweg_metadata_core::Image;
 use thalweg_tiered_storage::{Names, Pass, Retention, RewriteProgress};
 use thalweg_tiered_storage_core::replica::upload_limit;
-use thalweg_types::{BackupStage, ClusterId, LeaderEpoch, Offset, RemoteLog, Timestamp};
+use thalweg_tiered_storage_core::retention::Ages;
+use thalweg_types::{
+    AgreedTime, BackupStage, ClusterId, LeaderEpoch, Offset, RemoteLog, Timestamp,
+};
 use tokio::time::Instant;
 
 use super::compacting::Compacting;
@@ -76,8 +79,10 @@ impl TieringTask {
 
     /// The start to commit for a remote log without records. The first fact comes before any object, so that garbage collection knows the folder.
     fn moved_start(&self, partition: &Partition, view: &TieringView) -> Option<Offset> {
-        let (remote_log, now) =
-            (Some(view.remote_log).filter(|it| !it.has_records())?, self.broker.clock.now());
+        let (remote_log, now) = (
+            Some(view.remote_log).filter(|it| !it.has_records())?,
+            self.broker.clock.agreed_for_disks(),
+        );
         let start = partition.log().inspect(|log| retained_start(log, view.policy.retention, now));
         (remote_log.revision == 0 || start > remote_log.start)
             .then_some(start.max(remote_log.start))
@@ -91,7 +96,7 @@ impl TieringTask {
         leader: &View,
     ) -> Result<(), Failure> {
         let (TieringView { remote_log, policy, .. }, broker) = (*view, &self.broker);
-        let (log, now) = (partition.log(), broker.clock.now());
+        let (log, now) = (partition.log(), broker.clock.agreed_for_disks());
         let (from, limit) = (remote_log.next_offset(), upload_limit(&leader.offsets));
         let (ready_bytes, unuploaded_bytes, unwanted_to, ended_to, marks) = log.inspect(|log| {
             let unwanted_to = self.local_retention(view).start(log.segments(), limit, now);
@@ -102,7 +107,7 @@ impl TieringTask {
                 (bytes_between(log, from, limit), bytes_between(log, from, Offset::MAX));
             (ready, all, unwanted_to, ended_to, log.compaction().marks)
         });
-        let since = leadership.note_waiting(from, unuploaded_bytes, now);
+        let since = leadership.note_waiting(from, unuploaded_bytes, broker.clock.now());
         let waiting = Waiting { bytes: unuploaded_bytes, since, remote_bytes: remote_log.bytes };
         broker.metrics.note_waiting(partition.id(), Some(waiting));
 
@@ -138,7 +143,7 @@ impl TieringTask {
                 is_whole,
                 retention: policy.retention,
                 unuploaded_bytes,
-                now,
+                ages: log.inspect(|log| Ages::of(log, broker.clock.agreed())),
             });
             let next = next.await?;
             if is_first {
@@ -216,7 +221,7 @@ impl Leadership {
 fn retained_start(
     log: &PartitionLog,
     Retention { ms, bytes }: Retention,
-    now: Timestamp,
+    now: AgreedTime,
 ) -> Offset {
     let config = LogConfig { retention_ms: ms, retention_bytes: bytes, ..log.config().clone() };
     let plan = retention::plan(log.segments(), &log.offsets(), &config, Offset::ZERO, now);

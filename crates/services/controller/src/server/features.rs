@@ -89,7 +89,7 @@ async fn identify(
     server: &Server,
     endpoint: &str,
 ) -> Result<(u64, SupportedFeatures), TransportError> {
-    let transport = GrpcTransport::new(server.dialer.clone(), server.feed());
+    let transport = GrpcTransport::new(server.dialer.clone(), server.feed(), server.time.clone());
     let response = transport.identify(endpoint, IDENTIFY_TIME_MAX).await?;
     let features = features_from_proto(&response.features);
     Ok((response.node_id, features.map_err(|error| TransportError::Failed(error.to_string()))?))

@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use thalweg_metadata_core::Image;
-use thalweg_metadata_feed::codec::{features_to_proto, lineage_from_proto, uuid_to_proto};
+use thalweg_metadata_feed::codec::{
+    features_to_proto, lineage_from_proto, time_from_proto, uuid_to_proto,
+};
 use thalweg_proto::internal::raft::v1 as proto;
+use thalweg_proto::internal::raft::v1::append_entries_response::Result as Appended;
 use thalweg_proto::internal::raft::v1::install_snapshot_request::Message;
 use thalweg_proto::internal::raft::v1::raft_server::Raft;
 use thalweg_raft::PeerError;
@@ -30,7 +33,14 @@ impl Raft for Server {
         if has_another_history(&self.state.feed.image(), &request)? {
             return Err(status(self.quorum.contradicted_by(request.envelope.as_ref()).await));
         }
-        answer(self.quorum.serve_append_entries(request).await)
+        let (time, heard_at) = (request.time.and_then(time_from_proto), self.clock.moment());
+        let response = self.quorum.serve_append_entries(request).await.map_err(status)?;
+        let is_of_leader = !matches!(response.result, Some(Appended::HigherVote(_)));
+        if let Some(time) = time.filter(|_| is_of_leader) {
+            self.time.follow(time.after(self.clock.moment().ms_since(heard_at)));
+        }
+        let clock_ms = Some(self.clock.machine_now().0);
+        Ok(Response::new(proto::AppendEntriesResponse { clock_ms, ..response }))
     }
 
     async fn vote(

@@ -22,7 +22,7 @@ pub(super) fn described(
         members: state.members.into_iter().map(member).collect(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         now_ms: now.0,
-        brokers_ahead: Vec::new(),
+        ..Default::default()
     }
 }
 

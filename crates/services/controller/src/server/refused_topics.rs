@@ -9,20 +9,20 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, Timestamp, TopicName};
+use thalweg_types::{ErrorCode, Moment, TopicName};
 
 /// Longer than the ten minutes after which MirrorMaker asks again.
-const KEPT_MS: i64 = 15 * 60_000;
+const KEPT_MS: u64 = 15 * 60_000;
 
 const KEPT_MAX: usize = 10_000;
 
 /// Kept in memory, so a new active controller has none.
 #[derive(Debug, Clone, Default)]
-pub(super) struct RefusedTopics(Arc<Mutex<BTreeMap<TopicName, Timestamp>>>);
+pub(super) struct RefusedTopics(Arc<Mutex<BTreeMap<TopicName, Moment>>>);
 
 impl RefusedTopics {
     /// Remembers the topics that were refused for their configs, and forgets those that were created.
-    pub(super) fn note(&self, results: &[proto::CreatedTopic], now: Timestamp) {
+    pub(super) fn note(&self, results: &[proto::CreatedTopic], now: Moment) {
         let mut refused = self.0.lock();
         refused.retain(|_, at| now.ms_since(*at) < KEPT_MS);
         for result in results {
@@ -50,7 +50,7 @@ impl RefusedTopics {
     pub(super) fn answer(
         &self,
         topic: &proto::NewTopic,
-        now: Timestamp,
+        now: Moment,
     ) -> Option<proto::CreatedTopic> {
         let name = TopicName::new(&topic.name).ok().filter(|_| topic.automatic)?;
         self.0.lock().get(&name).filter(|at| now.ms_since(**at) < KEPT_MS)?;

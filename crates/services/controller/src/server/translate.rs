@@ -9,7 +9,7 @@ use thalweg_metadata_core::{
 };
 use thalweg_metadata_feed::DecodeError;
 use thalweg_metadata_feed::codec::{
-    endpoint_from_proto, features_from_proto, node_role_from_proto, seen_from_proto,
+    endpoint_from_proto, features_from_proto, node_role_from_proto, seen_from_proto, time_to_proto,
     uuid_from_proto, uuid_to_proto,
 };
 use thalweg_proto::common::v1::ErrorDetail;
@@ -17,8 +17,8 @@ use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::internal::metadata::v1 as metadata;
 use thalweg_rpc::Error as RpcError;
 use thalweg_types::{
-    BrokerEpoch, ClusterId, DirId, ErrorCode, IncarnationId, LogIndex, NodeId, PartitionIndex,
-    TopicId, TopicIdPartition,
+    BrokerEpoch, ClusterId, ClusterTime, DirId, ErrorCode, IncarnationId, LogIndex, NodeId,
+    PartitionIndex, TopicId, TopicIdPartition,
 };
 use tonic::Status;
 
@@ -83,8 +83,13 @@ pub(super) fn seen(seen: Option<&metadata::Seen>) -> Result<Seen, Status> {
     Ok(seen.unwrap_or_default())
 }
 
-pub(super) fn registered(index: LogIndex, registered: Registered) -> proto::RegisterNodeResponse {
+pub(super) fn registered(
+    index: LogIndex,
+    registered: Registered,
+    time: Option<ClusterTime>,
+) -> proto::RegisterNodeResponse {
     proto::RegisterNodeResponse {
+        time: Some(time_to_proto(time)),
         cluster_id: uuid_to_proto(registered.cluster_id.0),
         node_id: registered.node_id.0,
         has_gone_back: registered.has_gone_back,
@@ -108,6 +113,8 @@ pub(super) fn heartbeat(request: &proto::HeartbeatRequest) -> Heartbeat {
 pub(super) fn health(request: &proto::HeartbeatRequest) -> Result<HealthReport, Status> {
     check_count(request.unreachable.len())?;
     Ok(HealthReport {
+        is_clock_wrong: false,
+        disk_filling: request.disk_filling,
         disk_full: request.disk_full,
         disk_wait_ms: request.disk_wait_ms,
         flush: request.flush.map(|proto::Flush { ms, bytes }| Flush { ms, bytes }),

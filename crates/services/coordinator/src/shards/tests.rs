@@ -16,8 +16,8 @@ use thalweg_metadata_core::{Position, Record};
 use thalweg_metadata_feed::Change;
 use thalweg_routes::{ClientRef, RoutedOptions};
 use thalweg_types::{
-    BrokerEpoch, Caller, ClusterId, CoordinatorEpoch, LeaderEpoch, LogIndex, OFFSETS_TOPIC, Offset,
-    TopicId, Uuid,
+    BrokerEpoch, Caller, ClusterId, CoordinatorEpoch, LeaderEpoch, LogIndex, Moment, OFFSETS_TOPIC,
+    Offset, TopicId, Uuid,
 };
 use tokio::time::sleep;
 

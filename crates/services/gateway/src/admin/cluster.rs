@@ -51,6 +51,7 @@ pub(super) async fn describe_quorum(
         answering_id: quorum.answering_id,
         members: quorum.members.into_iter().map(member).collect(),
         brokers_ahead: quorum.brokers_ahead,
+        clocks: quorum.clocks,
     })
 }
 

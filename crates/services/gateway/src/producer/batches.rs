@@ -1,6 +1,7 @@
 //! Records to batches: one for each partition they go to, or several where one would be too large.
 
 use bytes::{Bytes, BytesMut};
+use std::time::Duration;
 use thalweg_client_core::partitioner;
 use thalweg_record::{BatchBuilder, BatchError, BatchHeader, HEADER_BYTES};
 use thalweg_rpc::Error;
@@ -16,6 +17,8 @@ use crate::shared::Shared;
 
 const HEADERS_MAX: u32 = 1_000;
 const HEADER_KEY_BYTES_MAX: u32 = 32 * 1024;
+
+const DOUBT_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Up to this size, compressing inline is cheaper than handing the work to another thread. Above it, compressing would delay the other
 /// calls on this thread.
@@ -64,6 +67,10 @@ pub(super) async fn build(
         Load::Batch { partition, batch } => return Ok(vec![ready_made(partition, batch)?]),
         Load::Records(records) => records,
     };
+    // With the wrong one of two times, the records would be refused, or deleted early (W1).
+    while shared.clock.is_in_doubt() {
+        tokio::time::sleep(DOUBT_CHECK_INTERVAL).await;
+    }
     let mut recipe = Recipe::new(order, partition_count, shared.clock.now());
     if let Some(turn) = turn {
         let (id, epoch) = turn.token().producer();

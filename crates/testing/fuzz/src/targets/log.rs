@@ -8,7 +8,7 @@ use thalweg_env::fs::SimFs;
 use thalweg_log_core::{AppendError as Refused, LogConfig, ProducerError};
 use thalweg_record::{BatchHeader, ProduceLimits, check_produced, stamp};
 use thalweg_storage::{AppendError, Log, LogDir, StorageError};
-use thalweg_types::{Durability, LeaderEpoch, Offset, Timestamp};
+use thalweg_types::{AgreedTime, Durability, LeaderEpoch, Offset, Timestamp};
 
 use super::log_dir::{options, partition, produced, read_all, read_from};
 use super::{Choices, numbered};
@@ -231,7 +231,7 @@ impl World {
     /// Retention takes whole segments off the front, nothing above the high watermark (I17).
     fn retain(&mut self) {
         let before = self.log.offsets();
-        match self.log.apply_retention(Timestamp(1_000_000)) {
+        match self.log.apply_retention(AgreedTime::assumed(Timestamp(1_000_000))) {
             Ok(_) | Err(StorageError::Throttled) => {}
             Err(error) => panic!("{error}"),
         }

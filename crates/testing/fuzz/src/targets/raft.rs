@@ -83,7 +83,9 @@ pub(super) fn answer_seeds() -> Seeds {
     use proto::append_entries_response::{HigherVote, PartialSuccess, Result as Appended};
     use proto::transfer_leader_response::{LogNotFlushed, Result as Transferred, VoteChanged};
     let voted = proto::VoteResponse { vote: Some(vote), granted: true, last_log_id: Some(log_id) };
-    let appended = |result| proto::AppendEntriesResponse { result: Some(result) }.encode_to_vec();
+    let appended = |result| {
+        proto::AppendEntriesResponse { result: Some(result), clock_ms: None }.encode_to_vec()
+    };
     let transferred =
         |result| proto::TransferLeaderResponse { result: Some(result) }.encode_to_vec();
     let installed = proto::InstallSnapshotResponse { vote: Some(vote) };

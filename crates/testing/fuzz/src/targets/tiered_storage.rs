@@ -6,7 +6,7 @@ use thalweg_tiered_storage_core::footer::{Aborted, Block, Footer};
 use thalweg_tiered_storage_core::format::Address;
 use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_tiered_storage_core::page::Page;
-use thalweg_tiered_storage_core::retention::{Expiry, Retention};
+use thalweg_tiered_storage_core::retention::{Ages, Expiry, Retention};
 use thalweg_types::{
     AbortedRange, ClusterId, LeaderEpoch, ObjectId, ObjectName, Offset, PartitionIndex, ProducerId,
     Timestamp, TopicId, TopicIdPartition, Uuid,
@@ -53,7 +53,8 @@ pub(super) fn object(input: &[u8]) {
             let _ = manifest.producers();
             let retention = Retention { ms: Some(1_000), bytes: Some(300) };
             let (start, bytes) = (manifest.start(), manifest.bytes());
-            let mut expiry = Expiry { retention, now: Timestamp(1_010), start, bytes };
+            let mut expiry =
+                Expiry { retention, ages: Ages::assumed(Timestamp(1_010)), start, bytes };
             manifest.expire(&mut expiry);
             assert!((start..=manifest.end).contains(&expiry.start));
         }

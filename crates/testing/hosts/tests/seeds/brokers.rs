@@ -81,18 +81,20 @@ fn a_broker_that_is_restored_from_a_copy_loses_nothing() {
 /// With `THALWEG_HOSTS_SECONDS`, every fault in turn for that long. Otherwise two that no test with real processes has.
 #[test]
 fn the_cluster_gets_on_while_a_fault_lasts() {
-    const FAULTS: [&str; 6] = [
+    const FAULTS: [&str; 8] = [
         "cut-from-brokers",
         "controller-cut",
         "cut-from-controllers",
         "disk-full",
         "disk-hangs",
         "disk-slow",
+        "clock-ahead",
+        "controller-clock-ahead",
     ];
     let (began, first) = (Instant::now(), number("THALWEG_HOSTS_SEED").unwrap_or(1));
     let time = number("THALWEG_HOSTS_SECONDS").map(Duration::from_secs);
     for (count, fault) in (0..).zip(FAULTS.iter().cycle()) {
-        if time.map_or(count >= 2, |time| count >= 6 && began.elapsed() >= time) {
+        if time.map_or(count >= 2, |time| count >= 8 && began.elapsed() >= time) {
             break;
         }
         running::run(first + count, &["--lasting", fault]).expect_sound();
@@ -127,6 +129,11 @@ fn counting_as_durable_what_is_not_flushed_is_found_by_the_invariant() {
 #[test]
 fn a_coordinator_that_ignores_epochs_is_found_by_a_commit_that_moves_an_offset_back() {
     expect_found("M21", &["G1:", "G2:"]);
+}
+
+#[test]
+fn a_node_that_goes_by_its_own_clock_is_found_by_the_records_that_it_deletes() {
+    expect_found("M103", &["W1:"]);
 }
 
 #[test]

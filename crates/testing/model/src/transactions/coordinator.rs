@@ -92,7 +92,7 @@ impl Coordinator {
     }
 
     fn run(&mut self, input: impl FnOnce(&mut Transactions, Now) -> Effects) -> Output {
-        let now = Now { moment: Moment(self.now_ms), wall: Timestamp(self.now_ms.cast_signed()) };
+        let now = Now::assumed(Moment(self.now_ms), Timestamp(self.now_ms.cast_signed()));
         let mut effects = input(&mut self.core, now);
         let response = effects.answers.pop().map(|(_, response)| response);
         let mut output = Output { response, ..Output::default() };

@@ -1,5 +1,6 @@
 //! A broker's cleaner. It takes one step at a time, at random moments, so any other event can fall between two steps of a round.
 
+use thalweg_env::Clock as _;
 use thalweg_log_core::compaction::Occasion;
 use thalweg_replication_core::Fitness;
 use thalweg_types::{Offset, TopicIdPartition};
@@ -45,7 +46,7 @@ impl Broker {
     }
 
     fn clean(&mut self, env: &mut Env, id: TopicIdPartition, part: &mut Part) {
-        let (host, now, moment) = (self.host, self.wall(env), self.moment(env));
+        let (host, now, moment) = (self.host, self.clock(env).agreed(), self.moment(env));
         let Some(cleaner) = &mut self.cleaner else { return };
         if cleaner.is_paused || self.faults.disk_full || part.replica.fitness() != Fitness::Fit {
             return;

@@ -1,5 +1,6 @@
 //! Start, registration, heartbeats, controlled shutdown, death: R12 and R13.
 
+use thalweg_env::Clock as _;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_log_core::LogConfig;
 use thalweg_metadata_core::{Endpoint, Image, NodeRole, RegisterNode, SupportedFeatures};
@@ -8,6 +9,7 @@ use thalweg_types::{BrokerEpoch, DirId, IncarnationId, LogIndex, NodeId, TopicId
 
 use super::health::Observations;
 use super::{Asked, Broker};
+use crate::clocks::NodeClock;
 use crate::disk::DiskLog;
 use crate::env::{Env, Event};
 use crate::log::Log;
@@ -52,6 +54,7 @@ impl Broker {
             });
         }
         let is_clean = std::mem::take(&mut self.has_ended_cleanly);
+        self.clock = NodeClock::new();
         self.recover_logs(env);
         let suspect = self.stray.iter().filter(|(_, (_, fitness))| *fitness != Fitness::Fit);
         env.oracle.begins(self.incarnation, is_clean, suspect.map(|(id, _)| *id));
@@ -169,7 +172,8 @@ impl Broker {
     pub(super) fn beat(&mut self, env: &mut Env, (node, epoch): (NodeId, BrokerEpoch)) {
         let (applied, want_shutdown) = (self.image.position().index, self.wants_shutdown);
         let health = self.health_report(env);
-        let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown, health };
+        let clock = self.clock(env).machine_now();
+        let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown, health, clock };
         let sent_at = self.moment(env);
         self.ask(env, Asked::Heartbeat { sent_at }, ask);
     }
@@ -227,7 +231,10 @@ impl Broker {
                 env.note(|| format!("broker {host} is node {node} in {epoch}"));
                 self.registered(env);
             }
-            (Asked::Heartbeat { sent_at }, Told::Heartbeat { fenced, may_shut_down }) => {
+            (Asked::Heartbeat { sent_at }, Told::Heartbeat { fenced, may_shut_down, time }) => {
+                if time.is_some() {
+                    self.clock(env).follow(time, sent_at);
+                }
                 if may_shut_down && self.wants_shutdown {
                     self.stop_cleanly(env);
                 } else if !fenced {

@@ -1,6 +1,8 @@
 //! Replicas: executing what their cores want, flushing, pushing to followers.
 
+use thalweg_env::Clock as _;
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_log_core::retention::Reason;
 use thalweg_record::BatchHeader;
 use thalweg_replication_core::{AckFailure, Action, AlterOutcome, Fitness, PushCursor, Role};
 use thalweg_types::{Acks, Durability, LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition};
@@ -193,12 +195,22 @@ impl Broker {
     }
 
     pub(super) fn retain(&mut self, env: &mut Env) {
-        let now = self.wall(env);
+        let (now, agreed) = (self.wall(env), self.clock(env).agreed_for_disks());
         let ids: Vec<_> = self.parts.keys().copied().collect();
         for id in ids {
             self.with(env, id, |broker, env, part| {
                 let log_start = part.log.log_start();
-                if part.replica.fitness() == Fitness::Fit && part.log.retain(now) {
+                let plan = match part.replica.as_leader() {
+                    // Simulated batches are only headers, so those are right.
+                    Some(_) => part.log.core.plan_retention(part.log.end(), agreed),
+                    None => part.log.core.plan_follower_retention(agreed),
+                };
+                // Records are kept for a week, and a run is over in minutes.
+                if plan.delete.iter().any(|it| it.reason == Reason::Age) {
+                    env.oracle
+                        .violated("W1", || format!("{id}: broker {} deletes by age", broker.host));
+                }
+                if part.replica.fitness() == Fitness::Fit && part.log.retain(&plan, now) {
                     env.oracle.check_positions(id, broker.host, &part.log);
                     part.replica.handle_local(part.log.view(), broker.moment(env));
                 }

@@ -15,7 +15,14 @@ impl Coordinator {
             Some((node, epoch)) => {
                 let (applied, want_shutdown) = (self.image.position().index, self.wants_to_leave);
                 let sent_at = self.now(env).moment;
-                let ask = Ask::Heartbeat { node, epoch, applied, want_shutdown, health: None };
+                let ask = Ask::Heartbeat {
+                    node,
+                    epoch,
+                    applied,
+                    want_shutdown,
+                    health: None,
+                    clock: crate::clocks::wall(env.now, 0),
+                };
                 (Asked::Heartbeat { sent_at }, ask)
             }
         };
@@ -62,7 +69,7 @@ impl Coordinator {
             (Asked::Register, Told::Registered { node, epoch }) => {
                 self.session = Some((node, epoch));
             }
-            (Asked::Heartbeat { sent_at }, Told::Heartbeat { fenced, may_shut_down }) => {
+            (Asked::Heartbeat { sent_at }, Told::Heartbeat { fenced, may_shut_down, .. }) => {
                 if may_shut_down && self.wants_to_leave {
                     self.kill(env);
                 } else if !fenced {

@@ -40,14 +40,17 @@ impl Log {
         match self.cleaning.take().map(|cleaning| *cleaning) {
             None => self.map(occasion, rng).unwrap_or(Cleaned::Nothing),
             Some(Cleaning::Mapped { mapping, log_start }) => {
-                let producers = producers_at(&self.disk, mapping.batch_end(), occasion.now);
+                let producers =
+                    producers_at(&self.disk, mapping.batch_end(), occasion.now.latest());
                 let terms = Terms { now: occasion.now, log_start, producers: &producers };
                 let round = mapping.into_round(&self.core, terms);
                 self.filter_group(round, Offset::ZERO, occasion);
                 Cleaned::Nothing
             }
             Some(Cleaning::Filtered { round, batches }) => {
-                let Some(end) = self.swap(&batches, occasion.now) else { return Cleaned::Nothing };
+                let Some(end) = self.swap(&batches, occasion.now.latest()) else {
+                    return Cleaned::Nothing;
+                };
                 self.change_compaction(|state| *state = round.state_after(*state, end));
                 self.filter_group(round, end, occasion);
                 Cleaned::Swapped
@@ -66,7 +69,9 @@ impl Log {
     }
 
     fn map(&mut self, occasion: &Occasion, rng: &mut Rng) -> Option<Cleaned> {
-        if compaction::needs_roll(&self.core, occasion) && self.core.roll_active(occasion.now) {
+        if compaction::needs_roll(&self.core, occasion)
+            && self.core.roll_active(occasion.now.latest())
+        {
             self.note_segments();
         }
         let dirty = compaction::plan(&self.core, occasion).ok()?.dirty;

@@ -6,7 +6,9 @@ use thalweg_metadata_core::{
 };
 use thalweg_metadata_core::{Decommission, ElectUnclean, PartitionReference, Recover};
 use thalweg_replication_core::{AlterOutcome, Proposal};
-use thalweg_types::{BrokerEpoch, Durability, Moment, PartitionIndex, TopicIdPartition, Uuid};
+use thalweg_types::{
+    BrokerEpoch, ClusterTime, Durability, Moment, PartitionIndex, TopicIdPartition, Uuid,
+};
 
 use super::{Active, Flight, Quorum, Work, answer};
 use crate::env::{Env, Event, ms};
@@ -22,6 +24,7 @@ impl Quorum {
     pub(super) fn pump(&mut self, env: &mut Env, at: usize) {
         loop {
             let can_answer = self.acting(env) == Some(at);
+            let time = self.agree(env, at);
             let controller = &mut self.controllers[at];
             let Some(active) = &mut controller.active else { return };
             if active.flight.is_some() {
@@ -55,7 +58,7 @@ impl Quorum {
                     (None, decision.map(|decision| (decision.records, Told::Done)))
                 }
                 Work::Asked { from, life, id, ask } => {
-                    let decided = decide(active, &controller.image, &self.policy, &ask, now);
+                    let decided = decide(active, &controller.image, &self.policy, &ask, now, time);
                     (Some((from, life, id)), decided)
                 }
             };
@@ -96,6 +99,7 @@ fn decide(
     policy: &thalweg_metadata_core::Policy,
     ask: &Ask,
     now: Moment,
+    time: Option<ClusterTime>,
 ) -> Result<Decided, Error> {
     match ask {
         Ask::Register(request) => {
@@ -105,7 +109,7 @@ fn decide(
             let epoch = decision.response.broker_epoch.unwrap_or(BrokerEpoch::NONE);
             Ok((decision.records, Told::Registered { node, epoch }))
         }
-        Ask::Heartbeat { node, epoch, applied, want_shutdown, health } => {
+        Ask::Heartbeat { node, epoch, applied, want_shutdown, health, clock } => {
             let heartbeat = Heartbeat {
                 node_id: *node,
                 broker_epoch: *epoch,
@@ -116,11 +120,15 @@ fn decide(
             let mut decision = image.decide_heartbeat(&heartbeat)?;
             let may_rely = active.sessions.heard(image, (*node, *epoch), *applied, now);
             active.contacts.heard(*node, now);
-            if let Some(health) = health.clone().filter(|_| decision.records.is_empty()) {
+            if let Some(mut health) = health.clone().filter(|_| decision.records.is_empty()) {
+                health.is_clock_wrong = time.is_some_and(|time| clock.is_far_from(time.now));
                 decision.records = active.sessions.judge_health(image, *node, health, now);
             }
             let HeartbeatAnswer { fenced, may_shut_down } = decision.response;
-            Ok((decision.records, Told::Heartbeat { fenced: fenced || !may_rely, may_shut_down }))
+            Ok((
+                decision.records,
+                Told::Heartbeat { fenced: fenced || !may_rely, may_shut_down, time },
+            ))
         }
         Ask::Hold { node, epoch, hold } => {
             image.check_session(*node, *epoch)?;

@@ -167,9 +167,14 @@ impl Sim {
         self.brokers[host].faults.fail_flush = true;
     }
 
-    pub(super) fn set_clock(&mut self, host: Host, skew_ms: i64) {
-        self.env.fault(|| format!("the clock of broker {host} is off by {skew_ms} ms"));
-        self.brokers[host].faults.skew_ms = skew_ms;
+    /// Any number of brokers may be wrong at once, or one controller.
+    pub(crate) fn set_clock(&mut self, host: Host, skew_ms: i64) {
+        self.env.fault(|| format!("the clock of host {host} is off by {skew_ms} ms"));
+        self.quorum.skew = host.checked_sub(FIRST_CONTROLLER).map(|at| (at, skew_ms));
+        match self.quorum.skew {
+            Some(_) => self.brokers.iter_mut().for_each(|broker| broker.faults.skew_ms = 0),
+            None => self.brokers[host].faults.skew_ms = skew_ms,
+        }
     }
 
     pub(super) fn wipe(&mut self, host: Host) {

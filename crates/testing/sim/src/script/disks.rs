@@ -4,6 +4,7 @@ use thalweg_types::Offset;
 
 use super::compaction::leave_follower_alone;
 use super::{Step, at, when};
+use crate::clocks::DAY_MS;
 use crate::message::{CONTROLLERS, FIRST_CONTROLLER};
 use crate::network::SECOND;
 use crate::sim::Sim;
@@ -50,8 +51,8 @@ pub(super) fn empty_disk() -> Vec<Step> {
 
 pub(super) fn clock_jumps() -> Vec<Step> {
     vec![
-        at(8_000, |sim| sim.set_clock(sim.actors().leader, 3_600_000)),
-        at(10_000, |sim| sim.set_clock(sim.actors().follower, -3_600_000)),
+        at(8_000, |sim| sim.set_clock(sim.actors().leader, 3_650 * DAY_MS)),
+        at(10_000, |sim| sim.set_clock(sim.actors().follower, -365 * DAY_MS)),
         at(12_000, |sim| sim.kill_for_long(sim.actors().leader)),
         at(14_000, Sim::power_on_all),
         at(16_000, |sim| sim.set_clock(sim.actors().other, 300_000)),
@@ -60,7 +61,10 @@ pub(super) fn clock_jumps() -> Vec<Step> {
         at(24_000, |sim| {
             (0..CONTROLLERS).for_each(|at| sim.stand_still(FIRST_CONTROLLER + at, SECOND));
         }),
-        at(28_000, |_| {}),
+        at(28_000, |sim| sim.set_clock(FIRST_CONTROLLER, 8 * DAY_MS)),
+        at(30_000, |sim| sim.set_clock(FIRST_CONTROLLER + 1, 8 * DAY_MS)),
+        at(32_000, |sim| sim.set_clock(FIRST_CONTROLLER + 2, 8 * DAY_MS)),
+        at(34_000, |_| {}),
     ]
 }
 

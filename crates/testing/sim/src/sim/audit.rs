@@ -35,6 +35,7 @@ impl Sim {
         let restart_all = self.nemesis.wants_full_restart() && !self.has_lossy();
         for broker in &mut self.brokers {
             broker.faults.slow_disk = false;
+            broker.faults.skew_ms = 0;
             broker.faults.hung_disk = false;
             broker.faults.fail_flush = false;
             broker.faults.disk_full = false;

@@ -79,7 +79,7 @@ impl History {
             dice: Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1),
             groups: Groups::new(config()),
             topics: FakeTopics::with(&[("t", i32::from(PARTITIONS))]),
-            now: Now { moment: Moment(1_000), wall: Timestamp(1_000_000) },
+            now: Now::assumed(Moment(1_000), Timestamp(1_000_000)),
             log: Vec::new(),
             underway: VecDeque::new(),
             calls: BTreeMap::new(),
@@ -288,7 +288,7 @@ impl History {
             let effects = self.groups.handle_deadline(&self.topics, self.now);
             self.decide(effects, None)?;
         }
-        self.now = Now { moment: end, wall: self.now.wall.saturating_add_ms(ms as i64) };
+        self.now = Now::assumed(end, self.now.wall.saturating_add_ms(ms as i64));
         Ok(())
     }
 

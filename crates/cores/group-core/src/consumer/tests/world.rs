@@ -104,7 +104,7 @@ impl World {
 
     fn time(&self) -> Now {
         let wall = Timestamp(1_700_000_000_000 + i64::try_from(self.now).unwrap());
-        Now { moment: Moment(self.now), wall }
+        Now::assumed(Moment(self.now), wall)
     }
 
     /// Stores the effects and returns their records.

@@ -187,11 +187,11 @@ fn a_producer_expires_only_when_its_marker_is_committed() {
     let (mut log, later) = (led(LogConfig::default()), Timestamp(i64::MAX));
     write(&mut log, 7, 0, 0);
     let mut older = log.producers().clone();
-    assert_eq!(log.expire_producers(later), 0);
+    assert_eq!(log.expire_producers(AgreedTime::assumed(later)), 0);
     mark(&mut log, abort(7, 1, V2));
-    assert_eq!(log.expire_producers(later), 0);
+    assert_eq!(log.expire_producers(AgreedTime::assumed(later)), 0);
     commit(&mut log, 2);
-    assert_eq!(log.expire_producers(later), 1);
+    assert_eq!(log.expire_producers(AgreedTime::assumed(later)), 1);
 
     older.update(log.producers().changed_since(Offset(1), 10).unwrap());
     assert_eq!(older.first_unstable(), None, "an older snapshot does not open it again");

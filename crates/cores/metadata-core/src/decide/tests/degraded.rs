@@ -3,7 +3,7 @@
 use thalweg_types::Moment;
 
 use super::*;
-use crate::Degradation::{self, CutOff, DiskFull, DiskHangs, DiskSlow};
+use crate::Degradation::{self, ClockWrong, CutOff, DiskFull, DiskHangs, DiskSlow};
 use crate::health::Health;
 use crate::{Flush, HealthReport, THALWEG_VERSION};
 
@@ -39,6 +39,14 @@ impl Watched {
         }
     }
 
+    /// Returns when the leader of `t` has first changed, within `ms`.
+    fn flush_on(&mut self, ms: u64, disks: &[Disk]) -> Option<u64> {
+        (1..=ms / BEAT_MS).map(|beat| beat * BEAT_MS).find(|at_ms| {
+            self.report(BEAT_MS, &Vec::from_iter(disks.iter().map(|disk| disk.report(*at_ms))));
+            self.roles("t").0 != 1
+        })
+    }
+
     fn degraded(&self) -> Vec<(i32, Degradation)> {
         self.cluster.image.nodes().filter_map(|it| Some((it.id.0, it.degraded?))).collect()
     }
@@ -52,6 +60,35 @@ impl Watched {
     fn propose(&mut self, isr: &[i32]) -> Result<Partition, Error> {
         self.cluster.alter_partition(&self.cluster.proposal("t", isr))
     }
+}
+
+/// From `from_ms` on, it takes `flush_ms` for one flush in every `period_ms`, and is fast in between.
+#[derive(Debug, Clone, Copy)]
+struct Disk {
+    from_ms: u64,
+    flush_ms: u64,
+    period_ms: u64,
+    bytes: u64,
+}
+
+impl Disk {
+    fn steady(flush_ms: u64) -> Self {
+        Self { from_ms: 10, flush_ms, period_ms: flush_ms, bytes: 1_000 }
+    }
+
+    fn report(self, at_ms: u64) -> HealthReport {
+        let ms = at_ms.saturating_sub(self.from_ms);
+        let is_usual = self.period_ms == self.flush_ms && ms >= self.flush_ms;
+        let disk_wait_ms = Some(ms % self.period_ms).filter(|ms| *ms < self.flush_ms).unwrap_or(0);
+        HealthReport {
+            disk_wait_ms,
+            ..flushing(if is_usual { self.flush_ms } else { 2 }, self.bytes)
+        }
+    }
+}
+
+fn with_wrong_clock() -> HealthReport {
+    HealthReport { is_clock_wrong: true, ..well() }
 }
 
 fn flushing(ms: u64, bytes: u64) -> HealthReport {
@@ -78,8 +115,7 @@ fn missing(ids: &[i32]) -> HealthReport {
 fn a_degraded_leader_hands_over_stays_out_and_returns_when_it_is_well() {
     let cases = [
         (DiskFull, 1_000, vec![full()]),
-        (DiskHangs, 2_000, vec![waiting(6_000)]),
-        (DiskSlow, 9_000, vec![flushing(1_500, 1 << 20)]),
+        (ClockWrong, 2_000, vec![with_wrong_clock()]),
         (CutOff, 2_000, vec![missing(&[2, 3]), missing(&[1]), missing(&[1])]),
         (CutOff, 2_000, vec![missing(&[2, 3])]),
         (CutOff, 2_000, vec![well(), missing(&[1]), missing(&[1])]),
@@ -126,38 +162,79 @@ fn nothing_moves_when_all_are_equally_ill_nor_when_they_recover_one_by_one() {
 }
 
 #[test]
-fn a_broker_whose_disk_stalls_now_and_then_takes_nothing_over() {
-    let mut it = Watched::of_brokers(3);
-    for _ in 0..10 {
-        it.report(BEAT_MS, &[waiting(7_000), waiting(3_000), waiting(3_000)]);
-        it.report(5_000, &[waiting(7_000)]);
+fn one_disk_hands_over_however_long_its_flushes_take_steadily_or_in_bursts() {
+    let lengths_ms = (1_000..12_000).step_by(173).chain([20_000, 60_000, 1 << 40]);
+    for (flush_ms, pause_percent) in lengths_ms.flat_map(|ms| [0, 15, 100, 300].map(|it| (ms, it)))
+    {
+        let period_ms = flush_ms * (100 + pause_percent) / 100;
+        let (mut it, disk) = (Watched::of_brokers(3), Disk { period_ms, ..Disk::steady(flush_ms) });
+        let limit_ms = if pause_percent == 0 { 8_000 } else { 24_000 };
+        assert!(it.flush_on(limit_ms, &[disk]).is_some(), "{disk:?}");
+        assert!(matches!(it.degraded()[..], [(1, DiskHangs | DiskSlow)]), "{disk:?}");
+        assert_eq!(it.roles("t"), (2, vec![2, 3]));
+        it.report(4 * TIMEOUT_MS + BEAT_MS, &[]);
+        assert_eq!(it.degraded(), [], "{disk:?}");
     }
-    assert_eq!(it.roles("t"), (1, vec![1, 2, 3]));
-    it.report(5_000, &[waiting(7_000)]);
-    assert_eq!(it.roles("t"), (2, vec![2, 3]));
+}
+
+#[test]
+fn equally_slow_disks_move_no_leader() {
+    for flush_ms in (300..12_000).step_by(391).chain([1 << 40]) {
+        for period_ms in [flush_ms, flush_ms + 1_000, 4 * flush_ms] {
+            let disks = [10, 700, 1_500].map(|from_ms| Disk {
+                from_ms,
+                period_ms,
+                ..Disk::steady(flush_ms)
+            });
+            let mut it = Watched::of_brokers(3);
+            assert_eq!((it.flush_on(90_000, &disks), it.degraded()), (None, vec![]), "{disks:?}");
+        }
+    }
+}
+
+#[test]
+fn disks_that_have_their_bad_spells_in_turn_move_no_leader() {
+    let (mut it, fast) = (Watched::of_brokers(3), Disk::steady(2));
+    let stalls = Disk { period_ms: 4_000, ..Disk::steady(1_000) };
+    it.flush_on(30_000, &[stalls; 3]);
+    for disks in [&[stalls][..], &[fast, stalls], &[fast, fast, stalls]] {
+        assert_eq!((it.flush_on(60_000, disks), it.degraded()), (None, vec![]));
+    }
+    it.report(30_000, &[]);
+    assert!(it.flush_on(12_000, &[Disk::steady(1 << 40)]).is_some());
+}
+
+#[test]
+fn a_broker_whose_disk_stalls_now_and_then_takes_nothing_over() {
+    let (mut it, hangs) = (Watched::of_brokers(3), Disk::steady(1 << 40));
+    let stalls = Disk { period_ms: 9_000, ..Disk::steady(2_300) };
+    assert_eq!(it.flush_on(60_000, &[hangs, stalls, stalls]), None);
+    assert_eq!(it.degraded(), [(1, DiskHangs)]);
+    assert!(it.flush_on(10_000, &[hangs]).is_some());
 }
 
 #[test]
 fn a_busy_disk_is_not_a_sick_one() {
     let cases = [
         // It writes 80 MB/s while the others idle.
-        vec![flushing(800, 64_000_000)],
-        vec![flushing(200, 1_000)],
-        vec![flushing(900, 1_000), flushing(100, 1_000), flushing(100, 1_000)],
-        vec![HealthReport { disk_wait_ms: 9_000, ..flushing(3_000, 200_000_000) }],
+        vec![Disk { bytes: 64_000_000, ..Disk::steady(800) }],
+        vec![Disk::steady(200)],
+        vec![Disk::steady(900), Disk::steady(100), Disk::steady(100)],
+        vec![Disk { bytes: 200_000_000, ..Disk::steady(9_000) }],
         // All disks have just become slow, and this one rolls its segments.
-        vec![waiting(25_000), flushing(2_000, 1_000), flushing(1_500, 1_000)],
+        vec![Disk::steady(25_000), Disk::steady(2_000), Disk::steady(1_500)],
+        // One stall.
+        vec![Disk { period_ms: 1 << 40, ..Disk::steady(5_000) }],
     ];
-    for reports in cases {
+    for disks in cases {
         let mut it = Watched::of_brokers(3);
-        it.report(60_000, &reports);
-        assert_eq!(it.degraded(), [], "{reports:?}");
+        assert_eq!((it.flush_on(49_000, &disks), it.degraded()), (None, vec![]), "{disks:?}");
     }
 }
 
 #[test]
 fn the_isr_keeps_its_minimum_and_takes_a_degraded_broker_back_to_regain_it() {
-    let (mut it, slow) = (Watched::of_brokers(3), [flushing(1_500, 1_000)]);
+    let (mut it, slow) = (Watched::of_brokers(3), [waiting(7_000)]);
     it.report(10_000, &slow);
     it.cluster.fence(NodeId(3));
     it.propose(&[1, 2]).unwrap();
@@ -216,4 +293,12 @@ fn nothing_is_decided_that_release_0_3_could_not_follow() {
     it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 2 }]);
     it.report(60_000, &[full()]);
     assert_eq!((it.degraded(), it.roles("t")), (vec![], (1, vec![1, 2, 3])));
+}
+
+#[test]
+fn no_clock_is_blamed_while_release_0_4_may_read_the_facts() {
+    let mut it = Watched::of_brokers(3);
+    it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level: 3 }]);
+    it.report(60_000, &[with_wrong_clock()]);
+    assert_eq!(it.degraded(), []);
 }

@@ -1,6 +1,6 @@
 //! Deletions that can be undone.
 
-use thalweg_types::{BackupName, LeaderEpoch, Timestamp};
+use thalweg_types::{AgreedTime, BackupName, FutureTimes, LeaderEpoch, Timestamp};
 
 use super::*;
 use crate::{ARCHIVE_VERSION, TopicConfig};
@@ -151,17 +151,45 @@ fn the_grace_or_a_low_disk_erases_only_what_it_concerns() {
     cluster.create_on("late", &[2], &[]);
     let [early, late] = [("early", 5), ("late", 6)]
         .map(|(name, at)| Record::TopicDeleted { topic_id: cluster.trash(name, at).topic_id });
-    let expired = |at| cluster.image.decide_erase_expired(Timestamp(at), &cluster.policy).records;
+    let expired = |at| {
+        cluster
+            .image
+            .decide_erase_expired(
+                AgreedTime::assumed(Timestamp(at)),
+                &mut FutureTimes::default(),
+                &cluster.policy,
+            )
+            .records
+    };
     assert_eq!((expired(DAY_MS + 4), expired(DAY_MS + 5)), (vec![], vec![early]));
     assert_eq!(cluster.image.decide_erase_trash_on(NodeId(2)).records, [late]);
     assert_eq!(cluster.image.decide_erase_trash_on(NodeId(3)).records, []);
 }
 
 #[test]
+fn a_topic_that_was_deleted_in_the_future_gets_its_grace_from_now() {
+    let (mut cluster, mut times) = (Cluster::serving(), FutureTimes::default());
+    cluster.trash("t", 365 * DAY_MS);
+    let counts = [5, DAY_MS + 4, DAY_MS + 5].map(|at| {
+        let now = AgreedTime::assumed(Timestamp(at));
+        cluster.image.decide_erase_expired(now, &mut times, &cluster.policy).records.len()
+    });
+    assert_eq!(counts, [0, 0, 1]);
+}
+
+#[test]
 fn a_full_trash_loses_its_oldest_topics() {
     let mut cluster = Cluster::serving();
     let oldest = cluster.trash("t", 1).topic_id;
-    let due = |it: &Cluster| it.image.decide_erase_expired(Timestamp(9), &it.policy).records;
+    let due = |it: &Cluster| {
+        it.image
+            .decide_erase_expired(
+                AgreedTime::assumed(Timestamp(9)),
+                &mut FutureTimes::default(),
+                &it.policy,
+            )
+            .records
+    };
     let mut delete = |name, partition_count, at| {
         let topic = CreateTopic { partition_count, replication_factor: 1, ..cluster.topic(name) };
         cluster.create_one(topic).unwrap();

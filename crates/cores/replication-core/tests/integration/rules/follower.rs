@@ -61,6 +61,20 @@ fn a_follower_asks_with_the_end_and_the_last_epoch_of_its_log() {
 }
 
 #[test]
+fn a_follower_tells_of_no_record_that_would_die_with_its_process() {
+    let mut bench = Bench::following();
+    (bench.ends.flushed_end, bench.ends.unwritten_from) = (Offset(6), Some(Offset(8)));
+    assert_eq!(bench.metadata(), []);
+    bench.ends.unwritten_from = None;
+    bench.local();
+    let handshake = handshake_in(&bench.wait(RETRY_MS));
+    bench.answer(&handshake, ACCEPTED);
+    bench.ends.unwritten_from = Some(Offset(12));
+    bench.append(5);
+    assert_eq!(bench.replica.take_report(), Some(report(7, 12, 6)));
+}
+
+#[test]
 fn what_is_flushed_between_handshake_and_answer_is_reported() {
     let mut bench = Bench::following();
     bench.ends.flushed_end = Offset(6);

@@ -14,7 +14,7 @@ const COUNTS: u64 = 5;
 const END: i64 = 2 + COUNTS as i64;
 
 fn at(ms: u64) -> Now {
-    Now { moment: Moment(ms), wall: Timestamp(0) }
+    Now::assumed(Moment(ms), Timestamp(0))
 }
 
 fn coordinator(epoch: i32) -> Coordinator {

@@ -387,7 +387,7 @@ impl World {
     // ---- Small things ----
 
     fn moment(&self) -> Now {
-        Now { moment: Moment(self.now), wall: Timestamp(self.now as i64) }
+        Now::assumed(Moment(self.now), Timestamp(self.now as i64))
     }
 
     fn is_awake(&self, who: i32) -> bool {

@@ -11,13 +11,14 @@
 //! The edges go through the page cache, which Linux keeps coherent with direct writes beside them. A file system without direct I/O is
 //! found out at the first write and from then on written the ordinary way.
 
-use std::cell::RefCell;
 use std::fs;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::super::{BLOCK_BYTES, BlockBuffer};
@@ -32,9 +33,24 @@ const DIRECT_BYTES_MIN: u64 = 16 * 1024;
 /// Bytes per direct write: a huge page, and large enough for a disk's full rate with one write at a time.
 const BUFFER_BYTES: usize = 2 << 20;
 
-thread_local! {
-    /// Made when first needed; one per thread that writes, which are one or two.
-    static BUFFER: RefCell<Option<BlockBuffer>> = const { RefCell::new(None) };
+/// A buffer that nobody has used for this long is freed.
+const BUFFER_IDLE_MAX: Duration = Duration::from_secs(10);
+
+/// The buffers that are not in use, each with the end of its last use, the latest last. In time, every thread of a pool writes once, so they
+/// do not belong to threads.
+static BUFFERS: Mutex<Vec<(BlockBuffer, Instant)>> = Mutex::new(Vec::new());
+
+/// Frees the memory that only a past burst of direct writes has needed.
+pub fn free_idle_buffers() {
+    BUFFERS.lock().retain(|(_, used_at)| used_at.elapsed() < BUFFER_IDLE_MAX);
+}
+
+fn with_buffer<T>(write: impl FnOnce(&mut BlockBuffer) -> T) -> T {
+    let spare = BUFFERS.lock().pop();
+    let mut buffer = spare.map_or_else(|| BlockBuffer::new(BUFFER_BYTES), |(buffer, _)| buffer);
+    let written = write(&mut buffer);
+    BUFFERS.lock().push((buffer, Instant::now()));
+    written
 }
 
 /// A second handle to a file, for direct I/O, opened when first needed.
@@ -107,8 +123,7 @@ impl DirectHandle {
         let Some(direct) = self.handle(file) else {
             return write_all(file, slices, position);
         };
-        BUFFER.with_borrow_mut(|buffer| {
-            let buffer = buffer.get_or_insert_with(|| BlockBuffer::new(BUFFER_BYTES));
+        with_buffer(|buffer| {
             copy_and_write(file, buffer, &mut slices, position, first)?;
             let mut at = first;
             while at < last {

@@ -6,6 +6,7 @@ use thalweg_env::SystemClock;
 use thalweg_env::fs::Fault;
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_record::BatchHeader;
+use thalweg_types::AgreedTime;
 
 use super::keyed::{DELETE_RETENTION_MS, Keyed};
 use super::*;
@@ -46,7 +47,7 @@ fn live(seed: u64) -> Offset {
             }
             24 if below(3) == 0 => {
                 keyed.log.delete_records(Offset(offsets.high_watermark().0 / 3)).unwrap();
-                keyed.log.apply_retention(keyed.bench.clock.now()).unwrap();
+                keyed.log.apply_retention(keyed.bench.clock.agreed()).unwrap();
             }
             25 => {
                 keyed.bench.fs.inject(keyed.bench.fs.operations() + below(60), Fault::PowerCut);
@@ -261,7 +262,7 @@ fn a_rewrite_is_dropped_if_its_log_was_truncated_deleted_or_has_lost_the_source(
         |keyed| keyed.dir.delete(&id(0)).unwrap(),
         |keyed| {
             keyed.log.delete_records(Offset(15)).unwrap();
-            keyed.log.apply_retention(Timestamp(0)).unwrap();
+            keyed.log.apply_retention(AgreedTime::assumed(Timestamp(0))).unwrap();
         },
     ];
     for change in changes {
@@ -347,10 +348,10 @@ fn retention_is_not_held_up_by_holes_or_rewritten_files() {
     keyed.compact();
     keyed.write("young=1");
     keyed.reopen(SimFs::restart_after_kill);
-    keyed.log.apply_retention(keyed.bench.clock.now()).unwrap();
+    keyed.log.apply_retention(keyed.bench.clock.agreed()).unwrap();
     assert_eq!(keyed.offsets(), [19, 21, 22, 23]);
     keyed.wait(2_000);
-    keyed.log.apply_retention(keyed.bench.clock.now()).unwrap();
+    keyed.log.apply_retention(keyed.bench.clock.agreed()).unwrap();
     assert_eq!(keyed.offsets(), [23]);
 }
 
@@ -400,7 +401,7 @@ impl LogObserver for RetentionMeanwhile {
         let is_in_round = log.checkpointed().end == Offset(30);
         if is_in_round {
             log.delete_records(Offset(20)).unwrap();
-            log.apply_retention(Timestamp(0)).unwrap();
+            log.apply_retention(AgreedTime::assumed(Timestamp(0))).unwrap();
         }
         Offset(i64::MAX)
     }

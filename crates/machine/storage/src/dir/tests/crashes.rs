@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use thalweg_env::fs::{Fault, Fs as _};
 use thalweg_log_core::{ProducerBatch, ProducerStates};
 use thalweg_record::BatchHeader;
-use thalweg_types::Durability;
+use thalweg_types::{AgreedTime, Durability};
 
 use super::*;
 use crate::layout;
@@ -257,7 +257,7 @@ impl World {
     }
 
     fn retain(&mut self, log: &Log, partition: i32) -> Result<(), ()> {
-        let retained = log.apply_retention(Timestamp(1_000_000));
+        let retained = log.apply_retention(AgreedTime::assumed(Timestamp(1_000_000)));
         // Even when it failed, its note may be in the journal.
         self.models.get_mut(&partition).unwrap().log_start = log.offsets().log_start();
         retained.map(|_| ()).map_err(|_| ())

@@ -2,7 +2,7 @@
 
 use thalweg_env::fs::{EntryKind, Fault, read_whole};
 use thalweg_log_core::CleanupPolicy;
-use thalweg_types::Durability;
+use thalweg_types::{AgreedTime, Durability};
 
 use super::keyed::Keyed;
 use super::*;
@@ -68,7 +68,7 @@ fn erase(keyed: &mut Keyed, way: Way) {
         Way::Retention => {
             let cleanup_policy = CleanupPolicy { delete: true, compact: false };
             keyed.log.configure(LogConfig { cleanup_policy, ..LogConfig::default() });
-            keyed.log.apply_retention(Timestamp(1 << 40)).unwrap();
+            keyed.log.apply_retention(AgreedTime::assumed(Timestamp(1 << 40))).unwrap();
         }
         Way::Deletion => keyed.dir.delete(&id(0)).unwrap(),
         Way::Truncation => _ = keyed.log.truncate(Offset(0), true).unwrap(),

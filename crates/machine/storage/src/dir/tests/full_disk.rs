@@ -2,7 +2,7 @@
 
 use thalweg_env::fs::{Fault, Fs as _};
 use thalweg_log_core::CleanupPolicy;
-use thalweg_types::{Durability, ErrorCode};
+use thalweg_types::{AgreedTime, Durability, ErrorCode};
 
 use super::*;
 
@@ -64,7 +64,7 @@ fn below_the_reserve_records_are_refused_and_everything_else_goes_on() {
     log.advance_high_watermark(log.offsets().log_end());
     log.delete_records(Offset(100)).unwrap();
     log.configure(LogConfig { retention_bytes: Some(20_000), ..small_segments() });
-    assert!(log.apply_retention(Timestamp(2)).unwrap().segments_deleted > 10);
+    assert!(log.apply_retention(AgreedTime::assumed(Timestamp(2))).unwrap().segments_deleted > 10);
     dir.delete(&other.id()).unwrap();
     dir.step_write_behind().unwrap();
     assert_eq!(*bench.heard.disk_low.lock(), [true, false]);
@@ -124,7 +124,7 @@ fn a_disk_that_is_full_to_the_last_byte_fails_nothing_and_gives_everything_back(
             // Retention alone makes room, though neither segments nor a checkpoint can be written.
             log.advance_high_watermark(log.offsets().log_end());
             log.configure(LogConfig { retention_bytes: Some(1), ..small_segments() });
-            let retained = log.apply_retention(Timestamp(2)).unwrap();
+            let retained = log.apply_retention(AgreedTime::assumed(Timestamp(2))).unwrap();
             assert!(retained.segments_deleted > 0, "spare {spare}");
         } else {
             dir.delete(&other.id()).unwrap();
@@ -299,7 +299,10 @@ fn retention_frees_the_closed_segments_when_it_has_no_room_to_end_the_active_one
     dir.inner.write_all_behind().unwrap();
     let closed_count = log.inspect(|core| core.segments().len()) - 1;
     bench.fs.set_capacity_bytes(used_bytes(&bench));
-    assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, closed_count);
+    assert_eq!(
+        log.apply_retention(AgreedTime::assumed(Timestamp(1))).unwrap().segments_deleted,
+        closed_count
+    );
     bench.idle(&dir, 2);
-    assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, 1);
+    assert_eq!(log.apply_retention(AgreedTime::assumed(Timestamp(1))).unwrap().segments_deleted, 1);
 }

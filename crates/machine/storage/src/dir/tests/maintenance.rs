@@ -35,7 +35,7 @@ fn retention_deletes_whole_segments_and_readers_keep_what_they_hold() {
     let first = log.read(Offset(0), Offset(120), 1_000, true).unwrap();
     let [Chunk::File(range)] = &first.chunks[..] else { panic!("{first:?}") };
 
-    let retained = log.apply_retention(bench.clock.now()).unwrap();
+    let retained = log.apply_retention(bench.clock.agreed()).unwrap();
     assert!(retained.segments_deleted > 3);
     let start = log.offsets().log_start();
     assert!(start > Offset(50) && log.size_bytes() < 8_000);
@@ -66,7 +66,7 @@ fn a_log_whose_records_are_all_too_old_keeps_only_its_end() {
     log.configure(LogConfig { retention_ms: Some(1_000), ..small_segments() });
     fill(&dir, &log, 0, 20);
     bench.clock.advance_ms(3_600_000);
-    log.apply_retention(bench.clock.now()).unwrap();
+    log.apply_retention(bench.clock.agreed()).unwrap();
     assert_eq!(log.offsets().log_start(), Offset(40));
     dir.step_write_behind().unwrap();
     drop((dir, log));
@@ -94,13 +94,13 @@ fn a_segment_ends_by_its_age_without_traffic_and_its_end_survives_a_power_cut() 
     fill(&dir, &log, 0, 5);
 
     bench.clock.advance_ms(week_ms / 2 - 1);
-    assert_eq!(log.apply_retention(bench.clock.now()).unwrap().segments_deleted, 0);
+    assert_eq!(log.apply_retention(bench.clock.agreed()).unwrap().segments_deleted, 0);
     assert_eq!(segment_bases(&log), [0], "no jitter ends it that early");
     bench.clock.advance_ms(week_ms / 2 + 2);
-    assert_eq!(log.apply_retention(bench.clock.now()).unwrap().segments_deleted, 0);
+    assert_eq!(log.apply_retention(bench.clock.agreed()).unwrap().segments_deleted, 0);
     assert_eq!(segment_bases(&log), [0, 10]);
     bench.clock.advance_ms(2 * week_ms);
-    log.apply_retention(bench.clock.now()).unwrap();
+    log.apply_retention(bench.clock.agreed()).unwrap();
     assert_eq!(segment_bases(&log), [0, 10], "an empty one does not end");
 
     drop((dir, log));
@@ -126,7 +126,7 @@ fn limits_that_change_while_the_log_is_used_hold_from_the_next_look_on() {
     log.configure(keep.clone());
     fill(&dir, &log, 0, 60);
     bench.clock.advance_ms(3_600_000);
-    let retain = || log.apply_retention(bench.clock.now()).unwrap().segments_deleted;
+    let retain = || log.apply_retention(bench.clock.agreed()).unwrap().segments_deleted;
     assert_eq!(retain(), 0);
 
     log.configure(LogConfig { retention_bytes: Some(10_000), ..keep.clone() });
@@ -305,7 +305,7 @@ fn a_snapshot_that_the_checkpoint_names_is_there_whatever_became_of_its_segment(
             let count = round * 7 % 5 + 1;
             write_from(&dir, &log, next..next + count, 0);
             next += count;
-            log.apply_retention(bench.clock.now()).unwrap();
+            log.apply_retention(bench.clock.agreed()).unwrap();
             dir.write_all_behind().unwrap();
             if let Some(at) = named_snapshot(&bench) {
                 named += 1;
@@ -428,7 +428,7 @@ fn few_files_stay_open_and_closed_ones_are_read_all_the_same() {
 
     // Retention takes the files away, most of them closed, while readers hold their ranges.
     for log in &logs {
-        assert!(log.apply_retention(bench.clock.now()).unwrap().segments_deleted > 0);
+        assert!(log.apply_retention(bench.clock.agreed()).unwrap().segments_deleted > 0);
     }
     while dir.step_write_behind().unwrap() {}
     for _ in 0..2 {

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use thalweg_env::SystemClock;
 use thalweg_env::fs::RealFs;
+use thalweg_types::AgreedTime;
 
 use super::*;
 
@@ -43,7 +44,7 @@ fn retention_and_deletion_shorten_their_segments_and_no_others() {
 
     log.advance_high_watermark(Offset(12));
     log.delete_records(Offset(6)).unwrap();
-    log.apply_retention(Timestamp(2)).unwrap();
+    log.apply_retention(AgreedTime::assumed(Timestamp(2))).unwrap();
     wait_until(|| is_shortened(&first));
     assert!(!is_shortened(&second));
 

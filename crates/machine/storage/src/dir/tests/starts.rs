@@ -1,6 +1,7 @@
 //! What a start reads after a crash does not grow with the segments.
 
 use thalweg_env::fs::read_whole;
+use thalweg_types::AgreedTime;
 
 use super::*;
 
@@ -79,7 +80,7 @@ fn a_segment_that_ended_by_its_age_is_not_read() {
             append(log, batch(&[b"small"], BATCHES + time, None)).unwrap();
         }
         log.configure(LogConfig { segment_ms: 1, ..LogConfig::default() });
-        log.apply_retention(Timestamp(bench.clock.now().0 + 2)).unwrap();
+        log.apply_retention(AgreedTime::assumed(Timestamp(bench.clock.now().0 + 2))).unwrap();
         dir.write_all_behind().unwrap();
     });
     assert!(reads < BATCHES as u64 / 2, "{reads}");

@@ -1,7 +1,7 @@
 //! Batches whose headers are wrong about their records' times: from producers, and as release 0.1.0 stored them.
 
 use thalweg_record::{BatchHeader, stamp, stamp_create_time, stamp_log_append_time};
-use thalweg_types::{ErrorCode, TimestampType};
+use thalweg_types::{AgreedTime, ErrorCode, TimestampType};
 
 use super::*;
 
@@ -93,7 +93,9 @@ fn stored_headers_that_are_too_old_neither_expire_nor_hide_fresh_records() {
         }
         log.follow_high_watermark(Offset(3));
         log.configure(LogConfig { retention_ms: Some(1_000), ..LogConfig::default() });
-        let deleted_at = |now| log.apply_retention(Timestamp(now)).unwrap().segments_deleted;
+        let deleted_at = |now| {
+            log.apply_retention(AgreedTime::assumed(Timestamp(now))).unwrap().segments_deleted
+        };
 
         assert_eq!(offset_at(&log, NOW - 550), Some(2));
         assert_eq!(deleted_at(NOW), 0);

@@ -52,7 +52,7 @@ fn live(seed: u64) {
             38 | 39 => {
                 it.first_epoch.0 += 200;
                 it.keyed.wait(DELETE_RETENTION_MS);
-                it.log().apply_retention(it.keyed.bench.clock.now()).unwrap();
+                it.log().apply_retention(it.keyed.bench.clock.agreed()).unwrap();
             }
             40 => _ = it.log().delete_records(Offset(offsets.high_watermark().0 / 2)).unwrap(),
             41..=43 => {
@@ -169,7 +169,7 @@ fn only_a_segment_with_aborts_has_an_index_and_it_goes_with_the_segment() {
 
     let fetched = it.fetch(Offset(0), 1 << 20);
     it.log().delete_records(Offset::NONE).unwrap();
-    it.log().apply_retention(it.keyed.bench.clock.now()).unwrap();
+    it.log().apply_retention(it.keyed.bench.clock.agreed()).unwrap();
     it.keyed.dir.write_all_behind().unwrap();
     assert!(matches!(it.log().aborted_ranges(&fetched), Err(ReadError::OutOfRange { .. })));
     assert!(!it.keyed.file_names().iter().any(|name| name.contains("txn")));
@@ -393,7 +393,7 @@ fn a_reader_beside_every_kind_of_change_gets_no_aborted_record() {
                 it.paths("txnindex").iter().for_each(|path| _ = it.keyed.bench.fs.remove_file(path))
             }
             4 => _ = it.log().delete_records(Offset(it.model.len() as i64 - 30)).unwrap(),
-            5 => _ = it.log().apply_retention(it.keyed.bench.clock.now()).unwrap(),
+            5 => _ = it.log().apply_retention(it.keyed.bench.clock.agreed()).unwrap(),
             7 => _ = it.keyed.compact(),
             _ => {}
         }

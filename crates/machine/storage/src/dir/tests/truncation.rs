@@ -3,6 +3,7 @@
 use thalweg_env::fs::{Fault, Fs as _, read_whole};
 use thalweg_log_core::{SegmentFacts, TruncateError};
 use thalweg_record::{BatchError, BatchHeader};
+use thalweg_types::AgreedTime;
 
 use super::*;
 
@@ -119,10 +120,10 @@ fn a_flush_that_began_before_a_truncation_covers_nothing_behind_it() {
     let log = follower(&dir, 0);
     follow(&log, 0, 20, 0);
     let journal = dir.inner.shared.journal();
-    let mut group = journal.begin_flush(false).unwrap();
+    let group = journal.begin_flush(false).unwrap();
     log.truncate(Offset(10), false).unwrap();
     follow(&log, 10, 16, 1);
-    journal.sync(&mut group).unwrap();
+    journal.sync(&group).unwrap();
     let (covered, position) = (group.covered[&id(0)], group.position);
     assert_eq!(covered, Offset(20));
     assert_eq!(log.flushed(covered, position), None);
@@ -395,7 +396,7 @@ fn producers_whose_records_retention_took_are_known_after_a_truncation() {
     while dir.step_flush().unwrap() {}
     log.advance_high_watermark(Offset(1));
     log.delete_records(Offset(1)).unwrap();
-    log.apply_retention(bench.clock.now()).unwrap();
+    log.apply_retention(bench.clock.agreed()).unwrap();
     dir.write_all_behind().unwrap();
     for sequence in 1..4 {
         append(&log, batch(&[b"kept"], 1, Some((7, 0, sequence)))).unwrap();
@@ -443,7 +444,10 @@ fn a_retry_is_recognised_after_a_truncation_to_the_log_start() {
         |log| assert_eq!(log.move_log_start(Offset(1)).unwrap(), Offset(1)),
         |log| {
             log.move_log_start(Offset(1)).unwrap();
-            assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, 1);
+            assert_eq!(
+                log.apply_retention(AgreedTime::assumed(Timestamp(1))).unwrap().segments_deleted,
+                1
+            );
         },
         |log| log.restart_with(Offset(1), log.inspect(|core| core.producers().clone())).unwrap(),
     ];
@@ -518,7 +522,10 @@ fn a_retry_is_recognised_after_its_segment_is_gone_whichever_write_failed_before
         let dir = bench.open();
         let log = dir.log(&id(0)).unwrap();
         log.move_log_start(Offset(1)).unwrap();
-        assert_eq!(log.apply_retention(Timestamp(1)).unwrap().segments_deleted, 1);
+        assert_eq!(
+            log.apply_retention(AgreedTime::assumed(Timestamp(1))).unwrap().segments_deleted,
+            1
+        );
         append(&log, plain()).unwrap();
         let lost = append(&log, batch(&[b"lost"], 1, Some((8, 0, 0)))).unwrap();
         log.truncate(lost.base_offset, false).unwrap();

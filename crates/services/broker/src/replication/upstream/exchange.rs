@@ -15,6 +15,7 @@ use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPa
 use tokio::sync::Notify;
 
 use super::Following;
+use crate::blocking::blocking;
 use crate::partition::{PartitionHub, PushError, ReceivedPush, Upstream};
 use crate::replication::serving::PUSH_BYTES;
 use crate::replication::wire;
@@ -176,6 +177,11 @@ impl Following {
         } else {
             // The stream is not read while this waits for room, so the leader's window fills up.
             match self.admission.enter().await {
+                Ok(permit) if partition.may_restart_for(&push) => {
+                    drop(permit);
+                    let partition = Arc::clone(&partition);
+                    blocking(move || partition.handle_push(&push)).await
+                }
                 Ok(_permit) => partition.handle_push(&push),
                 Err(error) => return Err(Error::new(error.code(), error.to_string())),
             }

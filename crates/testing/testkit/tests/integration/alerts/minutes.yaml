@@ -191,6 +191,27 @@ tests:
             exp_annotations: { summary: "broker b1 is degraded: disk hangs" }
       - { alertname: ThalwegBrokerDegraded, eval_time: 5m, exp_alerts: [] }
 
+  - name: one clock is wrong, and then all jump
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_clock_ahead_seconds{job="broker",instance="b1"}', values: '2+0x1 -60+0x1 0+0x2' }
+      - { series: 'thalweg_clock_jump_seconds{job="broker",instance="b1"}', values: '0+0x4 7200 0' }
+    alert_rule_test:
+      - { alertname: ThalwegClockWrong, eval_time: 2m, exp_alerts: [] }
+      - alertname: ThalwegClockWrong
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: broker, instance: b1 }
+            exp_annotations: { summary: "the clock of broker b1 is off by 60 s" }
+      - { alertname: ThalwegClockWrong, eval_time: 4m, exp_alerts: [] }
+      - { alertname: ThalwegClocksJumped, eval_time: 4m, exp_alerts: [] }
+      - alertname: ThalwegClocksJumped
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: warning }
+            exp_annotations: { summary: "all clocks have jumped by 7200 s; if they are wrong, correct them before data expires" }
+      - { alertname: ThalwegClocksJumped, eval_time: 6m, exp_alerts: [] }
+
   - name: a disk is full
     interval: 1m
     input_series:
