@@ -159,6 +159,14 @@ pub fn get(address: SocketAddr, path: &str) -> io::Result<String> {
     http::get(address, path).map(|(_, body)| body)
 }
 
+/// The status and the body of an HTTP listener's answer to some JSON.
+///
+/// # Errors
+/// As for [`get`].
+pub fn post(address: SocketAddr, path: &str, json: &str) -> io::Result<(u16, String)> {
+    http::ask(address, &format!("POST {path}"), json)
+}
+
 /// Which listeners a process has, by the names it tells them under.
 fn listeners(party: Party) -> &'static [&'static str] {
     match party {

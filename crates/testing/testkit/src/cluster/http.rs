@@ -1,4 +1,4 @@
-//! One GET over HTTP/1.1, which is all that tests ask of the operations listener.
+//! One request over HTTP/1.1, which is all that tests ask of the operations listener.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -9,9 +9,18 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Status and body.
 pub(super) fn get(address: SocketAddr, path: &str) -> io::Result<(u16, String)> {
+    ask(address, &format!("GET {path}"), "")
+}
+
+/// `line` is the method and the path. A body is JSON.
+pub(super) fn ask(address: SocketAddr, line: &str, body: &str) -> io::Result<(u16, String)> {
     let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let length = body.len();
+    let request = format!(
+        "{line} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
+         Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
     stream.write_all(request.as_bytes())?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
