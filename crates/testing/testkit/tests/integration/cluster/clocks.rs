@@ -241,7 +241,12 @@ fn jumps_of_any_size_starts_with_a_wrong_clock_and_a_jump_of_all_clocks_delete_n
 
 #[test]
 fn a_single_node_serves_on_after_a_jump_and_waits_before_it_deletes() {
-    let settings = [&SETTINGS[..], &[("coordinator.groups.offsets_retention_ms", "5000")]].concat();
+    let bucket = tempfile::tempdir().unwrap();
+    let own = [
+        ("coordinator.groups.offsets_retention_ms", "5000"),
+        ("bucket.url", bucket.path().to_str().unwrap()),
+    ];
+    let settings = [&SETTINGS[..], &own].concat();
     let Some(mut server) = Server::prepare("clocks::alone", &settings) else { return };
     let Some(faults) =
         MachineFaults::new("clocks::alone", |name, value| server.set_variable(name, value))
@@ -281,10 +286,18 @@ fn a_single_node_serves_on_after_a_jump_and_waits_before_it_deletes() {
 
     // What was stored meanwhile is from the future now.
     server.ok("topic delete old");
+    server.ok("topic create tiered --config remote.storage.enable=true");
+    write(server.http(), "tiered");
+    server.ok("backup now");
     server.ok("group reset idle --topic new --to latest");
     faults.set_clock(0);
     server.ok("config set cluster log.retention.ms=1s thalweg.delete.grace.ms=1s");
-    wait_until("the new records expire", || is_empty(&server, "new"));
+    wait_until("the new records expire", || {
+        is_empty(&server, "new") && is_empty(&server, "tiered")
+    });
+    server.ok("config set cluster thalweg.backup.keep.ms=1s thalweg.sweep.interval.ms=1s");
+    server.ok("backup now");
+    wait_until("the backups from the future go", || server.json("backup list").len() == 1);
     wait_until("the trash is emptied", || server.json("topic list --deleted").is_empty());
     wait_until("the offsets expire", || !server.ok("group list").contains("idle"));
 }
