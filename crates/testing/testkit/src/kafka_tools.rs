@@ -29,12 +29,12 @@ impl KafkaTools {
         Some(jars.java("org.apache.kafka.connect.cli.ConnectDistributed"))
     }
 
-    fn find_in(folder: &str, test: &str) -> Option<Self> {
+    pub(crate) fn find_in(folder: &str, test: &str) -> Option<Self> {
         let jars = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../target/kafka").join(folder);
         if jars.join(".installed").exists() {
             return Some(Self { jars });
         }
-        skip(test, "no Apache Kafka: run scripts/install-kafka");
+        skip(test, "no Apache Kafka: run scripts/install-kafka --old");
         None
     }
 

@@ -46,7 +46,7 @@ mod wait;
 mod watched;
 pub mod wire;
 
-pub use apache_kafka::ApacheKafka;
+pub use apache_kafka::{ApacheKafka, KafkaRelease};
 pub use client::{
     Client, Library, browser, clients_directory, helm, kcat, promtool, sample_program, ss,
     syslog_ng,
