@@ -17,6 +17,7 @@ pub mod configs;
 mod entry;
 pub mod follow;
 mod last_values;
+pub mod old_formats;
 mod pace;
 pub mod promotion;
 pub mod round;
