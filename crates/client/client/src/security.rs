@@ -10,6 +10,7 @@ mod pem;
 mod sasl;
 mod scram;
 mod tls;
+mod verifier;
 
 pub(crate) use scram::salted_password;
 

@@ -10,7 +10,7 @@ mod client;
 pub(crate) mod tests;
 mod value;
 
-pub(crate) use client::{ClientSettings, Mechanism};
+pub(crate) use client::{ClientSettings, Identification, Mechanism};
 pub(crate) use value::{Secret, Value, choice};
 
 /// An unknown name is answered with the nearest known one, if they are at least this similar (0 to 1).

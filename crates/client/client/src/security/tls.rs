@@ -1,17 +1,23 @@
-//! TLS by rustls. The server's certificate and host name are always verified.
+//! TLS by rustls. The server's certificate is always verified, in `verifier.rs`.
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
-use rustls::{AlertDescription, CertificateError, ClientConfig, RootCertStore};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{AlertDescription, CertificateError, ClientConfig, InconsistentKeys};
 use tokio_rustls::TlsConnector;
 
 use super::pem::Pem;
+use super::verifier::{Verifier, key_of_version_1};
 use crate::cluster::{Address, Stream};
 use crate::settings::{ClientSettings, invalid};
 use crate::{Error, ErrorKind, Operation};
+
+#[cfg(test)]
+mod tests;
 
 /// Where systems keep their CA bundle: Debian, Red Hat, SUSE, and the others.
 const SYSTEM_ROOTS: [&str; 4] = [
@@ -44,19 +50,20 @@ impl Tls {
         let mut provider = rustls::crypto::ring::default_provider();
         // The first group is the one offered, and P-384 costs several times the CPU time of the others.
         provider.kx_groups.sort_by_key(|group| group.name() == rustls::NamedGroup::secp384r1);
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
+        let (provider, roots) = (Arc::new(provider), roots.map_or_else(system_roots, Ok)?);
+        let verifier = Verifier::new(&roots, provider.signature_verification_algorithms, settings)?;
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .expect("ring supports TLS 1.2 and 1.3")
-            .with_root_certificates(root_store(&roots.map_or_else(system_roots, Ok)?)?);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match (own, key) {
             (None, None) => builder.with_no_client_auth(),
             (None, Some(key)) => return Err(key.problem("is set, but no ssl.certificate is")),
             // One file may hold both.
             (Some(own), key) => {
-                let key = key.as_ref().unwrap_or(&own);
-                builder
-                    .with_client_auth_cert(own.certificates()?, key.key()?)
-                    .map_err(|error| unusable(&own, key, error))?
+                let identity = identity(&own, key.as_ref().unwrap_or(&own), &provider, settings)?;
+                builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
             }
         };
         Ok(Some(Self(TlsConnector::from(Arc::new(config)))))
@@ -90,6 +97,8 @@ pub(crate) fn tls_error(address: &Address, error: &io::Error) -> Option<Error> {
         InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             "has a certificate that no trusted CA signed: set ssl.ca.location".into()
         }
+        InvalidCertificate(CertificateError::Expired) => "has an expired certificate".into(),
+        InvalidCertificate(CertificateError::NotValidYet) => "has a certificate that is not valid yet".into(),
         InvalidCertificate(problem) => match unverifiable(problem) {
             Some(cause) => format!("has a certificate that {cause}"),
             None => format!("has an unacceptable certificate: {problem}"),
@@ -120,6 +129,27 @@ pub(crate) fn tls_error(address: &Address, error: &io::Error) -> Option<Error> {
     Some(Error::new(Operation::Connect, ErrorKind::Tls, format!("{address} {what}")))
 }
 
+/// The client's own certificate with its key.
+fn identity(
+    own: &Pem,
+    key: &Pem,
+    provider: &CryptoProvider,
+    settings: &ClientSettings,
+) -> Result<CertifiedKey, Error> {
+    let (chain, private) = (own.certificates()?, key.key()?);
+    let public = chain.first().and_then(key_of_version_1);
+    let identity = match public.filter(|_| settings.allows_legacy_certificates) {
+        None => CertifiedKey::from_der(chain, private, provider),
+        Some(public) => provider.key_provider.load_private_key(private).and_then(|private| {
+            if private.public_key().is_some_and(|it| it != public) {
+                return Err(InconsistentKeys::KeyMismatch.into());
+            }
+            Ok(CertifiedKey::new(chain, private))
+        }),
+    };
+    identity.map_err(|error| unusable(own, key, error))
+}
+
 /// Why the client's own certificate and key cannot be used.
 fn unusable(own: &Pem, key: &Pem, error: rustls::Error) -> Error {
     let known = match &error {
@@ -138,15 +168,22 @@ fn unusable(own: &Pem, key: &Pem, error: rustls::Error) -> Error {
 
 /// Why rustls refuses a certificate that other Kafka clients take, and the fix. It completes "the certificate ...".
 fn unverifiable(problem: &CertificateError) -> Option<&'static str> {
-    const CAUSES: [(&str, &str); 3] = [
+    const CAUSES: [(&str, &str); 4] = [
         (
             "UnsupportedCertVersion",
             "is X.509 version 1, and version 3 is needed: add `-extfile <(echo \
-             basicConstraints=CA:FALSE)` to the `openssl x509 -req` that signs it",
+             basicConstraints=CA:FALSE)` to the `openssl x509 -req` that signs it, or set \
+             ssl.allow.legacy.certificates=true",
         ),
         (
             "CaUsedAsEndEntity",
-            "is marked as a CA: make it with `openssl req -x509 -addext basicConstraints=CA:FALSE`",
+            "is marked as a CA: make it with `openssl req -x509 -addext basicConstraints=CA:FALSE`, \
+             or trust it and set ssl.allow.legacy.certificates=true",
+        ),
+        (
+            "HostOnlyInCommonName",
+            "has the host only as its common name: give it a subjectAltName, or set \
+             ssl.allow.legacy.certificates=true",
         ),
         (
             "UnsupportedSignatureAlgorithm",
@@ -167,14 +204,4 @@ fn system_roots() -> Result<Pem, Error> {
         Some(path) => Pem::read("the system's roots", path),
         None => Err(invalid("the system has no file of trusted CAs: set ssl.ca.location")),
     }
-}
-
-fn root_store(roots: &Pem) -> Result<RootCertStore, Error> {
-    let mut store = RootCertStore::empty();
-    // System bundles hold some CA certificates that rustls cannot read.
-    let (usable, _) = store.add_parsable_certificates(roots.certificates()?);
-    if usable == 0 {
-        return Err(roots.problem("has no usable certificate"));
-    }
-    Ok(store)
 }

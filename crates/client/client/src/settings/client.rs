@@ -30,6 +30,9 @@ settings! {
         "ssl.certificate.pem" => certificate_pem: Option<Secret> = "";
         "ssl.key.location" => key_file: Option<String> = "";
         "ssl.key.pem" => key_pem: Option<Secret> = "";
+        /// Java turns it off with the empty text, and librdkafka with `none`.
+        "ssl.endpoint.identification.algorithm" => identification: Option<Identification> = "https";
+        "ssl.allow.legacy.certificates" => allows_legacy_certificates: bool = "false";
         "sasl.mechanism" => mechanism: Option<Mechanism> = "";
         "sasl.username" => user: Option<String> = "";
         "sasl.password" => password: Option<Secret> = "";
@@ -51,6 +54,13 @@ choice! {
         ScramSha256 = "SCRAM-SHA-256",
         ScramSha512 = "SCRAM-SHA-512",
         OAuthBearer = "OAUTHBEARER",
+    }
+}
+
+choice! {
+    pub(crate) enum Identification {
+        Https = "https",
+        None = "none",
     }
 }
 
