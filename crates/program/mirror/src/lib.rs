@@ -23,6 +23,7 @@ mod kafka;
 mod logs;
 mod patience;
 mod promote;
+pub mod properties;
 mod round;
 mod sync;
 mod topics;
