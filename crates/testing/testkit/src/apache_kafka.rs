@@ -1,6 +1,7 @@
 //! Apache Kafka on loopback, as the oracle for clients.
 
 use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -16,6 +17,9 @@ use crate::process::finish;
 
 const LOGIN_SETTINGS: &str = "listener.name.sasl_plaintext.";
 
+/// Version 0 of the request, with its length.
+const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0, 0];
+
 /// A JVM starts slowly beside others that are under load.
 const START_TIME_MAX: Duration = Duration::from_secs(180);
 
@@ -24,7 +28,7 @@ const START_TIME_MAX: Duration = Duration::from_secs(180);
 pub struct ApacheKafka {
     // The processes come first, so that they end before their directory is removed.
     process: Option<Jvm>,
-    _zookeeper: Option<Jvm>,
+    zookeeper: Option<Jvm>,
     tools: KafkaTools,
     directory: TempDir,
     address: SocketAddr,
@@ -124,7 +128,7 @@ impl ApacheKafka {
             let tools = KafkaTools::find_in(release.folder(), test)?;
             let directory = TempDir::new().expect("a directory");
             fs::write(directory.path().join("server.properties"), properties).expect("writable");
-            let _zookeeper =
+            let zookeeper =
                 has_zookeeper.then(|| Jvm::zookeeper(&tools, directory.path(), controller));
             if !has_zookeeper {
                 let mut format = tools.java("kafka.tools.StorageTool");
@@ -138,7 +142,7 @@ impl ApacheKafka {
                 login,
                 _ports: ports,
                 process: None,
-                _zookeeper,
+                zookeeper,
             });
         }
         // No node listens before a majority runs.
@@ -181,6 +185,15 @@ impl ApacheKafka {
 
     fn wait_until_listening(&mut self) {
         self.process.as_mut().expect("it was spawned").wait_until_listening(self.address);
+        // Kafka 2.8 opens its port long before it answers.
+        if self.zookeeper.is_some() {
+            let answer = TcpStream::connect(self.address).and_then(|mut stream| {
+                stream.set_read_timeout(Some(START_TIME_MAX))?;
+                stream.write_all(&API_VERSIONS)?;
+                stream.read_exact(&mut [0])
+            });
+            assert_in_time!(answer.is_ok(), "Apache Kafka does not answer: {answer:?}");
+        }
     }
 }
 
