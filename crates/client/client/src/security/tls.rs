@@ -123,6 +123,10 @@ pub(crate) fn tls_error(address: &Address, error: &io::Error) -> Option<Error> {
                 .into()
         }
         AlertReceived(alert) => format!("refused the TLS connection: {alert:?}"),
+        // This is how the refusal of a Kafka on Java 17 arrives in TLS 1.3.
+        rustls::Error::DecryptError => {
+            "sent a TLS message that cannot be decrypted: it may require a client certificate".into()
+        }
         InvalidMessage(_) => "does not speak TLS".into(),
         other => format!("failed in TLS: {other}"),
     };
