@@ -208,7 +208,12 @@ groups:
       - alert: ThalwegMirrorHalted
         expr: max by (topic) (thalweg_mirror_halted_partitions) > 0
         labels: { severity: critical }
-        annotations: { summary: "{{ $value }} partitions of {{ $labels.topic }} are no longer copied, so a group that moves can skip work" }
+        annotations: { summary: "{{ $value }} partitions of {{ $labels.topic }} are no longer copied, and the groups' offsets wait for them" }
+
+      - alert: ThalwegMirrorLateRecords
+        expr: max(thalweg_mirror_late_partitions) > 0
+        labels: { severity: critical }
+        annotations: { summary: "{{ $value }} promoted partitions have records at the source that are not here; see thalweg mirror status" }
 
       - alert: ThalwegMirrorProblems
         expr: max(thalweg_mirror_problems) > 0

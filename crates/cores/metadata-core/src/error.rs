@@ -217,6 +217,8 @@ pub enum Error {
     // Mirrors
     #[error("topic {topic}: {reason}")]
     Mirror { topic: String, reason: MirrorRefusal },
+    #[error("the mirrors would have more than {0} recorded owners")]
+    TooManyOwners(usize),
 
     // Quorum
     #[error(
@@ -345,7 +347,7 @@ impl Error {
                 ErrorCode::InvalidUpdateVersion
             }
             Self::Mirror { reason: MirrorRefusal::Changed, .. } => ErrorCode::InvalidUpdateVersion,
-            Self::Mirror { .. } => ErrorCode::PolicyViolation,
+            Self::Mirror { .. } | Self::TooManyOwners(_) => ErrorCode::PolicyViolation,
             Self::InvalidRemoteLog(_) => ErrorCode::InvalidRequest,
             Self::NotRestored
             | Self::RestoreOfItself

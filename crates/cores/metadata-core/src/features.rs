@@ -34,10 +34,18 @@ pub const HAS_BUCKET: &str = "bucket";
 pub const GROUP_VERSION: &str = "group.version";
 
 /// Mirror topics. A broker of release 0.3.0 would let clients write to them.
+///
+/// Level 2 records which side owns what, in facts that release 0.4.0 cannot read.
 pub const MIRROR_VERSION: &str = "mirror.version";
 
 pub(crate) const MIRROR_LEVEL: RequiredLevel =
     RequiredLevel { feature: MIRROR_VERSION, level: 1, subject: "a mirror" };
+
+pub(crate) const OWNERS_LEVEL: RequiredLevel = RequiredLevel {
+    feature: MIRROR_VERSION,
+    level: 2,
+    subject: "recording what a mirror has handed over",
+};
 
 /// Users, ACLs, roles and quotas. Release 0.1.0 cannot read their facts, and would enforce nothing.
 ///
@@ -120,8 +128,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: MIRROR_VERSION,
         level_min: 0,
-        level_max: 1,
-        level_default: 1,
+        level_max: 2,
+        level_default: 2,
         is_reversible: false,
     },
     Feature {
@@ -305,6 +313,8 @@ impl Record {
                 level: 1,
                 subject: "restoring deleted topics",
             }),
+            Self::OwnerChanged(_) => Some(OWNERS_LEVEL),
+            Self::MirrorChanged { mirror, .. } if mirror.needs_owners_level() => Some(OWNERS_LEVEL),
             Self::MirrorChanged { .. } => Some(MIRROR_LEVEL),
             Self::ClusterCreated { .. }
             | Self::NodeIdAllocated { .. }

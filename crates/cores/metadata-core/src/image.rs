@@ -29,7 +29,7 @@ use thalweg_types::{
 use crate::features::SupportedFeatures;
 use crate::key::Key;
 use crate::lineage::Lineage;
-use crate::mirror::Mirror;
+use crate::mirror::{Mirror, Owned, Owner, Ownership};
 use crate::record::{ConfigResource, Degradation, Endpoint, LeaderRecovery, NodeRole, Record};
 use crate::sender::Fingerprint;
 use crate::shared_map::SharedMap;
@@ -70,6 +70,8 @@ pub struct Image {
     remote_logs: RemoteLogs,
     trash: Trash,
     mirrors: Arc<SharedMap<TopicId, Arc<Mirror>>>,
+    /// By the source's cluster id.
+    owners: Arc<BTreeMap<(String, Owned), Owner>>,
 }
 
 /// Where in the metadata log an image or fact stands.
@@ -179,6 +181,7 @@ impl Default for Image {
             remote_logs: RemoteLogs::default(),
             trash: Trash::default(),
             mirrors: Arc::default(),
+            owners: Arc::default(),
         }
     }
 }
@@ -262,6 +265,7 @@ impl Image {
             Record::BackupRemoved { number } => self.remote_logs.set_backup(*number, None),
             Record::RestorationChanged(it) => self.remote_logs.restoration = Some(*it),
             Record::MirrorChanged { topic_id, mirror } => self.set_mirror(*topic_id, mirror),
+            Record::OwnerChanged(it) => self.set_owner(it),
             Record::VoterRetired { voter_id } => self.retire_voter(*voter_id),
             Record::ProducerIdsAllocated { next_producer_id } => {
                 self.next_producer_id = *next_producer_id;
@@ -385,6 +389,13 @@ impl Image {
                 topic_id: *topic_id,
                 mirror: Mirror::clone(mirror),
             }),
+            Key::Owner(source, owned) => self.owner(source, owned).map(|owner| {
+                Record::OwnerChanged(Ownership {
+                    source: source.clone(),
+                    owned: owned.clone(),
+                    owner: Some(owner),
+                })
+            }),
             Key::Restoration => self.restoration().map(Record::RestorationChanged),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
@@ -430,6 +441,7 @@ impl Image {
             .chain([Key::Restoration])
             .chain(self.renamed_topics().keys().copied().map(Key::Trash))
             .chain(self.mirrors.keys().copied().map(Key::Mirror))
+            .chain(self.owners().map(|it| Key::Owner(it.source, it.owned)))
             .collect()
     }
 

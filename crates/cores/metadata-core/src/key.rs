@@ -21,11 +21,13 @@
 //! 15                              the backup that the cluster was filled from
 //! 16 topic_id[16]                 that a topic is or was in the trash
 //! 17 topic_id[16]                 a topic's mirror
+//! 18 ...                          the owner of something mirrored: see `mirror/owners.rs`
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
 
 use crate::access::SecurityKey;
+use crate::mirror::Owned;
 use crate::record::ConfigResource;
 
 /// One entity of the metadata.
@@ -48,6 +50,7 @@ pub enum Key {
     Restoration,
     Trash(TopicId),
     Mirror(TopicId),
+    Owner(String, Owned),
 }
 
 impl Key {
@@ -94,6 +97,10 @@ impl Key {
             Self::Mirror(topic_id) => {
                 bytes.push(17);
                 bytes.extend(topic_id.0.as_bytes());
+            }
+            Self::Owner(source, owned) => {
+                bytes.push(18);
+                owned.push_key(source, &mut bytes);
             }
             Self::Coordinator(id) => {
                 bytes.push(8);

@@ -30,7 +30,7 @@
 //! | S5 | authorization | `access.rs`, `decide/security.rs` |
 //! | O2, O3 | tiered storage, backups, restores | `decide/remote_logs.rs`, `decide/backups.rs`, `decide/restore.rs` |
 //! | | deleted topics that can be restored | `image/trash.rs`, `decide/trash.rs` |
-//! | N3, N8 | mirror topics | `mirror.rs`, `decide/mirrors.rs` |
+//! | N3, N8, N9 | mirror topics | `mirror.rs`, `decide/mirrors.rs` |
 //! | | the order of a rolling restart | `rolling.rs` |
 //! | BAL1 to BAL7 | planning moves, and carrying them out | `placement.rs`, `balancer.rs`, `decide/balancing.rs` |
 //! | | topic creation | `decide/topics.rs` |
@@ -88,7 +88,8 @@ pub use image::{
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};
 pub use mirror::{
-    Halt, HaltCause, Mirror, MirrorSource, MirrorState, WAY_BACK_LEASE_MS, WayBackLeases,
+    Halt, HaltCause, Mirror, MirrorSource, MirrorState, Owned, Owner, Ownership, WAY_BACK_LEASE_MS,
+    WayBackLeases,
 };
 pub use placement::{
     BrokerLoad, Disk, Evening, Goal, Move, Obstacle, ObstacleKind, PartitionUsage, Plan, Reason,

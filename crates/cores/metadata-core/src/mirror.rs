@@ -8,14 +8,16 @@
 //! An ordinary topic can be demoted too. A deleted topic loses the fact, so a restored one never resumes by itself.
 
 mod leases;
+mod owners;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use thalweg_invariants::{Mutant, mutant};
-use thalweg_types::{PartitionIndex, Timestamp, TopicId};
+use thalweg_types::{Offset, PartitionIndex, Timestamp, TopicId};
 
 pub use leases::{WAY_BACK_LEASE_MS, WayBackLeases};
+pub use owners::{Owned, Owner, Ownership};
 
 /// What the cluster knows of a topic that mirrors another cluster's, or once did.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +37,12 @@ pub struct Mirror {
     /// The start of the last complete round, also renewed rarely.
     pub recovery_point: Option<Timestamp>,
     pub halts: BTreeMap<HaltCause, Halt>,
+    /// Of a promoted topic: it has all the source's records before these offsets. Later ones came too late (N7).
+    pub source_ends: BTreeMap<PartitionIndex, Offset>,
+    /// The source's configs as they were last copied, without those that have their default. One that differs from them was set here.
+    pub followed_configs: Option<BTreeMap<String, String>>,
+    /// It keeps its own retention while it mirrors, because following the source's log start would delete records that only it has.
+    pub keeps_history: bool,
 }
 
 /// The topic of the same name in the other cluster.
@@ -80,6 +88,11 @@ impl Mirror {
     /// Whether the copier has records to move, in either direction.
     pub fn is_copied(&self) -> bool {
         self.state != MirrorState::Promoted || self.writes_back
+    }
+
+    /// Whether it has a field that release 0.4.0 would drop.
+    pub(crate) fn needs_owners_level(&self) -> bool {
+        self.keeps_history || self.followed_configs.is_some() || !self.source_ends.is_empty()
     }
 
     pub fn is_halted(&self, partition: PartitionIndex) -> bool {

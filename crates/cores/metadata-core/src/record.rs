@@ -17,7 +17,7 @@ use crate::features::SupportedFeatures;
 use crate::image::{Defaults, Partition};
 use crate::key::Key;
 use crate::lineage::Lineage;
-use crate::mirror::Mirror;
+use crate::mirror::{Mirror, Ownership};
 use crate::sender::Fingerprint;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -142,6 +142,7 @@ pub enum Record {
         topic_id: TopicId,
         mirror: Mirror,
     },
+    OwnerChanged(Ownership),
 }
 
 /// The backup that a cluster was filled from.
@@ -270,6 +271,7 @@ impl Record {
             }
             Self::RestorationChanged(_) => Key::Restoration,
             Self::MirrorChanged { topic_id, .. } => Key::Mirror(*topic_id),
+            Self::OwnerChanged(it) => Key::Owner(it.source.clone(), it.owned.clone()),
         }
     }
 

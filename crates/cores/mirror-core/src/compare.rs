@@ -21,6 +21,7 @@ pub struct Comparison {
     /// Neither log is compacted, so each must have all that the other has.
     is_dense: bool,
     matched: u64,
+    matched_end: Option<Offset>,
     /// By transaction: its first record here for which the source has a filler. It must not commit.
     filled: BTreeMap<ProducerId, Offset>,
 }
@@ -38,12 +39,17 @@ pub fn common(ours: Bounds, theirs: Bounds) -> Range<Offset> {
 
 impl Comparison {
     pub fn new(is_dense: bool) -> Self {
-        Self { is_dense, matched: 0, filled: BTreeMap::new() }
+        Self { is_dense, matched: 0, matched_end: None, filled: BTreeMap::new() }
     }
 
     /// The records and markers that both logs were seen to have.
     pub fn matched(&self) -> u64 {
         self.matched
+    }
+
+    /// The offset after the last of them.
+    pub fn matched_end(&self) -> Option<Offset> {
+        self.matched_end
     }
 
     /// Takes the entries that both logs have in one range of offsets.
@@ -80,6 +86,7 @@ impl Comparison {
             | (None | Some(Kind::Filler), None) => return Ok(()),
             (Some(one), Some(other)) if are_equal(one, other) => {
                 self.matched += 1;
+                self.matched_end = Some(Offset(offset.0 + 1));
                 return Ok(());
             }
             (Some(_), Some(_)) => "the two logs have different records",

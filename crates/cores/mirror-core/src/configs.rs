@@ -12,6 +12,10 @@ pub type Configs = BTreeMap<String, String>;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DELETE_RETENTION: &str = "delete.retention.ms";
 const MESSAGE_BYTES: &str = "max.message.bytes";
+const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+
+/// Before Kafka 3.6 this one config limits timestamps in both directions, and until 4.0 it stands in for the two that are not set.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
 
 pub const FOLLOWED: [&str; 17] = [
     CLEANUP_POLICY,
@@ -62,6 +66,73 @@ pub fn changes(source: &Configs, present: Option<&Configs>) -> Changes {
     changes
 }
 
+/// The followed configs of a topic at the source, whose values `get` has.
+pub fn of_source(get: impl Fn(&str) -> Option<String>) -> Configs {
+    let value = |name: &str| {
+        let is_limit = name.starts_with("message.timestamp.") && name.ends_with(".max.ms");
+        let is_unset = is_limit && get(name).is_none_or(|it| it == i64::MAX.to_string());
+        get(TIMESTAMP_DIFFERENCE).filter(|_| is_unset).or_else(|| get(name))
+    };
+    FOLLOWED.iter().filter_map(|name| Some(((*name).to_owned(), value(name)?))).collect()
+}
+
+/// What one look at both sides' configs leads to (N9).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Following {
+    pub changes: Changes,
+    /// Those that were set here, and so stay as they are.
+    pub own: Configs,
+    /// What to record once the changes are made.
+    pub followed: Configs,
+}
+
+/// A config follows `source` if it still has the value that was last `followed`. Without such a record, all do.
+pub fn follow(
+    source: &Configs,
+    present: &Configs,
+    followed: Option<&Configs>,
+    keeps_history: bool,
+) -> Following {
+    let mut next = Following { changes: changes(source, Some(present)), ..Following::default() };
+    for name in FOLLOWED {
+        let plain = |value: &str| topic_value(name, value).unwrap_or_else(|_| value.to_owned());
+        let default = plain(topic_config(name).and_then(|it| it.default).unwrap_or_default());
+        let here = present.get(name).map_or_else(|| default.clone(), |it| plain(it));
+        let last = followed.map_or(&here, |it| it.get(name).unwrap_or(&default)).clone();
+        let is_own = here != last || (keeps_history && RETENTION.contains(&name));
+        let value = match next.changes.set.get(name).cloned() {
+            Some(_) if is_own => {
+                next.changes.set.remove(name);
+                next.own.insert(name.to_owned(), here);
+                last
+            }
+            wanted => wanted.unwrap_or(here),
+        };
+        next.followed.extend((value != default).then(|| (name.to_owned(), value)));
+    }
+    next
+}
+
+/// Whether retention may leave `one` topic a record that it takes from the `other`.
+pub fn keeps_longer(one: &Configs, other: &Configs) -> bool {
+    RETENTION.iter().any(|name| retention(one, name) > retention(other, name))
+}
+
+/// Whether only DeleteRecords takes a topic's records, as in the repartition topics of Kafka Streams.
+pub fn is_never_cleaned(configs: &Configs) -> bool {
+    tombstone_life_ms(configs).is_none()
+        && RETENTION.iter().all(|name| retention(configs, name) == u64::MAX)
+}
+
+fn allows_deletion(configs: &Configs) -> bool {
+    configs.get(CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"))
+}
+
+fn retention(configs: &Configs, name: &str) -> u64 {
+    let limit = number(configs, name).filter(|_| allows_deletion(configs));
+    limit.and_then(|it| it.try_into().ok()).unwrap_or(u64::MAX)
+}
+
 /// How long a topic keeps tombstones and markers. `None` if it is not compacted.
 pub fn tombstone_life_ms(configs: &Configs) -> Option<i64> {
     configs.get(CLEANUP_POLICY).filter(|policy| policy.contains("compact"))?;
@@ -82,6 +153,33 @@ mod tests {
 
     fn configs(pairs: &[(&str, &str)]) -> Configs {
         pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_value_that_was_set_here_stays_until_it_equals_the_sources_again() {
+        let kept = |ms| configs(&[("retention.ms", ms)]);
+        let first = follow(&kept("1000"), &kept("7"), None, false);
+        assert_eq!((&first.changes.set, &first.followed), (&kept("1000"), &kept("1000")));
+        let next = |here, keeps| follow(&kept("2000"), &kept(here), Some(&first.followed), keeps);
+        assert_eq!(next("1000", false).changes.set, kept("2000"));
+        assert_eq!(
+            next("-1", false),
+            Following { own: kept("-1"), followed: kept("1000"), ..Following::default() }
+        );
+        assert_eq!(next("1000", true).own, kept("1000"));
+        assert_eq!(next("2000", false).followed, kept("2000"));
+    }
+
+    #[test]
+    fn an_old_kafkas_limit_on_timestamps_holds_in_both_directions() {
+        let found = of_source(|name| (name == TIMESTAMP_DIFFERENCE).then(|| "5".to_owned()));
+        assert_eq!(
+            found,
+            configs(&[
+                ("message.timestamp.after.max.ms", "5"),
+                ("message.timestamp.before.max.ms", "5")
+            ])
+        );
     }
 
     #[test]

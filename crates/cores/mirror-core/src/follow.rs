@@ -11,7 +11,7 @@ use thalweg_types::{BATCH_BYTES_MAX, LeaderEpoch, Offset, Timestamp};
 use crate::{Bounds, Halt};
 
 /// Every record format has its number at this place.
-const MAGIC_POSITION: usize = 16;
+pub(crate) const MAGIC_POSITION: usize = 16;
 
 /// The source's answer for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +34,19 @@ pub struct Append {
 }
 
 impl Fetched {
+    /// For a `copy` that keeps its history. It cannot pass over a gap, in which the marker of an open transaction may have been.
+    pub fn without_log_start(self, copy: Bounds) -> Result<Self, Halt> {
+        if self.start <= copy.end {
+            return Ok(Self { start: copy.start, ..self });
+        } else if copy.is_empty() {
+            return Ok(self);
+        }
+        Err(Halt::diverged(format!(
+            "it ends at offset {} here and begins at {} at the source, and going on would delete its history",
+            copy.end, self.start
+        )))
+    }
+
     /// Whether the source has records from `offset` on, but has not sent a whole batch.
     pub fn is_short_of(&self, offset: Offset) -> bool {
         offset < self.end && whole_batches(&self.batches).next().is_none()

@@ -3,11 +3,12 @@
 //! | rule | what | where |
 //! |---|---|---|
 //! | | which topics and groups are meant, and how each topic stands | `selection.rs`, `survey.rs`, `configs.rs` |
-//! | N1, N4 | what to append, and when a compacted topic is stale | `follow.rs` |
+//! | N1, N4 | what to append, and when a compacted topic is stale | `follow.rs`, `old_formats.rs` |
 //! | N4 | whether two logs contradict each other | `entry.rs`, `compare.rs`, `last_values.rs` |
 //! | N6 | when a round is complete, and which offsets it commits | `round.rs` |
-//! | N7 | when a planned promotion loses nothing | `promotion.rs` |
+//! | N7 | when a planned promotion loses nothing, and what came too late for it | `promotion.rs`, `silence.rs`, `late.rs` |
 //! | N8 | the requests that give Kafka the same offsets | `way_back.rs` |
+//! | N9 | which side owns what | `owners.rs` |
 //! | | lag and the time left | `pace.rs` |
 //!
 //! The servers' rules are in `metadata-core/src/mirror.rs` (N3) and `log-core/src/mirror.rs` (N2, N5).
@@ -17,11 +18,14 @@ pub mod configs;
 mod entry;
 pub mod follow;
 mod last_values;
+pub mod late;
 pub mod old_formats;
+mod owners;
 mod pace;
 pub mod promotion;
 pub mod round;
 mod selection;
+pub mod silence;
 pub mod survey;
 #[cfg(test)]
 mod test_log;
@@ -35,8 +39,9 @@ use thalweg_types::{Offset, TopicPartition};
 
 pub use entry::{Entry, entries};
 pub use last_values::LastValues;
+pub use owners::Owners;
 pub use pace::{Pace, Progress};
-pub use selection::{Patterns, Selection};
+pub use selection::{Patterns, RETURN_GROUP, Selection};
 
 /// Where a log begins and ends, as its readers see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,8 +72,6 @@ pub struct Halt {
 /// What a round or a command waits for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
-    /// The source's end has moved within the last seconds.
-    Written(TopicPartition),
     OpenTransaction {
         at: TopicPartition,
         first: Offset,
@@ -87,6 +90,16 @@ impl Bounds {
     }
 }
 
+impl Direction {
+    /// Where things come from and where they go, as a message says it.
+    pub fn places(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Forward => ("at the source", "here"),
+            Self::Back => ("here", "at the source"),
+        }
+    }
+}
+
 impl Halt {
     pub fn diverged(reason: impl Into<String>) -> Self {
         Self { cause: HaltCause::Diverged, reason: reason.into() }
@@ -95,14 +108,20 @@ impl Halt {
 
 impl From<BatchError> for Halt {
     fn from(error: BatchError) -> Self {
-        Self { cause: HaltCause::Unreadable, reason: error.to_string() }
+        let reason = match error {
+            // A sound one has been converted.
+            BatchError::Magic(format @ (0 | 1)) => {
+                format!("a message of format {format} is corrupt or too large")
+            }
+            error => error.to_string(),
+        };
+        Self { cause: HaltCause::Unreadable, reason }
     }
 }
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Written(at) => write!(f, "{at} is still written at the source"),
             Self::OpenTransaction { at, first } => {
                 write!(f, "{at} has a transaction open since offset {first}")
             }

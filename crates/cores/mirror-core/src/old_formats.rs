@@ -13,12 +13,12 @@ use thalweg_log_core::compaction::stored_records;
 use thalweg_record::{BatchBuilder, Batches, LENGTH_PREFIX_BYTES, stamp, stamp_log_append_time};
 use thalweg_types::{BATCH_BYTES_MAX, CompressionType, LeaderEpoch, Offset, Timestamp};
 
+use crate::follow::MAGIC_POSITION;
+
 mod decompress;
 #[cfg(test)]
 mod tests;
 
-/// Every record format has its number at this place. The old CRC covers everything from here on.
-const MAGIC_POSITION: usize = 16;
 const CODEC_BITS: u8 = 0x07;
 const APPEND_TIME_BIT: u8 = 0x08;
 

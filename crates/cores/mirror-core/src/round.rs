@@ -6,9 +6,11 @@
 use std::collections::BTreeMap;
 
 use thalweg_invariants::{Mutant, mutant};
+use thalweg_metadata_core::MirrorState;
 use thalweg_types::{LeaderEpoch, Offset, TopicPartition};
 
-use crate::{Bounds, Obstacle};
+use crate::survey::{Standing, Topic};
+use crate::{Bounds, Direction, Obstacle};
 
 /// A group's position in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,26 +35,70 @@ pub fn obstacle(at: &TopicPartition, end: Offset, copy: Bounds) -> Option<Obstac
     }
 }
 
-/// What to commit where the group has `present`, if its origin has `read` now and had `before` in the last round.
-///
-/// An offset moves back only if it has done so at its origin. Otherwise a slow round would undo a later one, or the work of a group that has
-/// moved already.
-pub fn to_commit(
-    read: &Committed,
-    before: Option<&Committed>,
-    present: Option<&Committed>,
-) -> Option<Committed> {
-    let is_due = match (present, before) {
-        (None, _) => true,
-        (Some(_), Some(before)) if before == read => false,
-        (Some(present), _) if present.offset == read.offset => present.metadata != read.metadata,
-        (Some(_), Some(before)) if read.offset < before.offset => true,
-        (Some(_), None) if mutant!(Mutant::M100) => true,
-        (Some(present), _) => present.offset < read.offset,
+/// Why no offset may follow in `direction`: records of this topic do not arrive, and any group may have written them.
+pub fn hold(topic: &Topic, direction: Direction) -> Option<String> {
+    let (there, here) = topic.partition_counts();
+    let has_halted = topic.is(|it| !it.halts.is_empty());
+    let is_due = topic.is(|it| it.is_copied() && it.writes_back == (direction == Direction::Back));
+    let why = match (topic.standing, direction) {
+        (Standing::InUse, Direction::Forward) => "is not copied",
+        _ if !is_due => return None,
+        // The source has deleted it, so what a group wrote there is gone on purpose.
+        (Standing::Unlisted, Direction::Forward) if has_halted => return None,
+        _ if has_halted => "has halted",
+        _ if topic.direction().is_none() => "is not copied at present",
+        (_, Direction::Back) if here > there => "has partitions that the source lacks",
+        _ => return None,
     };
-    // With an epoch that the other cluster's leaders have not reached, Java's consumer silently reads nothing.
-    let leader_epoch = if mutant!(Mutant::M89) { read.leader_epoch } else { LeaderEpoch::NONE };
-    is_due.then(|| Committed { leader_epoch, ..read.clone() })
+    Some(format!("topic {} {why}, so a group that writes to it could skip work", topic.name))
+}
+
+/// Whether the offsets here are left from before a demotion that may have lost their results. The source's then replace them.
+pub fn has_void_offsets(topic: &Topic) -> bool {
+    topic.is(|it| it.state != MirrorState::Promoted && it.epoch > 1 && it.recovery_point.is_none())
+}
+
+/// One group's offsets in one partition, as a round sees them.
+#[derive(Debug, Clone, Copy)]
+pub struct Positions<'a> {
+    /// At their owner: when the round began, in the round before, and after `present` was read.
+    pub read: &'a Committed,
+    pub before: Option<&'a Committed>,
+    pub latest: Offset,
+    /// On the other side.
+    pub present: Option<&'a Committed>,
+    /// See [`has_void_offsets`].
+    pub is_void: bool,
+}
+
+impl Positions<'_> {
+    /// Whether the round commits `read`.
+    ///
+    /// A copy that is ahead was read on trial, or its group has moved without a command. It moves back only when the owner shows that the
+    /// group still lives there. Until then the operator is asked.
+    pub fn is_due(self) -> bool {
+        let Self { read, before, latest, present: Some(present), is_void } = self else {
+            return true;
+        };
+        if present.offset <= read.offset {
+            before != Some(read)
+                && (present.offset, &present.metadata) != (read.offset, &read.metadata)
+        } else {
+            let has_changed =
+                before.map_or_else(|| mutant!(Mutant::M100), |it| it.offset != read.offset);
+            // Otherwise a slow round would undo a later one.
+            latest < present.offset && (has_changed || is_void)
+        }
+    }
+}
+
+impl Committed {
+    /// With an epoch that the other cluster's leaders have not reached, Java's consumer silently reads nothing.
+    #[must_use]
+    pub fn for_other_side(&self) -> Self {
+        let leader_epoch = if mutant!(Mutant::M89) { self.leader_epoch } else { LeaderEpoch::NONE };
+        Self { leader_epoch, ..self.clone() }
+    }
 }
 
 #[cfg(test)]
@@ -68,23 +114,29 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_moves_back_only_after_a_reset_at_its_origin() {
-        let commits = |read, before: Option<i64>, present: Option<i64>| {
+    fn a_copy_moves_back_only_when_its_owner_shows_life_or_after_a_demotion() {
+        let commits = |[read, latest]: [i64; 2],
+                       before: Option<i64>,
+                       present: Option<i64>,
+                       is_void| {
             let (before, present) = (before.map(committed), present.map(committed));
-            to_commit(&committed(read), before.as_ref(), present.as_ref()).is_some()
+            let (before, present) = (before.as_ref(), present.as_ref());
+            Positions { read: &committed(read), before, latest: Offset(latest), present, is_void }
+                .is_due()
         };
-        assert!(commits(5, Some(5), None), "it is missing");
-        assert!(commits(7, None, Some(5)) && commits(7, Some(5), Some(5)));
-        assert!(commits(3, Some(5), Some(5)), "a reset");
-        assert!(!commits(3, None, Some(5)), "the first round");
-        assert!(!commits(4, Some(3), Some(5)), "a slow round");
-        assert!(!commits(5, Some(5), Some(0)), "a reset of the copy");
+        assert!(commits([5, 5], Some(5), None, false), "it is missing");
+        assert!(commits([7, 7], None, Some(5), false) && commits([7, 7], Some(5), Some(5), false));
+        assert!(commits([3, 3], Some(5), Some(5), false), "a reset");
+        assert!(commits([4, 4], Some(3), Some(9), false), "a trial, and the real group goes on");
+        assert!(commits([3, 3], None, Some(5), true), "the old side after a disaster");
+        assert!(!commits([3, 3], None, Some(5), false), "it may have moved");
+        assert!(!commits([4, 5], Some(3), Some(5), false), "a slow round");
+        assert!(!commits([5, 5], Some(5), Some(0), false), "a reset of the copy");
     }
 
     #[test]
     fn it_keeps_its_metadata_and_loses_its_epoch() {
         let expected = Committed { leader_epoch: LeaderEpoch::NONE, ..committed(5) };
-        let other = Committed { metadata: String::new(), ..committed(5) };
-        assert_eq!(to_commit(&committed(5), None, Some(&other)), Some(expected));
+        assert_eq!(committed(5).for_other_side(), expected);
     }
 }

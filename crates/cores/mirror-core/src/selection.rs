@@ -1,5 +1,8 @@
 //! The topics and groups that a mirror is about.
 
+/// The source's group whose offsets mark the partitions that have returned while this cluster was down (N8).
+pub const RETURN_GROUP: &str = "thalweg-mirror-returned";
+
 /// Names, in which `*` stands for any run of characters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Patterns {
@@ -28,12 +31,32 @@ impl Patterns {
         let is_unused = |pattern: &&str| !names.clone().any(|name| matches(pattern, name));
         self.included.iter().map(String::as_str).filter(is_unused).collect()
     }
+
+    /// The patterns that would match more of `names` if their `.*` meant what it does to MirrorMaker. Each comes with such a name, and
+    /// with whether it matches any name as it is.
+    pub fn misread<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str> + Clone,
+    ) -> Vec<(&str, &'a str, bool)> {
+        let dotted = self.included.iter().chain(&self.excluded).filter(|it| it.contains(".*"));
+        let misread = dotted.filter_map(|pattern| {
+            let meant = pattern.replace(".*", "*");
+            let name = names.clone().find(|it| matches(&meant, it) && !matches(pattern, it))?;
+            Some((pattern.as_str(), name, names.clone().any(|it| matches(pattern, it))))
+        });
+        misread.collect()
+    }
 }
 
 impl Selection {
     /// Each cluster has its own internal topics, whose names begin with two underscores.
     pub fn has_topic(&self, name: &str) -> bool {
         !name.starts_with("__") && self.topics.matches(name)
+    }
+
+    /// Old clients commit under the empty id, which names no group here.
+    pub fn has_group(&self, id: &str) -> bool {
+        !id.is_empty() && id != RETURN_GROUP && self.groups.matches(id)
     }
 }
 
@@ -50,6 +73,13 @@ fn matches(pattern: &str, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dot_before_a_star_is_named_only_where_it_makes_a_difference() {
+        let patterns = Patterns { included: vec!["shop.*".into()], excluded: vec!["pii.*".into()] };
+        let names = ["shop.orders", "pii-customers"];
+        assert_eq!(patterns.misread(names.into_iter()), [("pii.*", "pii-customers", false)]);
+    }
 
     #[test]
     fn a_star_stands_for_any_run_and_the_rest_is_literal() {

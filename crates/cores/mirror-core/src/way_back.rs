@@ -50,7 +50,7 @@ pub fn filler_producer(index: i64) -> ProducerId {
     ProducerId(FIRST_FILLER + index)
 }
 
-pub(crate) fn is_filler(producer: ProducerId) -> bool {
+pub fn is_filler(producer: ProducerId) -> bool {
     (FIRST_FILLER..FIRST_FILLER + FILLERS_MAX).contains(&producer.0)
 }
 
@@ -71,12 +71,42 @@ pub fn steps(
     offsets: Range<Offset>,
     message_bytes_max: usize,
 ) -> Result<VecDeque<Step>, BatchError> {
-    // Compression can make a batch a little larger.
-    let bytes_max = BATCH_BYTES_MAX.min(message_bytes_max / 2);
-    let mut plan = Plan { steps: VecDeque::new(), open: None, end: offsets.start };
-    for batch in Batches::new(committed) {
+    let mut plan = Plan::new(offsets.start, message_bytes_max);
+    each_record(committed, |record, codec| {
+        if offsets.contains(&record.offset) {
+            plan.fill_to(record.offset)?;
+            plan.push(record, codec)?;
+        }
+        Ok(())
+    })?;
+    plan.fill_to(offsets.end)?;
+    plan.close()?;
+    Ok(plan.steps)
+}
+
+/// Batches without a producer that have the wanted records of `batches`, and no gaps.
+pub(crate) fn repacked(
+    batches: &[u8],
+    is_wanted: impl Fn(Offset) -> bool,
+    message_bytes_max: usize,
+) -> Result<Vec<BytesMut>, BatchError> {
+    let mut plan = Plan::new(Offset::ZERO, message_bytes_max);
+    each_record(
+        batches,
+        |record, codec| if is_wanted(record.offset) { plan.push(record, codec) } else { Ok(()) },
+    )?;
+    plan.close()?;
+    let batch = |step| if let Step::Produce(batch, _) = step { Some(batch) } else { None };
+    Ok(plan.steps.into_iter().filter_map(batch).collect())
+}
+
+fn each_record(
+    batches: &[u8],
+    mut take: impl FnMut(Record<'_>, CompressionType) -> Result<(), BatchError>,
+) -> Result<(), BatchError> {
+    for batch in Batches::new(batches) {
         let (header, batch) = batch?;
-        if header.is_empty() {
+        if header.is_empty() || header.attributes.is_control() {
             continue;
         }
         let codec = header
@@ -84,15 +114,10 @@ pub fn steps(
             .compression()
             .ok_or_else(|| BatchError::Codec(header.attributes.codec()))?;
         for record in &stored_records(batch)? {
-            let record = record?;
-            if offsets.contains(&record.offset) {
-                plan.push(record, codec, bytes_max)?;
-            }
+            take(record?, codec)?;
         }
     }
-    plan.fill_to(offsets.end)?;
-    plan.close()?;
-    Ok(plan.steps)
+    Ok(())
 }
 
 /// Records with consecutive offsets are joined into large batches, because each batch costs a round trip.
@@ -100,21 +125,22 @@ struct Plan {
     steps: VecDeque<Step>,
     open: Option<(CompressionType, BatchBuilder)>,
     end: Offset,
+    bytes_max: usize,
 }
 
 impl Plan {
-    fn push(
-        &mut self,
-        record: Record<'_>,
-        codec: CompressionType,
-        bytes_max: usize,
-    ) -> Result<(), BatchError> {
-        self.fill_to(record.offset)?;
+    fn new(end: Offset, message_bytes_max: usize) -> Self {
+        // Compression can make a batch a little larger.
+        let bytes_max = BATCH_BYTES_MAX.min(message_bytes_max / 2);
+        Self { steps: VecDeque::new(), open: None, end, bytes_max }
+    }
+
+    fn push(&mut self, record: Record<'_>, codec: CompressionType) -> Result<(), BatchError> {
         let parts = [record.key, record.value, Some(record.headers.encoded())];
         let bytes =
             RECORD_OVERHEAD_BYTES + parts.iter().flatten().map(|it| it.len()).sum::<usize>();
         let fits = |(its, open): &(_, BatchBuilder)| {
-            *its == codec && open.size_estimate() + bytes <= bytes_max
+            *its == codec && open.size_estimate() + bytes <= self.bytes_max
         };
         if !self.open.as_ref().is_some_and(fits) {
             self.close()?;

@@ -6,17 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use thalweg_env::Clock;
-use thalweg_metadata_core::{AlterMirror, MirrorChange, MirrorProgress, MirrorSource};
+use thalweg_metadata_core::{
+    AlterMirror, Mirror, MirrorChange, MirrorProgress, MirrorSource, Ownership,
+};
 use thalweg_mirror_core::configs::Configs;
 use thalweg_mirror_core::follow::{Append, Fetched};
 use thalweg_mirror_core::round::Offsets;
-use thalweg_mirror_core::survey::{Pair, Registry, SourceView, Survey, TargetTopic};
+use thalweg_mirror_core::survey::{Pair, Registry, SourceView, Survey, TargetView};
 use thalweg_mirror_core::{Bounds, Direction, Progress, Selection};
-use thalweg_types::{ErrorCode, Offset, ProducerId, TopicId, TopicName, TopicPartition};
+use thalweg_types::{ErrorCode, Offset, ProducerId, Timestamp, TopicId, TopicName, TopicPartition};
 
-use crate::Error;
+use crate::{Error, Plan, SourceWriter};
 
 /// What both sides offer.
 #[async_trait]
@@ -36,11 +38,9 @@ pub trait Cluster: Send + Sync {
 
     /// A group that does not exist has none.
     async fn offsets(&self, group: &Group, must_be_stable: bool) -> Result<GroupOffsets, Error>;
-
-    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error>;
 }
 
-/// The other cluster.
+/// The other cluster, as far as it is only read. [`SourceWriter`] has the rest.
 #[async_trait]
 pub trait Source: Cluster {
     async fn describe(&self) -> Result<SourceView, Error>;
@@ -52,19 +52,14 @@ pub trait Source: Cluster {
     async fn fetch(&self, wanted: &[(Pair, Offset)], bytes_max: u32)
     -> Vec<Result<Fetched, Error>>;
 
-    /// The producers with an open transaction, as far as the source tells.
-    async fn open_producers(&self, at: &TopicPartition) -> Vec<ProducerId>;
+    /// The idempotent producers of these partitions, as far as the source tells.
+    async fn producers(&self, partitions: &[TopicPartition]) -> Vec<Producer>;
+
+    /// Fails unless this user may commit the group's offsets.
+    async fn check_commit(&self, group: &Group) -> Result<(), Error>;
 
     /// Fails unless this user may write records and markers to all these topics. It writes nothing.
     async fn check_way_back(&self, topics: &[TopicName]) -> Result<(), Error>;
-
-    async fn new_producer(&self) -> Result<ProducerId, Error>;
-
-    /// Appends one batch to each partition of one leader, and returns the offsets that they got.
-    async fn produce(&self, batches: Vec<(Pair, BytesMut)>) -> Vec<Result<Offset, Error>>;
-
-    /// Appends so many markers to each partition of one leader.
-    async fn fill(&self, counts: &[(Pair, i64)]) -> Vec<Result<(), Error>>;
 }
 
 /// The cluster that has the mirror topics.
@@ -72,7 +67,7 @@ pub trait Source: Cluster {
 pub trait Target: Cluster {
     async fn cluster_id(&self) -> Result<String, Error>;
 
-    async fn describe(&self) -> Result<BTreeMap<TopicName, TargetTopic>, Error>;
+    async fn describe(&self) -> Result<TargetView, Error>;
 
     async fn create(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>>;
 
@@ -81,7 +76,12 @@ pub trait Target: Cluster {
     async fn configure(&self, topic: &TopicName, configs: Configs) -> Result<(), Error>;
 
     /// Makes all changes or none.
-    async fn alter(&self, changes: &[AlterMirror]) -> Result<(), Error>;
+    async fn alter(&self, changes: &[AlterMirror], owners: &[Ownership]) -> Result<(), Error>;
+
+    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error>;
+
+    /// Appends as any client does.
+    async fn produce(&self, at: &TopicPartition, batch: Bytes) -> Result<(), Error>;
 
     /// Returns the topics that this copier may write back.
     async fn report(&self, report: Report) -> Result<BTreeSet<TopicId>, Error>;
@@ -98,6 +98,9 @@ pub trait Target: Cluster {
 /// What lies outside topics and offsets.
 #[async_trait]
 pub trait Setup: Send + Sync {
+    /// Whether the file names a registry.
+    fn has_registry(&self) -> bool;
+
     /// Imports the source's schemas, if this cluster's registry follows. Unless `is_thorough`, it may look only for new ids. Returns
     /// what it had to leave out.
     async fn import_schemas(
@@ -109,16 +112,22 @@ pub trait Setup: Send + Sync {
     /// Lets this cluster's registry give out ids. With `skips_ids` it leaves room for those that the source gave out last.
     async fn open_registry(&self, skips_ids: bool) -> Result<(), Error>;
 
-    /// Copies ACLs, roles and quotas, if the file asks for that now. `is_first` holds before the first topic.
-    async fn copy_rights(&self, is_first: bool) -> Result<(), Error>;
+    /// Copies ACLs, roles and quotas, if the file asks for that now, and returns whether it has. `is_first` holds until they were copied once.
+    async fn copy_rights(&self, is_first: bool) -> Result<bool, Error>;
 
-    async fn copy_group_configs(&self) -> Result<(), Error>;
+    async fn copy_group_configs(&self, left_out: &BTreeSet<String>) -> Result<(), Error>;
+
+    /// Tries all that the calls above would read.
+    async fn check(&self, plan: &mut Plan);
 }
 
 /// The two sides of one mirror. Cheap to clone.
 #[derive(Clone)]
 pub struct Clusters {
     pub source: Arc<dyn Source>,
+    pub writer: SourceWriter,
+    /// Of a source that is a Thalweg, if the file has its address. It is only asked about its mirror topics.
+    pub source_gateway: Option<Arc<dyn Target>>,
     pub target: Arc<dyn Target>,
     pub setup: Arc<dyn Setup>,
     pub selection: Arc<Selection>,
@@ -131,6 +140,15 @@ pub struct Group {
     /// A share group, whose offsets are its start offsets.
     pub is_queue: bool,
     pub has_members: bool,
+}
+
+#[derive(Debug, Clone)]
+pub struct Producer {
+    pub at: TopicPartition,
+    pub id: ProducerId,
+    pub transactional_id: Option<String>,
+    pub last_write: Option<Timestamp>,
+    pub has_open_transaction: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -168,6 +186,8 @@ pub struct TopicReport {
     pub times: MirrorProgress,
     pub progress: Option<Progress>,
     pub is_writing_back: bool,
+    /// `None` if nobody has looked yet.
+    pub late_partition_count: Option<u32>,
 }
 
 impl Commit {
@@ -194,6 +214,7 @@ impl Commit {
 
 impl Clusters {
     pub async fn survey(&self) -> Result<Survey, Error> {
+        let began = self.clock.moment();
         let (there, here) = tokio::join!(self.source.describe(), self.target.describe());
         let (here, there) = (here?, there?);
         // Every topic would look like a name in use, and an operator might delete the only copy.
@@ -202,7 +223,27 @@ impl Clusters {
                 "the source is this cluster itself; check source.bootstrap, and --bootstrap or --profile",
             ));
         }
-        Ok(Survey::new(&self.selection, there, here))
+        let mut survey = Survey::new(&self.selection, there, here, began);
+        if survey.topics.values().any(|topic| topic.is(|it| it.writes_back)) {
+            let marks = self.marks_of_return().await?;
+            survey
+                .pause_ways_back(&marks.into_keys().map(|at| at.topic).collect(), self.clock.now());
+        }
+        Ok(survey)
+    }
+
+    /// The source's own mirror topics that have or had this cluster as their source.
+    pub(crate) async fn reverse_mirrors(&self) -> Result<BTreeMap<TopicName, Mirror>, Error> {
+        let Some(gateway) = &self.source_gateway else { return Ok(BTreeMap::new()) };
+        let topics = match gateway.describe().await {
+            Err(error) if error.code == Some(ErrorCode::ClusterAuthorizationFailed) => {
+                BTreeMap::new()
+            }
+            described => described.map_err(|error| error.of("source.grpc"))?.topics,
+        };
+        let own = self.target.cluster_id().await?;
+        let mirrors = topics.into_iter().filter_map(|(name, it)| Some((name, it.mirror?)));
+        Ok(mirrors.filter(|(_, it)| it.source.cluster_id == own).collect())
     }
 
     /// The side that records come from, and the one that they go to.
@@ -217,8 +258,10 @@ impl Clusters {
     /// Opens this cluster's registry if no topic needs the source's any more.
     pub(crate) async fn release_registry(&self) -> Result<(), Error> {
         let survey = self.survey().await?;
-        if survey.registry() == Registry::Open && !survey.mirrors.is_empty() {
-            self.setup.open_registry(survey.mirrors.iter().any(|it| it.is_forced)).await?;
+        if matches!(survey.registry(), Registry::Open | Registry::HandedOver)
+            && survey.topics.values().any(|it| it.mirror().is_some())
+        {
+            self.setup.open_registry(survey.mirrors.values().any(|it| it.is_forced)).await?;
         }
         Ok(())
     }
@@ -230,7 +273,7 @@ impl Clusters {
         tracing::error!(%cause, reason, "partition halted");
         let change = MirrorChange::Halt { partitions: vec![pair.at.partition], cause, reason };
         self.target
-            .alter(&[AlterMirror { topic_id: pair.topic_id, epoch: pair.epoch, change }])
+            .alter(&[AlterMirror { topic_id: pair.topic_id, epoch: pair.epoch, change }], &[])
             .await?;
         Ok(true)
     }

@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `assign` | surveys both clusters, and gives each worker its partitions |
 //! | `forward`, `backward` | copy records |
-//! | `upkeep` | creates and grows topics, keeps configs, and watches topics whose records do not flow |
-//! | `rounds` | moves offsets and schemas |
+//! | `upkeep` | creates and grows topics, keeps configs and ACLs, and lets demoted topics follow |
+//! | `promoted` | finds late records, and gives the source the log starts of the way back |
+//! | `rounds` | moves offsets and schemas, and names groups on the wrong side |
 //! | `progress` | measures the lag, and reports to the cluster |
 //!
 //! No loop ends at an error. It names the problem, and tries again.
@@ -15,6 +16,7 @@ mod backward;
 mod forward;
 mod problems;
 mod progress;
+mod promoted;
 mod rounds;
 mod slots;
 mod upkeep;
@@ -76,6 +78,8 @@ pub async fn run_copier(clusters: Clusters, id: u64) -> Infallible {
         biased;
         never = Box::pin(assign::run(&copier)) => never,
         never = Box::pin(upkeep::run(&copier)) => never,
+        never = Box::pin(promoted::run(&copier)) => never,
+        never = Box::pin(rounds::name_misplaced(&copier)) => never,
         never = Box::pin(rounds::run(&copier, Direction::Forward)) => never,
         never = Box::pin(rounds::run(&copier, Direction::Back)) => never,
         never = Box::pin(progress::measure(&copier)) => never,

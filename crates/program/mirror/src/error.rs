@@ -8,7 +8,8 @@ use thalweg_record::BatchError;
 use thalweg_types::ErrorCode;
 
 /// The client's messages name its settings, but an operator knows only the keys of the mirror's file.
-const FILE_KEYS: [(&str, &str); 7] = [
+const FILE_KEYS: [(&str, &str); 8] = [
+    ("ssl.allow.legacy.certificates", "source.allow_legacy_certificates"),
     ("ssl.ca.location", "source.ca"),
     ("ssl.certificate.location", "source.cert"),
     ("ssl.key.location", "source.key"),

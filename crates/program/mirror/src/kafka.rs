@@ -2,6 +2,8 @@
 
 mod groups;
 mod reads;
+mod session;
+mod throttle;
 mod writes;
 
 use std::collections::BTreeMap;
@@ -17,19 +19,22 @@ use thalweg_client::{Admin, Client, ClientBuilder};
 use thalweg_kafka_codec::messages::metadata::MetadataRequestTopic;
 use thalweg_kafka_codec::messages::{MetadataRequest, MetadataResponse};
 use thalweg_mirror_core::Bounds;
-use thalweg_mirror_core::configs::{Configs, FOLLOWED};
+use thalweg_mirror_core::configs::{self, Configs};
 use thalweg_mirror_core::follow::Fetched;
 use thalweg_mirror_core::round::Offsets;
 use thalweg_mirror_core::survey::{Pair, SourceTopic, SourceView};
+use thalweg_mirror_core::way_back::is_filler;
 use thalweg_types::{
     ErrorCode, LeaderEpoch, NodeId, Offset, ProducerId, TopicId, TopicName, TopicPartition,
 };
 use tokio::sync::OnceCell;
 
-use crate::{Cluster, Commit, Error, Group, GroupOffsets, Source};
+use crate::{Cluster, Commit, Error, Group, GroupOffsets, Producer, Source, SourceWrites};
+use session::Session;
+use throttle::Throttle;
 
 /// For every call but a fetch. A write of the way back must end within half of its lease.
-const CALL_TIME_MAX: Duration = Duration::from_secs(10);
+pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A description has every config of the topic.
 const TOPICS_PER_CALL: usize = 200;
@@ -42,6 +47,8 @@ pub struct Kafka {
     client: OnceCell<Client>,
     /// The connections that are not shared, while nobody uses them.
     idle: Mutex<BTreeMap<(NodeId, Purpose), Connection>>,
+    sessions: Mutex<BTreeMap<NodeId, Session>>,
+    throttle: Throttle,
 }
 
 /// A server answers a connection's requests in order, so calls that wait or write have connections of their own.
@@ -54,8 +61,9 @@ enum Purpose {
 
 impl Kafka {
     /// Connects at the first call, so that a copier can start while its source is away.
-    pub fn new(builder: ClientBuilder) -> Self {
-        Self { builder, client: OnceCell::new(), idle: Mutex::default() }
+    pub fn new(builder: ClientBuilder, bytes_per_second_max: Option<u64>) -> Self {
+        let (client, idle, sessions) = Default::default();
+        Self { builder, client, idle, sessions, throttle: Throttle::new(bytes_per_second_max) }
     }
 
     pub async fn admin(&self) -> Result<Admin, Error> {
@@ -139,9 +147,7 @@ impl Cluster for Kafka {
             all.extend(resources.iter().map(|resource| {
                 let entries =
                     found.get(resource).ok_or_else(left_out)?.as_ref().map_err(Clone::clone)?;
-                let value =
-                    |name: &&str| Some(((*name).to_owned(), entries.get(*name)?.value.clone()?));
-                Ok(FOLLOWED.iter().filter_map(value).collect())
+                Ok(configs::of_source(|name| entries.get(name)?.value.clone()))
             }));
         }
         all
@@ -153,10 +159,6 @@ impl Cluster for Kafka {
 
     async fn offsets(&self, group: &Group, must_be_stable: bool) -> Result<GroupOffsets, Error> {
         groups::offsets(self, group, must_be_stable).await
-    }
-
-    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
-        groups::commit(self, group, offsets).await
     }
 }
 
@@ -203,16 +205,47 @@ impl Source for Kafka {
         in_order(wanted.iter().map(|(pair, _)| pair), reads::fetch(self, wanted, bytes_max).await)
     }
 
-    async fn open_producers(&self, at: &TopicPartition) -> Vec<ProducerId> {
+    async fn producers(&self, partitions: &[TopicPartition]) -> Vec<Producer> {
         let Ok(admin) = self.admin().await else { return Vec::new() };
-        let found =
-            admin.describe_producers(std::slice::from_ref(at)).await.all().unwrap_or_default();
-        let open = found.into_values().flatten().filter(|it| it.transaction_start.is_some());
-        open.map(|producer| ProducerId(producer.id)).collect()
+        let (described, ids) =
+            tokio::join!(admin.describe_producers(partitions), admin.list_transactions());
+        let ids = &BTreeMap::from_iter(ids.into_iter().flatten().map(|it| (it.producer_id, it.id)));
+        let all = described.into_iter().flat_map(|(at, found)| {
+            let real = found.into_iter().flatten().filter(|it| !is_filler(ProducerId(it.id)));
+            real.map(move |it| Producer {
+                at: at.clone(),
+                id: ProducerId(it.id),
+                transactional_id: ids.get(&it.id).cloned(),
+                last_write: it.last_timestamp,
+                has_open_transaction: it.transaction_start.is_some(),
+            })
+        });
+        all.collect()
+    }
+
+    async fn check_commit(&self, group: &Group) -> Result<(), Error> {
+        groups::check_commit(self, group).await
     }
 
     async fn check_way_back(&self, topics: &[TopicName]) -> Result<(), Error> {
         writes::check_rights(self, topics).await
+    }
+}
+
+#[async_trait]
+impl SourceWrites for Kafka {
+    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
+        groups::commit(self, group, offsets).await
+    }
+
+    async fn delete_records(&self, before: &[(TopicPartition, Offset)]) -> Result<(), Error> {
+        let before = Vec::from_iter(before.iter().map(|(at, offset)| (at.clone(), Some(*offset))));
+        Ok(self.admin().await?.delete_records(&before).await.all().map(drop)?)
+    }
+
+    async fn grow(&self, topic: &TopicName, partition_count: usize) -> Result<(), Error> {
+        let totals = [(topic.as_str(), partition_count.try_into().unwrap_or(i32::MAX))];
+        Ok(self.admin().await?.create_partitions(&totals).await.all().map(drop)?)
     }
 
     async fn new_producer(&self) -> Result<ProducerId, Error> {
@@ -304,9 +337,10 @@ fn check(code: i16) -> Result<(), Error> {
         Some(code @ ErrorCode::GroupAuthorizationFailed) => {
             (code, "; its user needs Describe on the group, and Read for the way back")
         }
-        Some(code @ ErrorCode::ClusterAuthorizationFailed) => {
-            (code, "; to write markers, its user needs Alter or ClusterAction on the cluster")
-        }
+        Some(code @ ErrorCode::ClusterAuthorizationFailed) => (
+            code,
+            "; for the way back, its user needs Alter on the cluster, or ClusterAction where Kafka is too old for that",
+        ),
         Some(code) => (code, ""),
         None => return Err(Error::new(format!("the source answers with error code {code}"))),
     };

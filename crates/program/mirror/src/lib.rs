@@ -8,35 +8,40 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `clusters` | what the two sides must offer; `kafka` is the source over Kafka's protocol |
+//! | `file`, `properties` | what an operator writes |
+//! | `clusters` | what the two sides must offer; `kafka` is the source over Kafka's protocol, and `gateway` this cluster over gRPC |
+//! | `source_writer` | every write to the source |
 //! | `copier` | the process that runs all the time |
-//! | `round` | moves the groups' offsets |
-//! | `promote`, `demote`, `sync`, `verify`, `topics` | the commands |
+//! | `commands` | one module for each command |
+//! | `logs`, `round`, `groups`, `topics` | what the copier and the commands share |
 //!
 //! The decisions are in `thalweg-mirror-core`.
 
 mod clusters;
+mod commands;
 mod copier;
-mod demote;
 mod error;
+pub mod file;
+mod gateway;
+mod groups;
 mod kafka;
 mod logs;
 mod patience;
-mod promote;
 pub mod properties;
 mod round;
-mod sync;
+mod source_writer;
 mod topics;
-mod verify;
 
 pub use clusters::{
-    Cluster, Clusters, Commit, Group, GroupOffsets, NewTopic, Report, Setup, Source, Target,
-    TopicReport,
+    Cluster, Clusters, Commit, Group, GroupOffsets, NewTopic, Producer, Report, Setup, Source,
+    Target, TopicReport,
+};
+pub use commands::{
+    Chosen, Conflict, Done, Forced, Plan, Promote, Run, Verified, force, forcible, next_step,
 };
 pub use copier::run_copier;
 pub use error::Error;
+pub use gateway::Gateway;
 pub use kafka::Kafka;
 pub use patience::Patience;
-pub use promote::{Forced, force, forcible};
-pub use topics::Chosen;
-pub use verify::Verified;
+pub use source_writer::{SourceWriter, SourceWrites};

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use thalweg_mirror_core::compare::{Comparison, Difference, TAIL_WINDOWS, common};
-use thalweg_mirror_core::survey::Pair;
-use thalweg_mirror_core::{Bounds, Direction, Entry, Halt, entries};
+use thalweg_mirror_core::survey::{Pair, Survey};
+use thalweg_mirror_core::{Bounds, Direction, Entry, Halt, Obstacle, entries};
 use thalweg_types::Offset;
 
 use crate::{Cluster, Clusters, Error};
@@ -15,10 +15,25 @@ pub(crate) const READS_AT_ONCE: usize = 16;
 
 const TAIL_PAGE_BYTES: u32 = 256 * 1024;
 
+/// For reading whole logs.
+pub(crate) const PAGE_BYTES: u32 = 1 << 20;
+
+/// How far back the search for a divergence first looks. Each further try goes sixteen times as far.
+const FIRST_WINDOW: i64 = 4096;
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Logs {
     pub(crate) ours: Bounds,
     pub(crate) theirs: Bounds,
+}
+
+/// How far two logs are the same.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Agreement {
+    /// After the last record that both have, or at the first offset that both cover.
+    pub(crate) end: Offset,
+    /// They contradict each other somewhere from `end` on.
+    pub(crate) has_diverged: bool,
 }
 
 impl Clusters {
@@ -71,6 +86,89 @@ impl Clusters {
             }
         }
         Ok(())
+    }
+
+    /// Finds where two logs have gone different ways.
+    pub(crate) async fn agreement(
+        &self,
+        pair: &Pair,
+        Logs { ours, theirs }: Logs,
+    ) -> Result<Agreement, Error> {
+        let (common, mut window) = (common(ours, theirs), FIRST_WINDOW);
+        loop {
+            let from = common.start.max(Offset(common.end.0 - window));
+            let (mut left, mut comparison, mut has_diverged) =
+                (from..common.end, Comparison::new(false), false);
+            while !left.is_empty() && !has_diverged {
+                let [ours, theirs] = self.next_page(pair, &mut left, PAGE_BYTES).await?;
+                has_diverged = comparison.page(&ours, &theirs).is_err();
+            }
+            if let Some(end) =
+                comparison.matched_end().or_else(|| (from == common.start).then_some(from))
+            {
+                return Ok(Agreement { end, has_diverged });
+            }
+            window = window.saturating_mul(16);
+        }
+    }
+
+    /// The partitions here that may still get a marker, or that have records which are not committed yet.
+    pub(crate) async fn unended(&self, pairs: &[Pair]) -> Result<Vec<Obstacle>, Error> {
+        let log_ends = self.target.log_ends(pairs).await;
+        let mut obstacles = Vec::new();
+        for ((Pair { at, .. }, log_end), bounds) in
+            pairs.iter().zip(log_ends).zip(self.target.bounds(pairs).await)
+        {
+            let (log_end, bounds) =
+                log_end.and_then(|end| Ok((end, bounds?))).map_err(|error| error.of(at))?;
+            if bounds.stable < log_end.max(bounds.end) {
+                obstacles.push(Obstacle::OpenTransaction { at: at.clone(), first: bounds.stable });
+            }
+        }
+        Ok(obstacles)
+    }
+
+    /// Whether the source has records in these promoted partitions that are not here (N7). It may also mirror them.
+    pub(crate) async fn are_late(
+        &self,
+        survey: &Survey,
+        pairs: &[Pair],
+    ) -> Vec<Result<bool, Error>> {
+        let (compared, ends) =
+            (self.compared(pairs, Direction::Back).await, self.source.bounds(pairs).await);
+        let judged = pairs.iter().zip(compared).zip(ends).map(|((pair, logs), now)| {
+            let mirror = survey.topics[&pair.at.topic].mirror();
+            let known = mirror.and_then(|it| it.source_ends.get(&pair.at.partition)).copied();
+            async move {
+                if known >= Some(now?.end) {
+                    return Ok(false);
+                }
+                match logs {
+                    Ok(Logs { ours, theirs }) if theirs.end > ours.end || known.is_none() => {
+                        Ok(theirs.end > ours.end)
+                    }
+                    // Retention or compaction here may have taken the record that would contradict it.
+                    Ok(logs) => Ok(!self.ends_in_our_record(pair, logs).await?
+                        && !self.reverse_mirrors().await?.contains_key(&pair.at.topic)),
+                    Err(error) => error.halt.map(|_| true).ok_or(error),
+                }
+            }
+            .boxed()
+        });
+        stream::iter(judged.collect::<Vec<_>>()).buffered(READS_AT_ONCE).collect().await
+    }
+
+    async fn ends_in_our_record(
+        &self,
+        pair: &Pair,
+        Logs { ours, theirs }: Logs,
+    ) -> Result<bool, Error> {
+        if common(ours, theirs).is_empty() {
+            return Ok(false);
+        }
+        let [ours, theirs] =
+            self.next_page(pair, &mut (Offset(theirs.end.0 - 1)..theirs.end), 1).await?;
+        Ok(Comparison::new(true).page(&ours, &theirs).is_ok())
     }
 
     /// The entries here and at the source in the first part of `left`, which is taken off it.

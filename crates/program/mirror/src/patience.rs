@@ -9,6 +9,9 @@ use crate::Error;
 
 const POLL: Duration = Duration::from_millis(500);
 
+/// For reading a result back, however little of the command's time is left.
+const CONFIRMATION: Duration = Duration::from_secs(30);
+
 /// Obstacles that a message names.
 const NAMED_MAX: usize = 10;
 
@@ -22,6 +25,19 @@ impl<'a> Patience<'a> {
     pub fn new(timeout: Duration, tell: &'a dyn Fn(&str)) -> Self {
         // A year is as good as never, and cannot overflow.
         Self { deadline: Instant::now() + timeout.min(Duration::from_secs(365 * 86_400)), tell }
+    }
+
+    pub(crate) fn left(&self) -> Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
+    /// For what follows a change.
+    pub(crate) fn renewed(&self) -> Self {
+        Self::new(self.left().max(CONFIRMATION), self.tell)
+    }
+
+    pub(crate) fn at_most(&self, time: Duration) -> Self {
+        Self::new(self.left().min(time), self.tell)
     }
 
     /// Looks until nothing is in the way. A failure that may pass counts as an obstacle.

@@ -1,148 +1,166 @@
-//! Chooses the topics of a command, creates mirror topics, and keeps their configs.
+//! Creates mirror topics, keeps their configs, and changes their states.
 
-use std::collections::BTreeSet;
-
-use thalweg_metadata_core::{AlterMirror, Mirror, MirrorChange, MirrorState};
-use thalweg_mirror_core::configs::{self, Configs};
-use thalweg_mirror_core::survey::{Registry, Standing, Survey, TargetTopic, Topic};
+use thalweg_metadata_core::{AlterMirror, MirrorChange, MirrorProgress, Ownership};
+use thalweg_mirror_core::configs::{self, Configs, Following};
+use thalweg_mirror_core::survey::{Standing, Survey, TargetTopic, Topic};
 use thalweg_types::TopicName;
 
-use crate::{Clusters, Error, NewTopic};
+use crate::{Clusters, Error, NewTopic, Report, Target, TopicReport};
 
-/// The topics that a command names.
-#[derive(Debug, Clone)]
-pub enum Chosen {
-    /// All those of the file to which the command can apply.
-    All,
-    Named(BTreeSet<TopicName>),
+/// The cure for whatever needs a recorded owner.
+pub(crate) const RAISE_LEVEL: &str = "run `thalweg cluster features mirror.version=2`";
+
+/// Changes that are made all or none.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    topics: Vec<AlterMirror>,
+    pub(crate) owners: Vec<Ownership>,
 }
 
-impl Chosen {
-    /// Fails for a name that the survey lacks, and if nothing is chosen.
-    pub(crate) fn of<'a>(
-        &self,
-        survey: &'a Survey,
-        applies: fn(&Topic) -> bool,
-    ) -> Result<Vec<&'a Topic>, Error> {
-        let topics: Vec<_> = match self {
-            Self::All => survey.topics.values().filter(|topic| applies(topic)).collect(),
-            Self::Named(names) => {
-                let find = |name| {
-                    survey.topics.get(name).ok_or_else(|| {
-                        Error::refusal(format!(
-                            "topic {name} is not among the source's topics that the file selects"
-                        ))
-                    })
-                };
-                names.iter().map(find).collect::<Result<_, _>>()?
-            }
-        };
-        if topics.is_empty() {
-            return Err(Error::refusal("the file selects no topic to which this command applies"));
+impl Changes {
+    pub(crate) fn of_owners(owners: Vec<Ownership>) -> Self {
+        Self { topics: Vec::new(), owners }
+    }
+
+    /// Takes a topic through several states at once. Nobody sees those in between.
+    pub(crate) fn push(
+        &mut self,
+        topic: &TargetTopic,
+        steps: impl IntoIterator<Item = MirrorChange>,
+    ) {
+        use MirrorChange::{Demote, Finish, Follow, Force, Promote};
+        let mut epoch = topic.mirror.as_ref().map_or(0, |it| it.epoch);
+        for change in steps {
+            let raises = matches!(change, Demote(_) | Finish | Follow | Force | Promote { .. });
+            self.topics.push(AlterMirror { topic_id: topic.id, epoch, change });
+            epoch += u32::from(raises);
         }
-        Ok(topics)
+    }
+
+    /// Unless the cluster `records_owners`, only the states change.
+    pub(crate) async fn make(
+        mut self,
+        target: &dyn Target,
+        records_owners: bool,
+    ) -> Result<(), Error> {
+        use MirrorChange::{FollowedConfigs, KeepsHistory, SourceEnds};
+        if !records_owners {
+            self.owners.clear();
+            self.topics.retain(|it| {
+                !matches!(it.change, FollowedConfigs(_) | KeepsHistory(_) | SourceEnds(_))
+            });
+        }
+        if self.topics.is_empty() && self.owners.is_empty() {
+            return Ok(());
+        }
+        target.alter(&self.topics, &self.owners).await
     }
 }
 
 impl Clusters {
-    /// Deletes mirror topics and begins them again. Returns their names. With `is_plan`, it changes nothing.
-    pub async fn recopy(&self, chosen: &Chosen, is_plan: bool) -> Result<Vec<TopicName>, Error> {
-        let survey = self.survey().await?;
-        let topics = chosen.of(&survey, |topic| {
-            topic
-                .mirror()
-                .is_some_and(|it| !it.halts.is_empty() && it.state != MirrorState::Promoted)
-        })?;
-        let names: Vec<_> = topics.iter().map(|topic| topic.name.clone()).collect();
-        let mut wanted = Vec::new();
-        for (topic, configs) in topics.into_iter().zip(self.source.configs(&names).await) {
-            let Some(new) = new_topic(&survey, topic, configs.as_ref().unwrap_or(&Configs::new()))
-            else {
-                return Err(Error::refusal(format!(
-                    "the source has no topic {}, so this copy is the only one",
-                    topic.name
-                )));
-            };
-            if topic.mirror().is_none_or(|mirror| mirror.state == MirrorState::Promoted) {
-                return Err(Error::refusal(format!(
-                    "topic {} is not a mirror of this source, or is promoted; `thalweg mirror demote` makes it one",
-                    topic.name
-                )));
-            }
-            configs.map_err(|error| error.of(format_args!("topic {}", topic.name)))?;
-            wanted.push(NewTopic { replaces: topic.here.as_ref().map(|here| here.id), ..new });
-        }
-        if !is_plan {
-            for (name, created) in names.iter().zip(self.target.create(wanted).await) {
-                created.map_err(|error| error.of(format_args!("topic {name}")))?;
-            }
-        }
-        Ok(names)
+    pub(crate) async fn make(&self, survey: &Survey, changes: Changes) -> Result<(), Error> {
+        changes.make(&*self.target, survey.records_owners).await
     }
 
-    /// Gives up the way back, and opens the registry if no other topic needs the source's. Returns the topics.
-    pub async fn finish(&self, chosen: &Chosen) -> Result<Vec<TopicName>, Error> {
-        // The source may be gone already.
-        let here = self.target.describe().await?;
-        let is_promoted = |name: &&TopicName| {
-            here.get(*name)
-                .filter(|_| self.selection.has_topic(name.as_str()))
-                .and_then(|it| it.mirror.as_ref())
-                .is_some_and(|it| it.state == MirrorState::Promoted)
-        };
-        let names: Vec<_> = match chosen {
-            Chosen::All => here.keys().filter(is_promoted).cloned().collect(),
-            Chosen::Named(names) => match names.iter().find(|name| !is_promoted(name)) {
-                Some(name) => {
-                    return Err(Error::refusal(format!(
-                        "topic {name} is not a promoted topic of this file"
-                    )));
-                }
-                None => names.iter().cloned().collect(),
-            },
-        };
-        if names.is_empty() {
-            return Err(Error::refusal("the file selects no promoted topic"));
-        }
-        let changes = names.iter().map(|name| change_of(&here[name], MirrorChange::Finish));
-        self.target.alter(&changes.collect::<Vec<_>>()).await?;
-        let source_of = |name| here[name].mirror.as_ref().map(|it| &it.source.cluster_id);
-        let needs_source = |(name, topic): (_, &TargetTopic)| {
-            !names.contains(name)
-                && topic.mirror.as_ref().is_some_and(Mirror::is_copied)
-                && source_of(name) == source_of(&names[0])
-        };
-        if !here.iter().any(needs_source) {
-            // The source's registry has taken schemas all along. If it cannot be read, the ids that it may have given out are skipped.
-            let imported = self.setup.import_schemas(Registry::FollowsIfReadOnly, true).await;
-            self.setup.open_registry(imported.is_err()).await?;
-        }
-        Ok(names)
-    }
-
-    /// Sets the followed configs of these topics to `source`'s values. Returns what went wrong with each.
-    pub(crate) async fn follow_configs(
+    pub(crate) async fn change(
         &self,
-        source: &[(TopicName, Configs)],
-    ) -> Vec<Result<(), Error>> {
-        let names: Vec<_> = source.iter().map(|(name, _)| name.clone()).collect();
-        let mut results = Vec::new();
-        for ((name, source), present) in source.iter().zip(self.target.configs(&names).await) {
-            let followed = async {
-                let configs::Changes { set, refused } = configs::changes(source, Some(&present?));
-                refused
-                    .iter()
-                    .for_each(|reason| tracing::warn!(topic = %name, reason, "config left out"));
-                if set.is_empty() { Ok(()) } else { self.target.configure(name, set).await }
-            };
-            results.push(
-                followed
-                    .await
-                    .map_err(|error| error.of(format_args!("the configs of topic {name}"))),
-            );
-        }
-        results
+        topic: &TargetTopic,
+        change: MirrorChange,
+    ) -> Result<(), Error> {
+        let mut changes = Changes::default();
+        changes.push(topic, [change]);
+        changes.make(&*self.target, true).await
     }
+
+    /// Each topic's configs here and at the source.
+    pub(crate) async fn configs(
+        &self,
+        topics: &[&Topic],
+    ) -> Vec<Result<(Configs, Configs), Error>> {
+        let names = names(topics);
+        let (ours, theirs) = tokio::join!(self.target.configs(&names), self.source.configs(&names));
+        let both = ours.into_iter().zip(theirs).map(|(ours, theirs)| Ok((ours?, theirs?)));
+        let named = |(result, name): (Result<_, Error>, _)| {
+            result.map_err(|it| it.of(format_args!("the configs of topic {name}")))
+        };
+        both.zip(names).map(named).collect()
+    }
+
+    /// What the topics' configs need in order to follow the source's (N9).
+    pub(crate) async fn configs_to_follow(
+        &self,
+        survey: &Survey,
+        topics: &[&Topic],
+    ) -> Vec<Result<Following, Error>> {
+        let plan = |(topic, read): (&&Topic, Result<_, Error>)| {
+            let ((ours, theirs), mirror) = (read?, topic.mirror());
+            // It followed before anything was recorded, so whatever differs now was set here.
+            let is_older = survey.records_owners
+                && !survey.owners.knows_all_groups()
+                && topic.is(|it| it.recovery_point.is_some());
+            let assumed = is_older.then(|| configs::follow(&theirs, &ours, None, false).followed);
+            let followed = mirror.and_then(|it| it.followed_configs.as_ref()).or(assumed.as_ref());
+            Ok(configs::follow(&theirs, &ours, followed, topic.is(|it| it.keeps_history)))
+        };
+        topics.iter().zip(self.configs(topics).await).map(plan).collect()
+    }
+
+    /// Carries that out. Returns what went wrong.
+    pub(crate) async fn follow_configs(&self, survey: &Survey, topics: &[&Topic]) -> Vec<Error> {
+        let (mut failures, mut records) = (Vec::new(), Changes::default());
+        for (topic, next) in topics.iter().zip(self.configs_to_follow(survey, topics).await) {
+            let followed = async {
+                let Following { changes: configs::Changes { set, refused }, followed, .. } = next?;
+                if !set.is_empty() {
+                    let configured = self.target.configure(&topic.name, set).await;
+                    configured
+                        .map_err(|it| it.of(format_args!("the configs of topic {}", topic.name)))?;
+                }
+                if topic.is(|it| it.followed_configs.as_ref() != Some(&followed)) {
+                    refused.iter().for_each(
+                        |reason| tracing::warn!(topic = %topic.name, reason, "config left out"),
+                    );
+                    records.push(here(topic), [MirrorChange::FollowedConfigs(followed)]);
+                }
+                Ok::<_, Error>(())
+            };
+            failures.extend(followed.await.err());
+        }
+        failures.extend(self.make(survey, records).await.err());
+        failures
+    }
+
+    /// Tells the cluster what a command has seen of topics without a way back. For the others, a report would claim the lease.
+    pub(crate) async fn report_once(
+        &self,
+        seen: Vec<(MirrorProgress, Option<u32>)>,
+    ) -> Result<(), Error> {
+        let report = |(times, late_partition_count)| TopicReport {
+            times,
+            progress: None,
+            is_writing_back: false,
+            late_partition_count,
+        };
+        let topics = seen.into_iter().map(report).collect();
+        self.target.report(Report { copier: 0, topics, problems: Vec::new() }).await.map(drop)
+    }
+}
+
+pub(crate) fn names(topics: &[&Topic]) -> Vec<TopicName> {
+    topics.iter().map(|topic| topic.name.clone()).collect()
+}
+
+/// Of a topic that was checked to exist here.
+pub(crate) fn here(topic: &Topic) -> &TargetTopic {
+    topic.here.as_ref().expect("it exists here")
+}
+
+pub(crate) fn too_few_partitions(topic: &Topic) -> String {
+    let (there, here) = topic.partition_counts();
+    format!(
+        "topic {} has {here} partitions here, but only {there} at the source; add the others there",
+        topic.name
+    )
 }
 
 /// `None` if the source lacks the topic.
@@ -156,20 +174,17 @@ pub(crate) fn new_topic(survey: &Survey, topic: &Topic, source: &Configs) -> Opt
     })
 }
 
-pub(crate) fn change_of(topic: &TargetTopic, change: MirrorChange) -> AlterMirror {
-    AlterMirror {
-        topic_id: topic.id,
-        epoch: topic.mirror.as_ref().map_or(0, |it| it.epoch),
-        change,
-    }
-}
-
 /// Why a topic cannot be compared or promoted, unless it is tied to the source's.
 pub(crate) fn check_linked(topic: &Topic) -> Result<(), Error> {
     let why = match topic.standing {
         Standing::Linked => return Ok(()),
         Standing::Missing => "does not exist here; `thalweg mirror run` creates it",
-        Standing::InUse => "exists here, but is not a mirror of this source",
+        Standing::InUse => {
+            "exists here, but is not a mirror of this source; delete it here, or exclude the name"
+        }
+        Standing::Deleted => {
+            "was promoted and then deleted here, so the source has only its old records"
+        }
         Standing::Unlisted => {
             "is not listed by the source: it was deleted there, or this user may not describe it; `thalweg mirror promote --force` keeps this copy"
         }
@@ -178,4 +193,14 @@ pub(crate) fn check_linked(topic: &Topic) -> Result<(), Error> {
         }
     };
     Err(Error::refusal(format!("topic {} {why}", topic.name)))
+}
+
+pub(crate) fn check_unhalted(topic: &Topic) -> Result<(), Error> {
+    match topic.mirror().and_then(|it| it.halts.first_key_value()) {
+        Some((cause, halt)) => Err(Error::refusal(format!(
+            "topic {} has halted as {cause} ({}); `thalweg mirror status` has the cure",
+            topic.name, halt.reason
+        ))),
+        None => Ok(()),
+    }
 }

@@ -55,20 +55,50 @@ pub fn halted(link: &Link) -> usize {
 pub fn halt(topic: &str, link: &Link, halt: &Halt) -> (String, String) {
     let count = counted(halt.partitions.len(), "partition");
     let what = format!("topic {topic} has {count} halted as {} ({})", cause(halt), halt.reason);
-    let recopy = format!("`thalweg mirror recopy FILE {topic}` copies it anew");
+    let command = cure(topic, link);
     let cure = match halt.cause() {
-        _ if link.writes_back => format!(
-            "the source cannot get the same offsets any more; `thalweg mirror finish FILE {topic}` gives up the way back"
+        _ if link.writes_back && link.state() == State::Demoted => {
+            format!("the return cannot be completed; `{command}` calls it off")
+        }
+        HaltCause::Diverged if link.writes_back => format!(
+            "stop its producers at the source; `thalweg mirror rescue FILE {topic}` brings their records here. If the way back stays halted, `{command}` gives it up"
         ),
-        HaltCause::Stale => format!("raise delete.retention.ms at the source; then {recopy}"),
-        HaltCause::Unreadable => {
-            format!("delete the records up to that batch at the source; then {recopy}")
+        _ if link.writes_back => format!(
+            "the source cannot get the same records any more; `{command}` gives up the way back"
+        ),
+        HaltCause::Stale => {
+            format!("raise delete.retention.ms at the source; then `{command}` copies it anew")
         }
-        HaltCause::Diverged | HaltCause::Unspecified => {
-            format!(
-                "{recopy}; if nobody writes to it at the source any more, `thalweg mirror promote --force FILE {topic}` keeps it as it is"
-            )
-        }
+        HaltCause::Unreadable => format!(
+            "delete the records up to that batch at the source; then `{command}` copies it anew"
+        ),
+        HaltCause::Diverged | HaltCause::Unspecified => format!(
+            "`{command}` copies it anew; if nobody writes to it at the source any more, `thalweg mirror promote --force FILE {topic}` keeps it as it is"
+        ),
     };
     (what, cure)
+}
+
+/// The command that ends a topic's halts.
+pub fn cure(topic: &str, link: &Link) -> String {
+    match (link.writes_back, link.state()) {
+        (true, State::Demoted) => format!("thalweg mirror promote FILE {topic} --back"),
+        (true, _) => format!("thalweg mirror finish FILE {topic}"),
+        (false, _) => format!("thalweg mirror recopy FILE {topic}"),
+    }
+}
+
+/// What has happened to a topic that was written at the source after its promotion, and the cure.
+pub fn late(
+    MirrorTopic { name, late_partition_count, .. }: &MirrorTopic,
+) -> Option<(String, String)> {
+    let count = (*late_partition_count > 0).then(|| counted(late_partition_count, "partition"))?;
+    Some((
+        format!(
+            "topic {name} is promoted, but the source has records that are not here, in {count}"
+        ),
+        format!(
+            "stop its producers there; `thalweg mirror rescue FILE {name}` brings the records here"
+        ),
+    ))
 }

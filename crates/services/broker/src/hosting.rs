@@ -275,6 +275,7 @@ impl Reconciler {
                 | Record::BackupChanged(_)
                 | Record::BackupRemoved { .. }
                 | Record::RestorationChanged(_)
+                | Record::OwnerChanged(_)
                 | Record::TopicDeleted { .. }
                 | Record::ProducerIdsAllocated { .. } => {}
             }
@@ -558,7 +559,8 @@ impl Reconciler {
     fn topic_config(&self, image: &Image, topic: &Topic) -> TopicConfig {
         let config = TopicConfig::resolve(image, topic.id, Some(self.node_id), &self.settings);
         // N1: segments end elsewhere than at the source, so retention here would take records that its readers still have.
-        if image.mirror(topic.id).is_some_and(|mirror| !mirror.state.admits_clients()) {
+        if image.mirror(topic.id).is_some_and(|it| !it.state.admits_clients() && !it.keeps_history)
+        {
             return TopicConfig { retention_ms: None, retention_bytes: None, ..config };
         }
         config

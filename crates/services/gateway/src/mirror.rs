@@ -51,6 +51,10 @@ async fn describe(
     let mut found = shared.controller_for(context, CHANGE_TIME_MAX).describe_mirrors().await?;
     let rights = shared.rights(context)?;
     found.topics.retain(|topic| rights.allows(Describe.on_topic(&topic.name)));
+    found.owners.retain(|it| {
+        (it.topic.is_empty() || rights.allows(Describe.on_topic(&it.topic)))
+            && (it.group_id.is_empty() || rights.allows(Describe.on_group(&it.group_id)))
+    });
     Ok(found)
 }
 
@@ -88,8 +92,8 @@ async fn alter(
     request: proto::AlterMirrorsRequest,
     context: &CallContext,
 ) -> Result<proto::AlterMirrorsResponse, Error> {
-    convert::some_but_at_most("changes", request.changes.len(), ITEMS_MAX)?;
-    let detail = shared.feed.with_image(|image| in_words(image, &request.changes));
+    convert::some_but_at_most("changes", request.changes.len() + request.owners.len(), ITEMS_MAX)?;
+    let detail = shared.feed.with_image(|image| in_words(image, &request));
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
     let call = async move { Ok(Response::new(controller.alter_mirrors(request).await?)) };
     let index = audited(shared, context, "alter-mirror", detail, call).await?;
@@ -115,9 +119,9 @@ fn has_mirrors(image: &Image) -> bool {
 }
 
 /// For the audit log, such as `force: orders, payments`.
-fn in_words(image: &Image, changes: &[proto::MirrorChange]) -> String {
+fn in_words(image: &Image, request: &proto::AlterMirrorsRequest) -> String {
     let mut topics = BTreeMap::<String, Vec<String>>::new();
-    for asked in changes {
+    for asked in &request.changes {
         let what = match &asked.change {
             Some(Change::Step(step)) => {
                 let step = proto::Step::try_from(*step).unwrap_or_default();
@@ -125,10 +129,27 @@ fn in_words(image: &Image, changes: &[proto::MirrorChange]) -> String {
             }
             Some(Change::Demote(source)) => format!("demote to cluster {}", source.cluster_id),
             Some(Change::Halt(_)) => "halt".to_owned(),
+            Some(Change::SourceEnds(_)) => "record the source's ends".to_owned(),
+            Some(Change::FollowedConfigs(_)) => "record the source's configs".to_owned(),
+            Some(Change::KeepsHistory(true)) => "keep history".to_owned(),
+            Some(Change::KeepsHistory(false)) => "give up history".to_owned(),
             None => continue,
         };
         let topic = asked.topic_id.parse().ok().and_then(|id| image.topic_by_id(id));
         topics.entry(what).or_default().extend(topic.map(|topic| topic.name.to_string()));
+    }
+    for it in &request.owners {
+        let side =
+            if it.owner() == proto::Owner::Here { "owned here" } else { "owned by the source" };
+        let kind = it
+            .kind()
+            .as_str_name()
+            .trim_start_matches("OWNED_KIND_")
+            .to_lowercase()
+            .replace('_', " ");
+        let words =
+            [kind.as_str(), &it.group_id, &it.topic].into_iter().filter(|it| !it.is_empty());
+        topics.entry(side.to_owned()).or_default().push(Vec::from_iter(words).join(" "));
     }
     let parts = topics.iter().map(|(what, names)| format!("{what}: {}", names.join(", ")));
     parts.collect::<Vec<_>>().join("; ")

@@ -33,6 +33,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost_build::Config::new()
         // Payload fields are slices of the received frame, not copies of it.
         .bytes(["."])
+        // It is part of a fact, which every controller must encode alike.
+        .btree_map([".thalweg.mirror.v1.FollowedConfigs"])
         // `src/lib.rs` gives each a `Debug` that hides the secret (S8).
         .skip_debug([
             ".thalweg.security.v1.SetPasswordRequest",

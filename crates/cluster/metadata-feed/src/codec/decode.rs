@@ -89,6 +89,7 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         Fact::RestorationChanged(fact) => {
             Record::RestorationChanged(remote_logs::restoration_from_proto(&fact)?)
         }
+        Fact::OwnerChanged(fact) => Record::OwnerChanged(mirrors::ownership_from_proto(fact)?),
         Fact::MirrorChanged(fact) => Record::MirrorChanged {
             topic_id: topic_id(&fact.topic_id)?,
             mirror: mirrors::link_from_proto(fact.link)?,

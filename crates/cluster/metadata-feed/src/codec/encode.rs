@@ -100,6 +100,7 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
         Record::RestorationChanged(it) => {
             Fact::RestorationChanged(remote_logs::restoration_to_proto(it))
         }
+        Record::OwnerChanged(it) => Fact::OwnerChanged(super::mirrors::ownership_to_proto(it)),
         Record::MirrorChanged { topic_id, mirror } => Fact::MirrorChanged(proto::MirrorChanged {
             topic_id: uuid_to_proto(topic_id.0),
             link: Some(super::mirrors::link_to_proto(mirror)),

@@ -1,11 +1,14 @@
 //! Mirror topics as messages. Their fact and the public service share these.
 
+use std::collections::BTreeMap;
+
 use thalweg_metadata_core::{
-    AlterMirror, Halt, HaltCause, Mirror, MirrorChange, MirrorSource, MirrorState,
+    AlterMirror, Halt, HaltCause, Mirror, MirrorChange, MirrorSource, MirrorState, Owned, Owner,
+    Ownership,
 };
 use thalweg_proto::mirror::v1::mirror_change::Change;
-use thalweg_proto::mirror::v1::{self as proto, Step};
-use thalweg_types::{PartitionIndex, Timestamp, TopicId};
+use thalweg_proto::mirror::v1::{self as proto, OwnedKind, Step};
+use thalweg_types::{Offset, PartitionIndex, Timestamp, TopicId};
 
 use super::DecodeError;
 use super::decode::{invalid, partition_index};
@@ -14,6 +17,13 @@ use super::decode::{invalid, partition_index};
 pub const TEXT_BYTES_MAX: usize = 1024;
 
 const CLUSTER_ID_BYTES_MAX: usize = 255;
+const CONFIGS_BYTES_MAX: usize = 16 * 1024;
+
+const OWNERS: [(Option<Owner>, proto::Owner); 3] = [
+    (None, proto::Owner::Unspecified),
+    (Some(Owner::Source), proto::Owner::Source),
+    (Some(Owner::Here), proto::Owner::Here),
+];
 
 const STATES: [(MirrorState, proto::State); 4] = [
     (MirrorState::Mirroring, proto::State::Mirroring),
@@ -42,6 +52,9 @@ pub fn link_to_proto(mirror: &Mirror) -> proto::Link {
         current_at_ms: mirror.current_at.0,
         recovery_point_ms: mirror.recovery_point.map(|point| point.0),
         halts: mirror.halts.iter().map(halt).collect(),
+        source_ends: Some(&mirror.source_ends).filter(|it| !it.is_empty()).map(ends_to_proto),
+        followed_configs: mirror.followed_configs.as_ref().map(configs_to_proto),
+        keeps_history: mirror.keeps_history,
     }
 }
 
@@ -61,6 +74,9 @@ pub fn link_from_proto(link: Option<proto::Link>) -> Result<Mirror, DecodeError>
         current_at: Timestamp(link.current_at_ms),
         recovery_point: link.recovery_point_ms.map(Timestamp),
         halts: link.halts.into_iter().map(halt).collect::<Result<_, DecodeError>>()?,
+        source_ends: link.source_ends.map(ends_from_proto).unwrap_or_default(),
+        followed_configs: link.followed_configs.map(configs_from_proto).transpose()?,
+        keeps_history: link.keeps_history,
     })
 }
 
@@ -72,9 +88,7 @@ pub fn source_to_proto(MirrorSource { cluster_id, topic_id }: &MirrorSource) -> 
 pub fn source_from_proto(source: Option<proto::Source>) -> Result<MirrorSource, DecodeError> {
     let proto::Source { cluster_id, topic_id } =
         source.ok_or(DecodeError::Missing { field: "source" })?;
-    if !(1..=CLUSTER_ID_BYTES_MAX).contains(&cluster_id.len()) {
-        return Err(invalid("cluster_id", format!("{} bytes", cluster_id.len())));
-    }
+    let cluster_id = sized("cluster_id", cluster_id, CLUSTER_ID_BYTES_MAX)?;
     let topic_id = if topic_id.is_empty() { TopicId::ZERO } else { topic_id_from_text(&topic_id)? };
     Ok(MirrorSource { cluster_id, topic_id })
 }
@@ -92,6 +106,9 @@ pub fn change_to_proto(
         MirrorChange::Follow => step(Step::Follow),
         MirrorChange::Finish => step(Step::Finish),
         MirrorChange::Demote(source) => Change::Demote(source_to_proto(source)),
+        MirrorChange::SourceEnds(ends) => Change::SourceEnds(ends_to_proto(ends)),
+        MirrorChange::FollowedConfigs(it) => Change::FollowedConfigs(configs_to_proto(it)),
+        MirrorChange::KeepsHistory(keeps) => Change::KeepsHistory(*keeps),
         MirrorChange::Halt { partitions, cause, reason } => {
             Change::Halt(halt_to_proto(*cause, partitions.iter(), reason))
         }
@@ -112,12 +129,52 @@ pub fn change_from_proto(asked: proto::MirrorChange) -> Result<AlterMirror, Deco
             Ok(Step::Unspecified) | Err(_) => return Err(invalid("step", step)),
         },
         Change::Demote(source) => MirrorChange::Demote(source_from_proto(Some(source))?),
+        Change::SourceEnds(ends) => MirrorChange::SourceEnds(ends_from_proto(ends)),
+        Change::FollowedConfigs(it) => MirrorChange::FollowedConfigs(configs_from_proto(it)?),
+        Change::KeepsHistory(keeps) => MirrorChange::KeepsHistory(keeps),
         Change::Halt(halt) => {
             let (cause, partitions, reason) = halt_from_proto(halt)?;
             MirrorChange::Halt { partitions, cause, reason }
         }
     };
     Ok(AlterMirror { topic_id: topic_id_from_text(&asked.topic_id)?, epoch: asked.epoch, change })
+}
+
+pub fn ownership_to_proto(Ownership { source, owned, owner }: &Ownership) -> proto::Ownership {
+    let (kind, topic, group_id) = match owned {
+        Owned::Topic(topic) => (OwnedKind::Topic, topic.as_str(), ""),
+        Owned::Group { id, topic } => (OwnedKind::Group, topic.as_str(), id.as_str()),
+        Owned::OtherGroups => (OwnedKind::OtherGroups, "", ""),
+        Owned::Rights => (OwnedKind::Rights, "", ""),
+        Owned::Registry => (OwnedKind::Registry, "", ""),
+    };
+    proto::Ownership {
+        source_cluster_id: source.clone(),
+        kind: kind.into(),
+        topic: topic.to_owned(),
+        group_id: group_id.to_owned(),
+        owner: number(&OWNERS, owner),
+    }
+}
+
+pub fn ownership_from_proto(it: proto::Ownership) -> Result<Ownership, DecodeError> {
+    let topic =
+        || it.topic.parse().map_err(|_| invalid("topic", format!("{:?}", shortened(&it.topic))));
+    let owned = match (it.kind(), it.topic.is_empty(), it.group_id.is_empty()) {
+        (OwnedKind::Topic, _, true) => Owned::Topic(topic()?),
+        (OwnedKind::Group, ..) => {
+            Owned::Group { topic: topic()?, id: sized("group_id", it.group_id, TEXT_BYTES_MAX)? }
+        }
+        (OwnedKind::OtherGroups, true, true) => Owned::OtherGroups,
+        (OwnedKind::Rights, true, true) => Owned::Rights,
+        (OwnedKind::Registry, true, true) => Owned::Registry,
+        _ => return Err(invalid("kind", format!("{}, for this topic and group_id", it.kind))),
+    };
+    Ok(Ownership {
+        source: sized("source_cluster_id", it.source_cluster_id, CLUSTER_ID_BYTES_MAX)?,
+        owned,
+        owner: value(&OWNERS, it.owner).ok_or_else(|| invalid("owner", it.owner))?,
+    })
 }
 
 pub fn cause_to_proto(cause: HaltCause) -> i32 {
@@ -135,6 +192,38 @@ pub fn topic_id_from_text(text: &str) -> Result<TopicId, DecodeError> {
 /// `text`, cut to [`TEXT_BYTES_MAX`].
 pub fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
+fn sized(field: &'static str, text: String, bytes_max: usize) -> Result<String, DecodeError> {
+    match (1..=bytes_max).contains(&text.len()) {
+        true => Ok(text),
+        false => Err(invalid(field, format!("{} bytes", text.len()))),
+    }
+}
+
+fn ends_to_proto(ends: &BTreeMap<PartitionIndex, Offset>) -> proto::SourceEnds {
+    let count = ends.last_key_value().map_or(0, |(last, _)| last.0 + 1);
+    let end = |index| ends.get(&PartitionIndex(index)).unwrap_or(&Offset::NONE).0;
+    proto::SourceEnds { offsets: (0..count).map(end).collect() }
+}
+
+fn ends_from_proto(ends: proto::SourceEnds) -> BTreeMap<PartitionIndex, Offset> {
+    let all = (0..).map(PartitionIndex).zip(ends.offsets.into_iter().map(Offset));
+    all.filter(|(_, end)| *end >= Offset::ZERO).collect()
+}
+
+fn configs_to_proto(configs: &BTreeMap<String, String>) -> proto::FollowedConfigs {
+    proto::FollowedConfigs { values: configs.clone() }
+}
+
+fn configs_from_proto(
+    configs: proto::FollowedConfigs,
+) -> Result<BTreeMap<String, String>, DecodeError> {
+    let bytes: usize = configs.values.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > CONFIGS_BYTES_MAX {
+        return Err(invalid("followed_configs", format!("{bytes} bytes")));
+    }
+    Ok(configs.values)
 }
 
 fn halt_to_proto<'a>(

@@ -141,6 +141,14 @@ fn one_of_each() -> Vec<Record> {
             is_adopted: false,
         }),
         Record::VoterRetired { voter_id: 3 },
+        Record::OwnerChanged(thalweg_metadata_core::Ownership {
+            source: "east".into(),
+            owned: thalweg_metadata_core::Owned::Group {
+                id: "billing".into(),
+                topic: "orders".parse().unwrap(),
+            },
+            owner: Some(thalweg_metadata_core::Owner::Here),
+        }),
         Record::MirrorChanged {
             topic_id,
             mirror: thalweg_metadata_core::Mirror {
@@ -149,6 +157,9 @@ fn one_of_each() -> Vec<Record> {
                     topic_id,
                 },
                 state: thalweg_metadata_core::MirrorState::Demoted,
+                source_ends: [(thalweg_types::PartitionIndex(2), thalweg_types::Offset(7))].into(),
+                followed_configs: Some([("retention.ms".into(), "-1".into())].into()),
+                keeps_history: true,
                 epoch: 3,
                 writes_back: true,
                 is_forced: false,

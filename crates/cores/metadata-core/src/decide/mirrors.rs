@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_types::{PartitionIndex, Timestamp, TopicId};
+use thalweg_types::{Offset, PartitionIndex, Timestamp, TopicId};
 
 use super::{CreateTopic, CreatedTopic, Decision, ItemResult, Policy, TopicReference};
 use crate::config::TopicConfig;
 use crate::error::{Error, MirrorRefusal};
-use crate::features::MIRROR_LEVEL;
+use crate::features::{MIRROR_LEVEL, OWNERS_LEVEL};
 use crate::image::{Image, Topic};
-use crate::mirror::{Halt, HaltCause, Mirror, MirrorSource, MirrorState};
+use crate::mirror::{Halt, HaltCause, Mirror, MirrorSource, MirrorState, Owned, Owner, Ownership};
 use crate::record::Record;
 
 /// The copier reports every few seconds. Only progress of this size is stored, so that a thousand topics do not fill the metadata log.
 const RENEWAL_MS: i64 = 10 * 60_000;
+
+/// Every copier reads them all, every few seconds.
+const OWNERS_MAX: usize = 100_000;
 
 /// A topic that is a mirror from its first moment, so that no client can write to it before the copier does.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +58,10 @@ pub enum MirrorChange {
         cause: HaltCause,
         reason: String,
     },
+    /// Raises [`Mirror::source_ends`].
+    SourceEnds(BTreeMap<PartitionIndex, Offset>),
+    FollowedConfigs(BTreeMap<String, String>),
+    KeepsHistory(bool),
 }
 
 /// How far the copier has come with a topic.
@@ -102,6 +109,11 @@ impl Image {
                 Err(_) => {}
             }
         }
+        let made = topics.iter().zip(&created.response).filter_map(|(asked, result)| {
+            let owned = Owned::Topic(result.as_ref().ok()?.name.clone());
+            Some(Ownership { source: asked.source.cluster_id.clone(), owned, owner: None })
+        });
+        records.extend(self.changed_owners(made)?);
         Ok(Decision { records, response: created.response })
     }
 
@@ -109,6 +121,7 @@ impl Image {
     pub fn decide_alter_mirrors(
         &self,
         changes: &[AlterMirror],
+        owners: &[Ownership],
         now: Timestamp,
     ) -> Result<Decision<()>, Error> {
         self.check_mirror_level()?;
@@ -132,8 +145,42 @@ impl Image {
             changed.insert(*topic_id, next.map_err(|reason| refusal(topic, reason))?);
         }
         changed.retain(|id, mirror| self.mirror(*id).is_none_or(|stored| **stored != *mirror));
+        if !self.records_owners() && changed.values().any(Mirror::needs_owners_level) {
+            return Err(Error::LevelTooLow(OWNERS_LEVEL));
+        }
+        let of_topics =
+            changed.iter().filter(|_| self.records_owners()).filter_map(|(id, mirror)| {
+                Some(Ownership {
+                    source: mirror.source.cluster_id.clone(),
+                    owned: Owned::Topic(self.topic_by_id(*id)?.name.clone()),
+                    owner: (mirror.state == MirrorState::Promoted).then_some(Owner::Here),
+                })
+            });
+        let owners = self.changed_owners(of_topics.chain(owners.iter().cloned()))?;
         let record = |(topic_id, mirror)| Record::MirrorChanged { topic_id, mirror };
-        Ok(Decision { records: changed.into_iter().map(record).collect(), response: () })
+        Ok(Decision {
+            records: changed.into_iter().map(record).chain(owners).collect(),
+            response: (),
+        })
+    }
+
+    fn changed_owners(
+        &self,
+        wanted: impl Iterator<Item = Ownership>,
+    ) -> Result<Vec<Record>, Error> {
+        let mut wanted: BTreeMap<_, _> =
+            wanted.map(|it| ((it.source, it.owned), it.owner)).collect();
+        wanted.retain(|(source, owned), owner| self.owner(source, owned) != *owner);
+        let added =
+            wanted.keys().filter(|(source, owned)| self.owner(source, owned).is_none()).count();
+        if !wanted.is_empty() && !self.records_owners() {
+            return Err(Error::LevelTooLow(OWNERS_LEVEL));
+        } else if self.owners().len() + added > OWNERS_MAX {
+            return Err(Error::TooManyOwners(OWNERS_MAX));
+        }
+        let record =
+            |((source, owned), owner)| Record::OwnerChanged(Ownership { source, owned, owner });
+        Ok(wanted.into_iter().map(record).collect())
     }
 
     /// Stores the progress that is worth a fact. A compacted topic needs it sooner, or a restarted copier would take it for stale.
@@ -201,6 +248,9 @@ fn first_fact(source: MirrorSource, state: MirrorState, now: Timestamp) -> Mirro
         current_at: now,
         recovery_point: None,
         halts: BTreeMap::new(),
+        source_ends: BTreeMap::new(),
+        followed_configs: None,
+        keeps_history: false,
     }
 }
 
@@ -213,7 +263,12 @@ fn after(
     use MirrorState::{Demoted, Draining, Mirroring, Promoted};
 
     let within_epoch = |state| Mirror { state, since: now, ..old.clone() };
-    let next = |state| Mirror { epoch: old.epoch.saturating_add(1), ..within_epoch(state) };
+    let next = |state| Mirror {
+        epoch: old.epoch.saturating_add(1),
+        source_ends: if state == Promoted { old.source_ends.clone() } else { BTreeMap::new() },
+        keeps_history: old.keeps_history && state != Promoted,
+        ..within_epoch(state)
+    };
     Ok(match (change, old.state) {
         (MirrorChange::Drain | MirrorChange::Promote { .. }, _) if !old.halts.is_empty() => {
             return Err(MirrorRefusal::Halted);
@@ -259,6 +314,21 @@ fn after(
                 mirror.halts.entry(*cause).or_insert_with(first).partitions.insert(*partition);
             }
             mirror
+        }
+        (MirrorChange::SourceEnds(ends), Promoted) => {
+            let mut mirror = old.clone();
+            for (partition, end) in ends.iter().filter(|(it, _)| topic.partitions.contains_key(*it))
+            {
+                let known = mirror.source_ends.entry(*partition).or_insert(*end);
+                *known = *end.max(known);
+            }
+            mirror
+        }
+        (MirrorChange::FollowedConfigs(configs), _) => {
+            Mirror { followed_configs: Some(configs.clone()), ..old.clone() }
+        }
+        (&MirrorChange::KeepsHistory(keeps_history), Mirroring | Draining | Demoted) => {
+            Mirror { keeps_history, ..old.clone() }
         }
         (_, state) => return Err(MirrorRefusal::State(state)),
     })

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use thalweg_types::TopicId;
 
 use super::{Image, Topic};
-use crate::mirror::Mirror;
+use crate::features::OWNERS_LEVEL;
+use crate::mirror::{Mirror, Owned, Owner, Ownership};
 
 impl Image {
     /// `None` for a topic that has never had a source.
@@ -16,6 +17,30 @@ impl Image {
     /// In order of topic id. Promoted topics are among them.
     pub fn mirrors(&self) -> impl Iterator<Item = (&Arc<Topic>, &Arc<Mirror>)> {
         self.mirrors.iter().filter_map(|(id, mirror)| Some((self.topics.get(id)?, mirror)))
+    }
+
+    pub fn records_owners(&self) -> bool {
+        self.feature_level(OWNERS_LEVEL.feature) >= OWNERS_LEVEL.level
+    }
+
+    pub fn owners(&self) -> impl ExactSizeIterator<Item = Ownership> {
+        self.owners.iter().map(|((source, owned), owner)| Ownership {
+            source: source.clone(),
+            owned: owned.clone(),
+            owner: Some(*owner),
+        })
+    }
+
+    pub fn owner(&self, source: &str, owned: &Owned) -> Option<Owner> {
+        self.owners.get(&(source.to_owned(), owned.clone())).copied()
+    }
+
+    pub(super) fn set_owner(&mut self, Ownership { source, owned, owner }: &Ownership) {
+        let (owners, key) = (Arc::make_mut(&mut self.owners), (source.clone(), owned.clone()));
+        match owner {
+            Some(owner) => owners.insert(key, *owner),
+            None => owners.remove(&key),
+        };
     }
 
     pub(super) fn set_mirror(&mut self, topic: TopicId, mirror: &Mirror) {

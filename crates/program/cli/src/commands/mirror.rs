@@ -1,33 +1,34 @@
 //! `thalweg mirror`. The crate `mirror` does the work; this module reads the file, connects both sides, and prints.
 
 pub(crate) mod arguments;
-mod file;
+mod logins;
 mod plan;
 mod setup;
 mod status;
-mod target;
 
 use std::cell::Cell;
 use std::io::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use thalweg_env::{Clock as _, OsRandom, Random as _, SystemClock};
+use thalweg_env::{OsRandom, Random as _};
 use thalweg_metadata_core::MirrorState;
-use thalweg_mirror::{Chosen, Clusters, Forced, Kafka, Patience, Setup as _};
+use thalweg_mirror::file::MirrorFile;
+use thalweg_mirror::{
+    Chosen, Clusters, Conflict, Done, Forced, Gateway, Kafka, Patience, Promote, Run, SourceWriter,
+    Target,
+};
 use thalweg_mirror_core::Direction;
 use thalweg_node::signals::{StopSignal, StopSignals};
 use thalweg_notation::hidden;
 use thalweg_types::TopicName;
 
 use crate::arguments::values::Bootstrap;
-use crate::client::{Failure, Server};
+use crate::client::{Channel, Failure, Server};
 use crate::output;
 use crate::pipes::Stdout;
-use arguments::{LogFormat, Mirror, Topics};
-use file::MirrorFile;
+use arguments::{LogFormat, Manner, Mirror, Topics};
 use setup::Setup;
-use target::Target;
 
 /// A command says this often what it waits for.
 const TELL_INTERVAL: Duration = Duration::from_secs(10);
@@ -39,8 +40,7 @@ const READ_PATIENCE: Duration = Duration::from_secs(60);
 struct Sides {
     clusters: Clusters,
     source: Arc<Kafka>,
-    setup: Arc<Setup>,
-    replication_factor: Option<u16>,
+    target: Arc<Gateway<Channel>>,
 }
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Failure> {
@@ -51,81 +51,133 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             warn(&format!("waiting: {obstacles}"));
         }
     };
-    let connect = |file: &arguments::File| Sides::of(&server, MirrorFile::read(&file.path)?);
+    let read = |file: &arguments::File| MirrorFile::read(&file.path).map_err(Failure::Usage);
+    let connect = |file| Sides::of(&server, &read(&file)?, warn).map(|it| it.clusters);
+    let run = |it: &Manner| Run {
+        is_dry: it.dry_run,
+        patience: Patience::new(it.span.0, &tell),
+        tell: &warn,
+    };
     match command {
         Mirror::Status { topics, output } => status::run(&server, &topics, output.format).await,
-        Mirror::Plan { file, output } => plan::run(&server, &connect(&file)?, output.format).await,
-        Mirror::Run { file, log_format } => copy(connect(&file)?.clusters, log_format).await,
+        Mirror::Plan { file, output } => {
+            let Sides { clusters, source, target } = Sides::of(&server, &read(&file)?, warn)?;
+            plan::show(&clusters.plan(&source, &target).await?, output.format)
+        }
+        Mirror::Run { file, log_format } => {
+            copy(
+                Sides::of(&server, &read(&file)?, |change| tracing::info!("{change}"))?.clusters,
+                log_format,
+            )
+            .await
+        }
         Mirror::Verify { file, topics } => {
             let all = topics.is_empty();
-            verify(&connect(&file)?.clusters, &Topics { names: topics, all }.chosen()).await
+            verify(&connect(file)?, &Topics { names: topics, all }.chosen()).await
         }
-        Mirror::Sync { file, groups, back, timeout } => {
-            let (direction, side) = if back {
-                (Direction::Back, "at the source")
-            } else {
-                (Direction::Forward, "here")
+        Mirror::Sync { file, groups, back, keep_offsets, replace_offsets, manner } => {
+            let direction = if back { Direction::Back } else { Direction::Forward };
+            let conflict = match (keep_offsets, replace_offsets) {
+                (true, _) => Conflict::Keep,
+                (_, true) => Conflict::Replace,
+                _ => Conflict::Refuse,
             };
-            let (groups, patience) =
-                (groups.into_iter().collect(), Patience::new(timeout.span.0, &tell));
-            let notes = connect(&file)?.clusters.sync(&groups, direction, &patience).await?;
-            done(&format!("synced; start {side}: {}", Vec::from_iter(groups).join(", ")), &notes)
+            let groups = groups.into_iter().collect();
+            let notes = connect(file)?.sync(&groups, direction, conflict, &run(&manner)).await?;
+            let result = if manner.dry_run {
+                "would be synced".to_owned()
+            } else {
+                format!("synced; start {}", direction.places().1)
+            };
+            done(&format!("{result}: {}", Vec::from_iter(groups).join(", ")), &notes)
         }
-        Mirror::Promote { file, topics, force: true, accept_data_loss, timeout, .. } => {
-            let (file, patience) =
-                (MirrorFile::read(&file.path)?, Patience::new(timeout.span.0, &tell));
-            force(&server, &file, &topics.chosen(), accept_data_loss, &patience).await
+        Mirror::Promote { file, topics, force: true, accept_data_loss, manner, .. } => {
+            let forced =
+                force(&server, &read(&file)?, &topics.chosen(), accept_data_loss, &run(&manner))
+                    .await?;
+            manner.report("promoted", &forced)
         }
-        Mirror::Promote { file, topics, back, timeout, .. } => {
-            let (clusters, patience) =
-                (connect(&file)?.clusters, Patience::new(timeout.span.0, &tell));
-            let (names, mut notes) =
-                clusters.promote(&topics.chosen(), back, &patience, stop_requested()?).await?;
-            notes.push("if the source still takes writes to these topics, remove their producers' Write ACLs there".to_owned());
-            done(
-                &format!(
-                    "promoted{}: {}",
-                    if back { ", with a way back" } else { "" },
-                    listed(&names)
-                ),
-                &notes,
-            )
+        Mirror::Promote { file, topics, back, producers_stopped, manner, .. } => {
+            let options = Promote { writes_back: back, producers_stopped };
+            let mut promoted = connect(file)?
+                .promote(&topics.chosen(), options, &run(&manner), stop_requested())
+                .await?;
+            let advice = "if the source still takes writes to these topics, remove their producers' Write ACLs there";
+            promoted.notes.extend((!manner.dry_run).then(|| advice.to_owned()));
+            manner.report(if back { "promoted, with a way back" } else { "promoted" }, &promoted)
         }
-        Mirror::Demote { file, topics, timeout } => {
-            let patience = Patience::new(timeout.span.0, &tell);
-            let (names, notes) =
-                connect(&file)?.clusters.demote(&topics.chosen(), &patience).await?;
-            done(&format!("demoted, and read-only here: {}", listed(&names)), &notes)
+        Mirror::Demote { file, topics, force: true, accept_data_loss, manner } => {
+            let run = Run { is_dry: manner.dry_run || !accept_data_loss, ..run(&manner) };
+            let returned = connect(file)?.give_back(&topics.chosen(), &run).await?;
+            if run.is_dry && !manner.dry_run {
+                return Err(Failure::Usage(format!(
+                    "{}. Nothing was changed; add --accept-data-loss",
+                    returned.notes.join("; ")
+                )));
+            }
+            manner.report("returned to the source", &returned)
         }
-        Mirror::Finish { file, topics } => {
-            let names = connect(&file)?.clusters.finish(&topics.chosen()).await?;
-            done(&format!("no longer written back: {}", listed(&names)), &[])
+        Mirror::Demote { file, topics, accept_data_loss, manner, .. } => {
+            let demoted =
+                connect(file)?.demote(&topics.chosen(), accept_data_loss, &run(&manner)).await?;
+            manner.report("demoted, and read-only here", &demoted)
+        }
+        Mirror::Rescue { file, topics, manner } => {
+            let rescued = connect(file)?.rescue(&topics.chosen(), &run(&manner)).await?;
+            manner.report("complete here", &rescued)
+        }
+        Mirror::Finish { file, topics, force, manner } => {
+            let finished = connect(file)?.finish(&topics.chosen(), force, &run(&manner)).await?;
+            manner.report("no longer written back", &finished)
         }
         Mirror::Recopy { file, topics, accept_data_loss } => {
-            let names = listed(
-                &connect(&file)?.clusters.recopy(&topics.chosen(), !accept_data_loss).await?,
-            );
+            let Done { topics, notes } =
+                connect(file)?.recopy(&topics.chosen(), !accept_data_loss).await?;
+            let names = listed(&topics);
             if !accept_data_loss {
+                notes.iter().for_each(|note| warn(note));
                 return Err(Failure::Usage(format!(
                     "this deletes {names}, with any records that only this cluster has; add --accept-data-loss"
                 )));
             }
-            done(&format!("deleted, and copied again from the beginning: {names}"), &[])
+            done(&format!("deleted, and copied again from the beginning: {names}"), &notes)
         }
     }
 }
 
 impl Sides {
-    /// Opens no connection yet.
-    fn of(server: &Server, file: MirrorFile) -> Result<Self, Failure> {
-        let source = Arc::new(Kafka::new(file.client()?));
-        let target = Arc::new(Target::new(server.clone(), file.replication_factor));
-        let selection = Arc::new(file.selection());
-        let setup = Arc::new(Setup::new(server.clone(), Some(Arc::clone(&source)), &file)?);
-        let clock = Arc::new(SystemClock::new());
-        let clusters =
-            Clusters { source: source.clone(), target, setup: setup.clone(), selection, clock };
-        Ok(Self { clusters, source, setup, replication_factor: file.replication_factor })
+    /// Opens no connection yet. `log` hears of every change at the source.
+    fn of(server: &Server, file: &MirrorFile, log: fn(&str)) -> Result<Self, Failure> {
+        let source = Arc::new(Kafka::new(logins::client(file)?, file.max_rate));
+        let target = Arc::new(gateway(server.clone(), file.replication_factor));
+        let clusters = Clusters {
+            source: source.clone(),
+            writer: SourceWriter::new(source.clone(), target.clock(), log),
+            source_gateway: logins::grpc(file)?
+                .map(|it| Arc::new(gateway(it, None)) as Arc<dyn Target>),
+            target: target.clone(),
+            setup: Arc::new(Setup::new(server.clone(), Some(Arc::clone(&source)), file)?),
+            selection: Arc::new(file.selection()),
+            clock: target.clock(),
+        };
+        Ok(Self { clusters, source, target })
+    }
+}
+
+fn gateway(server: Server, replication_factor: Option<u16>) -> Gateway<Channel> {
+    Gateway::new(
+        server.channel(),
+        move |status| setup::error_of(server.failed(status)),
+        replication_factor,
+    )
+}
+
+impl Manner {
+    fn report(&self, result: &str, Done { topics, notes }: &Done) -> Result<(), Failure> {
+        done(
+            &format!("{}{result}: {}", if self.dry_run { "would be " } else { "" }, listed(topics)),
+            notes,
+        )
     }
 }
 
@@ -199,11 +251,11 @@ async fn force(
     file: &MirrorFile,
     chosen: &Chosen,
     accept_data_loss: bool,
-    patience: &Patience<'_>,
-) -> Result<(), Failure> {
-    let target = Target::new(server.clone(), None);
+    run: &Run<'_>,
+) -> Result<Done, Failure> {
+    let target = gateway(server.clone(), None);
     let topics = thalweg_mirror::forcible(&target, &file.selection(), chosen).await?;
-    let now = SystemClock::new().now();
+    let now = target.clock().now();
     let due: Vec<_> = topics.iter().filter(|it| it.mirror.state != MirrorState::Promoted).collect();
     for Forced { name, mirror, .. } in &due {
         let risk = match mirror.recovery_point {
@@ -221,32 +273,33 @@ async fn force(
             }
         };
         let halted: usize = mirror.halts.values().map(|halt| halt.partitions.len()).sum();
-        let halted = (halted > 0)
-            .then(|| format!("; {} halted earlier", output::counted(halted, "partition")));
+        let halted = (halted > 0).then(|| {
+            format!(
+                "; {} halted earlier, and a group that was moved since may skip work",
+                output::counted(halted, "partition")
+            )
+        });
         writeln!(Stdout, "{name}: {risk}{}", halted.unwrap_or_default())?;
     }
-    if !due.is_empty() && !accept_data_loss {
+    let mut done =
+        Done { topics: topics.iter().map(|it| it.name.clone()).collect(), notes: Vec::new() };
+    if run.is_dry {
+        return Ok(done);
+    } else if !due.is_empty() && !accept_data_loss {
         return Err(Failure::Usage("nothing was promoted; add --accept-data-loss".to_owned()));
     }
-    let promoted = thalweg_mirror::force(&target, &topics, patience).await;
-    // A way back that goes on still needs the source's registry. A wait that has timed out has promoted the topics all the same.
-    let mut present =
-        thalweg_mirror::forcible(&target, &file.selection(), chosen).await?.into_iter();
-    if present.any(|it| it.mirror.is_forced) {
-        Setup::new(server.clone(), None, file)?.open_registry(true).await?;
-    }
-    promoted?;
-    let names: Vec<_> = topics.into_iter().map(|topic| topic.name).collect();
-    let note = "if the source returns, keep its clients away; to make it a mirror of this cluster, run `thalweg mirror demote` there";
-    done(&format!("promoted: {}", listed(&names)), &[note.to_owned()])
+    let setup = Setup::new(server.clone(), None, file)?;
+    done.notes =
+        thalweg_mirror::force(&target, &setup, &file.selection(), &topics, &run.patience).await?;
+    Ok(done)
 }
 
-/// From now on SIGINT, SIGTERM and SIGHUP complete the future, and no longer end the process.
-fn stop_requested() -> Result<impl Future<Output = ()>, Failure> {
-    let mut signals = StopSignals::listen()?;
-    Ok(async move {
-        signals.recv().await;
-    })
+/// Once it is polled, SIGINT, SIGTERM and SIGHUP complete it, and no longer end the process.
+async fn stop_requested() {
+    match StopSignals::listen() {
+        Ok(mut signals) => drop(signals.recv().await),
+        Err(_) => std::future::pending().await,
+    }
 }
 
 fn done(result: &str, notes: &[String]) -> Result<(), Failure> {

@@ -34,6 +34,12 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         let halts = link.halts.iter().map(|halt| mirror::halt(name, link, halt));
         found.extend(halts.map(|(what, cure)| Finding::error(CHECK, what, cure).naming([name])));
     }
+    for topic in &described.topics {
+        found.extend(
+            mirror::late(topic)
+                .map(|(what, cure)| Finding::error(CHECK, what, cure).naming([&topic.name])),
+        );
+    }
     found.extend(described.problems.iter().map(|problem| {
         Finding::warning(CHECK, problem, "remove the cause; the copier tries again by itself")
     }));
@@ -45,7 +51,12 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             named(&draining)
         );
         found.push(
-            Finding::warning(CHECK, what, "repeat `thalweg mirror promote`").naming(draining),
+            Finding::warning(
+                CHECK,
+                what,
+                "repeat `thalweg mirror promote`, or call it off with `thalweg mirror demote`",
+            )
+            .naming(draining),
         );
     }
     let late = matching(&|it| {

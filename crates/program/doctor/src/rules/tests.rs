@@ -430,7 +430,11 @@ fn a_mirror_topic_is_named_when_it_halts_drains_for_long_or_has_an_old_recovery_
             MirrorTopic { name: "orders".to_owned(), link: Some(link), ..Default::default() };
         let problems = problems.iter().map(ToString::to_string).collect();
         let facts = Facts {
-            mirrors: Ok(DescribeMirrorsResponse { topics: vec![topic], problems }),
+            mirrors: Ok(DescribeMirrorsResponse {
+                topics: vec![topic],
+                problems,
+                ..Default::default()
+            }),
             ..well()
         };
         let found = judge(&facts).into_iter().filter(|finding| finding.check == "mirrors");

@@ -106,6 +106,7 @@ fn jobs(
                 pair,
                 tombstone_life_ms: tombstone_life_ms(origin),
                 current_at: mirror.current_at,
+                keeps_history: mirror.keeps_history,
                 message_bytes_max: message_bytes_max(source).unwrap_or(usize::MAX),
                 fetch_bytes_max: 0,
             });

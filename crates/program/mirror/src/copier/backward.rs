@@ -19,8 +19,8 @@ use thalweg_types::{ErrorCode, LeaderEpoch, Offset, ProducerEpoch, Sequence, Top
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Copier;
 use super::slots::{Job, Slots};
+use super::{Copier, View};
 use crate::Error;
 use crate::logs::Logs;
 
@@ -62,8 +62,8 @@ pub(super) async fn run(
 impl Worker {
     async fn check(&mut self) {
         let copier = Arc::clone(&self.slots.copier);
-        let leased =
-            |pair: Pair| copier.tracked.lock().leased_since(&pair).map(|since| (pair, since));
+        let view = copier.view();
+        let leased = |pair: Pair| copier.writable_since(&view, &pair).map(|since| (pair, since));
         let (pairs, leases): (Vec<_>, Vec<_>) =
             self.slots.unchecked().into_iter().filter_map(leased).unzip();
         if pairs.is_empty() {
@@ -72,7 +72,7 @@ impl Worker {
         let clusters = &copier.clusters;
         let found = clusters.compared(&pairs, Direction::Back).await;
         let (log_ends, producer) =
-            tokio::join!(clusters.source.log_ends(&pairs), clusters.source.new_producer());
+            tokio::join!(clusters.source.log_ends(&pairs), clusters.writer.new_producer());
         for (((pair, leased_since), logs), log_end) in
             pairs.iter().zip(leases).zip(found).zip(log_ends)
         {
@@ -156,6 +156,7 @@ impl Worker {
     /// Takes the next step of every partition. Returns false if there was none.
     async fn write(&mut self) -> bool {
         let copier = Arc::clone(&self.slots.copier);
+        let view = copier.view();
         let (mut batches, mut counts, mut fills) = (Vec::new(), Vec::new(), Vec::new());
         for (at, slot) in &mut self.slots.all {
             let (pair, Some(state), Some(sequences)) =
@@ -163,7 +164,7 @@ impl Worker {
             else {
                 continue;
             };
-            if copier.tracked.lock().leased_since(pair) != Some(state.leased_since) {
+            if copier.writable_since(&view, pair) != Some(state.leased_since) {
                 slot.state = None;
                 continue;
             }
@@ -190,8 +191,9 @@ impl Worker {
         if counts.is_empty() && fills.is_empty() {
             return false;
         }
-        let source = &copier.clusters.source;
-        let (produced, filled) = tokio::join!(source.produce(batches), source.fill(&fills));
+        let (writer, survey) = (&copier.clusters.writer, &view.survey);
+        let (produced, filled) =
+            tokio::join!(writer.produce(survey, batches), writer.fill(survey, &fills));
         for ((pair, count), result) in counts.into_iter().zip(produced) {
             self.take_written(&pair, result.map(Some), count.into()).await;
         }
@@ -235,6 +237,15 @@ impl Worker {
             self.sequences.remove(&pair.at);
         }
         self.slots.fail(pair, error, DOUBT_PAUSE).await;
+    }
+}
+
+impl Copier {
+    fn writable_since(&self, view: &View, pair: &Pair) -> Option<Instant> {
+        self.tracked
+            .lock()
+            .leased_since(pair)
+            .filter(|_| self.clusters.writer.admits(&view.survey, &pair.at))
     }
 }
 

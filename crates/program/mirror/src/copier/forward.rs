@@ -10,11 +10,15 @@ use thalweg_mirror_core::survey::Pair;
 use thalweg_mirror_core::{Bounds, Direction, Halt};
 use thalweg_types::{ErrorCode, Offset};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::Copier;
 use super::slots::{Job, Slots};
 use crate::Error;
 use crate::logs::Logs;
+
+/// No topic is deleted, created and filled again within this time.
+const UNSEEN_MAX: Duration = Duration::from_secs(2);
 
 struct Copying {
     /// The log here, once `pending` is appended.
@@ -22,6 +26,8 @@ struct Copying {
     /// Above the log's end if the source has deleted what lies between.
     from: Offset,
     pending: Option<Append>,
+    /// Before the last call that showed the source's log to continue this one.
+    seen_at: Instant,
 }
 
 pub(super) async fn run(
@@ -44,7 +50,7 @@ async fn check(slots: &mut Slots<Copying>) {
     if pairs.is_empty() {
         return;
     }
-    let began = copier.clusters.clock.now();
+    let (began, seen_at) = (copier.clusters.clock.now(), Instant::now());
     let found = match mutant!(Mutant::M93) {
         true => copier.clusters.logs(&pairs, Direction::Forward).await,
         false => copier.clusters.compared(&pairs, Direction::Forward).await,
@@ -64,8 +70,12 @@ async fn check(slots: &mut Slots<Copying>) {
                 if ours.end <= ours.start.max(theirs.start) {
                     slot.job.current_at = began;
                 }
-                slot.state =
-                    Some(Copying { copy: ours, from: ours.end.max(theirs.start), pending: None });
+                slot.state = Some(Copying {
+                    copy: ours,
+                    from: ours.end.max(theirs.start),
+                    pending: None,
+                    seen_at,
+                });
             }
             Err(error) => slots.fail(pair, error, Duration::ZERO).await,
         }
@@ -88,6 +98,7 @@ async fn copy(slots: &mut Slots<Copying>, turn: usize) -> usize {
     let first = turn % wanted.len();
     wanted.rotate_left(first);
     let copier = Arc::clone(&slots.copier);
+    let began = Instant::now();
     let appending = async {
         if appends.is_empty() { Vec::new() } else { copier.clusters.target.append(&appends).await }
     };
@@ -105,7 +116,27 @@ async fn copy(slots: &mut Slots<Copying>, turn: usize) -> usize {
             slots.fail(pair, error, Duration::ZERO).await;
         }
     }
+    check_nameless(slots, began).await;
     first + next
+}
+
+/// N4: without topic ids, a fetch cannot tell a new topic of the same name from the old one. After a break, the logs are compared again.
+async fn check_nameless(slots: &mut Slots<Copying>, began: Instant) {
+    let nameless = slots.all.values_mut().filter(|slot| slot.job.pair.source_topic_id.is_zero());
+    let pairs = Vec::from_iter(nameless.filter_map(|slot| {
+        let seen_at = std::mem::replace(&mut slot.state.as_mut()?.seen_at, began);
+        (seen_at.elapsed() > UNSEEN_MAX).then(|| slot.job.pair.clone())
+    }));
+    if pairs.is_empty() {
+        return;
+    }
+    let copier = Arc::clone(&slots.copier);
+    for (pair, logs) in pairs.iter().zip(copier.clusters.compared(&pairs, Direction::Forward).await)
+    {
+        if let Err(error) = logs {
+            slots.fail(pair, error, Duration::ZERO).await;
+        }
+    }
 }
 
 async fn take_appended(
@@ -150,7 +181,9 @@ fn take_fetched(
     let is_overdue = slot.is_overdue(now);
     // After a failed append, what was fetched does not continue the log.
     let Some(state) = &mut slot.state else { return Ok(()) };
-    state.pending = next_append(state.copy, result?, is_overdue)?;
+    let fetched =
+        if slot.job.keeps_history { result?.without_log_start(state.copy)? } else { result? };
+    state.pending = next_append(state.copy, fetched, is_overdue)?;
     match &state.pending {
         Some(append) => state.from = state.from.max(append.end),
         None => slot.succeed(),

@@ -10,7 +10,7 @@ use thalweg_mirror_core::{Bounds, Direction, Pace, Progress};
 use thalweg_types::{Timestamp, TopicId};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Copier, INTERVAL};
+use super::{Copier, INTERVAL, View};
 use crate::logs::Logs;
 use crate::{Report, TopicReport};
 
@@ -29,6 +29,7 @@ struct Track {
     progress: Option<Progress>,
     recovery_point: Option<Timestamp>,
     lease: Option<Lease>,
+    late_partition_count: Option<u32>,
 }
 
 #[derive(Clone, Copy)]
@@ -41,6 +42,12 @@ struct Lease {
 impl Tracked {
     pub(super) fn recovered(&mut self, topic: (TopicId, u32), point: Timestamp) {
         self.0.entry(topic).or_default().recovery_point = Some(point);
+    }
+
+    pub(super) fn found_late(&mut self, topic: &Topic, partition_count: u32) {
+        if let Some((key, _)) = identify(topic) {
+            self.0.entry(key).or_default().late_partition_count = Some(partition_count);
+        }
     }
 
     /// Since when this copier has held the lease, if a write that begins now will end within it.
@@ -86,7 +93,15 @@ pub(super) async fn measure(copier: &Copier) -> Infallible {
                 track.progress = logs.map(|logs| pace.observe(began, &logs));
             }
         }
-        sleep(if view.at.is_some() { INTERVAL } else { PAUSE_MIN }).await;
+        copier.report.notify_one();
+        // A topic that is new, or has changed its direction, is measured at once.
+        let keys = |view: &View| {
+            Vec::from_iter(view.survey.topics.values().filter_map(|it| Some(identify(it)?.0)))
+        };
+        let _ = timeout(INTERVAL, async {
+            copier.view.subscribe().wait_for(|it| keys(it) != keys(&view)).await.is_ok()
+        })
+        .await;
     }
 }
 
@@ -98,7 +113,9 @@ pub(super) async fn report(copier: &Copier) -> Infallible {
         // A copier that cannot reach the source leaves the way back to one that can.
         let is_current = view.at.is_some_and(|at| at.elapsed() < LEASE);
         let copied =
-            view.survey.topics.values().filter(|it| is_current && it.direction().is_some());
+            view.survey.topics.values().filter(|it| {
+                is_current && (it.direction().is_some() || it.is(|it| !it.is_copied()))
+            });
         let keys: BTreeMap<_, _> = copied.filter_map(identify).collect();
         let topics = {
             let tracked = &mut copier.tracked.lock().0;
@@ -114,6 +131,7 @@ pub(super) async fn report(copier: &Copier) -> Infallible {
                         recovery_point: track.recovery_point,
                     },
                     progress: track.progress,
+                    late_partition_count: track.late_partition_count.take(),
                     is_writing_back: track.lease.is_some_and(|lease| sent - lease.renewed < LEASE),
                 }
             };

@@ -26,6 +26,7 @@ pub(super) struct Job {
     /// Of the side that the records come from.
     pub(super) tombstone_life_ms: Option<i64>,
     pub(super) current_at: Timestamp,
+    pub(super) keeps_history: bool,
     /// Of the source's topic.
     pub(super) message_bytes_max: usize,
     pub(super) fetch_bytes_max: u32,

@@ -1,52 +1,44 @@
-//! After each survey: creates and grows topics, keeps their configs, and watches those whose records do not flow.
+//! After each survey: creates and grows topics, keeps their configs and the ACLs, and lets demoted topics follow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use thalweg_metadata_core::{HaltCause, MirrorChange, MirrorState};
+use thalweg_metadata_core::{HaltCause, MirrorChange, MirrorState, Owned, Owner};
 use thalweg_mirror_core::configs::Configs;
 use thalweg_mirror_core::promotion::before_following;
-use thalweg_mirror_core::survey::{Pair, Standing, Survey, Topic};
-use thalweg_mirror_core::way_back::check_not_overtaken;
+use thalweg_mirror_core::survey::{Standing, Survey, Topic};
 use thalweg_mirror_core::{Direction, Obstacle};
-use thalweg_types::{Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use thalweg_types::{PartitionIndex, TopicId, TopicName};
 use tokio::time::Instant;
 
 use super::{Copier, INTERVAL, View};
 use crate::Error;
 use crate::logs::Logs;
-use crate::round::too_few_partitions;
-use crate::topics::{change_of, new_topic};
+use crate::topics::{Changes, here, new_topic, too_few_partitions};
 
 /// Between two tries to create a topic that was refused, and between two copies of the settings.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Between two looks at a topic's configs while the source's stay the same. One that was set here may have been unset.
+const CONFIGS_INTERVAL: Duration = Duration::from_secs(300);
+
 struct Upkeep<'a> {
     copier: &'a Copier,
     refused: BTreeMap<TopicName, (Instant, String)>,
-    /// The source's configs as they were last followed. An operator's own change here stands until they change.
-    followed: BTreeMap<TopicId, Configs>,
+    /// The source's configs at the last look, and whether the topic kept its history then.
+    followed: BTreeMap<TopicId, (Instant, Configs, bool)>,
     /// Since when the source has lacked each topic. One node's stale metadata must not halt it.
     doubted: BTreeMap<TopicId, Instant>,
-    /// Of promoted topics: the source's end at the last comparison, and whether it had foreign records.
-    compared: BTreeMap<TopicPartition, (Offset, bool)>,
     settings_at: Option<Instant>,
     /// The last copy of the ACLs has succeeded.
     has_rights: bool,
 }
 
 pub(super) async fn run(copier: &Copier) -> Infallible {
-    let (refused, followed, doubted, compared) = Default::default();
-    let mut upkeep = Upkeep {
-        copier,
-        refused,
-        followed,
-        doubted,
-        compared,
-        settings_at: None,
-        has_rights: false,
-    };
+    let (refused, followed, doubted) = Default::default();
+    let mut upkeep =
+        Upkeep { copier, refused, followed, doubted, settings_at: None, has_rights: false };
     let (mut views, problems) = (copier.view.subscribe(), &copier.problems);
     loop {
         let _ = views.changed().await;
@@ -54,36 +46,33 @@ pub(super) async fn run(copier: &Copier) -> Infallible {
         if upkeep.copy_settings(&view.survey).await {
             problems.set("create", upkeep.create(&view).await);
         }
-        problems.set("configs", upkeep.follow(&view).await);
+        problems.set("partitions", upkeep.grow(&view.survey).await);
+        problems
+            .set("configs", upkeep.follow_configs(&view).await.into_iter().map(|it| it.message));
         problems.set("gone", upkeep.halt_deleted(&view.survey).await);
         problems.set("demoted", upkeep.release_demoted(&view.survey).await);
-        upkeep.halt_overtaken(&view.survey).await;
-        problems.set("promoted", upkeep.watch_promoted(&view.survey).await);
     }
 }
 
 impl Upkeep<'_> {
-    /// Returns whether topics may be created. The first one waits for the ACLs, because only the topics tell a restarted copier that
-    /// those are done.
+    /// Returns whether topics may be created. The first one waits for the ACLs, so that it is never without them.
     async fn copy_settings(&mut self, survey: &Survey) -> bool {
-        let has_mirrors = survey.topics.values().any(|topic| topic.mirror().is_some());
-        let has_missing = survey.topics.values().any(|topic| topic.standing == Standing::Missing);
-        let is_first = !has_mirrors && has_missing;
-        // Once a topic has moved, the settings here are this cluster's own.
-        let is_mirror =
-            has_mirrors && survey.mirrors.iter().all(|it| it.state != MirrorState::Promoted);
+        let any = |holds: fn(&Topic) -> bool| survey.topics.values().any(holds);
+        let is_first =
+            !any(|it| it.mirror().is_some()) && any(|it| it.standing == Standing::Missing);
+        let follows =
+            any(|it| it.direction() == Some(Direction::Forward)) && !survey.has_own_rights();
         let interval = if is_first { INTERVAL / 2 } else { RETRY_INTERVAL };
-        if !(is_first || is_mirror) {
+        if !(is_first || follows) {
             self.copier.problems.set("settings", []);
         } else if self.settings_at.is_none_or(|at| at.elapsed() >= interval) {
-            let setup = &self.copier.clusters.setup;
-            let rights = setup.copy_rights(is_first).await;
+            let rights = self.copy_rights(is_first).await;
             let rights =
                 rights.map_err(
                     |error| if is_first { error.of("no topic is created yet") } else { error },
                 );
             (self.settings_at, self.has_rights) = (Some(Instant::now()), rights.is_ok());
-            let failures = [rights.err(), setup.copy_group_configs().await.err()];
+            let failures = [rights.err(), self.copy_group_configs(survey).await.err()];
             self.copier
                 .problems
                 .set("settings", failures.into_iter().flatten().map(|it| it.message));
@@ -91,10 +80,60 @@ impl Upkeep<'_> {
         !is_first || self.has_rights
     }
 
+    /// N9: they are copied for the first time only once for each source, however many files it has.
+    async fn copy_rights(&self, is_files_first: bool) -> Result<(), Error> {
+        let (clusters, survey) = (&self.copier.clusters, self.copier.clusters.survey().await?);
+        if survey.has_own_rights() {
+            return Ok(());
+        }
+        let (owners, is_new) = (&survey.owners, survey.mirrors.is_empty());
+        let is_first = is_files_first
+            && owners.get(&Owned::Rights).is_none()
+            && (is_new || owners.knows_all_groups());
+        let were_copied = clusters.setup.copy_rights(is_first).await? && is_first;
+        let begun = [were_copied.then_some(Owned::Rights), is_new.then_some(Owned::OtherGroups)]
+            .into_iter()
+            .flatten();
+        clusters
+            .make(
+                &survey,
+                Changes::of_owners(
+                    begun.filter_map(|it| owners.change(it, Some(Owner::Source))).collect(),
+                ),
+            )
+            .await
+    }
+
+    async fn copy_group_configs(&self, survey: &Survey) -> Result<(), Error> {
+        let clusters = &self.copier.clusters;
+        let mut ours =
+            BTreeSet::from_iter(survey.owners.moved_groups().map(|(id, _)| id.to_owned()));
+        // A group needs no command once its topics are promoted for good, so a later file leaves alone all that are here.
+        if survey.has_own_rights() {
+            ours.extend(clusters.target.groups().await?.into_iter().map(|it| it.id));
+        }
+        clusters.setup.copy_group_configs(&ours).await
+    }
+
     async fn create(&mut self, View { survey, configs, .. }: &View) -> Vec<String> {
         let is_missing = |name: &TopicName| {
             survey.topics.get(name).is_some_and(|it| it.standing == Standing::Missing)
         };
+        let misread = self
+            .copier
+            .clusters
+            .selection
+            .topics
+            .misread(survey.source_names.iter().map(TopicName::as_str));
+        let excluded = &self.copier.clusters.selection.topics.excluded;
+        if let Some((pattern, name, _)) = misread
+            .iter()
+            .find(|(pattern, _, is_used)| !is_used && excluded.iter().any(|it| it == pattern))
+        {
+            return vec![format!(
+                "no topic is created, because {pattern:?} may be meant to exclude {name}; see `thalweg mirror plan`"
+            )];
+        }
         self.refused.retain(|name, (at, _)| at.elapsed() < RETRY_INTERVAL && is_missing(name));
         let missing = survey
             .topics
@@ -137,48 +176,70 @@ impl Upkeep<'_> {
         refused.chain(in_use).collect()
     }
 
-    /// Partitions and configs.
-    async fn follow(&mut self, View { survey, configs, .. }: &View) -> Vec<String> {
+    async fn grow(&self, survey: &Survey) -> Vec<String> {
         let (clusters, mut problems) = (&self.copier.clusters, Vec::new());
-        let (mut changed, mut ids, mut present) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for topic in survey.topics.values().filter(|topic| topic.direction().is_some()) {
-            let (there, here) = topic.partition_counts();
-            if here > there {
-                problems.push(too_few_partitions(topic));
-            }
-            let Some(id) = topic
-                .here
-                .as_ref()
-                .map(|it| it.id)
-                .filter(|_| topic.direction() == Some(Direction::Forward))
-            else {
-                continue;
+        for topic in survey.topics.values() {
+            let (name, (there, here)) = (&topic.name, topic.partition_counts());
+            let grown = match topic.direction() {
+                Some(_) if there > here => clusters
+                    .target
+                    .grow(name, there)
+                    .await
+                    .map_err(|it| format!("cannot add partitions to topic {name}: {it}")),
+                Some(Direction::Back) if here > there => clusters
+                    .writer
+                    .grow(survey, name, here)
+                    .await
+                    .map_err(|it| format!("{} ({it})", too_few_partitions(topic))),
+                Some(Direction::Forward) if here > there => Err(too_few_partitions(topic)),
+                _ => continue,
             };
-            if there > here {
-                match clusters.target.grow(&topic.name, there).await {
-                    Ok(()) => self.copier.resurvey.notify_one(),
-                    Err(error) => problems
-                        .push(format!("cannot add partitions to topic {}: {error}", topic.name)),
-                }
-            }
-            present.insert(id);
-            if let Some(source) =
-                configs.get(&topic.name).filter(|it| self.followed.get(&id) != Some(it))
-            {
-                changed.push((topic.name.clone(), source.clone()));
-                ids.push(id);
-            }
-        }
-        self.followed.retain(|id, _| present.contains(id));
-        let results =
-            if changed.is_empty() { Vec::new() } else { clusters.follow_configs(&changed).await };
-        for ((id, (_, source)), result) in ids.into_iter().zip(changed).zip(results) {
-            match result {
-                Ok(()) => drop(self.followed.insert(id, source)),
-                Err(error) => problems.push(error.message),
+            match grown {
+                Ok(()) => self.copier.resurvey.notify_one(),
+                Err(problem) => problems.push(problem),
             }
         }
         problems
+    }
+
+    async fn follow_configs(&mut self, View { survey, configs, .. }: &View) -> Vec<Error> {
+        let (clusters, mut before, mut due) =
+            (&self.copier.clusters, std::mem::take(&mut self.followed), BTreeMap::new());
+        for topic in survey.topics.values().filter(|it| it.direction() == Some(Direction::Forward))
+        {
+            let (Some(source), id, keeps) =
+                (configs.get(&topic.name), here(topic).id, topic.is(|it| it.keeps_history))
+            else {
+                continue;
+            };
+            // Where nothing can be recorded, a needless look would undo what was set here.
+            let is_old = |at: &Instant| survey.records_owners && at.elapsed() >= CONFIGS_INTERVAL;
+            match before
+                .remove(&id)
+                .filter(|(at, seen, kept)| seen == source && *kept == keeps && !is_old(at))
+            {
+                Some(known) => self.followed.insert(id, known),
+                None => due.insert(id, (Instant::now(), source.clone(), keeps)),
+            };
+        }
+        if due.is_empty() {
+            return Vec::new();
+        }
+        // Another copier may have recorded other values since the last survey.
+        let survey = match clusters.survey().await {
+            Ok(survey) => survey,
+            Err(error) => return vec![error],
+        };
+        let is_due = |it: &&Topic| {
+            it.direction() == Some(Direction::Forward) && due.contains_key(&here(it).id)
+        };
+        let failures = clusters
+            .follow_configs(&survey, &Vec::from_iter(survey.topics.values().filter(is_due)))
+            .await;
+        if failures.is_empty() {
+            self.followed.extend(due);
+        }
+        failures
     }
 
     /// N4: a deletion at the source does not follow.
@@ -217,7 +278,7 @@ impl Upkeep<'_> {
                     cause: HaltCause::Diverged,
                     reason: reason.to_owned(),
                 };
-                clusters.target.alter(&[change_of(here, halt)]).await
+                clusters.change(here, halt).await
             };
             problems.extend(
                 halted
@@ -232,7 +293,11 @@ impl Upkeep<'_> {
     /// A demoted topic begins to follow once the source has all its records.
     async fn release_demoted(&self, survey: &Survey) -> Vec<String> {
         let mut problems = Vec::new();
-        for topic in survey.topics.values().filter(|topic| topic.standing == Standing::Linked) {
+        for topic in survey
+            .topics
+            .values()
+            .filter(|it| it.standing == Standing::Linked && it.pause.is_none())
+        {
             let Some(mirror) = topic.mirror().filter(|mirror| mirror.state == MirrorState::Demoted)
             else {
                 continue;
@@ -241,7 +306,7 @@ impl Upkeep<'_> {
                 // The way back is at work, and reports for itself.
                 Ok(Some(_)) if mirror.writes_back => None,
                 Ok(Some(Obstacle::Behind { at, lag })) => Some(format!(
-                    "{at} is longer here than at the source, by {lag}. If the source was promoted by force, run `thalweg mirror recopy FILE {}`",
+                    "{at} is longer here than at the source, by {lag}. If the source has taken over by force, save those records, and run `thalweg mirror recopy FILE {}`",
                     at.topic
                 )),
                 Ok(obstacle) => obstacle.map(|it| it.to_string()),
@@ -279,65 +344,15 @@ impl Upkeep<'_> {
             obstacles.push(Obstacle::Other("its way back has halted".to_owned()));
         }
         if let Some(here) = topic.here.as_ref().filter(|_| obstacles.is_empty()) {
-            clusters.target.alter(&[change_of(here, MirrorChange::Follow)]).await?;
+            // During a switch both sides are read-only. The offsets here are still the newer ones.
+            let reverse = clusters.reverse_mirrors().await?;
+            if reverse.get(&topic.name).is_some_and(|it| it.state != MirrorState::Promoted) {
+                return Ok(Some(Obstacle::Other("the source has not promoted it yet".to_owned())));
+            }
+            clusters.change(here, MirrorChange::Follow).await?;
             tracing::info!(topic = %topic.name, "the demoted topic follows the source now");
             self.copier.resurvey.notify_one();
         }
         Ok(obstacles.pop())
-    }
-
-    /// N8: the way back sees a foreign record only in the answer to its next batch, which an idle topic never sends.
-    async fn halt_overtaken(&self, survey: &Survey) {
-        let topics = survey.topics.values().filter(|it| it.direction() == Some(Direction::Back));
-        let (clusters, pairs) =
-            (&self.copier.clusters, Vec::from_iter(topics.flat_map(Topic::pairs)));
-        if pairs.is_empty() {
-            return;
-        }
-        for (pair, logs) in pairs.iter().zip(clusters.logs(&pairs, Direction::Back).await) {
-            if let Ok(Err(halt)) = logs.map(|it| check_not_overtaken(it.ours, it.theirs)) {
-                // After a failure, the next survey finds it again.
-                clusters.halt_for(pair, &halt.into()).await.ok();
-            }
-        }
-    }
-
-    /// N7: names the partitions of promoted topics that have records at the source which are not here. The source may also mirror them.
-    async fn watch_promoted(&mut self, survey: &Survey) -> Vec<String> {
-        let is_watched = |it: &&Topic| {
-            it.standing == Standing::Linked && it.mirror().is_some_and(|it| !it.is_copied())
-        };
-        let pairs: Vec<_> =
-            survey.topics.values().filter(is_watched).flat_map(Topic::pairs).collect();
-        let (clusters, mut before) = (&self.copier.clusters, std::mem::take(&mut self.compared));
-        let mut moved = Vec::new();
-        let bounds =
-            if pairs.is_empty() { Vec::new() } else { clusters.source.bounds(&pairs).await };
-        for (pair, theirs) in pairs.into_iter().zip(bounds) {
-            let known = before.remove(&pair.at);
-            self.compared.extend(known.map(|known| (pair.at.clone(), known)));
-            if theirs.is_ok_and(|theirs| known.is_none_or(|(end, _)| end != theirs.end)) {
-                moved.push(pair);
-            }
-        }
-        let compared = if moved.is_empty() {
-            Vec::new()
-        } else {
-            clusters.compared(&moved, Direction::Back).await
-        };
-        for (Pair { at, .. }, logs) in moved.into_iter().zip(compared) {
-            match logs {
-                Ok(Logs { ours, theirs }) => {
-                    self.compared.insert(at, (theirs.end, theirs.end > ours.end));
-                }
-                // It is compared again after every survey, because a recopy at the source may mend it.
-                Err(error) if error.halt.is_some() => {
-                    self.compared.insert(at, (Offset::NONE, true));
-                }
-                Err(_) => {}
-            }
-        }
-        let foreign = self.compared.iter().filter(|(_, (_, is_foreign))| *is_foreign);
-        foreign.map(|(at, _)| format!("{at} is promoted, but the source has records that are not here; stop its producers there")).collect()
     }
 }

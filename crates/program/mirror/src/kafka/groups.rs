@@ -5,8 +5,11 @@ use thalweg_client::raw::{self, Call, To};
 use thalweg_kafka_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use thalweg_kafka_codec::messages::{OffsetCommitRequest, OffsetFetchRequest};
+use thalweg_kafka_codec::messages::{
+    DescribeGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
 use thalweg_mirror_core::round::{Committed, Offsets};
+use thalweg_types::access::Operation;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
 
 use super::{Kafka, check, partition};
@@ -16,12 +19,24 @@ use crate::{Commit, Error, Group, GroupOffsets};
 const FETCH_VERSION_MAX: i16 = 7;
 const COMMIT_VERSION_MAX: i16 = 9;
 
+/// The last version that also tells the rights on a group which does not exist.
+const DESCRIBE_VERSION_MAX: i16 = 5;
+
 pub(super) async fn list(kafka: &Kafka) -> Result<Vec<Group>, Error> {
-    let listed = kafka.admin().await?.list_groups().await?;
+    let admin = kafka.admin().await?;
+    let mut listed = admin.list_groups().await?;
+    // Before Kafka 2.6, the list has no states.
+    let untold =
+        Vec::from_iter(listed.iter().filter(|it| it.state.is_empty()).map(|it| it.id.as_str()));
+    let described = admin.describe_groups(&untold).await;
+    for group in &mut listed {
+        if let Some(Ok(description)) = described.get(&group.id) {
+            group.state.clone_from(&description.state);
+        }
+    }
     let groups = listed.into_iter().map(|group| Group {
         is_queue: group.group_type == GroupType::Share,
-        // Kafka before 2.6 tells no state.
-        has_members: !["", "empty", "dead"].contains(&group.state.to_ascii_lowercase().as_str()),
+        has_members: !["empty", "dead"].contains(&group.state.to_ascii_lowercase().as_str()),
         id: group.id,
     });
     Ok(groups.collect())
@@ -70,6 +85,25 @@ pub(super) async fn offsets(
         }
     }
     Ok(found)
+}
+
+pub(super) async fn check_commit(kafka: &Kafka, group: &Group) -> Result<(), Error> {
+    let request = |_| DescribeGroupsRequest {
+        groups: vec![group.id.as_str().into()],
+        include_authorized_operations: true,
+    };
+    let code = |response: &<DescribeGroupsRequest as Call>::Response| {
+        response.groups.first().map_or(0, |it| {
+            let may_read = it.authorized_operations == i32::MIN
+                || it.authorized_operations & (1 << Operation::Read.code()) != 0;
+            if may_read || it.error_code != 0 {
+                it.error_code
+            } else {
+                ErrorCode::GroupAuthorizationFailed.code()
+            }
+        })
+    };
+    at_coordinator(kafka, group, DESCRIBE_VERSION_MAX, request, code).await.map(drop)
 }
 
 pub(super) async fn commit(

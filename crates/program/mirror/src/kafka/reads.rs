@@ -9,6 +9,7 @@ use thalweg_kafka_codec::messages::list_offsets::{ListOffsetsPartition, ListOffs
 use thalweg_kafka_codec::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use thalweg_mirror_core::Bounds;
 use thalweg_mirror_core::follow::Fetched;
+use thalweg_mirror_core::old_formats::converted;
 use thalweg_mirror_core::survey::Pair;
 use thalweg_types::{NodeId, Offset};
 
@@ -62,9 +63,12 @@ pub(super) async fn read(
     bytes_max: u32,
 ) -> Result<Bytes, Error> {
     let wanted = [(pair.clone(), from)];
+    let (began, bytes_max) = kafka.throttle.admit(bytes_max).await;
     let request =
         FetchRequest { max_wait_ms: FETCH_WAIT_MS, ..request(&wanted, bytes_max, bytes_max) };
-    let response = kafka.ask(To::Node(pair.leader), |leader| send(leader, request)).await;
+    let response =
+        kafka.ask(To::Node(pair.leader), |leader| send(leader, request, has_ids(&wanted))).await;
+    kafka.throttle.count(began, response.as_ref().map_or(0, size_bytes));
     let fetched =
         in_order([pair].into_iter(), response.and_then(|it| decode(&wanted, it))).remove(0);
     Ok(fetched?.batches)
@@ -76,16 +80,41 @@ pub(super) async fn fetch(
     bytes_max: u32,
 ) -> Result<ByPartition<Fetched>, Error> {
     let Some((first, _)) = wanted.first() else { return Ok(ByPartition::new()) };
+    let (began, bytes_max) = kafka.throttle.admit(bytes_max).await;
     let each = (bytes_max / wanted.len() as u32).max(PARTITION_BYTES_MIN);
-    let request = FetchRequest { max_wait_ms: FETCH_WAIT_MS, ..request(wanted, bytes_max, each) };
-    let response =
-        kafka.ask_alone((first.leader, Purpose::Fetch), |leader| send(leader, request)).await?;
-    // A client above its quota gets an answer without partitions, and the connection then waits by itself.
-    if response.responses.is_empty() && response.throttle_time_ms > 0 {
-        let nothing = Fetched { batches: Bytes::new(), start: Offset::ZERO, end: Offset::MAX };
-        return Ok(wanted.iter().map(|(pair, _)| (pair.at.clone(), Ok(nothing.clone()))).collect());
+    let mut session = kafka.sessions.lock().remove(&first.leader).unwrap_or_default();
+    let (session_id, session_epoch, named) = session.next(wanted);
+    let request = FetchRequest {
+        max_wait_ms: FETCH_WAIT_MS,
+        session_id,
+        session_epoch,
+        ..request(&named, bytes_max, each)
+    };
+    let response = kafka
+        .ask_alone((first.leader, Purpose::Fetch), |leader| send(leader, request, has_ids(wanted)))
+        .await;
+    kafka.throttle.count(began, response.as_ref().map_or(0, size_bytes));
+    let found = response.and_then(|response| {
+        // A client above its quota gets an answer without partitions, and the connection then waits by itself.
+        let is_withheld = response.responses.is_empty() && response.throttle_time_ms > 0;
+        // A source with too many sessions ends some, and the next request is a full one.
+        if is_withheld || (response.error_code != 0 && session_epoch > 0) {
+            session.forget();
+            let nothing = Fetched { batches: Bytes::new(), start: Offset::ZERO, end: Offset::MAX };
+            return Ok(wanted
+                .iter()
+                .map(|(pair, _)| (pair.at.clone(), Ok(nothing.clone())))
+                .collect());
+        }
+        let (id, mut found) = (response.session_id, decode(wanted, response)?);
+        session.complete(id, wanted, &mut found);
+        Ok(found)
+    });
+    if found.is_err() {
+        session.forget();
     }
-    decode(wanted, response)
+    kafka.sessions.lock().insert(first.leader, session);
+    found
 }
 
 async fn list(
@@ -146,11 +175,25 @@ fn request(wanted: &[(Pair, Offset)], bytes_max: u32, partition_bytes_max: u32) 
 async fn send(
     leader: Connection,
     request: FetchRequest,
+    has_ids: bool,
 ) -> Result<FetchResponse, thalweg_client::Error> {
-    let has_ids = request.topics.iter().all(|topic| !topic.topic_id.is_zero());
     leader
         .call_up_to(if has_ids { i16::MAX } else { FetchRequest::TOPIC_IDS_FROM - 1 }, request)
         .await
+}
+
+fn has_ids(wanted: &[(Pair, Offset)]) -> bool {
+    wanted.iter().all(|(pair, _)| !pair.source_topic_id.is_zero())
+}
+
+fn size_bytes(response: &FetchResponse) -> usize {
+    response
+        .responses
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .flat_map(|it| &it.records)
+        .map(Bytes::len)
+        .sum()
 }
 
 fn decode(
@@ -160,6 +203,7 @@ fn decode(
     check(response.error_code)?;
     let names: BTreeMap<_, _> =
         wanted.iter().map(|(it, _)| (it.source_topic_id.0, it.at.topic.as_str())).collect();
+    let offsets: BTreeMap<_, _> = wanted.iter().map(|(pair, from)| (&pair.at, *from)).collect();
     let mut found = ByPartition::new();
     for topic in response.responses {
         let name = if topic.topic.is_empty() {
@@ -176,6 +220,7 @@ fn decode(
             } else {
                 it.records.concat().into()
             };
+            let batches = converted(batches, offsets.get(&at).copied().unwrap_or(Offset::ZERO));
             let (start, end) = (Offset(it.log_start_offset.max(0)), Offset(it.high_watermark));
             found.insert(at, check(it.error_code).map(|()| Fetched { batches, start, end }));
         }

@@ -36,7 +36,9 @@ pub(super) async fn check_rights(kafka: &Kafka, topics: &[TopicName]) -> Result<
     let request = WriteTxnMarkersRequest { markers: vec![filler(0, nowhere.collect())] };
     let response = kafka.ask(To::Any, async |node| node.call(request).await).await?;
     let mut errors = results(&response).into_values().filter_map(Result::err);
-    errors.find(|error| error.is_final).map_or(Ok(()), Err)
+    errors.find(|error| error.is_final).map_or(Ok(()), Err)?;
+    // A coordinator that is still loading refuses too, but not for good.
+    new_producer(kafka).await.err().filter(|error| error.is_final).map_or(Ok(()), Err)
 }
 
 pub(super) async fn new_producer(kafka: &Kafka) -> Result<ProducerId, Error> {

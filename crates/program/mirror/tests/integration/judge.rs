@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata_core::{HaltCause, Mirror, MirrorState};
+use thalweg_mirror_core::RETURN_GROUP;
+use thalweg_mirror_core::round::Offsets;
 use thalweg_types::{Offset, PartitionIndex};
 
 use crate::log::Log;
-use crate::programs::{WORKER, position};
+use crate::programs::{NIGHTLY, WORKER, position};
 use crate::world::{OUTPUT, Side, TABLE, TOPICS, World};
 
 #[derive(Default)]
@@ -17,6 +19,11 @@ pub(crate) struct Judge {
     /// The promoted topics that were written at the source since.
     pub(crate) astray: BTreeSet<&'static str>,
     pub(crate) has_compacted: bool,
+    /// The groups that the operator has asked to move.
+    pub(crate) handed_over: BTreeSet<&'static str>,
+    /// The operator has returned to the source without this cluster, and has not asked for a way back since.
+    pub(crate) has_returned: bool,
+    pub(crate) has_reset: bool,
     /// How far each group has really come.
     reached: BTreeMap<&'static str, Offset>,
     /// By the worker's input offset, that of its last output before it.
@@ -44,11 +51,7 @@ impl Judge {
 
 impl World {
     /// N6: whenever an offset arrives, the outputs of all work before it are there for good. So a forced promotion may come at any time.
-    /// It does not cover halted partitions.
     pub(crate) fn judge_copied_offset(&mut self, side: Side, group: &str) {
-        if self.mirror(OUTPUT).is_some_and(|mirror| mirror.is_halted(PartitionIndex(0))) {
-            return;
-        }
         let Some(committed) = position(self, side, group).filter(|_| self.judge.trusts_groups())
         else {
             return;
@@ -61,6 +64,47 @@ impl World {
                 "N6: {side:?} has the input offset {offset}, but not its output {output}"
             ));
         }
+    }
+
+    /// N9: the source's own groups never change, and a group that may have moved here is not set back unasked.
+    pub(crate) fn judge_commit(&mut self, side: Side, group: &str, offsets: &Offsets) {
+        let present = position(self, side, group).map(|it| it.offset);
+        let is_untouched = !self.judge.has_reset && self.all_mirrors(|it| it.epoch == 1);
+        if side == Side::Source && group != RETURN_GROUP && !self.judge.handed_over.contains(group)
+        {
+            self.judge
+                .fail(format!("N9: {group} was not handed over, but is changed at the source"));
+        } else if group == NIGHTLY
+            && is_untouched
+            && offsets.values().any(|it| Some(it.offset) < present)
+        {
+            self.judge.fail(format!(
+                "N6: {group} is set back here, although nothing shows that it has not moved"
+            ));
+        }
+    }
+
+    pub(crate) fn judge_write_back(&mut self) {
+        if self.judge.has_returned {
+            self.judge.fail("N8: the source is written after the return".to_owned());
+        }
+    }
+
+    /// N7: every committed record of the source is here, and only once.
+    pub(crate) fn judge_rescued(&self, name: &str) -> Result<(), String> {
+        for (_, ours, theirs) in self.logs(name) {
+            // A client's open transaction may still hide them from readers of committed records.
+            let here = ours.uncommitted(Offset::ZERO);
+            for (offset, record) in theirs.committed(theirs.bounds().start) {
+                let count = here.values().filter(|it| **it == record).count();
+                if count != 1 {
+                    return Err(format!(
+                        "N7: offset {offset} of {name} is here {count} times after a rescue"
+                    ));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// N6: a group goes on exactly where it has stopped.
@@ -128,7 +172,12 @@ impl World {
     /// Holds once nothing has been written, and nothing has failed, for a minute.
     pub(crate) fn judge_settled(&self) -> Result<(), String> {
         for name in TOPICS {
-            let is_reported = self.problems.iter().any(|problem| problem.contains(name));
+            let is_reported =
+                self.problems.iter().any(|it| it.contains(name) && !it.contains(NIGHTLY));
+            let is_late = self.late.get(&self[Side::Here].topics[name].id) > Some(&0);
+            if self.judge.astray.contains(name) && !is_late {
+                return Err(format!("N7: {name} was written at the source, and nobody says so"));
+            }
             match self.mirror(name).unwrap() {
                 mirror @ Mirror {
                     state: MirrorState::Mirroring | MirrorState::Draining, ..
@@ -137,7 +186,7 @@ impl World {
                     let lags = |(index, ours, theirs): (_, &Log, &Log)| {
                         !mirror.is_halted(index) && ours.bounds().start < theirs.bounds().start
                     };
-                    if self.logs(name).any(lags) {
+                    if self.logs(name).any(lags) && !mirror.keeps_history {
                         return Err(format!("N1: {name} has records that the source has deleted"));
                     }
                 }
@@ -147,17 +196,24 @@ impl World {
                 {
                     return Err(format!("N4: {name} stays demoted in silence"));
                 }
-                Mirror { writes_back: false, state: MirrorState::Promoted, .. }
-                    if self.judge.astray.contains(name) && !is_reported =>
-                {
-                    return Err(format!(
-                        "N7: {name} was written at the source, and nobody says so"
-                    ));
-                }
                 _ => {}
             }
         }
-        match self.problems.iter().find(|it| !it.contains("before they were")) {
+        let [here, there] = [Side::Here, Side::Source]
+            .map(|side| position(self, side, NIGHTLY).map(|it| it.offset));
+        let must_be_named = here > there
+            && self.judge.damaged.is_empty()
+            && self.all_mirrors(Mirror::is_copied)
+            && self.halted().is_empty();
+        if must_be_named && !self.problems.iter().any(|it| it.contains(NIGHTLY)) {
+            return Err("N9: a group has run on the wrong side, and nobody says so".to_owned());
+        }
+        let has_cause = |it: &String| {
+            it.contains("before they were")
+                || (it.contains(NIGHTLY) && here > there)
+                || (it.contains("has halted") && !self.halted().is_empty())
+        };
+        match self.problems.iter().find(|it| !has_cause(it)) {
             Some(problem) if self.judge.damaged.is_empty() => {
                 Err(format!("a problem without a cause: {problem}"))
             }

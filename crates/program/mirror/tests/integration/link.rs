@@ -10,15 +10,19 @@ use parking_lot::Mutex;
 use thalweg_env::Clock as _;
 use thalweg_log_core::{MirrorError, MirroredBatch, SequenceCheck};
 use thalweg_metadata_core::{
-    AlterMirror, CreateMirror, CreatePartitions, CreateTopic, GrowTopic, HaltCause, Policy,
+    AlterMirror, CreateMirror, CreatePartitions, CreateTopic, GrowTopic, HaltCause, Ownership,
+    Policy,
 };
 use thalweg_mirror::{
-    Cluster, Commit, Error, Group, GroupOffsets, NewTopic, Report, Setup, Source, Target,
+    Cluster, Commit, Error, Group, GroupOffsets, NewTopic, Plan, Producer, Report, Setup, Source,
+    SourceWrites, Target,
 };
 use thalweg_mirror_core::configs::Configs;
 use thalweg_mirror_core::follow::{Append, Fetched};
 use thalweg_mirror_core::round::Offsets;
-use thalweg_mirror_core::survey::{Pair, Registry, SourceTopic, SourceView, TargetTopic};
+use thalweg_mirror_core::survey::{
+    Pair, Registry, SourceTopic, SourceView, TargetTopic, TargetView,
+};
 use thalweg_mirror_core::way_back::filler_producer;
 use thalweg_mirror_core::{Bounds, Halt};
 use thalweg_record::{BatchHeader, Batches};
@@ -63,6 +67,9 @@ impl Link {
         items: &[I],
         serve: impl Fn(&mut World, &I) -> Result<T, Error> + Send + Sync,
     ) -> Vec<Result<T, Error>> {
+        if items.is_empty() {
+            return Vec::new();
+        }
         let answer =
             self.call(|world| Ok(items.iter().map(|item| serve(world, item)).collect())).await;
         answer.unwrap_or_else(|error| items.iter().map(|_| Err(error.clone())).collect())
@@ -102,6 +109,20 @@ impl Link {
         if wanted.iter().all(is_idle) {
             sleep(FETCH_WAIT).await;
         }
+    }
+
+    async fn store_offsets(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
+        self.call(|world| {
+            world.judge_commit(self.side, &group.id, &offsets);
+            let stored = world[self.side].group(&group.id);
+            if stored.has_members {
+                return Ok(Commit::HasMembers);
+            }
+            stored.offsets.extend(offsets);
+            world.judge_copied_offset(self.side, &group.id);
+            Ok(Commit::Done)
+        })
+        .await
     }
 
     fn append_one(&self, world: &mut World, pair: &Pair, append: &Append) -> Result<Bounds, Error> {
@@ -178,19 +199,6 @@ impl Cluster for Link {
         })
         .await
     }
-
-    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
-        self.call(|world| {
-            let stored = world[self.side].group(&group.id);
-            if stored.has_members {
-                return Ok(Commit::HasMembers);
-            }
-            stored.offsets.extend(offsets);
-            world.judge_copied_offset(self.side, &group.id);
-            Ok(Commit::Done)
-        })
-        .await
-    }
 }
 
 #[async_trait]
@@ -228,12 +236,39 @@ impl Source for Link {
         .await
     }
 
-    async fn open_producers(&self, at: &TopicPartition) -> Vec<ProducerId> {
-        self.world.lock()[self.side].first_log(at.topic.as_str()).open_producers()
+    async fn producers(&self, _: &[TopicPartition]) -> Vec<Producer> {
+        Vec::new()
+    }
+
+    async fn check_commit(&self, _: &Group) -> Result<(), Error> {
+        self.call(|_| Ok(())).await
     }
 
     async fn check_way_back(&self, _: &[TopicName]) -> Result<(), Error> {
         self.call(|_| Ok(())).await
+    }
+}
+
+#[async_trait]
+impl SourceWrites for Link {
+    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
+        self.store_offsets(group, offsets).await
+    }
+
+    async fn delete_records(&self, before: &[(TopicPartition, Offset)]) -> Result<(), Error> {
+        self.world
+            .lock()
+            .judge
+            .fail(format!("N9: nothing was deleted here, but the source loses {before:?}"));
+        Ok(())
+    }
+
+    async fn grow(&self, topic: &TopicName, _: usize) -> Result<(), Error> {
+        self.world
+            .lock()
+            .judge
+            .fail(format!("N9: {topic} has not grown here, but does at the source"));
+        Ok(())
     }
 
     async fn new_producer(&self) -> Result<ProducerId, Error> {
@@ -242,6 +277,7 @@ impl Source for Link {
 
     async fn produce(&self, batches: Vec<(Pair, BytesMut)>) -> Vec<Result<Offset, Error>> {
         self.each(&batches, |world, (pair, batch)| {
+            world.judge_write_back();
             let log = self.log(world, pair)?;
             match log.core.producers().check(&BatchHeader::parse(batch)?) {
                 Ok(SequenceCheck::New) => Ok(log.append(batch.clone())),
@@ -254,6 +290,7 @@ impl Source for Link {
 
     async fn fill(&self, counts: &[(Pair, i64)]) -> Vec<Result<(), Error>> {
         self.each(counts, |world, (pair, count)| {
+            world.judge_write_back();
             let now = world.clock.now();
             let log = self.log(world, pair)?;
             (0..*count)
@@ -270,17 +307,22 @@ impl Target for Link {
         Ok("thalweg".to_owned())
     }
 
-    async fn describe(&self) -> Result<BTreeMap<TopicName, TargetTopic>, Error> {
+    async fn describe(&self) -> Result<TargetView, Error> {
         self.call(|world| {
             let topics = world[self.side].topics.iter().map(|(name, it)| {
                 let topic = TargetTopic {
                     id: it.id,
                     partition_count: it.logs.len(),
                     mirror: world.mirror(name).cloned(),
+                    has_copier: true,
                 };
                 (TopicName::new(name).unwrap(), topic)
             });
-            Ok(topics.collect())
+            Ok(TargetView {
+                topics: topics.collect(),
+                owners: world.image.owners().collect(),
+                records_owners: true,
+            })
         })
         .await
     }
@@ -351,10 +393,25 @@ impl Target for Link {
         .await
     }
 
-    async fn alter(&self, changes: &[AlterMirror]) -> Result<(), Error> {
+    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
+        self.store_offsets(group, offsets).await
+    }
+
+    async fn produce(&self, at: &TopicPartition, batch: Bytes) -> Result<(), Error> {
         self.call(|world| {
-            let decision =
-                world.image.decide_alter_mirrors(changes, world.clock.now()).map_err(refused)?;
+            let topic = world[self.side].topics.get_mut(at.topic.as_str()).unwrap();
+            topic.logs[at.partition.0 as usize].append(batch.into());
+            Ok(())
+        })
+        .await
+    }
+
+    async fn alter(&self, changes: &[AlterMirror], owners: &[Ownership]) -> Result<(), Error> {
+        self.call(|world| {
+            let decision = world
+                .image
+                .decide_alter_mirrors(changes, owners, world.clock.now())
+                .map_err(refused)?;
             world.store(&decision.records);
             Ok(())
         })
@@ -369,6 +426,9 @@ impl Target for Link {
             let times: Vec<_> = topics.iter().map(|it| it.times).collect();
             world.store(&world.image.decide_mirror_progress(&times, &Policy::default()).records);
             world.problems = problems;
+            world.late.extend(
+                topics.iter().filter_map(|it| Some((it.times.topic_id, it.late_partition_count?))),
+            );
             let current = topics.iter().filter(|it| {
                 world
                     .image
@@ -403,6 +463,12 @@ impl Target for Link {
 /// The model has no schemas and no ACLs, but the calls take their time and fail like others.
 #[async_trait]
 impl Setup for Link {
+    fn has_registry(&self) -> bool {
+        true
+    }
+
+    async fn check(&self, _: &mut Plan) {}
+
     async fn import_schemas(&self, _: Registry, _: bool) -> Result<Vec<String>, Error> {
         self.call(|_| Ok(Vec::new())).await
     }
@@ -411,11 +477,11 @@ impl Setup for Link {
         self.call(|_| Ok(())).await
     }
 
-    async fn copy_rights(&self, _: bool) -> Result<(), Error> {
-        self.call(|_| Ok(())).await
+    async fn copy_rights(&self, is_first: bool) -> Result<bool, Error> {
+        self.call(|_| Ok(is_first)).await
     }
 
-    async fn copy_group_configs(&self) -> Result<(), Error> {
+    async fn copy_group_configs(&self, _: &BTreeSet<String>) -> Result<(), Error> {
         self.call(|_| Ok(())).await
     }
 }

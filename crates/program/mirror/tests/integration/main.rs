@@ -1,4 +1,4 @@
-//! A tired operator: random sequences of the mirror's commands and of faults must keep N1 to N8.
+//! A tired operator: random sequences of the mirror's commands and of faults must keep N1 to N9.
 //!
 //! The copier, the commands and the servers' cores are the real ones. The two clusters around them are models, in simulated time.
 //!
@@ -7,7 +7,7 @@
 //! | `log`, `world` | the two clusters |
 //! | `link` | calls to them, which are slow, fail, or lose their answers |
 //! | `programs` | writers, a reader, and a program that works exactly once |
-//! | `operator` | the steps |
+//! | `operator` | the steps: faults, and in `operator::commands` what the operator types |
 //! | `judge` | what must hold |
 
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
@@ -22,7 +22,7 @@ mod world;
 use thalweg_invariants::{Mutant, Plant};
 
 /// Seeds that failed once.
-const REGRESSIONS: [u64; 2] = [5_000_662, 1_798_750_341_018];
+const REGRESSIONS: [u64; 3] = [282, 5_000_662, 1_798_750_341_018];
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())

@@ -1,22 +1,22 @@
 //! The operator's steps, and the faults between them.
 
+mod commands;
+
 use std::convert::Infallible;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_env::{Clock as _, Random as _};
-use thalweg_metadata_core::{Mirror, MirrorState};
-use thalweg_mirror::{Chosen, Clusters, Error, Patience, force, forcible, run_copier};
-use thalweg_mirror_core::{Direction, Patterns, Selection};
-use thalweg_types::{Offset, Timestamp, TopicName, TransactionResult};
+use thalweg_mirror::{Chosen, Clusters, Error, SourceWriter, run_copier};
+use thalweg_mirror_core::{Patterns, Selection};
+use thalweg_types::{Offset, Timestamp, TopicName};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::link::Link;
 use crate::log::Log;
-use crate::programs::{Programs, READER, write_astray};
+use crate::programs::{NIGHTLY, Programs, commit, position, write_astray};
 use crate::world::{INPUT, OUTPUT, Side, TABLE, TOMBSTONE_LIFE_MS, TOPICS, World};
 
 const STEPS: usize = 30;
@@ -41,6 +41,13 @@ enum Step {
     Grow,
     Recreate,
     WriteAstray,
+    Rescue,
+    /// Somebody runs the source's nightly group against the copy.
+    Trial,
+    /// That group is reset at the source.
+    Reset,
+    /// This cluster is down, and the clients return without it.
+    GiveBack,
     MoveReader,
     /// The reader is stopped while a copier starts.
     PauseReader,
@@ -55,7 +62,10 @@ enum Step {
 }
 
 /// Each seed leaves out some of them, so that the others come often enough to meet.
-const OPTIONAL: [Step; 17] = [
+const OPTIONAL: [Step; 20] = [
+    Step::Trial,
+    Step::Reset,
+    Step::GiveBack,
     Step::Settle,
     Step::StartOrKillCopier,
     Step::Outage,
@@ -74,8 +84,14 @@ const OPTIONAL: [Step; 17] = [
     Step::Force,
     Step::Finish,
 ];
-const ALWAYS: [Step; 5] =
-    [Step::Wait, Step::Promote { writes_back: true }, Step::Demote, Step::Recopy, Step::Verify];
+const ALWAYS: [Step; 6] = [
+    Step::Wait,
+    Step::Promote { writes_back: true },
+    Step::Demote,
+    Step::Recopy,
+    Step::Rescue,
+    Step::Verify,
+];
 
 struct Operator {
     world: Arc<Mutex<World>>,
@@ -102,21 +118,21 @@ pub(crate) fn run(seed: u64) -> Result<(), String> {
     })
 }
 
-fn patience() -> Patience<'static> {
-    Patience::new(Duration::from_secs(60), &|_| {})
-}
-
 impl Operator {
     fn new(seed: u64) -> Self {
         let (world, programs) =
             (Arc::new(Mutex::new(World::new(seed))), Arc::<Mutex<Programs>>::default());
         let link = |side| Arc::new(Link { world: Arc::clone(&world), side });
+        let clock = Arc::new(world.lock().clock);
+        commit(&mut world.lock(), Side::Source, NIGHTLY, Offset::ZERO);
         let clusters = Clusters {
+            writer: SourceWriter::new(link(Side::Source), clock.clone(), |_| {}),
+            source_gateway: None,
             source: link(Side::Source),
             target: link(Side::Here),
             setup: link(Side::Here),
             selection: Arc::new(Selection { topics: Patterns::all(), groups: Patterns::all() }),
-            clock: Arc::new(world.lock().clock),
+            clock,
         };
         let ticking = (Arc::clone(&programs), Arc::clone(&world));
         tokio::spawn(async move {
@@ -168,6 +184,9 @@ impl Operator {
             | Step::Recreate
             | Step::Promote { .. } => is_there,
             Step::WriteAstray | Step::Finish => is_here,
+            Step::Rescue => is_here && !self.world.lock().judge.astray.is_empty(),
+            Step::GiveBack => is_here && self.world.lock().all_mirrors(|it| it.writes_back),
+            Step::Trial => position(&self.world.lock(), Side::Here, NIGHTLY).is_some(),
             Step::Force => !is_here,
             Step::Demote => !is_there && self.below(3) == 0,
             Step::Recopy => {
@@ -206,11 +225,9 @@ impl Operator {
             Step::Promote { writes_back } => self.promote(writes_back).await?,
             Step::Force => self.force().await?,
             Step::Demote => self.demote().await?,
-            Step::Finish => {
-                self.world.lock().judge.damaged.extend(TOPICS);
-                let finished = self.clusters.finish(&Chosen::All).await;
-                self.note(&finished);
-            }
+            Step::Finish => self.finish().await,
+            Step::Rescue => self.rescue().await?,
+            Step::GiveBack => self.give_back().await?,
             Step::Recopy => {
                 let all = Chosen::Named(TOPICS.map(|name| TopicName::new(name).unwrap()).into());
                 let chosen = if self.home.is_some() { Chosen::All } else { all };
@@ -278,6 +295,15 @@ impl Operator {
                 world.judge.astray.insert(name);
                 write_astray(world, name);
             }
+            Step::Trial => {
+                let end = world[Side::Here].first_log(INPUT).bounds().stable;
+                commit(world, Side::Here, NIGHTLY, end);
+            }
+            Step::Reset => {
+                world.judge.has_reset = true;
+                let end = world[Side::Source].first_log(INPUT).bounds().stable;
+                commit(world, Side::Source, NIGHTLY, Offset(end.0 * world.below(3) as i64 / 2));
+            }
             _ => unreachable!("{step:?} is no fault"),
         }
     }
@@ -294,158 +320,6 @@ impl Operator {
         self.world.lock().judge_settled()?;
         self.start_programs();
         Ok(())
-    }
-
-    async fn move_reader(&mut self) -> Result<(), String> {
-        let must_succeed = self.is_well() && self.home.is_some();
-        self.with_programs(|programs, world| programs.move_reader(world, None));
-        let direction =
-            if self.reader_home == Side::Here { Direction::Back } else { Direction::Forward };
-        let synced = self.clusters.sync(&[READER.to_owned()].into(), direction, &patience()).await;
-        self.note(&synced);
-        // An operator who is told that offsets were left out does not move the group.
-        if synced.as_ref().is_ok_and(Vec::is_empty) {
-            self.reader_home = self.reader_home.other();
-        }
-        self.with_programs(|programs, world| programs.move_reader(world, Some(self.reader_home)));
-        self.check_success(must_succeed, &synced)
-    }
-
-    async fn promote(&mut self, writes_back: bool) -> Result<(), String> {
-        // The writers are stopped, or are started here too early, or are forgotten at the source.
-        let writers = [None, None, Some(Side::Here), Some(Side::Source)][self.below(4)];
-        self.with_programs(|programs, world| {
-            programs.move_worker(world, None);
-            programs.move_writers(world, writers);
-        });
-        let (interruption, kill) = (self.rare_moment(), self.rare_moment());
-        self.story.push(format!(
-            "  writers: {writers:?}, interrupted: {interruption:?}, killed: {kill:?}"
-        ));
-        let must_succeed =
-            self.is_well() && writers != Some(Side::Source) && interruption.or(kill).is_none();
-        let interrupted = async {
-            match interruption {
-                Some(time) => sleep(time).await,
-                None => pending().await,
-            }
-        };
-        let (patience, chosen) = (patience(), Chosen::All);
-        let promoted =
-            killed(kill, self.clusters.promote(&chosen, writes_back, &patience, interrupted)).await;
-        self.note(&promoted);
-        let world = self.world.lock();
-        if world.all_mirrors(|it| it.state == MirrorState::Promoted) {
-            if writers == Some(Side::Source) {
-                return Err("N7: the topics were promoted while the source was written".to_owned());
-            }
-            // Writers that were waiting here have gone on at once.
-            TOPICS
-                .iter()
-                .filter(|name| writers.is_none() || **name == OUTPUT)
-                .try_for_each(|name| world.judge_equal(name))?;
-            self.home = Some(Side::Here);
-        } else if promoted.is_ok() || !world.all_mirrors(|it| it.state != MirrorState::Promoted) {
-            return Err("N7: not all topics were promoted".to_owned());
-        }
-        drop(world);
-        self.start_programs();
-        self.check_success(must_succeed, &promoted)
-    }
-
-    async fn force(&mut self) -> Result<(), String> {
-        let (target, chosen) = (&*self.clusters.target, Chosen::All);
-        let forced = async {
-            force(target, &forcible(target, &self.clusters.selection, &chosen).await?, &patience())
-                .await
-        }
-        .await;
-        self.note(&forced);
-        let mut world = self.world.lock();
-        if !world.all_mirrors(|it| it.state == MirrorState::Promoted) {
-            return forced.map_or(Ok(()), |()| Err("N7: the topics were not promoted".to_owned()));
-        }
-        let mut logs = world[Side::Here].topics.values().flat_map(|topic| &topic.logs);
-        if forced.is_ok() && logs.any(|log| log.core.has_mirrored_transaction()) {
-            return Err("N7: a transaction of the source is still open".to_owned());
-        }
-        drop(logs);
-        world.judge.damaged.extend(TOPICS);
-        self.programs.lock().end_work(&mut world, TransactionResult::Abort);
-        drop(world);
-        (self.home, self.reader_home) = (Some(Side::Here), Side::Here);
-        self.start_programs();
-        Ok(())
-    }
-
-    /// The writers run on here until they are refused.
-    async fn demote(&mut self) -> Result<(), String> {
-        let kill = self.rare_moment();
-        let must_succeed = self.is_well() && kill.is_none();
-        self.with_programs(|programs, world| {
-            programs.move_worker(world, None);
-            if !world.all_mirrors(|it| it.writes_back || it.state == MirrorState::Mirroring) {
-                world.judge.damaged.extend(TOPICS);
-            }
-            world.judge.astray.clear();
-        });
-        let demoted = killed(kill, self.clusters.demote(&Chosen::All, &patience())).await;
-        self.note(&demoted);
-        let world = self.world.lock();
-        if demoted.is_ok() && world.all_mirrors(|it| it.state == MirrorState::Mirroring) {
-            TOPICS
-                .iter()
-                .filter(|name| !world.judge.damaged.contains(*name))
-                .try_for_each(|name| world.judge_equal(name))?;
-            self.home = Some(Side::Source);
-        } else if !world.all_mirrors(|it| it.state == MirrorState::Promoted) {
-            self.home = None;
-        }
-        drop(world);
-        self.start_programs();
-        self.check_success(must_succeed, &demoted)
-    }
-
-    async fn verify(&mut self) -> Result<(), String> {
-        let mut differences = Vec::new();
-        let done = |name: &TopicName, found: &thalweg_mirror::Verified| {
-            let world = self.world.lock();
-            // A copy that is about to halt as stale does differ.
-            let is_current = |it: &Mirror| {
-                it.halts.is_empty() && world.clock.now().ms_since(it.current_at) < TOMBSTONE_LIFE_MS
-            };
-            let name = name.as_str();
-            if !world.judge.damaged.contains(name)
-                && (name != TABLE || world.mirror(name).is_some_and(is_current))
-            {
-                // A new partition takes a moment to arrive.
-                differences.extend(
-                    found.differences.iter().filter(|it| it.starts_with("partition")).cloned(),
-                );
-            }
-        };
-        let verified = self.clusters.verify(&Chosen::All, patience, done).await;
-        self.note(&verified);
-        differences
-            .pop()
-            .map_or(Ok(()), |it| Err(format!("`verify` sees a difference without a cause: {it}")))
-    }
-
-    /// Whether nothing stands in a command's way.
-    fn is_well(&self) -> bool {
-        let world = self.world.lock();
-        let is_calm =
-            [Side::Source, Side::Here].iter().all(|side| world[*side].failure_percent == 0);
-        is_calm && self.copiers.iter().any(Option::is_some) && world.judge.damaged.is_empty()
-    }
-
-    fn check_success<T>(&self, was_well: bool, outcome: &Result<T, Error>) -> Result<(), String> {
-        match outcome {
-            Err(error) if was_well && self.is_well() && self.world.lock().halted().is_empty() => {
-                Err(format!("a command has failed without a cause: {error}"))
-            }
-            _ => Ok(()),
-        }
     }
 
     fn calm(&mut self) {
@@ -503,15 +377,5 @@ impl Operator {
 
     async fn sleep_up_to(&self, seconds: usize) {
         sleep(Duration::from_millis(self.below(seconds * 1_000) as u64)).await;
-    }
-}
-
-async fn killed<T>(
-    after: Option<Duration>,
-    command: impl Future<Output = Result<T, Error>>,
-) -> Result<T, Error> {
-    match after {
-        Some(time) => timeout(time, command).await.unwrap_or_else(|_| Err(Error::new("killed"))),
-        None => command.await,
     }
 }

@@ -15,6 +15,8 @@ use crate::world::{INPUT, OUTPUT, Side, TABLE, TOPICS, World, first_partition};
 pub(crate) const WORKER: &str = "worker";
 /// The group that only reads, so it can move by itself.
 pub(crate) const READER: &str = "reader";
+/// The group that never leaves the source, but is tried against the copy.
+pub(crate) const NIGHTLY: &str = "nightly";
 
 #[derive(Default)]
 pub(crate) struct Programs {
@@ -207,7 +209,7 @@ fn next_input(world: &World, side: Side, group: &str) -> Option<Offset> {
     Some(log.read_committed(from, 6).1).filter(|next| *next > from)
 }
 
-fn commit(world: &mut World, side: Side, group: &'static str, offset: Offset) {
+pub(crate) fn commit(world: &mut World, side: Side, group: &'static str, offset: Offset) {
     let committed =
         Committed { offset, leader_epoch: world[side].epoch(), metadata: String::new() };
     world[side].group(group).offsets.insert(first_partition(INPUT), committed);

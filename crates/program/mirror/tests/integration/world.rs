@@ -65,6 +65,7 @@ pub(crate) struct World {
     pub(crate) leases: WayBackLeases,
     /// Of the last report.
     pub(crate) problems: Vec<String>,
+    pub(crate) late: BTreeMap<TopicId, u32>,
     pub(crate) clock: SimulatedTime,
     pub(crate) random: SeededRandom,
     pub(crate) judge: Judge,
@@ -101,6 +102,7 @@ impl World {
             image: Image::default().with(&first),
             leases: WayBackLeases::default(),
             problems: Vec::new(),
+            late: BTreeMap::new(),
             clock: SimulatedTime(Instant::now()),
             random: SeededRandom::new(seed),
             judge: Judge::default(),

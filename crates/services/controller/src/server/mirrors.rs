@@ -13,7 +13,8 @@ use thalweg_metadata_core::{
 };
 use thalweg_metadata_feed::codec::DecodeError;
 use thalweg_metadata_feed::codec::mirrors::{
-    change_from_proto, link_to_proto, shortened, source_from_proto, topic_id_from_text,
+    change_from_proto, link_to_proto, ownership_from_proto, ownership_to_proto, shortened,
+    source_from_proto, topic_id_from_text,
 };
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_proto::mirror::v1 as mirror;
@@ -43,6 +44,8 @@ struct Board {
 struct Reported {
     times: MirrorProgress,
     progress: Option<(Moment, mirror::Progress)>,
+    /// It does not expire, because stopping the copier must not end the alert.
+    late_partition_count: u32,
 }
 
 pub(super) async fn describe(server: &Server) -> Result<mirror::DescribeMirrorsResponse, Status> {
@@ -50,7 +53,8 @@ pub(super) async fn describe(server: &Server) -> Result<mirror::DescribeMirrorsR
     let decided = server.calls.decide_in_session(move |image, _, now| {
         Ok(Decision { records: Vec::new(), response: reports.0.lock().describe(image, now) })
     });
-    Ok(decided.await.map_err(|error| server.status(error))?.1)
+    let (_, found) = decided.await.map_err(|error| server.status(error))?;
+    Ok(mirror::DescribeMirrorsResponse { now_ms: server.clock.now().0, ..found })
 }
 
 pub(super) async fn create(
@@ -77,13 +81,15 @@ pub(super) async fn alter(
     server: &Server,
     request: mirror::AlterMirrorsRequest,
 ) -> Result<proto::AlterMirrorsResponse, Status> {
-    translate::check_count(request.changes.len())?;
+    translate::check_count(request.changes.len() + request.owners.len())?;
+    let owners = request.owners.into_iter().map(ownership_from_proto);
+    let owners = owners.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
     let changes = request.changes.into_iter().map(change_from_proto);
     let (changes, now) =
         (changes.collect::<Result<Vec<_>, _>>().map_err(invalid)?, server.clock.now());
     let reports = server.mirrors.clone();
     let decided = server.calls.decide(move |image| {
-        let mut decision = image.decide_alter_mirrors(&changes, now)?;
+        let mut decision = image.decide_alter_mirrors(&changes, &owners, now)?;
         reports.0.lock().keep_recovery_points(&mut decision.records);
         Ok(decision)
     });
@@ -138,15 +144,20 @@ impl Board {
                 continue;
             }
             wanted.push((times.topic_id, asked.is_writing_back));
-            let known =
-                self.topics.entry(times.topic_id).or_insert(Reported { times, progress: None });
+            let known = self.topics.entry(times.topic_id).or_insert(Reported {
+                times,
+                progress: None,
+                late_partition_count: 0,
+            });
             if known.times.epoch != times.epoch {
-                *known = Reported { times, progress: None };
+                *known = Reported { times, progress: None, late_partition_count: 0 };
             }
             // Of two copiers, the one that is further counts.
             known.times.current_at = known.times.current_at.max(times.current_at);
             known.times.recovery_point = known.times.recovery_point.max(times.recovery_point);
             known.progress = asked.progress.map(|progress| (now, progress)).or(known.progress);
+            known.late_partition_count =
+                asked.late_partition_count.unwrap_or(known.late_partition_count);
         }
         self.leases.claim(image, request.copier_id, &wanted, now)
     }
@@ -174,7 +185,14 @@ impl Board {
         let mut problems: Vec<_> = recent.flat_map(|(_, problems)| problems.clone()).collect();
         problems.sort_unstable();
         problems.dedup();
-        mirror::DescribeMirrorsResponse { topics, problems }
+        let owners = image.owners().map(|it| ownership_to_proto(&it)).collect();
+        mirror::DescribeMirrorsResponse {
+            topics,
+            problems,
+            owners,
+            records_owners: image.records_owners(),
+            now_ms: 0,
+        }
     }
 
     fn describe_topic(&self, topic: &Topic, mirror: &Mirror, now: Moment) -> mirror::MirrorTopic {
@@ -197,6 +215,7 @@ impl Board {
             topic_id: topic.id.to_string(),
             partition_count: topic.partition_count().unsigned_abs(),
             link: Some(link),
+            late_partition_count: reported.map_or(0, |it| it.late_partition_count),
             progress,
         }
     }

@@ -18,6 +18,7 @@ pub(crate) struct MirrorMetrics {
     time_left: Family<Labels, Gauge>,
     recovery_point_age: Family<Labels, Gauge>,
     halted: Family<Labels, Gauge>,
+    late: Gauge,
     problems: Gauge,
     shown: parking_lot::Mutex<Vec<Labels>>,
 }
@@ -46,6 +47,11 @@ impl MirrorMetrics {
             "halted_partitions",
             "Partitions of a topic that are no longer copied",
             self.halted.clone(),
+        );
+        registry.register(
+            "late_partitions",
+            "Partitions of promoted topics that have records at the source which are not here",
+            self.late.clone(),
         );
         registry.register(
             "problems",
@@ -95,6 +101,7 @@ impl MirrorMetrics {
             }
         }
         *shown = current;
+        self.late.set(found.topics.iter().map(|it| i64::from(it.late_partition_count)).sum());
         self.problems.set(i64::try_from(found.problems.len()).unwrap_or(i64::MAX));
     }
 

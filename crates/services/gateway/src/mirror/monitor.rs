@@ -26,7 +26,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
             image.mirrors().next().is_some()
                 || (look.is_multiple_of(IDLE_LOOKS) && image.feature_level(MIRROR_VERSION) > 0)
         });
-        if is_due || last != DescribeMirrorsResponse::default() {
+        if is_due || !last.topics.is_empty() || !last.problems.is_empty() {
             match shared.controller.within(INTERVAL).describe_mirrors().await {
                 Ok(found) => last = found,
                 Err(error) => tracing::debug!(%error, "failed to look up the mirrors"),

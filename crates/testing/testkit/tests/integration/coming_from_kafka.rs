@@ -10,9 +10,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use thalweg_testkit::documents::{Shell, script};
+use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{
-    ApacheKafka, Client, Cluster, KafkaTools, Library, Operator, Shape, finish, wait_until,
+    ApacheKafka, Client, Cluster, KafkaRelease, KafkaTools, Library, Operator, Shape, finish,
+    wait_until,
 };
 
 use crate::mirror::{WHOLE, file_of, status};
@@ -102,21 +104,39 @@ impl Drop for Running {
 }
 
 #[test]
-#[ignore = "needs scripts/install-kafka; part of make soak"]
-fn a_mirror_moves_in_and_back_with_the_same_offsets() {
+#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+fn a_mirror_moves_in_from_kafka_2_8_and_back() {
+    move_in_and_back(KafkaRelease::V2_8);
+}
+
+#[test]
+#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+fn a_mirror_moves_in_from_kafka_3_9_and_back() {
+    move_in_and_back(KafkaRelease::V3_9);
+}
+
+#[test]
+#[ignore = "needs scripts/install-kafka --old; part of make soak"]
+fn a_mirror_moves_in_from_the_newest_kafka_and_back() {
+    move_in_and_back(KafkaRelease::Newest);
+}
+
+fn move_in_and_back(release: KafkaRelease) {
     let test = "coming_from_kafka::mirror";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let (Some(files), Some(kafka)) = (Files::new(test), source(test, &client)) else { return };
+    let (Some(files), Some(kafka)) = (Files::new(test), source(test, release, &client)) else {
+        return;
+    };
     let shape = Shape::new(1, 3, 1).coordinators(1);
     let shape = files.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
     // Clients do not log in, so they have only the rights that were copied from Kafka.
     let shape = shape.with("gateway.kafka.protocol", "PLAINTEXT");
-    let Some(cluster) = Cluster::start(test, &shape) else { return };
+    let Some(mut cluster) = Cluster::start(test, &shape) else { return };
     let Some(terminal) = Terminal::open(test, &files, cluster.grpc(1)) else { return };
     let file = file_of(PAGE, "mirror.toml").replace("kafka:9092", &kafka.login_bootstrap());
     let (directory, file) = (terminal.shell.directory(), file.replace("_SSL", "_PLAINTEXT"));
-    fs::write(directory.join("mirror.toml"), file).unwrap();
-    fs::write(directory.join("mirror.password"), MIRROR_PASSWORD).unwrap();
+    fs::write(directory.join("mirror.toml"), file).expect("writable");
+    fs::write(directory.join("mirror.password"), MIRROR_PASSWORD).expect("writable");
     let side = |address| Side { program: terminal.shell.program(), client: &client, address };
     let (there, here) = (side(kafka.bootstrap()), side(cluster.gateway_bootstrap()));
     let follow = |tag| terminal.run(&script(PAGE, tag));
@@ -130,7 +150,8 @@ fn a_mirror_moves_in_and_back_with_the_same_offsets() {
 
     let planned = follow("plan");
     assert!(planned.contains("payments") && !planned.contains("will be refused"), "{planned}");
-    let mut copier = terminal.command_of(script(PAGE, "run").strip_prefix("thalweg ").unwrap());
+    let mut copier =
+        terminal.command_of(script(PAGE, "run").strip_prefix("thalweg ").expect("a command"));
     let _copier = thalweg_testkit::Watched::start(copier.current_dir(directory));
     wait_until("there is no lag", || {
         ["orders", "payments"].iter().all(|topic| status(&terminal, topic)["lag"] == 0)
@@ -164,7 +185,28 @@ fn a_mirror_moves_in_and_back_with_the_same_offsets() {
     assert_eq!(there.records("payments", "read-committed").len(), 8);
     assert_eq!(there.read_as_group(10), 65..75);
 
-    there.write(80..90);
+    follow("sync");
+    follow("promote");
+    there.write(80..82);
+    wait_until("the late records are named", || {
+        status(&terminal, "orders")["late_partitions"] == 1
+    });
+    follow("rescue");
+    assert_eq!(here.records("orders", "read-committed"), there.records("orders", "read-committed"));
+
+    here.write(82..85);
+    wait_until("the way back goes on", || there.records("orders", "read-committed").len() == 85);
+    cluster.kill(Party::Gateway(1));
+    follow("without");
+    there.write(85..90);
+    cluster.restart(Party::Gateway(1));
+    wait_until("the records that stay here are named", || {
+        terminal.output("mirror status").contains("recopy FILE payments")
+    });
+    follow("recopy");
+    wait_until("the topics follow", || status(&terminal, "orders")["state"] == "mirroring");
+
+    follow("sync");
     follow("promote");
     assert_same("read-committed");
     follow("finish");
@@ -216,10 +258,10 @@ impl Side<'_> {
 }
 
 /// Apache Kafka with empty topics. The user `mirror` has only the rights there that `docs/reference/mirror.md` names.
-fn source(test: &str, client: &Client) -> Option<ApacheKafka> {
+fn source(test: &str, release: KafkaRelease, client: &Client) -> Option<ApacheKafka> {
     let tools = KafkaTools::find(test)?;
     let settings = [
-        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+        ("authorizer.class.name", release.authorizer()),
         ("super.users", "User:ANONYMOUS"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-512"),
         (
@@ -228,19 +270,28 @@ fn source(test: &str, client: &Client) -> Option<ApacheKafka> {
         ),
         ("log.retention.hours", "720"),
     ];
-    let kafka = ApacheKafka::start(test, &settings)?;
+    let kafka = ApacheKafka::start_release(test, release, &settings)?;
     let address = kafka.bootstrap();
     // Thalweg refuses the last three configs.
     let orders = "orders 2 cleanup.policy=compact internal.segment.bytes=100000 \
                   max.decompressed.message.bytes=9000000 unclean.leader.election.enable=true";
+    let orders = if matches!(release, KafkaRelease::Newest) {
+        orders
+    } else {
+        "orders 2 cleanup.policy=compact"
+    };
+    let on_cluster = match release {
+        KafkaRelease::V2_8 => "Describe DescribeConfigs ClusterAction",
+        _ => "Describe DescribeConfigs Alter",
+    };
     for topic in [orders, "payments 1", "idle 1"] {
         client.run(&address, "create", &topic.split(' ').collect::<Vec<_>>()).expect_success();
     }
     client.run(&address, "add-user", &["mirror", MIRROR_PASSWORD]).expect_success();
     for (user, operations, resources) in [
-        ("mirror", "Read DescribeConfigs Write", "--topic *"),
+        ("mirror", "Read DescribeConfigs Write Alter Delete", "--topic *"),
         ("mirror", "Describe DescribeConfigs Read", "--group *"),
-        ("mirror", "Describe DescribeConfigs Alter", "--cluster"),
+        ("mirror", on_cluster, "--cluster"),
         ("ANONYMOUS", "All", "--topic * --group * --transactional-id *"),
     ] {
         let mut command = tools.command("AclCommand");

@@ -6,11 +6,15 @@ mod faults;
 mod halts;
 mod kafka_source;
 mod load;
+mod old_kafka;
+mod operator;
+mod owners;
 mod promotion;
 mod scale;
 mod speed;
 mod standby;
 mod tiered;
+mod way_back;
 mod wrong_sources;
 
 use std::fs;

@@ -47,6 +47,7 @@ impl Image {
                         | Key::Backup(_)
                         | Key::Restoration
                         | Key::Mirror(_)
+                        | Key::Owner(..)
                 )
             }
         };
@@ -64,7 +65,7 @@ impl Image {
         keys.filter_map(differing).collect()
     }
 
-    /// Records that remove the configs, backups and security entries that `is_meant` selects and that `source` does not have.
+    /// Records that remove the configs, backups, owners and security entries that `is_meant` selects and that `source` does not have.
     fn lacking_in(&self, source: &Self, is_meant: impl Fn(&Key) -> bool) -> Vec<Record> {
         let keys = self.keys().into_iter().filter(is_meant);
         let own = keys.filter(|key| source.record_at(key).is_none());
@@ -73,6 +74,9 @@ impl Image {
                 Some(Record::ConfigRemoved { resource, name })
             }
             Record::BackupChanged(it) => Some(Record::BackupRemoved { number: it.name.number }),
+            Record::OwnerChanged(it) => {
+                Some(Record::OwnerChanged(crate::Ownership { owner: None, ..it }))
+            }
             Record::Security(fact) => fact.undone().map(Record::Security),
             _ => None,
         })

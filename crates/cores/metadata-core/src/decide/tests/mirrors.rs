@@ -4,8 +4,8 @@ use thalweg_types::{ControllerEpoch, Moment, Timestamp};
 
 use super::*;
 use crate::{
-    HaltCause, MIRROR_VERSION, Mirror, MirrorRefusal, MirrorSource, MirrorState, WAY_BACK_LEASE_MS,
-    WayBackLeases,
+    HaltCause, MIRROR_VERSION, Mirror, MirrorRefusal, MirrorSource, MirrorState, Owned, Owner,
+    Ownership, WAY_BACK_LEASE_MS, WayBackLeases,
 };
 
 const NOW: Timestamp = Timestamp(1_000_000);
@@ -44,7 +44,7 @@ impl Cluster {
             let epoch = self.image.mirror(topic_id).map_or(0, |mirror| mirror.epoch);
             AlterMirror { topic_id, epoch, change: change.clone() }
         };
-        match self.image.decide_alter_mirrors(&Vec::from_iter(topics.iter().map(one)), NOW) {
+        match self.image.decide_alter_mirrors(&Vec::from_iter(topics.iter().map(one)), &[], NOW) {
             Ok(decision) => self.commit_and_store(&decision.records),
             Err(Error::Mirror { reason, .. }) => return Err(reason),
             Err(other) => panic!("{other}"),
@@ -90,7 +90,7 @@ fn a_copier_that_missed_a_promotion_cannot_halt_the_way_back() {
     let mut cluster = Cluster::of_brokers(1);
     let topic_id = cluster.written_back("orders");
     let late = AlterMirror { topic_id, epoch: 1, change: halt(HaltCause::Diverged) };
-    let refused = cluster.image.decide_alter_mirrors(&[late], NOW);
+    let refused = cluster.image.decide_alter_mirrors(&[late], &[], NOW);
     assert!(matches!(refused, Err(Error::Mirror { reason: MirrorRefusal::Changed, .. })));
 }
 
@@ -175,4 +175,31 @@ fn one_copier_holds_the_way_back_also_across_a_change_of_controller() {
     cluster.image.advance(Position { controller_epoch: ControllerEpoch(99), ..position });
     assert!(!holds(&cluster.image, 1, false, WAY_BACK_LEASE_MS));
     assert!(holds(&cluster.image, 2, true, WAY_BACK_LEASE_MS));
+}
+
+#[test]
+fn a_promoted_name_belongs_here_beyond_its_deletion_until_it_is_copied_again() {
+    let mut cluster = Cluster::of_brokers(1);
+    let owner = |it: &Cluster| it.image.owner("kafka", &Owned::Topic("orders".parse().unwrap()));
+    let topic_id = cluster.written_back("orders");
+    cluster.commit_and_store(&[Record::TopicDeleted { topic_id }]);
+    assert_eq!(owner(&cluster), Some(Owner::Here));
+    cluster.mirrored("orders");
+    assert_eq!(owner(&cluster), None);
+}
+
+#[test]
+fn at_the_level_of_the_last_release_topics_move_but_nothing_new_is_stored() {
+    let mut cluster = Cluster::of_brokers(1);
+    cluster.commit_and_store(&[Record::FeatureSet { name: MIRROR_VERSION.into(), level: 1 }]);
+    let topic_id = cluster.written_back("orders");
+    assert_eq!(cluster.image.owners().len(), 0);
+    let rights =
+        Ownership { source: "kafka".into(), owned: Owned::Rights, owner: Some(Owner::Here) };
+    let configs =
+        AlterMirror { topic_id, epoch: 2, change: MirrorChange::FollowedConfigs([].into()) };
+    for (changes, owners) in [(vec![], vec![rights]), (vec![configs], vec![])] {
+        let refused = cluster.image.decide_alter_mirrors(&changes, &owners, NOW);
+        assert!(matches!(refused, Err(Error::LevelTooLow(_))));
+    }
 }

@@ -176,7 +176,14 @@ impl Reader {
     }
 
     async fn quotas(&mut self) -> Result<(), Failure> {
-        for (listed, rates) in self.admin.list_quotas().await? {
+        let quotas = match self.admin.list_quotas().await {
+            Err(error) if error.kind == thalweg_client::ErrorKind::Unsupported => {
+                self.left_out.add("quotas: Kafka lists them only from 2.6 on".to_owned());
+                return Ok(());
+            }
+            listed => listed?,
+        };
+        for (listed, rates) in quotas {
             let names = [&listed.user, &listed.client_id, &listed.ip].map(|part| {
                 part.as_ref().map(|name| match name {
                     QuotaName::Default => None,

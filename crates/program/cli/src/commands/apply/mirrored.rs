@@ -2,7 +2,6 @@
 
 use thalweg_client::Admin;
 use thalweg_metadata_core::access::{ADMIN_ROLE, Permission};
-use thalweg_mirror_core::Patterns;
 use thalweg_proto::security::v1::WhoAmIRequest;
 
 use super::arguments::Section;
@@ -26,10 +25,10 @@ pub(in crate::commands) struct Settings {
 impl Settings {
     pub(in crate::commands) async fn of_groups(
         source: (Admin, Option<&Server>),
-        groups: &Patterns,
+        is_wanted: impl Fn(&str) -> bool,
     ) -> Result<Self, Failure> {
         let mut settings = Self::read(source, vec![Section::Groups], Section::Groups).await?;
-        settings.manifest.groups.retain(|id, _| groups.matches(id));
+        settings.manifest.groups.retain(|id, _| is_wanted(id));
         Ok(settings)
     }
 

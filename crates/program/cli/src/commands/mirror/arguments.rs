@@ -41,7 +41,7 @@ harm.")]
         #[arg(long, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
         log_format: LogFormat,
     },
-    /// Show each mirror topic's state, lag and recovery point, and what has gone wrong.
+    /// Show each mirror topic's state, lag and recovery point, what has gone wrong, and what to do next.
     #[command(after_help = "Example:
   thalweg mirror status")]
     Status {
@@ -64,7 +64,7 @@ each key's last value. Exit code: 0 if they are equal, and 1 if not.")]
         #[arg(value_name = "TOPIC")]
         topics: Vec<TopicName>,
     },
-    /// Move the offsets of stopped groups, so that they go on here where they left off.
+    /// Hand stopped groups over, so that they go on here where they left off.
     #[command(after_help = "Example:
   thalweg mirror sync mirror.toml billing
 
@@ -79,17 +79,25 @@ until the group has no members, and until everything that it wrote is copied.")]
         /// Move them from this cluster to the source.
         #[arg(long)]
         back: bool,
+        /// They have moved already: only record that, and keep their offsets there.
+        #[arg(long, conflicts_with = "replace_offsets")]
+        keep_offsets: bool,
+        /// Replace the offsets where they move to, even if they have run there.
+        #[arg(long)]
+        replace_offsets: bool,
         #[command(flatten)]
-        timeout: Timeout,
+        manner: Manner,
     },
     /// Let clients write to mirror topics, once nothing more is written at the source.
     #[command(after_help = "Examples:
-  thalweg mirror promote mirror.toml orders invoices --back
+  thalweg mirror promote mirror.toml orders invoices --back --producers-stopped
   thalweg mirror promote mirror.toml --all --force --accept-data-loss
 
 Name together all topics that one transactional program writes. The command
-waits until the source's ends have stood still for 5 s, no transaction is open,
-and everything is copied. If it gives up, the topics go on mirroring.")]
+waits until the producers have left the source, no transaction is open, and
+everything is copied. Unless the source is read-only or you say that they have
+stopped, each topic must be silent for three times its longest recent gap. If it
+gives up, producers here go on waiting: repeat it, or call it off with demote.")]
     Promote {
         #[command(flatten)]
         file: File,
@@ -98,6 +106,9 @@ and everything is copied. If it gives up, the topics go on mirroring.")]
         /// Keep a way back: the copier writes new records to the source, at the same offsets.
         #[arg(long, conflicts_with = "force")]
         back: bool,
+        /// Every producer of these topics has stopped at the source, so no silence is waited for.
+        #[arg(long, conflicts_with = "force")]
+        producers_stopped: bool,
         /// Promote at once, without asking the source. What is not copied yet is lost, and open
         /// transactions are aborted.
         #[arg(long)]
@@ -106,21 +117,43 @@ and everything is copied. If it gives up, the topics go on mirroring.")]
         #[arg(long, requires = "force")]
         accept_data_loss: bool,
         #[command(flatten)]
-        timeout: Timeout,
+        manner: Manner,
     },
     /// Stop the writers of topics here, and make the topics mirrors of the file's source.
-    #[command(after_help = "Example:
+    #[command(after_help = "Examples:
   thalweg mirror demote mirror.toml orders invoices
+  thalweg mirror demote mirror.toml --all --force --accept-data-loss
 
-With a way back, it waits until the source has all records, and sends the
-groups' offsets. A topic begins to follow once the source has all its records.")]
+It stops no writer unless the source can get all records, and waits until it has
+them. With a way back, the stopped groups that were handed over return too.")]
     Demote {
         #[command(flatten)]
         file: File,
         #[command(flatten)]
         topics: Topics,
+        /// Return to the source while this cluster is down. It ends the way back, and needs only the
+        /// source.
+        #[arg(long)]
+        force: bool,
+        /// Go on although the source lacks records or keeps fewer, and confirm --force.
+        #[arg(long)]
+        accept_data_loss: bool,
         #[command(flatten)]
-        timeout: Timeout,
+        manner: Manner,
+    },
+    /// Bring over the records that were written at the source after a promotion.
+    #[command(after_help = "Example:
+  thalweg mirror rescue mirror.toml orders
+
+Stop their producers first. The records are appended to the same partitions, with
+new offsets. The command can be repeated.")]
+    Rescue {
+        #[command(flatten)]
+        file: File,
+        #[command(flatten)]
+        topics: Topics,
+        #[command(flatten)]
+        manner: Manner,
     },
     /// Give up the way back of promoted topics, and let this cluster's registry take new schemas.
     #[command(after_help = "Example:
@@ -130,6 +163,11 @@ groups' offsets. A topic begins to follow once the source has all its records.")
         file: File,
         #[command(flatten)]
         topics: Topics,
+        /// Do not ask the source, which may be gone, whether it lacks records or has readers.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        manner: Manner,
     },
     /// Delete mirror topics, and copy them again from the beginning.
     #[command(after_help = "Example:
@@ -168,7 +206,10 @@ pub(crate) struct Topics {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Timeout {
+pub(crate) struct Manner {
+    /// Make all checks, and change nothing.
+    #[arg(long)]
+    pub(crate) dry_run: bool,
     /// How long to wait. Units: ms, s, m, h, d.
     #[arg(id = "timeout", long, value_name = "TIME", default_value = "90s")]
     pub(crate) span: Span,

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use thalweg_client::Admin;
-use thalweg_mirror::{Error, Kafka};
+use thalweg_mirror::file::{Acls, MirrorFile};
+use thalweg_mirror::{Error, Kafka, Plan};
 use thalweg_mirror_core::Patterns;
 use thalweg_mirror_core::survey::Registry;
 use thalweg_proto::registry::v1::{DescribeSettingsRequest, ReserveIdsRequest};
@@ -14,12 +15,12 @@ use thalweg_registry_core::Mode;
 use thalweg_types::ErrorCode;
 use tokio::sync::Mutex;
 
-use super::file::{Acls, MirrorFile};
-use super::target::{error_of, limited};
+use super::logins;
 use crate::client::{Failure, Server};
 use crate::commands::apply::mirrored::Settings;
 use crate::commands::schema::arguments::Import;
 use crate::commands::schema::import::{self, Imported};
+use crate::output;
 
 /// An import makes some requests for each version. Without a limit, a silent connection would stop all rounds.
 const IMPORT_TIME_MAX: Duration = Duration::from_secs(900);
@@ -31,9 +32,9 @@ pub(super) struct Setup {
     server: Server,
     /// `None` for a forced promotion.
     source: Option<(Arc<Kafka>, Option<Server>)>,
-    pub(super) acls: Acls,
+    acls: Acls,
     groups: Patterns,
-    pub(super) registry: Option<Import>,
+    registry: Option<Import>,
     imported: Mutex<Option<(Instant, Imported)>>,
     /// What was left out and has been logged.
     logged: parking_lot::Mutex<BTreeSet<String>>,
@@ -45,25 +46,29 @@ impl Setup {
         source: Option<Arc<Kafka>>,
         file: &MirrorFile,
     ) -> Result<Self, Failure> {
-        let source = source.map(|source| Ok::<_, Failure>((source, file.grpc()?))).transpose()?;
+        let source =
+            source.map(|source| Ok::<_, Failure>((source, logins::grpc(file)?))).transpose()?;
         let (groups, (imported, logged)) = (file.selection().groups, Default::default());
         Ok(Self {
             server,
             source,
             acls: file.acls,
             groups,
-            registry: file.registry(),
+            registry: logins::registry(file),
             imported,
             logged,
         })
     }
 
-    pub(super) async fn rights(&self) -> Result<Settings, Failure> {
+    async fn rights(&self) -> Result<Settings, Failure> {
         Settings::of_rights(self.source().await?).await
     }
 
-    pub(super) async fn group_configs(&self) -> Result<Settings, Failure> {
-        Settings::of_groups(self.source().await?, &self.groups).await
+    async fn group_configs(&self, left_out: &BTreeSet<String>) -> Result<Settings, Failure> {
+        Settings::of_groups(self.source().await?, |id| {
+            self.groups.matches(id) && !left_out.contains(id)
+        })
+        .await
     }
 
     async fn source(&self) -> Result<(Admin, Option<&Server>), Failure> {
@@ -95,7 +100,8 @@ impl Setup {
     ) -> Result<Vec<String>, Failure> {
         let mut last = self.imported.lock().await;
         let is_open = self.is_open().await?;
-        if registry == Registry::FollowsIfReadOnly && is_open {
+        if registry == Registry::HandedOver || (registry == Registry::FollowsIfReadOnly && is_open)
+        {
             return Ok(vec![
                 "no schema is copied, because this cluster's registry gives out ids by itself"
                     .to_owned(),
@@ -128,6 +134,41 @@ impl Setup {
 
 #[async_trait]
 impl thalweg_mirror::Setup for Setup {
+    fn has_registry(&self) -> bool {
+        self.registry.is_some()
+    }
+
+    async fn check(&self, plan: &mut Plan) {
+        let mut read = vec![("the configs of groups", self.group_configs(&BTreeSet::new()).await)];
+        if self.acls == Acls::None {
+            plan.notes.push("ACLs and quotas stay behind".to_owned());
+        } else {
+            let rights = self.rights().await;
+            let counts = rights.iter().map(|it| output::counted(it.rule_count(), "ACL"));
+            plan.notes.extend(counts.map(|rules| format!("the source has {rules}")));
+            read.push(("ACLs and quotas", rights));
+        }
+        for (what, settings) in read {
+            match settings {
+                Ok(settings) => {
+                    plan.notes.extend(
+                        settings.left_out.iter().map(|what| format!("stays behind: {what}")),
+                    );
+                    plan.problems.extend(settings.refusal);
+                }
+                Err(failure) => plan.problems.push(format!("cannot read {what}: {failure}")),
+            }
+        }
+        match &self.registry {
+            Some(from) => plan
+                .problems
+                .extend(import::has_new_ids(from, None).await.err().map(|it| it.to_string())),
+            None => plan
+                .notes
+                .push("schemas stay behind, because the file has no [registry]".to_owned()),
+        }
+    }
+
     async fn import_schemas(
         &self,
         registry: Registry,
@@ -155,12 +196,12 @@ impl thalweg_mirror::Setup for Setup {
         open.await.map_err(|failure| error_of(failure).of("cannot open the schema registry"))
     }
 
-    async fn copy_rights(&self, is_first: bool) -> Result<(), Error> {
+    async fn copy_rights(&self, is_first: bool) -> Result<bool, Error> {
         if self.acls == Acls::None || (self.acls == Acls::Once && !is_first) {
-            return Ok(());
+            return Ok(false);
         }
         let copy = async { self.copy(self.rights().await?, self.acls == Acls::Follow).await };
-        limited(IMPORT_TIME_MAX, copy).await.map_err(|error| {
+        limited(IMPORT_TIME_MAX, copy).await.map(|()| true).map_err(|error| {
             let cure = match error.code {
                 Some(ErrorCode::ClusterAuthorizationFailed) => {
                     "allow Describe and DescribeConfigs on the source's cluster, or set"
@@ -171,10 +212,31 @@ impl thalweg_mirror::Setup for Setup {
         })
     }
 
-    async fn copy_group_configs(&self) -> Result<(), Error> {
-        let copy = async { self.copy(self.group_configs().await?, false).await };
+    async fn copy_group_configs(&self, left_out: &BTreeSet<String>) -> Result<(), Error> {
+        let copy = async { self.copy(self.group_configs(left_out).await?, false).await };
         limited(IMPORT_TIME_MAX, copy)
             .await
             .map_err(|error| error.of("cannot copy the configs of groups"))
+    }
+}
+
+async fn limited<T>(
+    time_max: Duration,
+    call: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Error> {
+    let silent = |_| Error::new(format!("no answer within {} s", time_max.as_secs()));
+    tokio::time::timeout(time_max, Box::pin(call)).await.map_err(silent)?.map_err(error_of)
+}
+
+pub(super) fn error_of(failure: Failure) -> Error {
+    let code = match &failure {
+        Failure::Refused { error, .. } => Some(error.code),
+        Failure::Client { error, .. } => error.code,
+        _ => None,
+    };
+    match (code, failure) {
+        (Some(code), failure) => Error::coded(code, failure.to_string()),
+        (None, Failure::Usage(why)) => Error::refusal(why),
+        (None, failure) => Error::new(failure.to_string()),
     }
 }

@@ -1,11 +1,14 @@
 //! `thalweg mirror status`: what the cluster knows of its mirror topics. It needs neither the file nor the source.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use serde_json::{Value, json};
 use thalweg_env::{Clock as _, SystemClock};
 use thalweg_notation::{hidden, mirror};
-use thalweg_proto::mirror::v1::{DescribeMirrorsRequest, Link, MirrorTopic, State};
+use thalweg_proto::mirror::v1::{
+    DescribeMirrorsRequest, Link, MirrorTopic, OwnedKind, Owner, Ownership, State,
+};
 use thalweg_types::TopicName;
 
 use crate::arguments::OutputFormat;
@@ -31,11 +34,17 @@ pub(super) async fn run(
         .iter()
         .filter(|it| only.is_empty() || only.iter().any(|name| name.as_str() == it.name));
     let topics: Vec<_> = shown.filter_map(|topic| Some((topic, topic.link.as_ref()?))).collect();
-    let now_ms = SystemClock::new().now().0;
+    let now_ms = if found.now_ms > 0 { found.now_ms } else { SystemClock::new().now().0 };
+    let ((when, next), ours) = (
+        thalweg_mirror::next_step(&topics, &found.problems),
+        owned_here(&found.owners, &found.topics),
+    );
     if format == OutputFormat::Json {
         let topics: Vec<_> =
             topics.iter().map(|(topic, link)| facts(topic, link, now_ms)).collect();
-        return Ok(output::write_json(&json!({ "topics": topics, "problems": found.problems }))?);
+        return Ok(output::write_json(
+            &json!({ "topics": topics, "problems": found.problems, "owned_here": ours, "next": next }),
+        )?);
     }
     let table = output::table(
         &HEADING,
@@ -45,7 +54,15 @@ pub(super) async fn run(
     let halts = topics
         .iter()
         .flat_map(|(topic, link)| link.halts.iter().map(|it| mirror::halt(&topic.name, link, it)));
-    let mut notes: Vec<_> = halts.map(|(what, cure)| format!("halted: {what}; {cure}")).collect();
+    let mut notes =
+        Vec::from_iter((!ours.is_empty()).then(|| format!("owned here: {}", ours.join(", "))));
+    notes.extend(halts.map(|(what, cure)| format!("halted: {what}; {cure}")));
+    notes.extend(
+        topics
+            .iter()
+            .filter_map(|(it, _)| mirror::late(it))
+            .map(|(what, cure)| format!("late: {what}; {cure}")),
+    );
     notes.extend(found.problems.iter().map(|problem| format!("problem: {problem}")));
     let is_flowing = |link: &Link| {
         mirror::is_copied(link) && (link.state() != State::Demoted || link.writes_back)
@@ -56,7 +73,24 @@ pub(super) async fn run(
     {
         notes.push("note: where the lag is unknown, no copier has reported for a minute; see `thalweg mirror run`".to_owned());
     }
+    notes.push(format!("next{}{when}: {next}", if when.is_empty() { "" } else { ", " }));
     Ok(notes.iter().try_for_each(|note| writeln!(Stdout, "{}", hidden::escaped(note, &[])))?)
+}
+
+/// What has changed sides, apart from the topics that the table shows.
+fn owned_here(owners: &[Ownership], topics: &[MirrorTopic]) -> Vec<String> {
+    let named =
+        owners.iter().filter(|it| it.owner() == Owner::Here).filter_map(|it| match it.kind() {
+            OwnedKind::Group => Some(format!("group {}", it.group_id)),
+            OwnedKind::Topic => topics
+                .binary_search_by(|topic| topic.name.cmp(&it.topic))
+                .is_err()
+                .then(|| format!("deleted topic {}", it.topic)),
+            OwnedKind::Rights => Some("ACLs".to_owned()),
+            OwnedKind::Registry => Some("schemas".to_owned()),
+            OwnedKind::OtherGroups | OwnedKind::Unspecified => None,
+        });
+    BTreeSet::from_iter(named).into_iter().collect()
 }
 
 fn row(topic: &MirrorTopic, link: &Link, now_ms: i64) -> Vec<String> {
@@ -89,6 +123,8 @@ fn facts(topic: &MirrorTopic, link: &Link, now_ms: i64) -> Value {
         "time_left_ms": topic.progress.and_then(|it| it.time_left_ms),
         "recovery_point_ms": link.recovery_point_ms,
         "recovery_point_age_ms": link.recovery_point_ms.map(|point| now_ms - point),
+        "late_partitions": topic.late_partition_count,
+        "keeps_history": link.keeps_history,
         "halts": halts.collect::<Vec<_>>(),
     })
 }

@@ -453,8 +453,20 @@ tests:
         eval_time: 3m
         exp_alerts:
           - exp_labels: { severity: critical, topic: orders }
-            exp_annotations: { summary: "2 partitions of orders are no longer copied, so a group that moves can skip work" }
+            exp_annotations: { summary: "2 partitions of orders are no longer copied, and the groups' offsets wait for them" }
       - { alertname: ThalwegMirrorHalted, eval_time: 6m, exp_alerts: [] }
+
+  - name: a forgotten producer writes at the source, and its records are brought over
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_mirror_late_partitions{job="gateway",instance="g1"}', values: '0 2 0' }
+    alert_rule_test:
+      - alertname: ThalwegMirrorLateRecords
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations: { summary: "2 promoted partitions have records at the source that are not here; see thalweg mirror status" }
+      - { alertname: ThalwegMirrorLateRecords, eval_time: 2m, exp_alerts: [] }
 
   - name: a copier has a problem that passes, and then two that last
     interval: 1m

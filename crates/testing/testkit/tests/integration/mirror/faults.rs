@@ -57,7 +57,7 @@ fn a_copy_stays_exact_through_kills_and_halts_where_kafka_loses_records() {
     lose_records_in_an_unclean_election(&mut scene, librdkafka);
 
     scene.mirror("verify", "codecs ledger table trimmed twins");
-    scene.mirror("promote", "codecs ledger table trimmed twins");
+    scene.mirror("promote", "codecs ledger table trimmed twins --producers-stopped");
     // Its id, epoch and sequences are those of the batch that was copied.
     assert_eq!(first_batch(&scene.thalweg.bootstrap(), "twins", twin), BATCH_RECORDS as i64);
     assert_eq!(scene.here.read("twins", 0, Committed, None).len(), 2 * BATCH_RECORDS);

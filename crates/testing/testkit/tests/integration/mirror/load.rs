@@ -67,7 +67,7 @@ fn clients_move_there_and_back_and_lose_and_repeat_nothing() {
     words.stop();
     teams.iter_mut().for_each(Team::stop_producer);
     scene.mirror("sync", word_count::GROUP);
-    scene.mirror("promote", "--all --back");
+    scene.mirror("promote", "--all --back --producers-stopped");
     teams.iter_mut().for_each(|team| team.start_producer(&scene, Side::Thalweg));
     words.start(&scene, Side::Thalweg);
     let ledger = ledger::transact([teams[0].client, teams[1].client], scene.thalweg.bootstrap());

@@ -13,7 +13,7 @@ use super::{
     Target, assert_refused, assert_same, assert_says, lines, produce, status, wait_copied,
 };
 
-const PROMOTE: &str = "mirror promote mirror.toml orders";
+const PROMOTE: &str = "mirror promote mirror.toml orders --producers-stopped";
 
 #[test]
 fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
@@ -33,7 +33,7 @@ fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
     assert_says(&finish(&mut producer, record.as_bytes()).expect_failure(), &cause[..1]);
     assert_refused(&here, "topic delete-records orders --all", &["follows that of its source"]);
     let unconfirmed = ["may be lost", "nothing was promoted; add --accept-data-loss"];
-    assert_refused(&here, &format!("{PROMOTE} --force"), &unconfirmed);
+    assert_refused(&here, "mirror promote mirror.toml orders --force", &unconfirmed);
 
     let mut member = source.command_of("consume orders --group billing");
     let _member = Watched::start(member.stdout(Stdio::null()));
@@ -44,9 +44,15 @@ fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
     let running = ["group billing still has members at the source"];
     assert_refused(&here, "mirror sync mirror.toml billing --timeout 1ms", &running);
 
+    let too_soon = ["no write at the source for 10", "--producers-stopped", "nothing was promoted"];
+    assert_refused(&here, "mirror promote mirror.toml orders --timeout 4s", &too_soon);
+    assert_eq!(here.ok(&format!("{PROMOTE} --dry-run")), "would be promoted: orders\n");
+    assert_eq!(status(&here, "orders")["state"], "mirroring");
+
     let mut end = 10;
     thread::scope(|scope| {
-        let parts = ["orders-0 is still written at the source", "nothing was promoted"];
+        let parts =
+            ["orders is still written at the source", "nothing was promoted", "last written"];
         let (here, line) = (&here, format!("{PROMOTE} --timeout 4s"));
         let promotion = scope.spawn(move || assert_refused(here, &line, &parts));
         while !promotion.is_finished() {
@@ -55,6 +61,8 @@ fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
             thread::sleep(Duration::from_millis(100));
         }
     });
+    assert_eq!(status(&here, "orders")["state"], "draining");
+    here.ok("mirror demote mirror.toml orders");
     assert_eq!(status(&here, "orders")["state"], "mirroring");
     wait_copied(&here, "orders", end);
     assert_eq!(here.ok("consume orders"), lines(0..end));
@@ -74,6 +82,7 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
     produce(&source, "orders", 3..5);
     let state = || status(&here, "orders")["state"].take();
     let interrupt = |signal| {
+        here.ok("mirror demote mirror.toml orders");
         let mut promotion = Watched::start(&mut here.command_of(PROMOTE));
         wait_until("the topic drains", || state() == "draining");
         promotion.signal(signal);
@@ -84,7 +93,7 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
     let behind = ["orders-0 has a lag of 2", "mirror run", "nothing was promoted"];
     assert_refused(&here, &format!("{PROMOTE} --timeout 1ms"), &behind);
     assert_says(&interrupt(Signal::INT), &["interrupted; nothing was promoted"]);
-    assert_eq!(state(), "mirroring");
+    assert_eq!(state(), "draining");
     interrupt(Signal::KILL);
     assert_eq!(state(), "draining");
     assert_eq!(here.ok("consume orders"), lines(0..3));
@@ -96,7 +105,7 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
         assert_eq!(here.ok(PROMOTE), "promoted: orders\n");
     });
     assert_eq!(here.ok(PROMOTE), "promoted: orders\n");
-    assert_refused(&here, &format!("{PROMOTE} --back"), &["promoted already, without a way back"]);
+    assert_refused(&here, &format!("{PROMOTE} --back"), &["there would be no way back"]);
     let recopy = "mirror recopy mirror.toml orders --accept-data-loss";
     assert_refused(&here, recopy, &["is promoted", "mirror demote"]);
     assert_eq!(state(), "promoted");

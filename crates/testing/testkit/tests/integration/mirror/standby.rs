@@ -145,9 +145,9 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
 
     add_schema(&west, "third");
     produce(&west, "orders", 8..10);
-    let copier = terminal.start_copier("reverse");
-    wait_until("east has a recovery point", || {
-        status(&east, "orders")["recovery_point_ms"].is_i64()
+    let (begun, copier) = (super::kafka_source::now_ms(), terminal.start_copier("reverse"));
+    wait_until("east has a new recovery point", || {
+        status(&east, "orders")["recovery_point_ms"].as_i64() > Some(begun)
     });
     assert_same(&west, &east, "orders");
     assert_eq!(schemas(&east), schemas(&west));
@@ -161,6 +161,7 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
     drop((payer, copier));
     produce(&west, "orders", 100..110);
     let lost_id = add_schema(&west, "lost");
+    assert_eq!(west.ok("consume orders --group billing --count 5"), lines(3..8));
     west.0.server.kill();
 
     assert_says(&terminal.run(&script(PAGE, "disaster")), &["orders: its recovery point is"]);
@@ -184,9 +185,14 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
     for topic in ["orders", "payments"] {
         assert_same(&east, &west, topic);
     }
+    wait_until("the group is where its owner has it", || {
+        west.ok("group offsets billing") == east.ok("group offsets billing")
+    });
 
     wait_for_status(&west, "schema import --from URL --accept-data-loss");
-    let refusal = terminal.run("! thalweg --profile west mirror promote from-east.toml --all 2>&1");
+    let refusal = terminal.run(
+        "! thalweg --profile west mirror promote from-east.toml --all --producers-stopped 2>&1",
+    );
     assert_says(&refusal, &["version 4 of orders-value", "nothing was promoted"]);
     assert_eq!(schemas(&west).last().unwrap()["id"], lost_id);
     // The shell would replace a loopback address in a script.

@@ -29,7 +29,7 @@ fn a_log_that_starts_late_is_read_from_the_bucket_at_its_offsets() {
     source.ok("topic delete-records orders --partition 0 --before 5150");
     wait_until("the log start follows", || here.partition("orders", 0)["start_offset"] == 5_150);
     here.ok("mirror verify mirror.toml");
-    here.ok("mirror promote mirror.toml orders");
+    here.ok("mirror promote mirror.toml orders --producers-stopped");
     here.server.kill();
     here.server.restart();
     produce(&here, "orders", 5_200..5_210);

@@ -33,6 +33,8 @@ fn a_file_may_come_from_any_editor_but_must_be_right() {
     }
     here.write("mirror.toml", plain.replace('*', "ordres"));
     assert_refused(&here, PLAN, &["\"ordres\" selects no topic"]);
+    here.write("mirror.toml", format!("exclude_topics = [\"ord.*\"]\n{plain}"));
+    assert_refused(&here, PLAN, &["does not match orders", "\"ord*\" does"]);
     assert_refused(&here, "mirror plan other.toml", &["other.toml: No such file"]);
     assert!(here.json("topic list").is_empty());
 
@@ -82,6 +84,15 @@ fn a_secured_source_needs_its_ca_the_password_and_the_rights() {
     here.write("mirror.toml", format!("{login}ca = \"{ca}\"\n"));
     assert_refused(&here, PLAN, &["at the source", "password"]);
 
+    let jaas = "org.apache.kafka.common.security.scram.ScramLoginModule required \\\r\n username=\"mirror\" password=\"the-right-password\";";
+    let properties = format!(
+        "bootstrap.servers={address}\r\nsecurity.protocol=SASL_SSL\r\nsasl.mechanism=SCRAM-SHA-512\r\nacks=all\r\n\
+         sasl.jaas.config={jaas}\r\nssl.truststore.type=PEM\r\nssl.truststore.location={ca}\r\n"
+    );
+    here.write("client.properties", properties);
+    here.write("java.toml", "topics = [\"*\"]\n[source]\nproperties = \"client.properties\"\n");
+    assert_refused(&here, "mirror plan java.toml", &["does not use acks", "selects no topic"]);
+
     here.write("password", "the-right-password\r\n");
     assert_refused(&here, PLAN, &["selects no topic that the source's user may describe"]);
     as_admin("acl allow mirror describe,describe-configs --topic orders", "");
@@ -122,6 +133,8 @@ fn another_topic_of_the_same_name_is_never_taken_for_the_mirrored_one() {
         ("promote mirror.toml deleted", ["it was deleted there", "--force"]),
         ("promote mirror.toml renewed sound", ["created again", "mirror recopy"]),
         ("promote mirror.toml taken", ["topic taken", "not a mirror of this source"]),
+        ("promote mirror.toml --all", ["topic taken", "topic renewed"]),
+        ("verify mirror.toml", ["taken: DIFFERENT", "sound: equal"]),
         ("recopy mirror.toml deleted --accept-data-loss", ["no topic deleted", "the only one"]),
         ("recopy mirror.toml taken --accept-data-loss", ["not a mirror", "mirror demote"]),
         ("recopy mirror.toml renewed", ["this deletes renewed", "add --accept-data-loss"]),

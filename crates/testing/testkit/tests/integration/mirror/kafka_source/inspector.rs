@@ -20,7 +20,7 @@ pub(crate) struct Inspector {
 }
 
 impl Inspector {
-    pub(super) fn start(java: Client, bootstrap: &str) -> Self {
+    pub(crate) fn start(java: Client, bootstrap: &str) -> Self {
         let mut command = java.command(bootstrap, "inspect", &[]);
         let mut process = Running::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()));
         let answers = BufReader::new(process.0.stdout.take().unwrap());
@@ -69,7 +69,7 @@ impl Inspector {
         Some(self.attempt(step).ok()?.iter().map(pair).collect())
     }
 
-    fn attempt(&mut self, step: &str) -> Result<Vec<String>, String> {
+    pub(crate) fn attempt(&mut self, step: &str) -> Result<Vec<String>, String> {
         writeln!(self.process.0.stdin.as_mut().unwrap(), "{step}").unwrap();
         let mut lines = Vec::new();
         for line in (&mut self.answers).lines().map(Result::unwrap) {

@@ -8,13 +8,17 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListConsumerGroupOffsetsSpec;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
@@ -55,8 +59,19 @@ final class Inspector {
                 offset(Client.partition(args), OffsetSpec.earliest()) + " " + offset(Client.partition(args), OffsetSpec.latest()));
             case "read" -> read(Client.partition(args), args[2], args.length > 3 ? Long.valueOf(args[3]) : null);
             case "commits" -> commits();
+            case "commit" -> admin.alterConsumerGroupOffsets(
+                args[2], Map.of(Client.partition(args), new OffsetAndMetadata(Long.parseLong(args[3])))).all().get();
+            case "forget" -> admin.deleteConsumerGroups(List.of(args[0])).all().get();
+            case "delete" -> admin.deleteTopics(List.of(args[0])).all().get();
+            case "configure" -> admin.incrementalAlterConfigs(
+                Map.of(topic(args), List.of(new AlterConfigOp(new ConfigEntry(args[1], args[2]), AlterConfigOp.OpType.SET)))).all().get();
+            case "config" -> System.out.println(admin.describeConfigs(List.of(topic(args))).all().get().get(topic(args)).get(args[1]).value());
             default -> throw new IllegalArgumentException("no such step: " + step);
         }
+    }
+
+    private static ConfigResource topic(String[] args) {
+        return new ConfigResource(ConfigResource.Type.TOPIC, args[0]);
     }
 
     private void create(String topic, String[] partitions, String[] configs) throws Exception {

@@ -3,22 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use thalweg_client::{ClientBuilder, Token};
 use thalweg_mirror_core::{Patterns, Selection};
+use thalweg_notation::units::byte_rate;
 use thalweg_settings::text;
-use thalweg_tls::ClientFiles;
-
-use crate::arguments::connection::{Login, read_secret, user_name};
-use crate::arguments::values::Bootstrap;
-use crate::client::link::direct;
-use crate::client::{Failure, Server};
-use crate::commands::schema::arguments::Import;
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct MirrorFile {
+pub struct MirrorFile {
     topics: Vec<String>,
     #[serde(default)]
     exclude_topics: Vec<String>,
@@ -26,11 +19,14 @@ pub(super) struct MirrorFile {
     groups: Option<Vec<String>>,
     #[serde(default)]
     exclude_groups: Vec<String>,
-    pub(super) replication_factor: Option<u16>,
+    pub replication_factor: Option<u16>,
     #[serde(default)]
-    pub(super) acls: Acls,
-    source: Source,
-    registry: Option<Registry>,
+    pub acls: Acls,
+    /// Of all reading at the source, in bytes per second.
+    #[serde(default, deserialize_with = "rate")]
+    pub max_rate: Option<u64>,
+    pub source: Source,
+    pub registry: Option<Registry>,
     /// Relative paths begin here.
     #[serde(skip)]
     folder: PathBuf,
@@ -39,7 +35,7 @@ pub(super) struct MirrorFile {
 /// When ACLs, roles and quotas are copied.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Acls {
+pub enum Acls {
     /// Before the first topic. An ACL that is removed at the source for the move then stays here.
     #[default]
     Once,
@@ -50,36 +46,40 @@ pub(super) enum Acls {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Source {
-    bootstrap: String,
-    security_protocol: Option<String>,
-    sasl_mechanism: Option<String>,
-    ca: Option<PathBuf>,
-    cert: Option<PathBuf>,
-    key: Option<PathBuf>,
-    user: Option<String>,
-    password_file: Option<PathBuf>,
-    token_file: Option<PathBuf>,
+pub struct Source {
+    pub bootstrap: Option<String>,
+    /// A Kafka client's properties, in place of the keys for TLS and the login.
+    pub properties: Option<PathBuf>,
+    #[serde(default)]
+    pub allow_legacy_certificates: bool,
+    pub security_protocol: Option<String>,
+    pub sasl_mechanism: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub cert: Option<PathBuf>,
+    pub key: Option<PathBuf>,
+    pub user: Option<String>,
+    pub password_file: Option<PathBuf>,
+    pub token_file: Option<PathBuf>,
     /// Of a source that is a Thalweg.
-    grpc: Option<String>,
+    pub grpc: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Registry {
-    url: String,
-    ca: Option<PathBuf>,
-    user: Option<String>,
-    password_file: Option<PathBuf>,
+pub struct Registry {
+    pub url: String,
+    pub ca: Option<PathBuf>,
+    pub user: Option<String>,
+    pub password_file: Option<PathBuf>,
     #[serde(default)]
-    drop_metadata: bool,
+    pub drop_metadata: bool,
 }
 
 impl MirrorFile {
-    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+    pub fn read(path: &Path) -> Result<Self, String> {
         let text = text::read(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
         let file = text.and_then(|text| Self::parse(&text));
-        let file = file.map_err(|why| Failure::Usage(format!("{}: {why}", path.display())))?;
+        let file = file.map_err(|why| format!("{}: {why}", path.display()))?;
         Ok(Self { folder: path.parent().unwrap_or(path).to_owned(), ..file })
     }
 
@@ -98,12 +98,42 @@ impl MirrorFile {
                 ));
             }
         }
-        let Source { user, password_file, token_file, cert, key, .. } = &file.source;
+        let groups = file.groups.iter().flatten().chain(&file.exclude_groups);
+        if let Some(pattern) = file
+            .topics
+            .iter()
+            .chain(&file.exclude_topics)
+            .chain(groups)
+            .find(|it| is_expression(it))
+        {
+            return Err(format!(
+                "{pattern:?} looks like a regular expression; here * alone stands for any characters, and all others for themselves"
+            ));
+        }
+        let Source {
+            bootstrap,
+            properties,
+            user,
+            password_file,
+            token_file,
+            cert,
+            key,
+            ca,
+            security_protocol,
+            ..
+        } = &file.source;
+        let has_own_login = user.is_some()
+            || security_protocol.is_some()
+            || [token_file, cert, ca].iter().any(|it| it.is_some());
         let registry = file.registry.as_ref();
         Err(if file.topics.is_empty() {
             "topics is empty; [\"*\"] selects all"
         } else if file.replication_factor == Some(0) {
             "replication_factor must be at least 1"
+        } else if bootstrap.is_none() && properties.is_none() {
+            "source.bootstrap or source.properties is needed"
+        } else if properties.is_some() && has_own_login {
+            "source.properties replaces the keys for TLS and the login, so leave those out"
         } else if user.is_some() != password_file.is_some() {
             "source.user and source.password_file need each other"
         } else if user.is_some() && token_file.is_some() {
@@ -120,7 +150,7 @@ impl MirrorFile {
         .to_owned())
     }
 
-    pub(super) fn selection(&self) -> Selection {
+    pub fn selection(&self) -> Selection {
         let groups = self.groups.clone().unwrap_or_else(|| Patterns::all().included);
         Selection {
             topics: Patterns {
@@ -131,81 +161,27 @@ impl MirrorFile {
         }
     }
 
-    /// The source's Kafka port.
-    pub(super) fn client(&self) -> Result<ClientBuilder, Failure> {
-        let Source { bootstrap: addresses, security_protocol, sasl_mechanism, token_file, .. } =
-            &self.source;
-        let (login, mechanism) = (self.login(String::new())?, sasl_mechanism.as_deref());
-        let builder = match security_protocol {
-            Some(protocol) => direct::with_protocol(addresses, protocol.trim(), mechanism, &login.files, login.login.as_ref()),
-            None => direct::builder(addresses, mechanism, &login).map_err(|failure| match failure {
-                Failure::Usage(why) if why.contains("only over TLS") => Failure::Usage(
-                    "the source's login would be sent without TLS; set source.ca, or source.security_protocol to SASL_SSL or SASL_PLAINTEXT".to_owned(),
-                ),
-                other => other,
-            }),
-        };
-        let builder = builder?.set("client.id", "thalweg-mirror")?;
-        // A copier outlives its tokens, so it reads the file again for every login.
-        Ok(match self.path(token_file) {
-            Some(path) => builder.token_provider(move || {
-                std::future::ready(
-                    read_secret("source.token_file", &path).map(|it| Token::new(it.expose())),
-                )
-            }),
-            None => builder,
-        })
-    }
-
-    /// The source's gRPC port, if the file names one.
-    pub(super) fn grpc(&self) -> Result<Option<Server>, Failure> {
-        let Some(address) = &self.source.grpc else { return Ok(None) };
-        let invalid = |why| Failure::Usage(format!("source.grpc: {why}"));
-        let bootstrap = self.login(address.parse::<Bootstrap>().map_err(invalid)?.uri)?;
-        if bootstrap.login.is_some() {
-            bootstrap.check_private().map_err(invalid)?;
-        }
-        Server::at(&bootstrap).map(Some)
-    }
-
-    pub(super) fn registry(&self) -> Option<Import> {
-        self.registry.as_ref().map(|Registry { url, ca, user, password_file, drop_metadata }| {
-            Import {
-                from: url.clone(),
-                from_user: user.clone(),
-                from_password_file: self.path(password_file),
-                from_ca: self.path(ca),
-                finish: false,
-                force: false,
-                accept_data_loss: false,
-                drop_metadata: *drop_metadata,
-            }
-        })
-    }
-
-    fn login(&self, uri: String) -> Result<Bootstrap, Failure> {
-        let Source { ca, cert, key, user, password_file, token_file, .. } = &self.source;
-        let certificate_and_key =
-            self.path(cert).map(|cert| (cert.clone(), self.path(key).unwrap_or(cert)));
-        let login = match (user.as_ref().zip(self.path(password_file)), self.path(token_file)) {
-            (Some((user, file)), _) => user_name(user).and_then(|user| {
-                Ok(Some(Login::Password {
-                    user,
-                    password: read_secret("source.password_file", &file)?,
-                }))
-            }),
-            (None, Some(file)) => {
-                read_secret("source.token_file", &file).map(|it| Some(Login::Token(it)))
-            }
-            (None, None) => Ok(None),
-        };
-        let files = ClientFiles { roots: self.path(ca), certificate_and_key };
-        Ok(Bootstrap { uri, files, login: login.map_err(Failure::Usage)? })
-    }
-
-    fn path(&self, given: &Option<PathBuf>) -> Option<PathBuf> {
+    pub fn path(&self, given: &Option<PathBuf>) -> Option<PathBuf> {
         given.as_ref().map(|path| self.folder.join(path))
     }
+}
+
+/// As MirrorMaker has them. Only `plan` can judge `orders.*`, because it is right for names with dots.
+fn is_expression(pattern: &str) -> bool {
+    pattern.starts_with(".*")
+        || pattern.starts_with('^')
+        || ["-.*", "_.*", ".+", "\\."].iter().any(|it| pattern.contains(it))
+}
+
+fn rate<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    let text = match toml::Value::deserialize(from)? {
+        toml::Value::String(text) => text,
+        toml::Value::Integer(bytes) => bytes.to_string(),
+        _ => String::new(),
+    };
+    let rate = byte_rate(&text)
+        .and_then(|it| if it == 0 { Err("it must be above 0".to_owned()) } else { Ok(it) });
+    rate.map(Some).map_err(|why| serde::de::Error::custom(format!("max_rate: {why}")))
 }
 
 #[cfg(test)]
@@ -237,6 +213,13 @@ mod tests {
             "{password}"
         );
         assert!(refusal("topics = [\"^orders$\"]", "").contains("not a topic's name"));
+        for list in ["exclude_topics = [\"pii-.*\"]", "groups = [\".*\"]"] {
+            assert!(
+                refusal(&format!("topics = [\"shop.*\"]\n{list}"), "")
+                    .contains("regular expression")
+            );
+        }
+        assert!(refusal("topics = [\"*\"]\nmax_rate = 0", "").contains("max_rate"));
         assert!(refusal("topics = []", "").contains("topics is empty"));
         assert!(refusal("topics = [\"*\"]", "user = \"mirror\"").contains("need each other"));
     }

@@ -1,19 +1,27 @@
 //! This cluster's groups and their offsets, for a mirror.
 
-use thalweg_mirror::{Error, Group, GroupOffsets};
 use thalweg_mirror_core::round::{Committed, Offsets};
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::admin::v1::reset_group_offsets_request::To;
 use thalweg_proto::consumer::v1::{CommitRequest, CommittedOffsetsRequest, OffsetToCommit};
+use thalweg_proto::stubs::Transport;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
 
-use super::{CALL_TIME_MAX, ITEMS_PER_CALL, Target, limited, refusal, unexpected};
-use crate::commands::group;
+use super::{Gateway, ITEMS_PER_CALL, refusal, turn_page, unexpected};
+use crate::{Error, Group, GroupOffsets};
 
-pub(super) async fn list(target: &Target) -> Result<Vec<Group>, Error> {
-    let listed = limited(CALL_TIME_MAX, group::listed(&target.server, &[], &[])).await?;
-    listed.unreached.into_iter().try_for_each(|coordinator| refusal(coordinator.error))?;
-    let groups = listed.groups.into_iter().map(|group| Group {
+pub(super) async fn list(
+    target: &Gateway<impl Transport + Clone + Sync>,
+) -> Result<Vec<Group>, Error> {
+    let (mut listed, mut request, mut has_more) =
+        (Vec::new(), admin::ListGroupsRequest::default(), true);
+    while has_more {
+        let page = target.call(target.admin().list_groups(request.clone())).await?;
+        page.unreached.into_iter().try_for_each(|coordinator| refusal(coordinator.error))?;
+        listed.extend(page.groups);
+        has_more = turn_page(&mut request.page_token, page.next_page_token)?;
+    }
+    let groups = listed.into_iter().map(|group| Group {
         is_queue: group.r#type() == admin::GroupType::Share,
         has_members: !matches!(group.state(), admin::GroupState::Empty | admin::GroupState::Dead),
         id: group.group_id,
@@ -22,7 +30,7 @@ pub(super) async fn list(target: &Target) -> Result<Vec<Group>, Error> {
 }
 
 pub(super) async fn offsets(
-    target: &Target,
+    target: &Gateway<impl Transport + Clone + Sync>,
     group: &Group,
     must_be_stable: bool,
 ) -> Result<GroupOffsets, Error> {
@@ -37,7 +45,11 @@ pub(super) async fn offsets(
     }
 }
 
-pub(super) async fn commit(target: &Target, group: &Group, offsets: Offsets) -> Result<(), Error> {
+pub(super) async fn commit(
+    target: &Gateway<impl Transport + Clone + Sync>,
+    group: &Group,
+    offsets: Offsets,
+) -> Result<(), Error> {
     if group.is_queue {
         for (at, start) in offsets {
             let request = admin::ResetGroupOffsetsRequest {
@@ -50,7 +62,7 @@ pub(super) async fn commit(target: &Target, group: &Group, offsets: Offsets) -> 
                 dry_run: false,
                 share_group: true,
             };
-            let reset = target.call(target.server.admin().reset_group_offsets(request)).await?;
+            let reset = target.call(target.admin().reset_group_offsets(request)).await?;
             reset.partitions.into_iter().try_for_each(|partition| refusal(partition.error))?;
         }
         return Ok(());
@@ -67,14 +79,14 @@ pub(super) async fn commit(target: &Target, group: &Group, offsets: Offsets) -> 
     for offsets in Vec::from_iter(offsets).chunks(ITEMS_PER_CALL) {
         let request =
             CommitRequest { group_id: group.id.clone(), member: None, offsets: offsets.to_vec() };
-        let committed = target.call(target.server.consumer().commit(request)).await?;
+        let committed = target.call(target.consumer().commit(request)).await?;
         committed.partitions.into_iter().try_for_each(|partition| refusal(partition.error))?;
     }
     Ok(())
 }
 
 async fn committed(
-    target: &Target,
+    target: &Gateway<impl Transport + Clone + Sync>,
     group: &Group,
     require_stable: bool,
 ) -> Result<GroupOffsets, Error> {
@@ -84,7 +96,7 @@ async fn committed(
         require_stable,
     };
     let mut found = GroupOffsets::default();
-    for it in target.call(target.server.consumer().committed_offsets(request)).await?.offsets {
+    for it in target.call(target.consumer().committed_offsets(request)).await?.offsets {
         let at = partition(&it.topic, it.partition)?;
         match (refusal(it.error), it.offset.map(Offset)) {
             (Err(error), _) if error.code == Some(ErrorCode::UnstableOffsetCommit) => {
@@ -102,10 +114,13 @@ async fn committed(
 }
 
 /// A queue's oldest unfinished records.
-async fn starts(target: &Target, group: &Group) -> Result<GroupOffsets, Error> {
+async fn starts(
+    target: &Gateway<impl Transport + Clone + Sync>,
+    group: &Group,
+) -> Result<GroupOffsets, Error> {
     let request = admin::GroupLagRequest { group_ids: vec![group.id.clone()], records_only: true };
     let mut found = GroupOffsets::default();
-    for lag in target.call(target.server.admin().group_lag(request)).await?.groups {
+    for lag in target.call(target.admin().group_lag(request)).await?.groups {
         refusal(lag.error)?;
         for it in lag.partitions {
             let Some(offset) = it.committed_offset.map(Offset) else { continue };

@@ -1,31 +1,39 @@
-//! This cluster as a mirror's target, over gRPC.
+//! This cluster as a mirror's target, through a gateway's gRPC services.
 
 mod groups;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use thalweg_metadata_core::{AlterMirror, PARTITIONS_PER_REQUEST_MAX};
+use thalweg_env::{Clock, SystemClock};
+use thalweg_metadata_core::{AlterMirror, Ownership, PARTITIONS_PER_REQUEST_MAX};
 use thalweg_metadata_feed::codec::mirrors as codec;
-use thalweg_mirror::{Cluster, Commit, Error, Group, GroupOffsets, NewTopic, Report, TopicReport};
 use thalweg_mirror_core::Bounds;
 use thalweg_mirror_core::configs::{Configs, FOLLOWED};
 use thalweg_mirror_core::follow::Append;
 use thalweg_mirror_core::round::Offsets;
-use thalweg_mirror_core::survey::{Pair, TargetTopic};
+use thalweg_mirror_core::survey::{Pair, TargetTopic, TargetView};
 use thalweg_proto::admin::v1 as admin;
+use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::config_change::Change;
 use thalweg_proto::common::v1::{ErrorDetail, IsolationLevel};
+use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::consumer::v1::{FetchFormat, FetchPartition, FetchRequest};
 use thalweg_proto::mirror::v1 as proto;
-use thalweg_types::{Offset, TopicId, TopicName};
+use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
+use thalweg_proto::producer::v1::ProduceRequest;
+use thalweg_proto::producer::v1::produce_request::Payload;
+use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_proto::stubs::Transport;
+use thalweg_rpc::MESSAGE_BYTES_MAX;
+use thalweg_types::{Offset, Timestamp, TopicId, TopicName, TopicPartition};
 use tokio::sync::OnceCell;
 
-use crate::client::{Failure, Server};
-use crate::commands::config::arguments::Resource;
-use crate::commands::{config, topic};
+use crate::{Cluster, Commit, Error, Group, GroupOffsets, NewTopic, Report, Target, TopicReport};
 
 /// Above the gateway's own limit for an append.
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);
@@ -38,30 +46,105 @@ const TOPICS_PER_CALL: usize = 100;
 
 const FETCH_WAIT_MS: u32 = 500;
 
-pub(super) struct Target {
-    server: Server,
-    replication_factor: Option<u16>,
+pub struct Gateway<T> {
+    transport: T,
+    /// Only the caller knows the flags that mend a failed connection.
+    explain: Box<dyn Fn(tonic::Status) -> Error + Send + Sync>,
+    pub(crate) replication_factor: Option<u16>,
     cluster_id: OnceCell<String>,
+    clock: Arc<ClusterTime>,
 }
 
-impl Target {
-    pub(super) fn new(server: Server, replication_factor: Option<u16>) -> Self {
-        Self { server, replication_factor, cluster_id: OnceCell::new() }
+/// The cluster's time as of its last answer (W1). Whether a copy is stale must not depend on the clock of the copier's machine.
+#[derive(Debug)]
+struct ClusterTime {
+    machine: SystemClock,
+    /// The cluster's time less the machine's.
+    skew_ms: AtomicI64,
+}
+
+impl Clock for ClusterTime {
+    fn now(&self) -> Timestamp {
+        Timestamp(self.machine.now().0.saturating_add(self.skew_ms.load(Ordering::Relaxed)))
     }
 
-    async fn call<T>(
+    fn monotonic_ns(&self) -> u64 {
+        self.machine.monotonic_ns()
+    }
+}
+
+impl<T: Transport + Clone + Sync> Gateway<T> {
+    pub fn new(
+        transport: T,
+        explain: impl Fn(tonic::Status) -> Error + Send + Sync + 'static,
+        replication_factor: Option<u16>,
+    ) -> Self {
+        let clock =
+            Arc::new(ClusterTime { machine: SystemClock::new(), skew_ms: AtomicI64::new(0) });
+        Self {
+            transport,
+            explain: Box::new(explain),
+            replication_factor,
+            cluster_id: OnceCell::new(),
+            clock,
+        }
+    }
+
+    pub fn clock(&self) -> Arc<dyn Clock> {
+        self.clock.clone()
+    }
+
+    pub(crate) async fn feature_level(&self, name: &str) -> Result<i32, Error> {
+        let found =
+            self.call(self.admin().describe_features(admin::DescribeFeaturesRequest {})).await?;
+        Ok(found.features.iter().find(|it| it.name == name).map_or(0, |it| it.level))
+    }
+
+    /// Of each live broker.
+    pub(crate) async fn free_bytes(&self) -> Result<Vec<u64>, Error> {
+        let found = self
+            .call(self.admin().describe_storage(admin::DescribeStorageRequest::default()))
+            .await?;
+        Ok(found.brokers.iter().map(|it| it.usable_bytes.unwrap_or(0)).collect())
+    }
+
+    fn admin(&self) -> AdminClient<T> {
+        AdminClient::new(self.transport.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    fn consumer(&self) -> ConsumerClient<T> {
+        ConsumerClient::new(self.transport.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    fn mirror(&self) -> MirrorClient<T> {
+        MirrorClient::new(self.transport.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    async fn call<R>(
         &self,
-        call: impl Future<Output = tonic::Result<tonic::Response<T>>>,
-    ) -> Result<T, Error> {
-        limited(CALL_TIME_MAX, async { self.server.answer(call.await) }).await
+        call: impl Future<Output = tonic::Result<tonic::Response<R>>>,
+    ) -> Result<R, Error> {
+        let silent = |_| Error::new(format!("no answer within {} s", CALL_TIME_MAX.as_secs()));
+        let answer = tokio::time::timeout(CALL_TIME_MAX, Box::pin(call)).await.map_err(silent)?;
+        answer.map(tonic::Response::into_inner).map_err(&self.explain)
+    }
+
+    async fn topics(&self) -> Result<Vec<admin::TopicListing>, Error> {
+        let (mut all, mut request) = (Vec::new(), admin::ListTopicsRequest::default());
+        loop {
+            let page = self.call(self.admin().list_topics(request.clone())).await?;
+            all.extend(page.topics);
+            if !turn_page(&mut request.page_token, page.next_page_token)? {
+                return Ok(all);
+            }
+        }
     }
 
     async fn logs(&self, pairs: &[Pair]) -> Vec<Result<proto::Log, Error>> {
         let mut all = Vec::new();
         for pairs in pairs.chunks(ITEMS_PER_CALL) {
             let request = proto::DescribeLogsRequest { logs: pairs.iter().map(log_id).collect() };
-            let logs =
-                self.call(self.server.mirror().describe_logs(request)).await.map(|it| it.logs);
+            let logs = self.call(self.mirror().describe_logs(request)).await.map(|it| it.logs);
             all.extend(each(pairs.len(), logs).zip(pairs).map(|(log, pair)| {
                 let log = checked(log?)?;
                 let stale = || Error::new("the mirror topic's state has just changed");
@@ -90,8 +173,7 @@ impl Target {
                 partitions: wanted.iter().map(partition).collect(),
                 ..request.clone()
             };
-            let fetched =
-                self.call(self.server.consumer().fetch(request)).await.map(|it| it.partitions);
+            let fetched = self.call(self.consumer().fetch(request)).await.map(|it| it.partitions);
             all.extend(each(wanted.len(), fetched).map(|fetched| {
                 let fetched = fetched?;
                 refusal(fetched.error)?;
@@ -103,7 +185,7 @@ impl Target {
 }
 
 #[async_trait]
-impl Cluster for Target {
+impl<T: Transport + Clone + Sync> Cluster for Gateway<T> {
     async fn bounds(&self, pairs: &[Pair]) -> Vec<Result<Bounds, Error>> {
         self.logs(pairs).await.into_iter().map(|log| log.map(|log| bounds(&log))).collect()
     }
@@ -124,14 +206,15 @@ impl Cluster for Target {
     async fn configs(&self, topics: &[TopicName]) -> Vec<Result<Configs, Error>> {
         let mut all = Vec::new();
         for topics in topics.chunks(TOPICS_PER_CALL) {
-            let resources: Vec<_> = topics.iter().cloned().map(Resource::Topic).collect();
+            let request =
+                admin::DescribeConfigsRequest { resources: topics.iter().map(resource).collect() };
             let described =
-                limited(CALL_TIME_MAX, config::described(&self.server, &resources)).await;
-            all.extend(each(topics.len(), described).map(|configs| {
-                let configs =
-                    configs?.map_err(|error| Error::coded(error.code, error.to_string()))?;
+                self.call(self.admin().describe_configs(request)).await.map(|it| it.resources);
+            all.extend(each(topics.len(), described).map(|described| {
+                let described = described?;
+                refusal(described.error)?;
                 let followed =
-                    configs.into_iter().filter(|it| FOLLOWED.contains(&it.name.as_str()));
+                    described.configs.into_iter().filter(|it| FOLLOWED.contains(&it.name.as_str()));
                 Ok(followed.filter_map(|it| Some((it.name, it.value?))).collect())
             }));
         }
@@ -145,37 +228,43 @@ impl Cluster for Target {
     async fn offsets(&self, group: &Group, must_be_stable: bool) -> Result<GroupOffsets, Error> {
         groups::offsets(self, group, must_be_stable).await
     }
-
-    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
-        Commit::of(groups::commit(self, group, offsets).await)
-    }
 }
 
 #[async_trait]
-impl thalweg_mirror::Target for Target {
+impl<T: Transport + Clone + Sync> Target for Gateway<T> {
     async fn cluster_id(&self) -> Result<String, Error> {
         let ask = async || {
-            let described = self
-                .call(self.server.admin().describe_cluster(admin::DescribeClusterRequest {}))
-                .await;
+            let described =
+                self.call(self.admin().describe_cluster(admin::DescribeClusterRequest {})).await;
             described.map(|it| it.cluster_id)
         };
         self.cluster_id.get_or_try_init(ask).await.cloned()
     }
 
-    async fn describe(&self) -> Result<BTreeMap<TopicName, TargetTopic>, Error> {
+    async fn describe(&self) -> Result<TargetView, Error> {
         // In this order, a mirror topic that is created in between does not look like an ordinary one.
-        let listed = limited(CALL_TIME_MAX, topic::listed(&self.server, false)).await?;
-        let mirrors = self
-            .call(self.server.mirror().describe_mirrors(proto::DescribeMirrorsRequest {}))
-            .await?;
+        let listed = self.topics().await?;
+        let mirrors =
+            self.call(self.mirror().describe_mirrors(proto::DescribeMirrorsRequest {})).await?;
+        // Release 0.4.0 tells no time. That of an answer is a little old, which errs on the safe side.
+        if mirrors.now_ms > 0 {
+            self.clock
+                .skew_ms
+                .store(mirrors.now_ms - self.clock.machine.now().0, Ordering::Relaxed);
+        }
         let ordinary =
-            listed.into_iter().map(|it| (it.name, it.topic_id, it.partition_count, None));
+            listed.into_iter().map(|it| (it.name, it.topic_id, it.partition_count, None, false));
         let mirrored = mirrors
             .topics
             .into_iter()
-            .map(|it| (it.name, it.topic_id, it.partition_count, it.link));
-        let topic = |(name, id, count, link): (String, String, u32, Option<proto::Link>)| {
+            .map(|it| (it.name, it.topic_id, it.partition_count, it.link, it.progress.is_some()));
+        let topic = |(name, id, count, link, has_copier): (
+            String,
+            String,
+            u32,
+            Option<proto::Link>,
+            bool,
+        )| {
             let mirror = link
                 .map(|link| codec::link_from_proto(Some(link)))
                 .transpose()
@@ -184,10 +273,19 @@ impl thalweg_mirror::Target for Target {
                 id: id.parse().map_err(unexpected)?,
                 partition_count: count as usize,
                 mirror,
+                has_copier,
             };
             Ok((TopicName::new(&name).map_err(unexpected)?, topic))
         };
-        ordinary.chain(mirrored).map(topic).collect()
+        let owners = mirrors
+            .owners
+            .into_iter()
+            .map(|it| codec::ownership_from_proto(it).map_err(unexpected));
+        Ok(TargetView {
+            topics: ordinary.chain(mirrored).map(topic).collect::<Result<_, Error>>()?,
+            owners: owners.collect::<Result<_, _>>()?,
+            records_owners: mirrors.records_owners,
+        })
     }
 
     async fn create(&self, topics: Vec<NewTopic>) -> Vec<Result<(), Error>> {
@@ -205,7 +303,7 @@ impl thalweg_mirror::Target for Target {
             };
             let request = proto::CreateMirrorsRequest { topics: topics.iter().map(new).collect() };
             let created =
-                self.call(self.server.mirror().create_mirrors(request)).await.map(|it| it.topics);
+                self.call(self.mirror().create_mirrors(request)).await.map(|it| it.topics);
             all.extend(each(topics.len(), created).map(|created| refusal(created?.error)));
         }
         all
@@ -219,7 +317,7 @@ impl thalweg_mirror::Target for Target {
             assignments: Vec::new(),
         }];
         let request = admin::CreatePartitionsRequest { topics, validate_only: false };
-        let grown = self.call(self.server.admin().create_partitions(request)).await?;
+        let grown = self.call(self.admin().create_partitions(request)).await?;
         grown.topics.into_iter().try_for_each(|topic| refusal(topic.error))
     }
 
@@ -227,18 +325,35 @@ impl thalweg_mirror::Target for Target {
         let changes = configs
             .into_iter()
             .map(|(name, it)| admin::ConfigChange { name, change: Some(Change::Set(it)) });
-        let resource = Some(config::wire(&Resource::Topic(topic.clone())));
+        let resource = Some(resource(topic));
         let alterations = vec![admin::ConfigAlteration { resource, changes: changes.collect() }];
         let request = admin::AlterConfigsRequest { alterations, validate_only: false };
-        let altered = self.call(self.server.admin().alter_configs(request)).await?;
+        let altered = self.call(self.admin().alter_configs(request)).await?;
         altered.resources.into_iter().try_for_each(|resource| refusal(resource.error))
     }
 
-    async fn alter(&self, changes: &[AlterMirror]) -> Result<(), Error> {
+    async fn alter(&self, changes: &[AlterMirror], owners: &[Ownership]) -> Result<(), Error> {
         let request = proto::AlterMirrorsRequest {
             changes: changes.iter().map(codec::change_to_proto).collect(),
+            owners: owners.iter().map(codec::ownership_to_proto).collect(),
         };
-        self.call(self.server.mirror().alter_mirrors(request)).await.map(drop)
+        self.call(self.mirror().alter_mirrors(request)).await.map(drop)
+    }
+
+    async fn commit(&self, group: &Group, offsets: Offsets) -> Result<Commit, Error> {
+        Commit::of(groups::commit(self, group, offsets).await)
+    }
+
+    async fn produce(&self, at: &TopicPartition, batch: Bytes) -> Result<(), Error> {
+        let request = ProduceRequest {
+            topic: at.topic.to_string(),
+            partition: Some(at.partition.0),
+            payload: Some(Payload::Batch(batch)),
+            ..Default::default()
+        };
+        let produced =
+            self.call(ProducerClient::new(self.transport.clone()).produce(request)).await?;
+        produced.partitions.into_iter().try_for_each(|it| refusal(it.error))
     }
 
     async fn report(
@@ -246,7 +361,7 @@ impl thalweg_mirror::Target for Target {
         Report { copier, topics, problems }: Report,
     ) -> Result<BTreeSet<TopicId>, Error> {
         let topic =
-            |&TopicReport { times, progress, is_writing_back }: &TopicReport| proto::TopicReport {
+            |&TopicReport { times, progress, is_writing_back, late_partition_count }: &TopicReport| proto::TopicReport {
                 topic_id: times.topic_id.to_string(),
                 epoch: times.epoch,
                 progress: progress
@@ -254,6 +369,7 @@ impl thalweg_mirror::Target for Target {
                 current_at_ms: times.current_at.0,
                 recovery_point_ms: times.recovery_point.map(|point| point.0),
                 is_writing_back,
+late_partition_count,
             };
         let problems: Vec<_> =
             problems.iter().map(|text| codec::shortened(text).to_owned()).collect();
@@ -262,7 +378,7 @@ impl thalweg_mirror::Target for Target {
         for topics in topics.chunks(ITEMS_PER_CALL).chain(topics.is_empty().then_some(&[][..])) {
             let (topics, problems) = (topics.iter().map(topic).collect(), problems.clone());
             let request = proto::ReportProgressRequest { copier_id: copier, topics, problems };
-            let answer = self.call(self.server.mirror().report_progress(request)).await?;
+            let answer = self.call(self.mirror().report_progress(request)).await?;
             writable.extend(
                 answer.writable_topic_ids.iter().filter_map(|id| id.parse::<TopicId>().ok()),
             );
@@ -281,7 +397,7 @@ impl thalweg_mirror::Target for Target {
                 source_start_offset: append.source_start.0,
             };
             let request = proto::AppendRequest { logs: appends.iter().map(log).collect() };
-            let logs = self.call(self.server.mirror().append(request)).await.map(|it| it.logs);
+            let logs = self.call(self.mirror().append(request)).await.map(|it| it.logs);
             all.extend(each(appends.len(), logs).map(|log| Ok(bounds(&checked(log?)?))));
         }
         all
@@ -302,24 +418,18 @@ impl thalweg_mirror::Target for Target {
     }
 }
 
-pub(super) async fn limited<T>(
-    time_max: Duration,
-    call: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Error> {
-    let silent = |_| Error::new(format!("no answer within {} s", time_max.as_secs()));
-    tokio::time::timeout(time_max, Box::pin(call)).await.map_err(silent)?.map_err(error_of)
+/// Whether there is another page.
+fn turn_page(token: &mut String, next: String) -> Result<bool, Error> {
+    if !next.is_empty() && next == *token {
+        return Err(unexpected("the same page came twice"));
+    }
+    *token = next;
+    Ok(!token.is_empty())
 }
 
-pub(super) fn error_of(failure: Failure) -> Error {
-    let code = match &failure {
-        Failure::Refused { error, .. } => Some(error.code),
-        Failure::Client { error, .. } => error.code,
-        _ => None,
-    };
-    match (code, failure) {
-        (Some(code), failure) => Error::coded(code, failure.to_string()),
-        (None, Failure::Usage(why)) => Error::refusal(why),
-        (None, failure) => Error::new(failure.to_string()),
+fn resource(topic: &TopicName) -> admin::ConfigResource {
+    admin::ConfigResource {
+        resource: Some(admin::config_resource::Resource::Topic(topic.to_string())),
     }
 }
 
@@ -336,7 +446,9 @@ fn each<T>(count: usize, answer: Result<Vec<T>, Error>) -> impl Iterator<Item = 
 }
 
 fn refusal(detail: Option<ErrorDetail>) -> Result<(), Error> {
-    detail.map_or(Ok(()), |detail| Err(error_of(Failure::refused("", detail))))
+    detail
+        .map(thalweg_rpc::Error::from_detail)
+        .map_or(Ok(()), |it| Err(Error::coded(it.code, it.to_string())))
 }
 
 fn checked(mut log: proto::Log) -> Result<proto::Log, Error> {
@@ -356,6 +468,6 @@ fn log_id(pair: &Pair) -> proto::LogId {
     proto::LogId { topic_id: pair.topic_id.to_string(), partition: pair.at.partition.0 }
 }
 
-fn unexpected(reason: impl ToString) -> Error {
-    error_of(Failure::Protocol(reason.to_string()))
+fn unexpected(reason: impl std::fmt::Display) -> Error {
+    Error::new(format!("unexpected response: {reason}"))
 }

@@ -4,15 +4,14 @@ use futures_util::{StreamExt as _, stream};
 use thalweg_metadata_core::Mirror;
 use thalweg_mirror_core::compare::{Comparison, Difference, common};
 use thalweg_mirror_core::configs::tombstone_life_ms;
-use thalweg_mirror_core::survey::{Pair, Standing, Topic};
+use thalweg_mirror_core::survey::{Pair, Topic};
 use thalweg_mirror_core::{Direction, LastValues};
 use thalweg_types::TopicName;
 
-use crate::logs::{Logs, READS_AT_ONCE, page};
-use crate::topics::check_linked;
+use super::is_mirrored;
+use crate::logs::{Logs, PAGE_BYTES, READS_AT_ONCE, page};
+use crate::topics::{check_linked, check_unhalted};
 use crate::{Chosen, Cluster, Clusters, Error, Patience};
-
-const PAGE_BYTES: u32 = 1 << 20;
 
 /// Each compacted one may take 200 MB.
 const COMPACTED_AT_ONCE: usize = 2;
@@ -39,8 +38,14 @@ impl Clusters {
         mut done: impl FnMut(&TopicName, &Verified),
     ) -> Result<(), Error> {
         let survey = self.survey().await?;
-        for topic in chosen.of(&survey, |topic| topic.standing == Standing::Linked)? {
-            check_linked(topic)?;
+        for topic in chosen.of(&survey, is_mirrored)? {
+            if let Err(error) = check_linked(topic) {
+                done(
+                    &topic.name,
+                    &Verified { differences: vec![error.message], ..Verified::default() },
+                );
+                continue;
+            }
             let (name, (there, here)) = (&topic.name, topic.partition_counts());
             let mut is_compacted = false;
             for side in [&*self.source as &dyn Cluster, &*self.target] {
@@ -48,7 +53,8 @@ impl Clusters {
                     is_compacted |= tombstone_life_ms(&configs?).is_some();
                 }
             }
-            let mut total = Verified::default();
+            let halt = check_unhalted(topic).err().map(|it| it.message);
+            let mut total = Verified { differences: Vec::from_iter(halt), ..Verified::default() };
             if there != here {
                 total
                     .differences
@@ -83,7 +89,7 @@ impl Clusters {
             clusters: self,
             topic: &topic.name,
             index,
-            pair: pair_of(topic.clone(), index),
+            pair: topic.all_pairs().nth(index),
             logs: None,
         };
         let Logs { ours, theirs } = patience().retry(async || reader.logs().await).await?;
@@ -177,13 +183,6 @@ impl Reader<'_> {
         let gone = || Error::refusal(format!("topic {} was deleted meanwhile", self.topic));
         let topic = survey.topics.remove(self.topic).ok_or_else(gone)?;
         check_linked(&topic)?;
-        pair_of(topic, self.index).ok_or_else(gone)
+        topic.all_pairs().nth(self.index).ok_or_else(gone)
     }
-}
-
-/// A halted partition is the one that most needs a look.
-fn pair_of(mut topic: Topic, index: usize) -> Option<Pair> {
-    let mirrors = topic.here.iter_mut().flat_map(|here| &mut here.mirror);
-    mirrors.for_each(|mirror| mirror.halts.clear());
-    topic.pairs().nth(index)
 }

@@ -1,0 +1,94 @@
+//! The return to the source while this cluster is down (N8).
+//!
+//! The command can reach only the source, so it leaves a mark there. Every copier looks for that mark before it writes, and demotes the
+//! topics when this cluster is back.
+
+use thalweg_metadata_core::{MirrorChange, MirrorState};
+use thalweg_mirror_core::survey::{Pause, Survey, TargetView, Topic};
+use thalweg_types::{Offset, TopicPartition};
+
+use super::{Chosen, Done, Run};
+use crate::source_writer::MARK_SEEN_AFTER;
+use crate::topics::{Changes, here, names};
+use crate::{Clusters, Error};
+
+impl Clusters {
+    /// Ends the way back of the topics, and waits until no copier can still be writing.
+    pub async fn give_back(&self, chosen: &Chosen, run: &Run<'_>) -> Result<Done, Error> {
+        let survey = Survey::new(
+            &self.selection,
+            self.source.describe().await?,
+            TargetView::default(),
+            self.clock.moment(),
+        );
+        let topics = chosen.of(&survey, |_| true)?;
+        let checked = self.source.check_way_back(&names(&topics)).await;
+        checked.map_err(|error| error.of("these topics can have had no way back"))?;
+        run.patience.retry(async || self.check_marks().await).await?;
+        let ends = self.source_ends(&topics).await?;
+        if !run.is_dry {
+            run.patience.retry(async || self.writer.mark(ends.clone(), true).await).await?;
+            (run.tell)(&format!(
+                "waiting {} s, until no copier can still be writing",
+                MARK_SEEN_AFTER.as_secs()
+            ));
+            tokio::time::sleep(MARK_SEEN_AFTER).await;
+            let marks = run.patience.renewed().retry(async || self.marks_of_return().await).await?;
+            if let Some((at, _)) = ends.iter().find(|(at, _)| !marks.contains_key(at)) {
+                return Err(Error::refusal(format!(
+                    "another command has opened the way back of {at} again"
+                )));
+            }
+        }
+        let note = "records that were not written back yet stay on this cluster, groups repeat their work since their offsets last went back, and the last transactions can be torn. Keep the clients away from this cluster until its copier has demoted the topics. One that had no way back stays writable there";
+        Ok(Done { topics: names(&topics), notes: vec![note.to_owned()] })
+    }
+
+    /// The copier's half: the topics become read-only, and they and their groups belong to the source.
+    pub(crate) async fn accept_return(&self, survey: &Survey) -> Result<bool, Error> {
+        let topics =
+            Vec::from_iter(survey.topics.values().filter(|it| it.pause == Some(Pause::Returned)));
+        if topics.is_empty() {
+            return Ok(false);
+        }
+        let mut changes = Changes::default();
+        for (topic, keeps) in topics.iter().zip(self.have_history(&topics).await?) {
+            let Some(mirror) = topic.mirror() else { continue };
+            if keeps && !survey.records_owners {
+                return Err(super::demote::history_at_risk(topic));
+            }
+            let first = (mirror.state == MirrorState::Demoted).then_some(MirrorChange::Force);
+            let steps = [
+                MirrorChange::Finish,
+                MirrorChange::Demote(mirror.source.clone()),
+                MirrorChange::KeepsHistory(keeps),
+            ];
+            changes.push(here(topic), first.into_iter().chain(steps));
+        }
+        changes.owners = super::demote::returned_owners(survey, &topics, &topics);
+        self.make(survey, changes).await?;
+        topics.iter().for_each(
+            |it| tracing::warn!(topic = %it.name, "demoted, because it has returned to the source"),
+        );
+        Ok(true)
+    }
+
+    /// The mark of an earlier return would end the new way back.
+    pub(super) async fn clear_marks_of_return(&self, topics: &[&Topic]) -> Result<(), Error> {
+        let (names, marks) = (names(topics), self.marks_of_return().await?.into_iter());
+        let old = Vec::from_iter(
+            marks.filter(|(at, _)| names.contains(&at.topic)).map(|(at, it)| (at, it.offset)),
+        );
+        if old.is_empty() { Ok(()) } else { self.writer.mark(old, false).await }
+    }
+
+    async fn source_ends(&self, topics: &[&Topic]) -> Result<Vec<(TopicPartition, Offset)>, Error> {
+        let pairs = Vec::from_iter(topics.iter().flat_map(|it| it.source_pairs()));
+        let bounds = self.source.bounds(&pairs).await;
+        pairs
+            .into_iter()
+            .zip(bounds)
+            .map(|(pair, it)| Ok((pair.at.clone(), it.map_err(|it| it.of(&pair.at))?.end)))
+            .collect()
+    }
+}

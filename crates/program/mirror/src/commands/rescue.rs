@@ -1,0 +1,193 @@
+//! Brings over the records that the source took after a promotion (N7). They get new offsets, at the end of the same partitions.
+
+use thalweg_metadata_core::{MirrorChange, MirrorProgress, MirrorState};
+use thalweg_mirror_core::configs::{Configs, message_bytes_max, tombstone_life_ms};
+use thalweg_mirror_core::late::Late;
+use thalweg_mirror_core::survey::{Pair, Pause, Standing, Survey, Topic};
+use thalweg_mirror_core::{Direction, Obstacle};
+use thalweg_notation::amounts::counted;
+use thalweg_types::Timestamp;
+
+use super::{Chosen, Done, Run, again, refuse_all, unchanged};
+use crate::logs::{Logs, PAGE_BYTES, page};
+use crate::source_writer::HALT_SEEN_AFTER;
+use crate::topics::{RAISE_LEVEL, check_linked, here, names};
+use crate::{Clusters, Error};
+
+/// Records are brought over in parts of this size, which end between transactions.
+const PART_BYTES: usize = 64 << 20;
+const PART_BYTES_MAX: usize = 16 * PART_BYTES;
+
+impl Clusters {
+    pub async fn rescue(&self, chosen: &Chosen, run: &Run<'_>) -> Result<Done, Error> {
+        let survey = self.survey().await?;
+        let topics = chosen.of(&survey, |it| {
+            it.standing == Standing::Linked && it.is(|it| it.state == MirrorState::Promoted)
+        })?;
+        refuse_all(topics.iter().filter_map(|it| check(&survey, it).err())).map_err(unchanged)?;
+        let mut late = Vec::new();
+        run.wait(async || self.find_late(&topics, &mut late).await).await.map_err(unchanged)?;
+        if !run.is_dry
+            && late.iter().any(|(pair, _)| survey.topics[&pair.at.topic].is(|it| it.writes_back))
+        {
+            (run.tell)(&format!(
+                "waiting {} s, until every copier knows of the halt",
+                HALT_SEEN_AFTER.as_secs()
+            ));
+            tokio::time::sleep(HALT_SEEN_AFTER).await;
+            let patience = run.patience.renewed();
+            patience
+                .until_clear(async || self.find_late(&topics, &mut late).await)
+                .await
+                .map_err(unchanged)?;
+        }
+        let (configs, mut notes) =
+            (self.configs(&topics).await.into_iter().collect::<Result<Vec<_>, _>>()?, Vec::new());
+        for (topic, (ours, _)) in topics.iter().zip(&configs) {
+            for (pair, logs) in late.iter().filter(|(pair, _)| pair.at.topic == topic.name) {
+                let brought = self.rescue_partition(topic, pair, *logs, ours, run.is_dry).await;
+                (run.tell)(&brought.map_err(|error| {
+                    error.of(&pair.at).advising("this command can be repeated")
+                })?);
+            }
+        }
+        if !run.is_dry {
+            self.find_late(&topics, &mut late).await?;
+            if let Some((pair, _)) = late.first() {
+                return Err(Error::refusal(format!(
+                    "{} is still written at the source; stop its producers, and repeat this command",
+                    pair.at
+                )));
+            }
+            notes = self.mend_ways_back(&topics).await?;
+        }
+        Ok(Done { topics: names(&topics), notes })
+    }
+
+    async fn find_late(
+        &self,
+        topics: &[&Topic],
+        late: &mut Vec<(Pair, Logs)>,
+    ) -> Result<Vec<Obstacle>, Error> {
+        let (survey, mut obstacles) = (self.survey().await?, Vec::new());
+        let pairs = Vec::from_iter(again(&survey, topics)?.into_iter().flat_map(Topic::all_pairs));
+        let (found, logs) =
+            (self.are_late(&survey, &pairs).await, self.logs(&pairs, Direction::Back).await);
+        late.clear();
+        for ((pair, is_late), logs) in pairs.into_iter().zip(found).zip(logs) {
+            let (at, logs) = (pair.at.clone(), logs?);
+            if !is_late? {
+                continue;
+            }
+            late.push((pair, logs));
+            if survey.topics[&at.topic].is_written_back(at.partition) {
+                // Otherwise it would send these records to the source a second time.
+                obstacles.push(Obstacle::Other(format!(
+                    "the way back of {at} has not halted yet, for which the copier must run"
+                )));
+            } else if logs.theirs.stable < logs.theirs.end {
+                obstacles.push(Obstacle::OpenTransaction { at, first: logs.theirs.stable });
+            }
+        }
+        Ok(obstacles)
+    }
+
+    /// Returns what it has done, in words.
+    async fn rescue_partition(
+        &self,
+        topic: &Topic,
+        pair: &Pair,
+        logs: Logs,
+        configs: &Configs,
+        is_dry: bool,
+    ) -> Result<String, Error> {
+        let (Logs { ours, theirs }, agreed) = (logs, self.agreement(pair, logs).await?.end);
+        let known = topic.mirror().and_then(|it| it.source_ends.get(&pair.at.partition)).copied();
+        let (mut from, mut counts) = (known.unwrap_or(agreed).max(theirs.start), [0; 3]);
+        let has_gap = known
+            .map_or_else(|| from == ours.start.max(theirs.start) && from.0 > 0, |end| end < from);
+        let gap = has_gap.then(|| format!("; any before offset {from} can no longer be found"));
+        loop {
+            let mut late = Late::default();
+            while from < theirs.end && (late.size_bytes() < PART_BYTES || !late.is_decided()) {
+                if late.size_bytes() > PART_BYTES_MAX {
+                    return Err(Error::refusal(format!(
+                        "its transactions overlap for more than {PART_BYTES_MAX} bytes"
+                    )));
+                }
+                let reach =
+                    late.take(&self.source.read(pair, from, PAGE_BYTES).await?, from..theirs.end)?;
+                from = reach
+                    .filter(|it| *it > from)
+                    .ok_or_else(|| Error::new("a read returned nothing"))?;
+            }
+            let mut left = known.map_or(agreed, |end| end.min(agreed)).max(ours.start)..ours.end;
+            while !left.is_empty() && late.count() > 0 {
+                let (entries, reach) = page(&*self.target, pair, left.clone(), PAGE_BYTES).await?;
+                late.strike(&entries, tombstone_life_ms(configs).is_some());
+                left.start = reach;
+            }
+            if !is_dry {
+                for batch in late.to_batches(message_bytes_max(configs).unwrap_or(usize::MAX))? {
+                    self.target.produce(&pair.at, batch.freeze()).await?;
+                }
+                let ends = [(pair.at.partition, from.min(theirs.end))].into();
+                self.change(here(topic), MirrorChange::SourceEnds(ends)).await?;
+            }
+            counts =
+                [counts[0] + late.count(), counts[1] + late.present, counts[2] + late.superseded];
+            if from >= theirs.end {
+                break;
+            }
+        }
+        let [brought, present, superseded] = counts;
+        let present = (present > 0).then(|| format!("; {present} more had arrived here already"));
+        let superseded = (superseded > 0)
+            .then(|| format!("; left out for a newer value of their key here: {superseded}"));
+        let rest = String::from_iter([present, superseded, gap].into_iter().flatten());
+        Ok(format!("{}: {} only at the source{rest}", pair.at, counted(brought, "record")))
+    }
+
+    /// If nothing was written here in between, the records have got the source's offsets, and the way back goes on.
+    async fn mend_ways_back(&self, topics: &[&Topic]) -> Result<Vec<String>, Error> {
+        let (survey, mut notes, mut seen) = (self.survey().await?, Vec::new(), Vec::new());
+        for topic in again(&survey, topics)? {
+            let Some(mirror) = topic.mirror() else { continue };
+            if !mirror.writes_back {
+                let times = MirrorProgress {
+                    topic_id: here(topic).id,
+                    epoch: mirror.epoch,
+                    current_at: Timestamp(0),
+                    recovery_point: None,
+                };
+                seen.push((times, Some(0)));
+            } else if !mirror.halts.is_empty() && topic.pause.is_none() {
+                match self.reopening(&[topic]).await {
+                    Ok(changes) => self.make(&survey, changes).await?,
+                    Err(error) if error.is_final => notes.push(format!(
+                        "{error}; `thalweg mirror finish FILE {}` gives it up",
+                        topic.name
+                    )),
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        self.report_once(seen).await.map(|()| notes)
+    }
+}
+
+fn check(survey: &Survey, topic: &Topic) -> Result<(), Error> {
+    check_linked(topic)?;
+    let (name, (there, here)) = (&topic.name, topic.partition_counts());
+    Err(Error::refusal(if !survey.records_owners {
+        format!("this cluster cannot record what was brought over; {RAISE_LEVEL}")
+    } else if !topic.is(|it| it.state == MirrorState::Promoted) {
+        format!("topic {name} is not promoted")
+    } else if topic.pause == Some(Pause::Returned) {
+        super::paused(topic, Pause::Returned)
+    } else if there > here {
+        format!("topic {name} has {there} partitions at the source; add the others here")
+    } else {
+        return Ok(());
+    }))
+}

@@ -1,0 +1,122 @@
+//! Groups, configs and names belong to one side, and change sides only by a command (N9). `operator` has the way back.
+
+use std::time::{Duration, Instant};
+
+use thalweg_testkit::{Operator, Server, finish, wait_until};
+
+use super::{
+    Target, assert_refused, assert_says, file_for, lines, produce, status, wait_copied,
+    wait_for_status,
+};
+
+const PROMOTE: &str = "mirror promote mirror.toml --all --producers-stopped";
+
+fn read(cluster: &impl Operator, group: &str, count: usize) -> String {
+    cluster.ok(&format!("consume orders --group {group} --count {count}"))
+}
+
+#[test]
+fn a_trial_against_the_copy_makes_no_group_skip_work() {
+    let test = "mirror: trial";
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    produce(&source, "orders", 0..9);
+    produce(&source, "unread", 0..2);
+    assert_eq!(read(&source, "nightly", 2), lines(0..2));
+    let _copier = here.copier();
+    wait_until("a round is complete", || status(&here, "orders")["recovery_point_ms"].is_i64());
+    assert_eq!(read(&here, "nightly", 5), lines(2..7));
+
+    here.ok("mirror demote mirror.toml orders");
+    let named = "group nightly belongs at the source";
+    for line in
+        [PROMOTE, "mirror sync mirror.toml nightly", "mirror sync mirror.toml nightly --back"]
+    {
+        assert_refused(&here, line, &[named, "--replace-offsets", "nothing was"]);
+    }
+    wait_for_status(&here, named);
+    here.ok("mirror sync mirror.toml nightly --replace-offsets --dry-run");
+    assert_says(&here.ok("group offsets nightly"), &["orders,0,7"]);
+
+    here.ok("consume unread --group nightly --count 1");
+    here.ok("mirror sync mirror.toml nightly --replace-offsets");
+    assert_says(&here.ok("group offsets nightly"), &["unread,0,0"]);
+    assert_eq!(read(&here, "nightly", 2), lines(2..4));
+    here.ok("mirror sync mirror.toml nightly");
+    assert_says(&here.ok("mirror status"), &["owned here: group nightly", "\nnext"]);
+    assert_says(&source.ok("group offsets nightly"), &["orders,0,2"]);
+    let returned = finish(&mut here.command_of("mirror sync mirror.toml nightly --back"), b"");
+    assert_says(&returned.stderr, &["group nightly has moved: orders-0 from 2 to 4"]);
+    assert_eq!(read(&source, "nightly", 1), lines(4..5));
+}
+
+#[test]
+fn what_was_promoted_stays_here_and_late_records_come_over_once() {
+    let test = "mirror: promoted";
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    ["orders", "scratch"].iter().for_each(|topic| produce(&source, topic, 0..3));
+    let _copier = here.copier();
+    wait_until("a round is complete", || status(&here, "orders")["recovery_point_ms"].is_i64());
+    here.ok("config set topic orders retention.ms=-1");
+    source.ok("config set topic orders retention.ms=3600000 segment.ms=7200000");
+    here.ok(PROMOTE);
+    let configs = here.json("topic describe orders")[0]["configs"].take();
+    assert_eq!([&configs["retention.ms"], &configs["segment.ms"]], ["-1", "7200000"]);
+
+    here.ok("topic delete scratch");
+    produce(&here, "orders", 3..5);
+    assert_refused(
+        &here,
+        "mirror demote mirror.toml orders --timeout 1ms",
+        &["no way back", "nothing was changed"],
+    );
+    produce(&here, "orders", 5..6);
+    produce(&source, "orders", 6..8);
+    let said = wait_for_status(&here, "late: topic orders");
+    assert!(said.ends_with(": thalweg mirror rescue FILE orders\n"), "{said}");
+    assert_refused(&here, "mirror finish mirror.toml orders", &["mirror rescue"]);
+    for flags in ["--dry-run", "", ""] {
+        here.ok(&format!("mirror rescue mirror.toml orders {flags}"));
+        assert_eq!(here.ok("consume orders"), lines(0..if flags.is_empty() { 8 } else { 6 }));
+    }
+    produce(&source, "later", 0..1);
+    wait_copied(&here, "later", 1);
+    assert_says(&here.ok("mirror status"), &["deleted topic scratch"]);
+    assert!(!here.ok("topic list").contains("scratch"));
+    wait_until("the alert has ended", || status(&here, "orders")["late_partitions"] == 0);
+}
+
+#[test]
+fn offsets_wait_while_a_topic_has_halted() {
+    let test = "mirror: held";
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    ["orders", "invoices"].iter().for_each(|topic| produce(&source, topic, 0..5));
+    read(&source, "billing", 1);
+    let _copier = here.copier();
+    wait_until("a round is complete", || status(&here, "orders")["recovery_point_ms"].is_i64());
+    source.ok("topic delete invoices");
+    produce(&source, "invoices", 1..4);
+    read(&source, "billing", 3);
+    wait_for_status(&here, "offsets are not copied: topic invoices has halted");
+    assert_refused(&here, "mirror sync mirror.toml billing", &["could skip work"]);
+    here.ok("mirror promote mirror.toml orders --producers-stopped");
+    here.ok("mirror promote mirror.toml --all --force --accept-data-loss");
+    assert_eq!(read(&here, "billing", 1), lines(1..2));
+}
+
+#[test]
+fn a_copy_keeps_to_its_rate() {
+    let test = "mirror: rate";
+    let Some(source) = Server::start(test) else { return };
+    let Some(here) = Target::start(test, &source, &[]) else { return };
+    for _ in 0..6 {
+        finish(&mut source.command_of("produce orders --create-topic -z none"), &[b'x'; 100_000])
+            .expect_success();
+    }
+    here.write("mirror.toml", format!("max_rate = \"100kB\"\n{}", file_for(source.kafka())));
+    let (begun, _copier) = (Instant::now(), here.copier());
+    wait_copied(&here, "orders", 6);
+    assert!(begun.elapsed() >= Duration::from_secs(5), "{:?}", begun.elapsed());
+}
