@@ -7,6 +7,7 @@ use thalweg_notation::hidden::escaped;
 use thalweg_proto::consumer::v1::{Record, SearchOrder, SearchRange, SearchRequest};
 
 use crate::Gateway;
+use crate::cause::{cause_kind, plain};
 use crate::pending::ends;
 
 /// Of the headers that say where a letter's record is (KIP-1191).
@@ -40,6 +41,10 @@ pub struct Choice {
     /// Empty: any.
     pub origins: Vec<Origin>,
     pub cause: Option<String>,
+    /// A cause with the same [`cause_kind`].
+    pub cause_like: Option<String>,
+    /// A part of the cause, in any letter case.
+    pub cause_contains: Option<String>,
     /// When the record was given up: at this time or later, and before that.
     pub since_ms: Option<i64>,
     pub until_ms: Option<i64>,
@@ -128,15 +133,15 @@ impl Choice {
     pub(crate) fn has(&self, letter: &Letter) -> bool {
         let time_ms = letter.record.timestamp_ms;
         (self.origins.is_empty() || self.origins.contains(&letter.origin))
-            && self.cause.as_ref().is_none_or(|cause| lines(cause).eq(lines(&letter.cause)))
+            && self.cause.as_ref().is_none_or(|cause| plain(cause) == plain(&letter.cause))
+            && self.cause_like.as_ref().is_none_or(|it| cause_kind(it) == cause_kind(&letter.cause))
+            && self
+                .cause_contains
+                .as_ref()
+                .is_none_or(|it| letter.cause.to_lowercase().contains(&it.to_lowercase()))
             && self.since_ms.is_none_or(|since_ms| since_ms <= time_ms)
             && self.until_ms.is_none_or(|until_ms| time_ms < until_ms)
     }
-}
-
-/// Browsers and shells change line breaks, so causes are compared without them.
-fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.split(['\r', '\n']).filter(|line| !line.is_empty())
 }
 
 impl Origin {

@@ -2,12 +2,14 @@
 //!
 //! | module | job |
 //! |---|---|
+//! | `cause` | compares dead letters' causes |
 //! | `jobs` | counts the unfinished records by their state |
 //! | `letter` | one dead letter, and the choice of some |
 //! | `pending` | reads the dead letters that were neither sent back nor discarded |
 //! | `progress` | remembers which those are, in a group's offsets |
 //! | `redrive` | sends them back |
 
+mod cause;
 mod jobs;
 mod letter;
 mod pending;
@@ -19,6 +21,7 @@ use thalweg_proto::consumer::v1::{SearchRequest, SearchResponse};
 use thalweg_proto::stubs::Transport;
 use tonic::{Response, Status};
 
+pub use cause::{SimilarCauses, cause_kind};
 pub use jobs::{Jobs, is_queue_config};
 pub use letter::{Choice, Letter, Origin};
 pub use pending::{LETTERS_COUNTED_MAX, Pending, Tally};

@@ -10,6 +10,7 @@ use thalweg_proto::consumer::v1::{Decoded, FoundRecord};
 use super::tree::Tree;
 use super::{text, widgets};
 use crate::field::Part;
+use crate::json;
 
 /// Bytes in one line of hex, few enough for a narrow screen.
 const HEX_LINE_BYTES: usize = 8;
@@ -102,7 +103,7 @@ pub(crate) fn line(payload: Option<&Payload>, wanted: &str) -> Markup {
     };
     let (format, readable) = payload.readable();
     let (kind, all) = match readable.text() {
-        Some(text) => (format, text.to_owned()),
+        Some(text) => (format, json::unescaped(text)),
         None => (Some("hex"), hex(&payload.start[..payload.start.len().min(LINE_CHARACTERS_MAX)])),
     };
     let part = |text: &str| {

@@ -55,10 +55,9 @@ impl<'a> Tree<'a> {
         let items =
             json::items(json).enumerate().map(|(at, item)| (Some(Step::Item(at)), "", item));
         let children: Vec<_> = members.chain(items).filter(|_| depth < DEPTH_MAX).collect();
-        let label =
-            html! { @if !label.is_empty() { span.member { (text::readable(label)) ": " } } };
+        let label = html! { @if !label.is_empty() { span.member { (text::readable(&json::unescaped(label))) ": " } } };
         if children.is_empty() {
-            return html! { div { (label) (text::readable(json)) } };
+            return html! { div { (label) (text::readable(&json::unescaped(json))) } };
         }
         let (brackets, noun) =
             if json.starts_with('{') { ("{…}", "field") } else { ("[…]", "item") };

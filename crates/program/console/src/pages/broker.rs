@@ -62,6 +62,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             @if !found.is_empty() { ul.findings { @for finding in found.iter().take(PAGE_ROWS) { (findings::of_doctor(finding)) } } }
             (charts(&LINES, &history))
             @if let Some(disk) = snapshot.disks.get(&id) { (largest(visit, snapshot, &disk.largest)) }
+            @if let Some(id) = node.endpoints.iter().map(|it| &it.host).find(|host| is_container_id(host)) {
+                p.quiet { code { "docker ps --all --filter id=" (id) } " names its container." }
+            }
             @if let Some(storage) = storage.filter(|it| it.error.is_none()) {
                 p.quiet { "Version " (text::name(&storage.version)) ", with its logs in " code { (text::name(&storage.log_dir)) } }
             }
@@ -140,8 +143,9 @@ fn shares(snapshot: &Snapshot, id: i32) -> Shares {
 
 fn state(node: &proto::Node, storage: Option<&proto::BrokerStorage>) -> Markup {
     match storage {
-        _ if node.shutting_down => badge(Tone::Warning, "shutting down"),
+        // A broker that has stopped in order has both flags.
         _ if node.fenced => badge(Tone::Bad, "down"),
+        _ if node.shutting_down => badge(Tone::Warning, "shutting down"),
         _ if !node.degraded.is_empty() => badge(Tone::Bad, &node.degraded),
         Some(storage) if storage.error.is_some() => badge(Tone::Bad, "not responding"),
         Some(storage) if storage.failed => badge(Tone::Bad, "disk failed"),
@@ -164,12 +168,44 @@ fn disk(storage: Option<&proto::BrokerStorage>) -> Markup {
 
 fn address(node: &proto::Node) -> Markup {
     let kafka = node.endpoints.iter().find(|endpoint| endpoint.listener == "kafka");
-    text::known(kafka.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port)))
+    html! {
+        @if kafka.is_some_and(|it| is_container_id(&it.host)) { span.quiet { "container " } }
+        (text::known(kafka.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port))))
+    }
+}
+
+/// Docker gives a container its id as host name. The container does not know its own name.
+fn is_container_id(host: &str) -> bool {
+    host.len() == 12 && host.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn replicas(node: &proto::Node) -> Markup {
     html! {
         (text::number(node.replica_count.into()))
         @if node.out_of_sync_count > 0 { " " (badge(Tone::Warning, &format!("{} out of sync", node.out_of_sync_count))) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_has_stopped_is_down_and_names_its_container() {
+        let node = |host: &str, fenced| {
+            let endpoint =
+                proto::Endpoint { listener: "kafka".into(), host: host.into(), port: 9092 };
+            proto::Node {
+                fenced,
+                shutting_down: true,
+                endpoints: vec![endpoint],
+                ..Default::default()
+            }
+        };
+        let (stopped, stopping) = (node("3f2a9c41d07e", true), node("broker-1.lan", false));
+        assert_eq!(state(&stopped, None).0, badge(Tone::Bad, "down").0);
+        assert!(state(&stopping, None).0.contains("shutting down"));
+        assert!(address(&stopped).0.contains("container"));
+        assert!(!address(&stopping).0.contains("container"));
     }
 }

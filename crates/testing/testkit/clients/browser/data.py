@@ -105,6 +105,21 @@ def choose(person: Visitor, button: str, *offsets: int) -> None:
     person.submit(button, {})
 
 
+def choose_among_similar_causes(person: Visitor) -> None:
+    person.run("thalweg queue create mailers --topic mails")
+    causes = ["SMTP 451 for request 7", "SMTP 550 for request 0c9e-beef", "SMTP 451 for request req_8x", "SMTP 451 at login"]
+    shop.fail_jobs(person, "mailers", "mails", causes)
+    person.follow("Queues")
+    person.follow("mailers")
+    expect(person.row("Causes", "SMTP … for request …").locator("[data-heading=Letters]")).to_have_text("3")
+    person.submit("Show", {"Cause contains": "smtp 451"})
+    person.follow("SMTP 451 for request …")
+    choose(person, "Discard")
+    assert person.run(person.command().replace("dlq discard", "dlq list")).count("SMTP") == 2
+    person.submit("Confirm", {"To confirm": "mailers"})
+    assert shop.letters(person, "mailers") == [1, 3]
+
+
 def send_failed_jobs_back(person: Visitor) -> None:
     person.run("thalweg queue create resizers --topic thumbnails --no-copies; thalweg group reset archiver --topic thumbnails --to latest")
     shop.fail_jobs(person, "resizers", "thumbnails", ["not a picture", "disk full", ODD_CAUSE, "disk full", "disk full"])
@@ -227,6 +242,7 @@ def main() -> None:
         send_failed_jobs_back(person)
         see_whether_a_group_catches_up(person)
         back_up_delete_and_restore(person)
+        choose_among_similar_causes(person)
 
 
 if __name__ == "__main__":

@@ -51,6 +51,12 @@ pub(crate) struct Letters {
     /// Only dead letters with exactly this cause.
     #[arg(long, value_name = "TEXT")]
     cause: Option<String>,
+    /// Only dead letters with this cause, apart from words with a digit, such as ids.
+    #[arg(long, value_name = "TEXT")]
+    cause_like: Option<String>,
+    /// Only dead letters whose cause contains this text, in any letter case.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    cause_contains: Option<String>,
     /// Only records that were given up after this age (1h), date or time.
     #[arg(long, value_name = "TIME")]
     since: Option<Since>,
@@ -90,6 +96,8 @@ impl Letters {
         Choice {
             origins: self.only.clone(),
             cause: self.cause.clone(),
+            cause_like: self.cause_like.clone(),
+            cause_contains: self.cause_contains.clone(),
             since_ms: self.since.map(|time| time.0.0),
             until_ms: self.until.map(|time| time.0.0),
             count_max: self.count,

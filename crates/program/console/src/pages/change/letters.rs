@@ -17,8 +17,15 @@ use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
 
-pub(super) const CHOICE: &[Field] =
-    &[Given("group"), Given("only"), Given("cause"), Given("since"), Given("until")];
+pub(super) const CHOICE: &[Field] = &[
+    Given("group"),
+    Given("only"),
+    Given("cause"),
+    Given("cause_like"),
+    Given("cause_contains"),
+    Given("since"),
+    Given("until"),
+];
 
 /// The letters that one request has found.
 struct Chosen {
@@ -115,11 +122,14 @@ impl Chosen {
     }
 
     fn command(&self, name: &'static str, group: &str) -> Command {
-        let Choice { origins, cause, since_ms, until_ms, count_max } = &self.choice;
+        let Choice { origins, cause, cause_like, cause_contains, since_ms, until_ms, count_max } =
+            &self.choice;
         Command::new(name)
             .operand(group)
             .options("--only", origins.iter().map(|origin| origin.word()))
             .options("--cause", cause)
+            .options("--cause-like", cause_like)
+            .options("--cause-contains", cause_contains)
             .options("--since", since_ms.map(|ms| format!("@{ms}")))
             .options("--until", until_ms.map(|ms| format!("@{ms}")))
             .options("--count", count_max.filter(|_| !self.is_complete))

@@ -9,7 +9,9 @@ use maud::{Markup, html};
 use thalweg_proto::admin::v1::GroupLag;
 use thalweg_proto::consumer::v1::FoundRecord;
 use thalweg_proto::registry::v1::DecodeRecordsRequest;
-use thalweg_queue_admin::{Choice, LETTERS_COUNTED_MAX, Letter, Origin, Pending};
+use thalweg_queue_admin::{
+    Choice, LETTERS_COUNTED_MAX, Letter, Origin, Pending, SimilarCauses, cause_kind,
+};
 use tokio::time::{Instant, timeout_at};
 
 use crate::html::payload::{self, Payload};
@@ -30,15 +32,23 @@ const CAUSES_SHOWN_MAX: usize = 10;
 /// A longer cause is cut, and cannot be chosen by a link.
 const CAUSE_BYTES_MAX: usize = 2000;
 
-/// The letters of one cause: how many, and the times of the first and the last.
-struct Failures(usize, i64, i64);
+/// The letters of one kind of cause.
+struct Failures {
+    causes: SimilarCauses,
+    count: usize,
+    first_ms: i64,
+    last_ms: i64,
+}
 
 /// The letters that the address names.
 pub(in crate::pages) fn choice(visit: &Visit) -> Result<Choice, Problem> {
     let origins = visit.address.all("only").map(str::parse::<Origin>);
+    let given = |name| Some(visit.text(name).to_owned()).filter(|text| !text.is_empty());
     Ok(Choice {
         origins: origins.collect::<Result<_, _>>().map_err(Problem::input)?,
-        cause: Some(visit.text("cause").to_owned()).filter(|cause| !cause.is_empty()),
+        cause: given("cause"),
+        cause_like: given("cause_like"),
+        cause_contains: given("cause_contains"),
         since_ms: visit.time_ms("since")?,
         until_ms: visit.time_ms("until")?,
         count_max: Some(visit.number("count")?.unwrap_or(u64::MAX).min(LETTERS_COUNTED_MAX)),
@@ -88,13 +98,14 @@ pub(super) async fn section(visit: &Visit, lag: &GroupLag) -> Result<Markup, Pro
 fn filter(visit: &Visit, group: &str) -> Markup {
     html! {
         form.inline role="search" action=(Route::Queue.path()) {
-            (widgets::hidden_all(&Route::Queue.of_group(group).with("cause", visit.text("cause"))))
+            (widgets::hidden_all(&Route::Queue.of_group(group).with("cause", visit.text("cause")).with("cause_like", visit.text("cause_like"))))
+            (widgets::field(visit, "cause_contains", "Cause contains", ""))
             (widgets::field(visit, "since", "Since", "12h, or 2026-01-31T22:00"))
             (widgets::field(visit, "until", "Until", "now"))
             button.plain { "Show" }
         }
-        @if !visit.text("cause").is_empty() {
-            p { "Only those with one cause. " a href=(here(&visit.address.clone().without("cause").without("skip_letters"))) { "Show all causes" } }
+        @if !visit.text("cause").is_empty() || !visit.text("cause_like").is_empty() {
+            p { "Only those with one cause. " a href=(here(&visit.address.clone().without("cause").without("cause_like").without("skip_letters"))) { "Show all causes" } }
         }
     }
 }
@@ -110,10 +121,16 @@ async fn list(visit: &Visit, has_buttons: bool) -> Result<Markup, Problem> {
     let (mut causes, mut shown) = (HashMap::<_, Failures>::new(), Vec::new());
     let is_complete = scan(visit, &choice, |letter| {
         let time_ms = letter.record.timestamp_ms;
-        let cause =
-            letter.cause[..letter.cause.floor_char_boundary(CAUSE_BYTES_MAX + 4)].to_owned();
-        let of_cause = causes.entry(cause).or_insert(Failures(0, time_ms, time_ms));
-        *of_cause = Failures(of_cause.0 + 1, of_cause.1.min(time_ms), of_cause.2.max(time_ms));
+        let cause = &letter.cause[..letter.cause.floor_char_boundary(CAUSE_BYTES_MAX + 4)];
+        let kind = causes.entry(cause_kind(cause)).or_insert_with(|| Failures {
+            causes: SimilarCauses::new(cause),
+            count: 0,
+            first_ms: time_ms,
+            last_ms: time_ms,
+        });
+        kind.causes.add(cause);
+        kind.count += 1;
+        (kind.first_ms, kind.last_ms) = (kind.first_ms.min(time_ms), kind.last_ms.max(time_ms));
         shown.extend((count >= skip && shown.len() < PAGE_ROWS).then_some(letter));
         (count, newest_ms) = (count + 1, newest_ms.max(time_ms));
     })
@@ -138,6 +155,8 @@ async fn list(visit: &Visit, has_buttons: bool) -> Result<Markup, Problem> {
     let chosen = Route::Queue
         .of_group(visit.text("group"))
         .with("cause", visit.text("cause"))
+        .with("cause_like", visit.text("cause_like"))
+        .with("cause_contains", visit.text("cause_contains"))
         .with_all("since", choice.since_ms.map(|ms| format!("@{ms}")))
         .with("until", format!("@{}", newest_ms.saturating_add(1)));
     let from = |start: usize| visit.address.clone().with("skip_letters", start);
@@ -165,11 +184,13 @@ async fn list(visit: &Visit, has_buttons: bool) -> Result<Markup, Problem> {
 }
 
 fn cause_table(visit: &Visit, causes: HashMap<String, Failures>) -> Markup {
-    let mut causes: Vec<_> = causes.into_iter().collect();
-    causes.sort_by_key(|(_, Failures(count, first_ms, _))| (Reverse(*count), *first_ms));
-    let row = |(cause, Failures(count, first_ms, last_ms)): &(String, Failures)| {
-        let only = visit.address.clone().without("skip_letters").with("cause", cause);
-        let name = match cause.len() {
+    let mut causes: Vec<_> = causes.into_values().collect();
+    causes.sort_by_key(|kind| (Reverse(kind.count), kind.first_ms));
+    let row = |Failures { causes, count, first_ms, last_ms }: &Failures| {
+        let parameter = if causes.are_equal() { "cause" } else { "cause_like" };
+        let only = visit.address.clone().without("skip_letters").with(parameter, causes.first());
+        let cause = &causes.to_string();
+        let name = match causes.first().len() {
             0 => html! { span.quiet { "none given" } },
             1..=CAUSE_BYTES_MAX => html! { a href=(here(&only)) { (text::name(cause)) } },
             _ => text::name(cause),
