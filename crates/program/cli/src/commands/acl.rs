@@ -61,13 +61,18 @@ async fn change(
         deny,
     });
     apply(server, change, &rules.collect::<Vec<_>>(), output.format).await?;
+    warn_if_unenforced(server).await;
+    Ok(())
+}
+
+/// Call it after a change of ACLs.
+pub(super) async fn warn_if_unenforced(server: &Server) {
     // The change stands even if it has removed the caller's permission to make this call.
     let asked =
         server.security().describe_authorization(proto::DescribeAuthorizationRequest {}).await;
     if let Ok(answer) = asked {
         warn_unless_enforced(answer.get_ref().mode());
     }
-    Ok(())
 }
 
 async fn apply(

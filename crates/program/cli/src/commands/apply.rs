@@ -64,23 +64,38 @@ struct Topic {
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Apply) -> Result<(), Failure> {
     let format = Some(arguments.output.format);
-    apply(bootstrap, arguments, format).await
+    apply(bootstrap, arguments, format, |_| {}).await
 }
 
-/// Applies whole files, and prints only warnings.
+/// Applies whole files to a single node, and prints only warnings.
 pub(super) async fn quietly(bootstrap: &Bootstrap, files: Vec<PathBuf>) -> Result<(), Failure> {
-    apply(bootstrap, Apply { files, ..Apply::default() }, None).await
+    apply(bootstrap, Apply { files, ..Apply::default() }, None, with_one_replica).await
+}
+
+/// Lets tests use production's file. `min.insync.replicas` can stay, because it is capped at the replication factor.
+fn with_one_replica(manifest: &mut Manifest) {
+    let factors = manifest.topics.values_mut().map(|topic| &mut topic.replication_factor);
+    let mut count = 0_usize;
+    for factor in factors.flatten().filter(|factor| **factor > 1) {
+        (*factor, count) = (1, count + 1);
+    }
+    if count > 0 {
+        let topics = output::counted(count, "topic");
+        warn(&format!("there is one broker, so replication_factor is lowered to 1 for {topics}"));
+    }
 }
 
 async fn apply(
     bootstrap: &Bootstrap,
     arguments: Apply,
     format: Option<OutputFormat>,
+    adapt: fn(&mut Manifest),
 ) -> Result<(), Failure> {
     let Apply { files, sections: only, dry_run, exit_code, prune, accept_data_loss, output: _ } =
         arguments;
-    let files::Merged { manifest: wanted, places } =
+    let files::Merged { manifest: mut wanted, places } =
         files::merged(&files, prune).map_err(Failure::Usage)?;
+    adapt(&mut wanted);
     // Reading a section needs a permission, which the caller may lack if the file does not use that section.
     let mut sections = only.chosen();
     // A file of release 0.3.0 has no groups, and must not take the queues' configs away.
@@ -126,6 +141,9 @@ async fn apply(
             return Err(Failure::Incomplete(format!("nothing was changed: {reason}")));
         }
         warn(&reason);
+    }
+    if !dry_run && steps.iter().any(|step| matches!(step, Step::AddRule(_))) {
+        super::acl::warn_if_unenforced(&server).await;
     }
     if exit_code && !steps.is_empty() { Err(Failure::Drift) } else { Ok(()) }
 }

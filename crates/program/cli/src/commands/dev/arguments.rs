@@ -45,7 +45,7 @@ pub(crate) struct Dev {
     #[arg(long)]
     pub(crate) free_ports: bool,
     /// Before it is ready, create the topics, configs and ACLs of a file in the format of `export`.
-    /// May be repeated; the files count as one.
+    /// May be repeated; the files count as one. Each topic gets one replica.
     #[arg(long, value_name = "FILE")]
     pub(crate) apply: Vec<PathBuf>,
     /// Stop at the end of standard input, so that the server ends even if its test is killed.
