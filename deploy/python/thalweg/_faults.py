@@ -46,7 +46,7 @@ class Faults:
         error: str | None = None,
         delay_ms: int | None = None,
     ) -> Fault:
-        """Makes the next `count` Kafka calls named `call` fail, or all of them until `clear`."""
+        """Makes the next `count` calls fail, or all until `clear`. `call` is like "Produce" for Kafka, or "Producer/Produce" for gRPC."""
         order = {"call": call, "fault": fault, "count": count, "client_id": client_id, "error": error, "delay_ms": delay_ms}
         body = json.dumps({name: value for name, value in order.items() if value is not None})
         return _fault(json.loads(self._request("POST", body=body)))

@@ -6,7 +6,7 @@ use std::{fmt, io};
 use thalweg_client::{Client, ClientBuilder};
 use thalweg_group_core::request::{FetchOffsets, TopicPartitions, TopicRef};
 use thalweg_group_core::{Request, Response};
-use thalweg_kafka::faults::{Fault, Order};
+use thalweg_kafka::faults::{Fault, Order, Target};
 use thalweg_log_core::LogConfig;
 use thalweg_record::BatchBuilder;
 use thalweg_types::{CompressionType, IsolationLevel, MemberEpoch, NodeId, Offset, PartitionIndex};
@@ -158,7 +158,7 @@ impl TestBroker {
     /// Like [`once`](Self::once), for the next `count` calls.
     pub fn times(&self, count: u32, call: Call, fault: Fault) {
         self.shared.faults.place(Order {
-            call: call.key(),
+            call: Target::Kafka(call.key()),
             fault,
             count: Some(count),
             client_id: None,
@@ -167,7 +167,12 @@ impl TestBroker {
 
     /// Every call of this kind gets the fault, until [`heal`](Self::heal). Counted faults come first.
     pub fn from_now(&self, call: Call, fault: Fault) {
-        self.shared.faults.place(Order { call: call.key(), fault, count: None, client_id: None });
+        self.shared.faults.place(Order {
+            call: Target::Kafka(call.key()),
+            fault,
+            count: None,
+            client_id: None,
+        });
     }
 
     /// Removes all faults of calls. A call that was silenced stays unanswered.

@@ -284,7 +284,8 @@ impl LogDir {
         Ok(())
     }
 
-    fn stop_threads(&self) {
+    /// Stops all work on the files. Without [`shutdown`](Self::shutdown), they stay as a crash would leave them.
+    pub fn stop_threads(&self) {
         self.inner.shared.stop();
         for thread in self.threads.lock().drain(..) {
             if thread.join().is_err() {

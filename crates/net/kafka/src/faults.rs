@@ -1,9 +1,11 @@
-//! Faults that a test has ordered, and the backend wrapper that injects them. Only the test broker and `thalweg dev` have that wrapper.
+//! Faults that a test has ordered, and the backend wrapper that injects them into Kafka's calls. Only the test broker and `thalweg dev` have
+//! that wrapper. The gateway injects those for gRPC.
 
 mod wrapper;
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -34,10 +36,22 @@ pub enum Fault {
     Delay(Duration),
 }
 
+/// A kind of call.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    Kafka(ApiKey),
+    /// By its path, such as `/thalweg.producer.v1.Producer/Produce`.
+    Grpc(String),
+}
+
+/// An extension of a gRPC request that is made for an HTTP client. A fault sets it to have that client's connection closed.
+#[derive(Debug, Clone, Default)]
+pub struct CloseFlag(Arc<AtomicBool>);
+
 /// Which calls get a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
-    pub call: ApiKey,
+    pub call: Target,
     pub fault: Fault,
     /// `None`: every call, until the order is cleared.
     pub count: Option<u32>,
@@ -93,9 +107,36 @@ impl Faults {
         self.orders.lock().received.get(&call).copied().unwrap_or(0)
     }
 
+    /// The fault for a gRPC call, which then counts as struck.
+    pub fn strike_grpc(&self, path: &str, client_id: &str) -> Option<Fault> {
+        let mut orders = self.orders.lock();
+        let placed = orders.find(&Target::Grpc(path.to_owned()), Some(client_id))?;
+        placed.struck += 1;
+        Some(placed.order.fault)
+    }
+
     /// Closes the connections of silenced and delayed calls, which a listener that stops would otherwise wait for.
     pub fn stop(&self) {
         self.is_stopping.send_replace(true);
+    }
+
+    /// `None` if [`stop`](Self::stop) comes first.
+    pub async fn unless_stopping<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        let mut is_stopping = self.is_stopping.subscribe();
+        tokio::select! {
+            output = wait => Some(output),
+            _ = is_stopping.wait_for(|is_stopping| *is_stopping) => None,
+        }
+    }
+}
+
+impl CloseFlag {
+    pub fn set(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    pub fn is_set(&self) -> bool {
+        self.0.load(Ordering::Acquire)
     }
 }
 
@@ -103,6 +144,10 @@ impl Orders {
     /// Counts a call that has arrived, and returns the order that applies to it.
     fn receive(&mut self, call: ApiKey, client_id: Option<&str>) -> Option<&mut Placed> {
         *self.received.entry(call).or_default() += 1;
+        self.find(&Target::Kafka(call), client_id)
+    }
+
+    fn find(&mut self, call: &Target, client_id: Option<&str>) -> Option<&mut Placed> {
         let matching = self.placed.iter_mut().filter(|placed| placed.applies(call, client_id));
         matching.reduce(|best, next| if best.order.count.is_some() { best } else { next })
     }
@@ -113,8 +158,8 @@ impl Placed {
         client_id.is_none() || self.order.client_id.as_deref() == client_id
     }
 
-    fn applies(&self, call: ApiKey, client_id: Option<&str>) -> bool {
-        self.order.call == call
+    fn applies(&self, call: &Target, client_id: Option<&str>) -> bool {
+        self.order.call == *call
             && self.order.client_id.as_deref().is_none_or(|only| Some(only) == client_id)
             && self.order.count.is_none_or(|count| self.struck < count.into())
     }
@@ -129,7 +174,8 @@ mod tests {
         let faults = Faults::default();
         let place = |count, client_id: Option<&str>| {
             let client_id = client_id.map(str::to_owned);
-            faults.place(Order { call: ApiKey::Produce, fault: Fault::Close, count, client_id }).id
+            let call = Target::Kafka(ApiKey::Produce);
+            faults.place(Order { call, fault: Fault::Close, count, client_id }).id
         };
         let strike = |call, client_id| {
             let mut orders = faults.orders.lock();

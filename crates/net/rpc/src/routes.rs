@@ -86,6 +86,15 @@ impl Routes {
         self
     }
 
+    /// Wraps each service that has been added so far.
+    #[must_use]
+    pub fn wrapped(mut self, wrap: impl Fn(GrpcService) -> GrpcService) -> Self {
+        for route in Arc::make_mut(&mut self.services).values_mut() {
+            route.service = wrap(route.service.clone());
+        }
+        self
+    }
+
     /// Full names of the services, sorted.
     pub fn names(&self) -> Vec<&'static str> {
         let mut names: Vec<_> = self.services.keys().copied().collect();

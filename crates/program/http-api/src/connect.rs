@@ -41,7 +41,7 @@ const TIMEOUT_MS_MAX: u64 = 99_999_999;
 const PREFIX_BYTES: usize = 5;
 
 /// Read at the first call, because most processes never get one.
-static PUBLIC_METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
+pub(crate) static PUBLIC_METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(thalweg_proto::FILE_DESCRIPTOR_SET);
     let pool = pool.expect("the build has compiled them");
     let public = pool.services().filter(|it| !it.full_name().starts_with("thalweg.internal."));

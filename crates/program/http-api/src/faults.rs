@@ -1,17 +1,20 @@
 //! `/dev/faults`, where a test orders faults from `thalweg dev` and sees how often they have struck.
 
+use std::io;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
+use futures_util::stream;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use thalweg_kafka::faults::{Fault, Faults, Order, Placed};
+use thalweg_kafka::faults::{Fault, Faults, Order, Placed, Target};
 use thalweg_kafka::{ApiKey, ServedBy};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation;
 
+use crate::connect::PUBLIC_METHODS;
 use crate::media::{self, ContentType};
 use crate::problem::Problem;
 use crate::query::Query;
@@ -88,6 +91,12 @@ pub(crate) async fn answer(
     Ok(call.place.respond(media::JSON, format!("{json}\n").into_bytes()))
 }
 
+/// The listener closes the connection when a body fails, before it has sent the head.
+pub(crate) fn closing_response() -> Response {
+    let failure = Err::<Vec<u8>, _>(io::Error::from(io::ErrorKind::ConnectionAborted));
+    Response::new(Body::from_stream(stream::iter([failure])))
+}
+
 fn read(text: &str) -> Result<Order, String> {
     let written = serde_json::from_str(text).map_err(|error| format!("invalid order: {error}"))?;
     let Written { call, fault, mut error, mut delay_ms, count, client_id } = written;
@@ -113,7 +122,7 @@ fn read(text: &str) -> Result<Order, String> {
     let call = call_named(&call)?;
     let is_error = matches!(fault, Fault::Error(_) | Fault::ErrorAfterApplying(_));
     let problem = match (error, delay_ms, count) {
-        _ if is_error && WITHOUT_REFUSAL.contains(&call) => {
+        _ if is_error && WITHOUT_REFUSAL.map(Target::Kafka).contains(&call) => {
             "this call cannot be answered with an ordered error"
         }
         (Some(_), ..) => "only the faults error and error-after-applying take \"error\"",
@@ -126,15 +135,35 @@ fn read(text: &str) -> Result<Order, String> {
     Err(problem.to_owned())
 }
 
-fn call_named(name: &str) -> Result<ApiKey, String> {
+/// A name that both protocols have means Kafka's call, unless it has its service.
+fn call_named(name: &str) -> Result<Target, String> {
     // The listener answers some calls itself, so they never reach the faults.
-    let mut calls = ApiKey::ALL.iter().copied().filter(|key| key.served_by() != ServedBy::Listener);
-    calls.find(|key| key.name().eq_ignore_ascii_case(name.trim())).ok_or_else(|| {
+    let kafka = ApiKey::ALL.iter().copied().filter(|key| key.served_by() != ServedBy::Listener);
+    let paths = PUBLIC_METHODS
+        .iter()
+        .map(|it| format!("/{}/{}", it.parent_service().full_name(), it.name()));
+    let is_named = |known: &str| known.eq_ignore_ascii_case(name.trim().trim_start_matches('/'));
+    let mut calls = kafka.map(Target::Kafka).chain(paths.map(Target::Grpc));
+    let found = calls.find(|call| match call {
+        Target::Kafka(key) => is_named(key.name()),
+        Target::Grpc(path) => {
+            path.match_indices(['/', '.']).any(|(at, _)| is_named(&path[at + 1..]))
+        }
+    });
+    found.ok_or_else(|| {
         format!(
             "no fault can be ordered for a call {name:?}; name a Kafka call other than ApiVersions and \
-             SASL's, such as Produce, Fetch, OffsetCommit or EndTxn"
+             SASL's, such as Produce, Fetch, OffsetCommit or EndTxn, or a gRPC method, such as \
+             Producer/Produce or Consumer/Subscribe"
         )
     })
+}
+
+fn name_of(call: &Target) -> &str {
+    match call {
+        Target::Kafka(key) => key.name(),
+        Target::Grpc(path) => path.rsplit('.').next().unwrap_or(path),
+    }
 }
 
 fn error_named(name: &str) -> Result<ErrorCode, String> {
@@ -156,7 +185,7 @@ fn shown(Placed { id, order, struck }: &Placed) -> Value {
         other => unreachable!("`read` makes no fault {other:?}"),
     };
     let mut json = json!(Written {
-        call: order.call.name().to_owned(),
+        call: name_of(&order.call).to_owned(),
         fault,
         error: code.map(|code| code.name().to_owned()),
         delay_ms: delay.and_then(|delay| delay.as_millis().try_into().ok()),

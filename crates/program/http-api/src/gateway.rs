@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, Request, Response};
+use thalweg_kafka::faults::CloseFlag;
 use thalweg_login::HttpSession;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
@@ -28,6 +29,7 @@ pub(crate) struct Gateway {
     connected: Arc<Caller>,
     session: Option<Arc<HttpSession>>,
     passed_on: HeaderMap,
+    close_flag: Option<CloseFlag>,
 }
 
 impl Gateway {
@@ -37,6 +39,7 @@ impl Gateway {
         client: &Client,
         headers: &HeaderMap,
         needs_identity: bool,
+        close_flag: Option<CloseFlag>,
     ) -> Result<Self, Error> {
         let session = match client.session.clone() {
             own if !needs_identity || own.as_ref().is_some_and(|it| it.is_login_required()) => own,
@@ -53,6 +56,7 @@ impl Gateway {
             caller: caller.map_err(|failure| refused(&failure))?,
             connected: Arc::clone(&client.connected),
             session,
+            close_flag,
             passed_on: names
                 .filter_map(|name| Some((name.clone(), headers.get(name)?.clone())))
                 .collect(),
@@ -108,6 +112,9 @@ impl Service<Request<Body>> for Gateway {
         request.extensions_mut().insert(Arc::clone(&self.connected));
         if let Some(session) = &self.session {
             request.extensions_mut().insert(Arc::clone(session));
+        }
+        if let Some(flag) = &self.close_flag {
+            request.extensions_mut().insert(flag.clone());
         }
         tower::util::Oneshot::new(self.parts.services.clone(), request)
     }

@@ -95,14 +95,17 @@ impl HttpApi {
             ("/v1/{*path}", serves_calls),
             ("/topics/{*path}", serves_calls),
             ("/thalweg.{*call}", serves_calls),
-            ("/registry", serves_registry),
-            ("/registry/", serves_registry),
-            ("/registry/{*path}", serves_registry),
             ("/dev/faults", self.0.options.faults.is_some()),
         ];
-        let served = paths.into_iter().filter(|(_, is_served)| *is_served);
-        let router =
-            served.fold(Router::new(), |router, (path, _)| router.route(path, any(server::answer)));
+        let below = |root: &str| {
+            ["", "/", "/{*path}"].map(|rest| (format!("{root}{rest}"), serves_registry))
+        };
+        let paths = paths.into_iter().map(|(path, is_served)| (path.to_owned(), is_served));
+        let served = paths
+            .chain(registry::ROOTS.into_iter().flat_map(below))
+            .filter(|(_, is_served)| *is_served);
+        let router = served
+            .fold(Router::new(), |router, (path, _)| router.route(&path, any(server::answer)));
         router.with_state(Arc::clone(&self.0))
     }
 }

@@ -23,6 +23,20 @@ use settings::Setting;
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
+/// The API is below the first. The others are for clients that drop the path of their URL. `/schemas` itself is a page of the console.
+pub(crate) const ROOTS: [&str; 10] = [
+    "/registry",
+    "/associations",
+    "/compatibility",
+    "/config",
+    "/contexts",
+    "/mode",
+    "/schemas/guids",
+    "/schemas/ids",
+    "/schemas/types",
+    "/subjects",
+];
+
 pub(crate) async fn answer(call: Call<'_>, path: &[&str], body: Body) -> Result<Response, Refused> {
     // A subject may hold an encoded slash, so the path is split first.
     let decoded = path

@@ -8,6 +8,7 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::response::{IntoResponse, Response};
 use http::request::Parts as Head;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use thalweg_kafka::faults::CloseFlag;
 use thalweg_rpc::Error;
 use thalweg_telemetry::ops::Client;
 use thalweg_types::ErrorCode;
@@ -54,7 +55,12 @@ pub(crate) async fn answer(
         head.headers.insert(header::HOST, host);
     }
     let heed = Heed::of(&head);
-    let mut response = match Box::pin(respond(&shared, &client, &head, &heed, body)).await {
+    let close_flag = shared.options.faults.as_ref().map(|_| CloseFlag::default());
+    let outcome = Box::pin(respond(&shared, &client, &head, &heed, body, close_flag.clone())).await;
+    if close_flag.is_some_and(|flag| flag.is_set()) {
+        return faults::closing_response();
+    }
+    let mut response = match outcome {
         Ok(response) if head.method == Method::OPTIONS => response,
         Ok(mut response) => {
             heed.add_warnings(response.headers_mut());
@@ -77,6 +83,7 @@ async fn respond(
     head: &Head,
     heed: &Heed<'_>,
     body: Body,
+    close_flag: Option<CloseFlag>,
 ) -> Result<Response, Problem> {
     cors::check_site(&shared.options, head)?;
     if head.method == Method::OPTIONS {
@@ -90,14 +97,14 @@ async fn respond(
     };
     let headers =
         if is_stream(head) { follow::with_login(head)? } else { Cow::Borrowed(&head.headers) };
-    let gateway = Gateway::log_in(parts, client, &headers, needs_identity).await?;
+    let gateway = Gateway::log_in(parts, client, &headers, needs_identity, close_flag).await?;
     let call = Call { shared, head, heed, gateway, place: shared.limits.admit(is_stream(head))? };
     let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
     match (&segments[..], &head.method) {
         (["dev", "faults"], _) if let Some(faults) = &shared.options.faults => {
             faults::answer(call, faults, body).await
         }
-        (["registry", path @ ..], _) => {
+        (["registry", path @ ..] | path, _) if is_registry(head) => {
             Ok(registry::answer(call, path, body).await.into_response())
         }
         (["v1", "topics", topic, "records"], _) if is_stream(head) => {
@@ -138,7 +145,7 @@ async fn respond(
 }
 
 fn is_registry(head: &Head) -> bool {
-    head.uri.path().starts_with("/registry")
+    registry::ROOTS.iter().any(|root| head.uri.path().starts_with(root))
 }
 
 fn is_stream(head: &Head) -> bool {

@@ -38,7 +38,7 @@ use super::console;
 use super::error::StartError;
 use super::http_api;
 use super::kafka;
-use super::machine::Machine;
+use super::machine::{DEV_DRAIN_TIME_MAX, Machine};
 use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
@@ -259,7 +259,7 @@ pub(super) async fn serve(
 ) -> Result<GatewayHandle, StartError> {
     let Cluster { controller, feed, broker, coordinators, session } = cluster;
     let grpc = &settings.gateway.grpc;
-    let server = ServerOptions {
+    let mut server = ServerOptions {
         name: Endpoint::PUBLIC.to_owned(),
         tls: machine
             .tls_acceptor(Application::Grpc, grpc.connections_max)
@@ -276,6 +276,9 @@ pub(super) async fn serve(
         request_bytes_max: grpc.request_bytes_max,
         ..ServerOptions::default()
     };
+    if machine.faults.is_some() {
+        server.drain_time_max = DEV_DRAIN_TIME_MAX;
+    }
     register_cluster_metrics(&machine.registry, feed.clone());
     let parts = Parts {
         broker,
@@ -291,6 +294,7 @@ pub(super) async fn serve(
     let options = GatewayOptions {
         server,
         lag_interval: Duration::from_millis(settings.gateway.group_lag_interval_ms),
+        faults: machine.faults.clone(),
         ..GatewayOptions::default()
     };
     Ok(thalweg_gateway::Gateway::serve_on(listener, options, parts).await?)

@@ -1,6 +1,7 @@
 //! The resources that all services of a process share, and their readiness checks.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -23,6 +24,9 @@ use tokio::sync::watch;
 
 use super::error::StartError;
 use super::logins;
+
+/// How long a node for tests waits for the open calls of clients that a test has left behind.
+pub(super) const DEV_DRAIN_TIME_MAX: Duration = Duration::from_millis(50);
 
 /// macOS has no hard limit on open files, but may refuse a soft limit above its `OPEN_MAX`. Linux always has a hard limit.
 const OPEN_FILES_WITHOUT_HARD_LIMIT: u64 = 10_240;

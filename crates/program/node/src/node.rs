@@ -69,14 +69,18 @@ impl Node {
     }
 
     /// Like [`start`](Self::start), for a standalone node that takes orders for faults at `/dev/faults`.
+    /// If its data directory `is_temporary`, it stops without writing out its logs.
     #[inline(never)]
     pub fn start_dev<'a>(
         loaded: &'a Loaded,
+        is_temporary: bool,
         announce: Announce<'a>,
     ) -> LocalBoxFuture<'a, Result<Self, StartError>> {
-        Box::pin(Self::compose(announce, async |announce| {
+        Box::pin(Self::compose(announce, async move |announce| {
             let faults = Some(Faults::default());
-            Ok(Box::new(Standalone::start_with(loaded, announce, faults).await?) as _)
+            let mut node = Standalone::start_with(loaded, announce, faults).await?;
+            node.is_temporary = is_temporary;
+            Ok(Box::new(node) as _)
         }))
     }
 

@@ -24,7 +24,7 @@ use thalweg_controller_client::NodeSession;
 use thalweg_coordinator::{Coordinator, KafkaBackend};
 use thalweg_gateway::GatewayHandle;
 use thalweg_kafka::faults::{Faults, Faulty};
-use thalweg_kafka::listener::{Bound, ListenerHandle};
+use thalweg_kafka::listener::{Bound, ListenerHandle, ListenerOptions};
 use thalweg_login::Roster;
 use thalweg_metadata_core::{Endpoint, StaticConfigs};
 use thalweg_metadata_feed::{Feed, FeedOptions};
@@ -39,7 +39,7 @@ use super::broker_port::LocalBroker;
 use super::coordination::{self, BothBackends, LocalCoordinator, Node};
 use super::data_dir::StandaloneDir;
 use super::error::StartError;
-use super::machine::Machine;
+use super::machine::{DEV_DRAIN_TIME_MAX, Machine};
 use super::node::{Announce, Composition};
 use super::operations::Operations;
 use super::{broker, bucket, console, controller, gateway, http_api, kafka, log_dir, nodes};
@@ -55,6 +55,8 @@ pub(super) struct Standalone {
     drain_time_max: Duration,
     kafka: ListenerHandle,
     faults: Option<Faults>,
+    /// The data directory is removed after the shutdown.
+    pub(super) is_temporary: bool,
     coordination: Coordination,
     broker: Arc<Broker>,
     /// Serves the controller's calls in memory.
@@ -81,7 +83,7 @@ struct Addresses {
 const SERVICE: Service = Service::Standalone;
 
 impl Standalone {
-    /// With `faults`, Kafka calls pass them, and the HTTP listener takes orders for them.
+    /// With `faults`, clients' calls pass them, and the HTTP listener takes orders for them.
     pub(super) async fn start_with(
         loaded: &Loaded,
         announce: Announce<'_>,
@@ -155,6 +157,7 @@ impl Standalone {
         let kafka = match machine.faults.clone() {
             Some(faults) => {
                 let backend = Faulty::new(Arc::new(backend), faults);
+                let options = ListenerOptions { drain_timeout: DEV_DRAIN_TIME_MAX, ..options };
                 addresses.kafka.serve(options, backend, &feed, &machine)?
             }
             None => addresses.kafka.serve(options, backend, &feed, &machine)?,
@@ -185,6 +188,7 @@ impl Standalone {
             gateway,
             kafka,
             faults: machine.faults,
+            is_temporary: false,
             coordination,
             broker,
             internal,
@@ -204,10 +208,10 @@ impl Composition for Standalone {
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
         drop(self.console);
+        self.faults.inspect(Faults::stop);
         self.gateway.drain(self.drain_time_max).await;
         self.gateway.shutdown().await;
         tracing::debug!("gateway stopped");
-        self.faults.inspect(Faults::stop);
         self.kafka.shutdown().await;
         tracing::debug!("Kafka listener stopped");
         self.audit.close().await;
@@ -217,7 +221,11 @@ impl Composition for Standalone {
         streams.close();
         between.shutdown().await;
         tracing::debug!("coordinator stopped");
-        self.broker.shutdown().await;
+        if self.is_temporary {
+            self.broker.abandon().await;
+        } else {
+            self.broker.shutdown().await;
+        }
         tracing::debug!("broker stopped");
         drop(self.broker);
         session.abandon();

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use thalweg_proto::internal::controller::v1::AskTurnRequest;
 use thalweg_rpc::Error;
+use thalweg_storage::{LogDir, StorageError};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::blocking::spawn_blocking;
@@ -104,6 +105,19 @@ impl Broker {
 
     /// Fails all waiters with an unknown outcome, and closes the logs cleanly. The listeners must be shut down first.
     pub async fn shutdown(&self) {
+        self.stop_with(LogDir::shutdown).await;
+    }
+
+    /// Like [`shutdown`](Self::shutdown), for logs that are about to be deleted. It neither writes nor flushes them.
+    pub async fn abandon(&self) {
+        self.stop_with(|log_dir| {
+            log_dir.stop_threads();
+            Ok(())
+        })
+        .await;
+    }
+
+    async fn stop_with(&self, close: fn(&LogDir) -> Result<(), StorageError>) {
         self.backup_task.stop();
         self.schemas.stop();
         self.tasks.stop().await;
@@ -112,7 +126,7 @@ impl Broker {
         }
         let log_dir = Arc::clone(&self.log_dir);
         // Writing out the tails may take a while; it must not hold up the other services' shutdown.
-        let closed = spawn_blocking(move || log_dir.shutdown()).await;
+        let closed = spawn_blocking(move || close(&log_dir)).await;
         match closed {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::error!(%error, "cannot close the partition logs cleanly"),

@@ -24,6 +24,7 @@
 //! | transactions over gRPC | `producer::transactions`; for operators `transactions` |
 //! | the permissions that each method needs | `rights::table` |
 //! | what streams do when the gateway stops | `drain` |
+//! | faults that a test has ordered | `faults` |
 //! | quotas | `throttle` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
@@ -35,6 +36,7 @@ mod convert;
 mod coordinators;
 mod decode;
 mod drain;
+mod faults;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod groups;

@@ -67,7 +67,8 @@ impl proto::producer_server::Producer for ProducerService {
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
         let context = context_of(&request);
         let (shared, sharing) = (Arc::clone(&self.shared), Arc::clone(&self.sharing));
-        let answers = stream::answers(shared, sharing, request.into_inner(), context);
+        let injector = request.extensions().get().cloned();
+        let answers = stream::answers(shared, sharing, request.into_inner(), context, injector);
         Ok(Response::new(answers))
     }
 

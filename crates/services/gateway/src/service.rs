@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
+use thalweg_kafka::faults::Faults;
 use thalweg_login::Authenticator;
 use thalweg_metadata_core::{Endpoint, NodeRole};
 use thalweg_metadata_feed::Feed;
@@ -32,6 +33,7 @@ use tonic_health::server::HealthReporter;
 use crate::admin::AdminService;
 use crate::consumer::ConsumerService;
 use crate::drain::Drain;
+use crate::faults::faulty;
 use crate::groups::lag_monitor;
 use crate::mirror::{self, MirrorService};
 use crate::producer::ProducerService;
@@ -41,6 +43,7 @@ use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
+use crate::streams::STREAM_PATHS;
 use crate::throttle::throttled;
 
 /// The reflection service also lists itself.
@@ -49,13 +52,7 @@ const REFLECTION_NAMES: [&str; 2] =
 
 /// Counts the streams of the public services apart from their calls.
 pub fn stream_limit(count_max: usize) -> StreamLimit {
-    let paths = &[
-        "/thalweg.consumer.v1.Consumer/FetchStream",
-        "/thalweg.consumer.v1.Consumer/Subscribe",
-        "/thalweg.producer.v1.Producer/ProduceStream",
-        "/thalweg.queue.v1.Queue/Receive",
-    ];
-    StreamLimit { paths, count_max }
+    StreamLimit { paths: STREAM_PATHS, count_max }
 }
 
 /// What a gateway allows.
@@ -66,6 +63,8 @@ pub struct GatewayOptions {
     pub leader_wait_max: Duration,
     /// How often the lag of groups is looked up for the metrics; zero: never.
     pub lag_interval: Duration,
+    /// Clients' calls pass these, but those through [`GatewayHandle::services`] do not.
+    pub faults: Option<Faults>,
 }
 
 impl Default for GatewayOptions {
@@ -74,6 +73,7 @@ impl Default for GatewayOptions {
             server: ServerOptions { name: Endpoint::PUBLIC.to_owned(), ..ServerOptions::default() },
             leader_wait_max: Duration::from_secs(60),
             lag_interval: Duration::from_secs(30),
+            faults: None,
         }
     }
 }
@@ -153,6 +153,10 @@ impl Gateway {
             options.server.policy.as_ref().map(|it| it.authenticator().clone()),
         );
         let (services, service_names) = (routes.clone(), routes.names());
+        let routes = match &options.faults {
+            Some(faults) => routes.wrapped(|service| faulty(service, faults.clone())),
+            None => routes,
+        };
         let (health, health_service) = tonic_health::server::health_reporter();
         let routes = with_reflection(routes.with(health_service), &shared.authorizer)?;
         for name in &service_names {

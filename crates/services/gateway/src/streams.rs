@@ -9,6 +9,16 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+pub(crate) const PRODUCE_STREAM_PATH: &str = "/thalweg.producer.v1.Producer/ProduceStream";
+
+/// Of the public services' streaming methods.
+pub(crate) const STREAM_PATHS: &[&str] = &[
+    "/thalweg.consumer.v1.Consumer/FetchStream",
+    "/thalweg.consumer.v1.Consumer/Subscribe",
+    PRODUCE_STREAM_PATH,
+    "/thalweg.queue.v1.Queue/Receive",
+];
+
 /// Yields what `task` sends. If the task panics, the stream ends with an error, because a plain end would tell the client that all went well.
 pub(crate) fn responses_of<T: Send + 'static>(
     task: JoinHandle<()>,

@@ -84,11 +84,7 @@ impl<B: Backend> Faulty<B> {
     }
 
     async fn unless_stopping(&self, reply: impl Future<Output = Reply>) -> Reply {
-        let mut is_stopping = self.faults.is_stopping.subscribe();
-        tokio::select! {
-            reply = reply => reply,
-            _ = is_stopping.wait_for(|is_stopping| *is_stopping) => Reply::Close,
-        }
+        self.faults.unless_stopping(reply).await.unwrap_or(Reply::Close)
     }
 }
 

@@ -96,13 +96,15 @@ async fn start(
         let reason = "--apply needs gateway.grpc.protocol PLAINTEXT; run `thalweg apply` with credentials once the server is ready";
         return Err(Failure::Usage(reason.to_owned()).into());
     }
-    if loaded.source("standalone.data_dir") == Some(&Source::Dev) {
+    let is_temporary = loaded.source("standalone.data_dir") == Some(&Source::Dev);
+    if is_temporary {
         directory.create()?;
     }
     let is_quiet = arguments.free_ports || !arguments.command.is_empty();
     let announce =
         |name: &str, address| if is_quiet { Ok(()) } else { process::announce(name, address) };
-    let node = Node::start_dev(&loaded, &announce).await.map_err(process::Error::from)?;
+    let node =
+        Node::start_dev(&loaded, is_temporary, &announce).await.map_err(process::Error::from)?;
     Ok(Some((node, loaded)))
 }
 

@@ -109,6 +109,39 @@ fn a_command_finds_the_server_with_its_topics_and_decides_the_exit_code() {
 }
 
 #[test]
+fn a_file_for_three_brokers_is_applied_and_the_differences_are_named() {
+    let place = Place::new();
+    let file = r#"
+        configs = { "min.insync.replicas" = 2, "thalweg.remote.storage.default" = true }
+        topics = [{ name = "orders", replication_factor = 3, configs."min.insync.replicas" = 3 }]
+        roles = [{ name = "admin", members = ["alice"] }]
+        rules = [{ principal = "*", deny = ["write"], topic = "orders" }]"#;
+    place.write("cluster.toml", file);
+    let script = r#""$0" produce orders; "$0" consume orders"#;
+    let run = || {
+        finish(&mut place.command("--apply cluster.toml --data-dir kept", Some(script)), b"tea\n")
+    };
+    let first = run();
+    assert_says(&first.stderr, "replication_factor is lowered to 1 for 1 topic");
+    assert_says(&first.stderr, "ACLs are not enforced");
+    assert_eq!(run().expect_success(), "tea\ntea\n");
+}
+
+#[test]
+fn only_a_directory_that_is_kept_is_closed_cleanly() {
+    // The last step of closing writes to this file, whose second name outlives the directory.
+    let script = r#"touch clean-shutdown.tmp; ln clean-shutdown.tmp "$TMPDIR"/*/data/logs"#;
+    for is_kept in [false, true] {
+        let place = Place::new();
+        let kept = format!("--data-dir {}/kept/data", place.temporary.path().display());
+        finish(&mut place.command(if is_kept { &kept } else { "" }, Some(script)), b"")
+            .expect_success();
+        let mark = fs::read(place.work.path().join("clean-shutdown.tmp")).unwrap();
+        assert_eq!(!mark.is_empty(), is_kept);
+    }
+}
+
+#[test]
 fn bad_input_is_named_and_leaves_nothing() {
     let place = Place::new();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::{BoxFuture, poll_immediate};
 use futures_util::stream::{BoxStream, FuturesOrdered};
 use futures_util::{FutureExt as _, StreamExt as _};
+use thalweg_kafka::faults::Fault;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::ErrorCode;
@@ -26,6 +27,7 @@ use super::plan::plan;
 use super::request::{self, Unread};
 use super::sharing::Sharing;
 use super::token::{Ahead, Token};
+use crate::faults::{self, Failure, Injector};
 use crate::shared::{Shared, stopping_error};
 use crate::streams::responses_of;
 use proto::produce_stream_response::Result as Answer;
@@ -49,6 +51,7 @@ pub(super) fn answers(
     sharing: Arc<Sharing>,
     requests: Streaming<Unread>,
     context: CallContext,
+    injector: Option<Arc<Injector>>,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
     let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
     let task = tokio::spawn(async move {
@@ -56,6 +59,7 @@ pub(super) fn answers(
         let pipeline = Pipeline {
             shared: &shared,
             context: &context,
+            injector: injector.as_deref(),
             sharer: Some(Sharer { sharing: &sharing, has_waited: &has_waited }),
             delivering: FuturesOrdered::new(),
             begun: VecDeque::new(),
@@ -82,6 +86,7 @@ pub(super) fn answers(
 struct Pipeline<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
+    injector: Option<&'a Injector>,
     /// `None` once the client has sent a request before it had all responses.
     sharer: Option<Sharer<'a>>,
     /// Unanswered requests, oldest first.
@@ -105,6 +110,7 @@ struct Begun {
     /// Its sequences assume that the numbered request before it succeeds.
     builds_on_earlier: bool,
     goes_alone: bool,
+    fault: Option<Fault>,
 }
 
 impl<'a> Pipeline<'a> {
@@ -153,7 +159,7 @@ impl<'a> Pipeline<'a> {
 
     fn has_room(&self) -> bool {
         self.delivering.len() < REQUESTS_IN_FLIGHT_MAX
-            && self.begun.back().is_none_or(|last| !last.goes_alone)
+            && self.begun.back().is_none_or(|last| !last.goes_alone && last.fault.is_none())
             && (self.bytes_in_flight < BYTES_IN_FLIGHT_MAX || self.delivering.is_empty())
     }
 
@@ -177,12 +183,18 @@ impl<'a> Pipeline<'a> {
         let request = request::read(message)?;
         let number = request.options.request_number;
         let is_numbered = number > 0;
-        let mut begun = Begun { size_bytes, is_numbered, ..Begun::default() };
+        let fault = self.injector.and_then(Injector::strike);
+        let mut begun = Begun { size_bytes, is_numbered, fault, ..Begun::default() };
         let token = self.ahead.take_if(|_| is_numbered);
         let follows = is_numbered && self.last_number.replace(number) == Some(number - 1);
         let ahead = if follows { Ahead::Stream(token.as_ref()) } else { Ahead::Nothing };
-        let delivering: Delivering<'a> = match plan(self.shared, request, self.context, ahead).await
-        {
+        let planned = if faults::is_applied(fault) {
+            plan(self.shared, request, self.context, ahead).await
+        } else {
+            // The fault replaces this error when the request is answered.
+            Err(ErrorCode::UnknownServerError.into())
+        };
+        let delivering: Delivering<'a> = match planned {
             Ok(plan) => {
                 if let Some(turn) = &plan.turn {
                     self.ahead = Some(turn.token().clone());
@@ -212,6 +224,17 @@ impl<'a> Pipeline<'a> {
     ) {
         let Some(begun) = self.begun.pop_front() else { return };
         self.bytes_in_flight -= begun.size_bytes;
+        if let Some(injector) = self.injector {
+            match Box::pin(injector.hold(begun.fault)).await {
+                Ok(()) => {}
+                Err(Failure::Error(error)) => result = Err(error),
+                Err(closed) => {
+                    // The status ends the stream, and no later request may be read until then.
+                    let _ = answers.send(Err(closed.into())).await;
+                    return std::future::pending().await;
+                }
+            }
+        }
         if begun.builds_on_earlier && self.has_gap {
             // Its token would claim that the earlier one is stored.
             let message = "an earlier request has failed; repeat from there, with the newest token";

@@ -31,6 +31,12 @@ class Routes(Subjects):
         self.assertEqual(self.ok(ask("POST", f"/subjects/{self.subject}", {"schema": self.schema("a")})), first)
         self.assertEqual((self.read("/contexts"), self.read("/associations/resources/-/a?resourceType=topic")), (["."], []))
 
+    def test_a_client_may_drop_the_path_of_its_url(self) -> None:
+        added = self.ok(send("POST", self.versions, json.dumps({"schema": self.schema("a")}), MEDIA_TYPE))
+        for path in ("/subjects", "/subjects/", "/config", "/mode", "/schemas/types", f"/schemas/ids/{added['id']}"):
+            self.assertEqual(self.ok(send("GET", path)), self.read(path))
+        self.fails(send("GET", "/subjects/absent/versions"), 40401)
+
     def test_an_id_names_one_of_its_versions_and_the_default_context_may_be_spelt_out(self) -> None:
         added = self.add("a")
         other = self.ok(register(f":.:{self.topic}-key", self.schema("a")))

@@ -1,5 +1,7 @@
 //! Faults ordered over HTTP, as a Kafka client without retries sees them.
 
+mod grpc;
+
 use std::process::Command;
 use std::time::{Duration, Instant};
 
