@@ -24,6 +24,7 @@ use crate::catalogue::{self, BackupObject};
 use crate::cluster::{Group, GroupOffset, Schemas, patiently};
 use crate::format::Body;
 use crate::marks::{in_words, losses};
+use crate::verify::Manifests;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, parse_cluster_id, shortened};
 
 /// How long to wait for the leader or coordinator of a topic that has just been created.
@@ -112,10 +113,11 @@ impl Backups {
         source: ClusterId,
         backup: &Image,
     ) -> Result<(Vec<BrokenObject>, BTreeSet<ClusterId>), Error> {
-        let marks = self.marks_of(source).await?;
+        let marks = &self.marks_of(source).await?;
         let all =
             Vec::from_iter(facts::topics(backup).flat_map(|topic| remote_logs(backup, topic)));
-        let looks = stream::iter(all).map(|(id, it)| self.inventory(id, vec![it], &marks));
+        let looks = stream::iter(all)
+            .map(|(id, it)| async move { self.inventory(id, &[it], marks, Manifests::All).await });
         let mut looks = looks.buffer_unordered(REQUESTS_AT_ONCE);
         let (mut broken, mut folders) = (BTreeSet::new(), BTreeSet::from([source]));
         while let Some(inventory) = looks.try_next().await? {

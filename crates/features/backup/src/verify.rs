@@ -22,7 +22,7 @@ use tokio::time::Instant;
 use crate::marks::{Marks, losses};
 use crate::task::stored;
 use crate::{Backups, Error, REQUESTS_AT_ONCE, shortened};
-pub(crate) use inventory::Inventory;
+pub(crate) use inventory::{Inventory, Manifests};
 
 /// The time for verification in one call. Repairs follow, and both must end within the longest gRPC call.
 const PAGE_TIME: Duration = Duration::from_secs(20);
@@ -167,9 +167,14 @@ impl Backups {
             }
             Reading::All => usize::MAX,
         };
-        let inventories = stream::iter(facts).map(|(id, facts)| self.inventory(id, facts, &marks));
+        let marks = &marks;
+        let inventories = stream::iter(facts).map(|(id, facts)| async move {
+            (self.inventory(id, &facts, marks, Manifests::Needed).await, facts)
+        });
         let mut inventories = inventories.buffered(REQUESTS_AT_ONCE);
-        while let Some(inventory) = inventories.next().await.filter(|_| verified.next.is_none()) {
+        while let Some((inventory, facts)) =
+            inventories.next().await.filter(|_| verified.next.is_none())
+        {
             let outcome = async {
                 let Inventory { id, present, mut broken, folders } = inventory?;
                 verified.folders.extend(folders);
@@ -184,6 +189,11 @@ impl Backups {
                 let read =
                     self.read_some((id, &present), (&mut reading, share), until, &mut verified);
                 broken.extend(read.await?);
+                // A damaged manifest is harmless only while its objects are there to rebuild it. Without one, it no longer leads to that
+                // object's mark, so it needs a mark of its own.
+                if broken.iter().any(|it| it.start < it.end) {
+                    broken.extend(self.inventory(id, &facts, marks, Manifests::All).await?.broken);
+                }
                 // Another backup task's garbage collection may have deleted what seems to be missing.
                 if !broken.is_empty() && !self.keeps(oldest).await? {
                     return Err(Error::Overtaken);

@@ -13,8 +13,8 @@ const MEMBERS_MAX: usize = 6;
 const STEPS: usize = 60;
 
 /// Seeds that failed once.
-const REGRESSIONS: [u64; 6] =
-    [47, 68, 299, 1_798_738_498_079, 1_798_750_341_034, 1_798_766_596_081];
+const REGRESSIONS: [u64; 7] =
+    [47, 68, 299, 1_798_738_498_079, 1_798_750_341_034, 1_798_766_596_081, 1_798_826_478_059];
 
 /// The disks of one cluster or clone, and the records that it must be able to serve.
 struct Member {

@@ -21,6 +21,14 @@ pub(crate) struct Inventory {
     pub(crate) folders: BTreeSet<ClusterId>,
 }
 
+/// Which manifests are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Manifests {
+    /// Only as many as it takes to know all objects of records.
+    Needed,
+    All,
+}
+
 /// A fact whose manifest was read. Most older manifests list only a subset of its objects, and need not be read.
 struct Later {
     remote_log: RemoteLog,
@@ -55,8 +63,9 @@ impl Backups {
     pub(crate) async fn inventory(
         &self,
         id: TopicIdPartition,
-        facts: Vec<RemoteLog>,
+        facts: &[RemoteLog],
         marked: &Marks,
+        manifests: Manifests,
     ) -> Result<Inventory, Error> {
         let is_marked = |object| marked.objects.iter().any(|it| (it.id, it.object) == (id, object));
         let (mut files, mut listed) = (BTreeMap::new(), BTreeSet::new());
@@ -69,7 +78,8 @@ impl Backups {
             // Damage to a manifest that is skipped goes unnoticed, so it must be possible to rebuild it. For the objects that a restored
             // cluster has in another folder, that takes a readable manifest before it in its own folder.
             let before = facts[..index].last().and_then(|it| it.manifest);
-            if before.is_some_and(|it| it.cluster == manifest.cluster)
+            if manifests == Manifests::Needed
+                && before.is_some_and(|it| it.cluster == manifest.cluster)
                 && files.contains_key(&(manifest, Kind::Manifest))
                 && later.as_ref().is_some_and(|later| later.implies(remote_log, &facts[0]))
                 && !is_marked(manifest)
