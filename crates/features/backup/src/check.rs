@@ -9,10 +9,11 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::internal::broker::v1::{ProbeBucketRequest, ProbeStep};
 use thalweg_tiered_storage::BrokenObject;
 use thalweg_tiered_storage_core::layout::checks_folder;
+use thalweg_types::BackupName;
 use tokio::time::timeout;
 
-use crate::marks::losses;
-use crate::task::stored;
+use crate::marks::{Marks, losses};
+use crate::task::{newest_complete, stored};
 use crate::{Backups, Error, NAMED_MAX, catalogue};
 
 /// A person is waiting for the result, so the timeout is shorter than for an upload.
@@ -104,7 +105,7 @@ impl Backups {
         status.sweep_problems.extend(found.problems.iter().cloned());
         proto::BackupStatus {
             gaps: found.gaps.clone(),
-            missing_count: found.broken_count as u64,
+            missing_count: found.broken_count.max(status.missing.len()) as u64,
             ..status
         }
     }
@@ -115,6 +116,11 @@ impl Backups {
         status.missing = needed.iter().take(NAMED_MAX).map(BrokenObject::path).collect();
         status.losses = losses(&image, &needed);
         status.older_broken_count = marks.count_beyond(&needed);
+        if let Some(newest) = newest_complete(&image).filter(|_| needed.is_empty())
+            && !self.is_whole(newest.name, &marks).await?
+        {
+            status.missing.push(catalogue::path(self.own_id(), newest.name));
+        }
         if let Some(source) = image.restoration().map(|it| it.source)
             && self.clusters().await?.contains(&source)
         {
@@ -122,6 +128,18 @@ impl Backups {
             status.holds_source = self.has_hold(source, self.own_id()).await?;
         }
         Ok(())
+    }
+
+    /// Whether a backup can be read, and loses no records to the marked objects.
+    async fn is_whole(&self, name: BackupName, marks: &Marks) -> Result<bool, Error> {
+        match self.read(self.own_id(), name).await {
+            Ok((_, body)) => {
+                Ok(losses(&body.image, &self.needed(&body.image, marks).await?).is_empty())
+            }
+            Err(Error::Damaged { .. }) => Ok(false),
+            Err(Error::Bucket(error)) if error.is_not_found() => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     fn verdict(&self, result: Result<(), String>) -> proto::BrokerBucket {

@@ -8,6 +8,7 @@ use thalweg_proto::internal::broker::v1::Remainders;
 use thalweg_tiered_storage_core::layout::topics_folder;
 use thalweg_types::ClusterId;
 
+use crate::take::PAUSED;
 use crate::task::newest_complete;
 use crate::{Backups, Error};
 
@@ -27,7 +28,7 @@ impl Backups {
             name(
                 own(),
                 format!("the older backups stay until a new one is complete. It lacks {gaps}"),
-                true,
+                !gaps.contains(PAUSED),
             );
         } else {
             self.collect_garbage(number)
@@ -68,21 +69,43 @@ impl Backups {
         Ok(response)
     }
 
-    /// The source, and the other clusters that have a topic in common with it or with this one. A restore keeps the topics' ids.
+    /// The clusters with records that restores connect to this one. Their backups name their sources. A restore also keeps the topics' ids,
+    /// which helps where backups are missing, but only until those topics are erased here.
     async fn relatives(&self) -> Result<Vec<ClusterId>, Error> {
         let (image, own) = (self.image(), self.own_id());
-        let source = image.restoration().map(|it| it.source);
+        // Each cluster is described by the ids of itself, its source and its topics.
         let mut ours =
             BTreeSet::from_iter(image.remote_logs().map(|(id, _)| id.topic_id.to_string()));
-        let mut others = Vec::new();
+        ours.extend(image.restoration().map(|it| it.source.to_string()));
+        ours.insert(own.to_string());
+        let (mut others, mut relatives) = (Vec::new(), Vec::new());
         for cluster in self.clusters().await? {
-            let topics = self.bucket().folders(&topics_folder(cluster)).await?;
-            if cluster == own || Some(cluster) == source {
-                ours.extend(topics.iter().cloned());
-            }
-            others.extend((cluster != own).then_some((cluster, topics)));
+            let mut ids = Vec::from_iter(self.bucket().folders(&topics_folder(cluster)).await?);
+            let has_records = !ids.is_empty();
+            ids.push(cluster.to_string());
+            ids.extend(self.source_of(cluster).await?.map(|source| source.to_string()));
+            others.push((cluster, has_records, ids));
         }
-        others.retain(|(_, topics)| topics.iter().any(|topic| ours.contains(topic)));
-        Ok(others.into_iter().map(|(cluster, _)| cluster).collect())
+        while let Some(at) =
+            others.iter().position(|(.., ids)| ids.iter().any(|id| ours.contains(id)))
+        {
+            let (cluster, has_records, ids) = others.remove(at);
+            relatives.extend((has_records && cluster != own).then_some(cluster));
+            ours.extend(ids);
+        }
+        Ok(relatives)
+    }
+
+    /// By the cluster's newest backup that can be read.
+    async fn source_of(&self, cluster: ClusterId) -> Result<Option<ClusterId>, Error> {
+        for backup in self.backup_objects(cluster).await?.into_iter().rev() {
+            match self.read(cluster, backup.name).await {
+                Ok((_, body)) => return Ok(body.image.restoration().map(|it| it.source)),
+                Err(Error::Damaged { .. }) => {}
+                Err(Error::Bucket(error)) if error.is_not_found() => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
     }
 }

@@ -58,6 +58,13 @@ pub enum Error {
          consumers, and repeat it. Group {group:?}: {cause}"
     )]
     GroupsLeft { count: usize, group: String, cause: thalweg_rpc::Error },
+    #[error(
+        "the restore is not finished, because {partition} is not served: {cause}. See `thalweg \
+         doctor`, and repeat it"
+    )]
+    NotServed { partition: String, cause: thalweg_rpc::Error },
+    #[error("{0} is still there after the folder was deleted. Stop its cluster, and repeat this")]
+    NotRemoved(String),
     #[error("cluster {0} has no hold on this cluster")]
     NoHold(ClusterId),
     #[error("this cluster has not finished a restore from cluster {0}")]
@@ -99,11 +106,13 @@ impl From<Error> for thalweg_rpc::Error {
         let message = error.to_string();
         match error {
             Error::Cluster(error) => error,
-            Error::Bucket(_) | Error::RemoteLog(_) | Error::Garbled => {
+            Error::Bucket(_) | Error::RemoteLog(_) | Error::Garbled | Error::NotRemoved(_) => {
                 Self::new(ErrorCode::KafkaStorageError, message).outcome_unknown()
             }
             Error::Damaged { .. } => Self::new(ErrorCode::CorruptMessage, message).data_loss(),
-            Error::GroupsLeft { cause, .. } => Self::new(cause.code, message).outcome_unknown(),
+            Error::GroupsLeft { cause, .. } | Error::NotServed { cause, .. } => {
+                Self::new(cause.code, message).outcome_unknown()
+            }
             Error::InvalidClusterId | Error::InvalidPageToken => Self::invalid_request(message),
             Error::NoBackup { .. } | Error::NoHold(_) | Error::NoFolder(_) => {
                 Self::new(ErrorCode::ResourceNotFound, message).not_applied()

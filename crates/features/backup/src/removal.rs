@@ -52,6 +52,9 @@ impl Backups {
             self.bucket().delete(&format!("{cluster}/{}", it.name)).await
         });
         deletions.try_buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+        if let Some(left) = self.bucket().list(&folder).try_next().await? {
+            return Err(Error::NotRemoved(format!("{folder}/{}", left.name)));
+        }
         for other in held {
             self.remove_hold(other, cluster).await?;
         }

@@ -1,7 +1,7 @@
 //! Fills a new cluster from another cluster's backup. Each step skips what already exists, so a restore can be repeated.
 //!
 //! ```text
-//!  choose ─► look for the objects ─► holds ─► floor ─► users, rules, configs ─► topics ─► schemas ─► offsets ─► FinishRestore
+//!  choose ─► look for the objects ─► holds ─► floor ─► users, rules, configs ─► topics ─► schemas ─► offsets ─► leaders ─► FinishRestore
 //! ```
 
 mod choice;
@@ -17,7 +17,7 @@ use thalweg_metadata_core::access::Mode;
 use thalweg_metadata_core::{BackupChange, Image, Record, SCHEMAS_TOPIC, Topic};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_tiered_storage::{BrokenObject, ManifestRepair, Names};
-use thalweg_types::{ClusterId, Offset, RemoteLog, TopicIdPartition, TopicPartition};
+use thalweg_types::{ClusterId, ErrorCode, Offset, RemoteLog, TopicIdPartition, TopicPartition};
 use tokio::time::Instant;
 
 use crate::catalogue::{self, BackupObject};
@@ -182,7 +182,7 @@ impl Backups {
         if let Some((group, cause)) = failures.next() {
             return Err(Error::GroupsLeft { count: 1 + failures.count(), group, cause });
         }
-        self.await_leaders().await;
+        self.await_leaders(backup).await?;
         cluster.change(BackupChange::FinishRestore).await?;
         // A backup that ran during the restore has reported it as unfinished, which is no longer true.
         self.found.lock().gaps.clear();
@@ -190,18 +190,29 @@ impl Backups {
         Ok(())
     }
 
-    /// Waits for the leaders, because clients start when the restore returns. If a leader takes too long, clients retry as for any
-    /// partition without one.
-    async fn await_leaders(&self) {
-        let (image, end) = (self.image(), Instant::now() + CALL_PATIENCE);
-        let partitions = facts::topics(&image).flat_map(|topic| {
-            let at = |&partition| TopicPartition { topic: topic.name.clone(), partition };
-            topic.partitions.keys().map(at)
+    /// Waits until each restored partition has a leader that has reached the backup's offsets, because clients start when the restore returns.
+    async fn await_leaders(&self, backup: &Image) -> Result<(), Error> {
+        let (here, mut partitions) = (self.image(), Vec::new());
+        for topic in facts::topics(backup) {
+            // A topic that was deleted here meanwhile is left out.
+            let Some(name) = here.topic_by_id(topic.id).map(|it| &it.name) else { continue };
+            partitions.extend(topic.partitions.keys().map(|&partition| {
+                let its = remote_log(backup, TopicIdPartition { topic_id: topic.id, partition });
+                let end = its.map_or(Offset::ZERO, |it| it.next_offset());
+                (TopicPartition { topic: name.clone(), partition }, end)
+            }));
+        }
+        let waits = stream::iter(partitions).map(|(at, end)| async move {
+            let reached = patiently(Instant::now() + CALL_PATIENCE, || async {
+                let found = self.parts.cluster.high_watermark(&at).await?;
+                (found >= end).then_some(()).ok_or_else(|| {
+                    let message = format!("it ends at offset {found}, and the backup at {end}");
+                    thalweg_rpc::Error::new(ErrorCode::OffsetNotAvailable, message)
+                })
+            });
+            reached.await.map_err(|cause| Error::NotServed { partition: at.to_string(), cause })
         });
-        let waits = stream::iter(Vec::from_iter(partitions)).map(|at| async move {
-            drop(patiently(end, || self.parts.cluster.high_watermark(&at)).await);
-        });
-        waits.buffer_unordered(REQUESTS_AT_ONCE).collect::<()>().await;
+        waits.buffer_unordered(REQUESTS_AT_ONCE).try_collect().await
     }
 
     /// The records to append, and where the log ends. Settings that were made in this cluster are kept. Once a restore has begun, schemas

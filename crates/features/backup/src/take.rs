@@ -1,5 +1,6 @@
 //! Takes one backup. Anything that cannot be read in time becomes a *gap*, and a backup with a gap is incomplete (O9).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -19,6 +20,8 @@ use crate::{Backups, Error, catalogue, shortened};
 const STEP_TIME_MIN: Duration = Duration::from_secs(10);
 /// Calls to coordinators or leaders that are under way.
 const CALLS_AT_ONCE: usize = 64;
+/// The cause of a gap that waiting does not close.
+pub(crate) const PAUSED: &str = "remote.log.copy.disable keeps them from being uploaded";
 
 /// The offset that a remote log must reach.
 struct Target {
@@ -45,19 +48,19 @@ impl Backups {
         if begun.restoration().is_some_and(|it| !it.is_finished) {
             gaps.push("the restore of this cluster is not finished".to_owned());
         }
-        let (groups, targets) = if mutant!(Mutant::M78) {
-            let targets = self.read_targets(step_end(), &mut gaps).await;
+        let (groups, mut targets) = if mutant!(Mutant::M78) {
+            let targets = self.read_targets(tiered(&self.image()), step_end(), &mut gaps).await;
             (self.read_groups(&begun, step_end(), &mut gaps).await, targets)
         } else {
             let groups = self.read_groups(&begun, step_end(), &mut gaps).await;
-            (groups, self.read_targets(step_end(), &mut gaps).await)
+            (groups, self.read_targets(tiered(&self.image()), step_end(), &mut gaps).await)
         };
 
         cluster.change(BackupChange::Upload(name)).await?;
         let mut left = targets.as_slice();
         let reached = self.until(|image| {
             // Remote logs only grow, so those that have reached their target need not be checked again.
-            left = &left[left.iter().take_while(|it| it.gap(image).is_none()).count()..];
+            left = &left[left.iter().take_while(|it| !it.is_awaited(image)).count()..];
             left.is_empty() || newest(image) != Some(name)
         });
         let end = (start + patience).max(Instant::now() + STEP_TIME_MIN);
@@ -66,6 +69,13 @@ impl Backups {
         let image = self.image();
         if newest(&image) != Some(name) {
             return Err(Error::Overtaken);
+        }
+        // A topic that became tiered meanwhile also has records from before the backup began.
+        if gaps.is_empty() {
+            let (known, mut late) =
+                (BTreeSet::from_iter(targets.iter().map(|it| it.id)), tiered(&image));
+            late.retain(|(id, _)| !known.contains(id) && begun.partition_by_id(*id).is_some());
+            targets.extend(self.read_targets(late, step_end(), &mut gaps).await);
         }
         gaps.extend(targets.iter().filter_map(|target| target.gap(&image)));
 
@@ -130,11 +140,16 @@ impl Backups {
         groups
     }
 
-    async fn read_targets(&self, end: Instant, gaps: &mut Vec<String>) -> Vec<Target> {
-        let read = stream::iter(uploading(&self.image())).map(|(id, name)| async move {
+    async fn read_targets(
+        &self,
+        partitions: Vec<(TopicIdPartition, TopicPartition)>,
+        end: Instant,
+        gaps: &mut Vec<String>,
+    ) -> Vec<Target> {
+        let read = stream::iter(partitions).map(|(id, name)| async move {
             let found = patiently(end, || async {
                 let image = self.image();
-                if !uploads(&image, id.topic_id) {
+                if !is_backed_up(&image, id.topic_id) {
                     Ok(Offset::ZERO)
                 } else if image.mirror(id.topic_id).is_some_and(|it| it.state.admits_copier()) {
                     // Uploads wait for open transactions, and no timeout here ends those of a mirror's source.
@@ -157,18 +172,27 @@ impl Backups {
 }
 
 impl Target {
+    fn is_awaited(&self, image: &Image) -> bool {
+        self.gap(image).is_some() && !is_paused(image, self.id.topic_id)
+    }
+
     fn gap(&self, image: &Image) -> Option<String> {
         let Self { id, name, high_watermark } = self;
         let next = image.remote_log(*id).unwrap_or(&RemoteLog::NONE).next_offset();
-        (next < *high_watermark && uploads(image, id.topic_id)).then(|| {
+        (next < *high_watermark && is_backed_up(image, id.topic_id)).then(|| {
             let last = high_watermark.0 - 1;
-            format!("offsets {next} to {last} of {name}: they were not uploaded in time")
+            let cause = if is_paused(image, id.topic_id) {
+                PAUSED
+            } else {
+                "they were not uploaded in time"
+            };
+            format!("offsets {next} to {last} of {name}: {cause}")
         })
     }
 }
 
-fn uploading(image: &Image) -> Vec<(TopicIdPartition, TopicPartition)> {
-    let topics = image.topics().filter(|topic| uploads(image, topic.id));
+fn tiered(image: &Image) -> Vec<(TopicIdPartition, TopicPartition)> {
+    let topics = image.topics().filter(|topic| is_backed_up(image, topic.id));
     let partitions = topics.flat_map(|topic| {
         topic.partitions.keys().map(|&partition| {
             let name = TopicPartition { topic: topic.name.clone(), partition };
@@ -178,10 +202,13 @@ fn uploading(image: &Image) -> Vec<(TopicIdPartition, TopicPartition)> {
     partitions.collect()
 }
 
-/// A topic whose uploads are switched off would make every backup incomplete, so a backup takes only what it has uploaded.
-fn uploads(image: &Image, topic: TopicId) -> bool {
-    image.is_tiered(topic)
-        && image.config(&ConfigResource::Topic(topic), "remote.log.copy.disable") != Some("true")
+/// No backup restores a topic that was deleted.
+fn is_backed_up(image: &Image, topic: TopicId) -> bool {
+    image.is_tiered(topic) && image.topic_by_id(topic).is_some()
+}
+
+fn is_paused(image: &Image, topic: TopicId) -> bool {
+    image.config(&ConfigResource::Topic(topic), "remote.log.copy.disable") == Some("true")
 }
 
 fn newest(image: &Image) -> Option<BackupName> {

@@ -366,7 +366,10 @@ impl Cluster for Arc<Nodes> {
 
     async fn high_watermark(&self, at: &TopicPartition) -> Result<Offset, RpcError> {
         let of = |state: &State| state.high_watermarks.get(at.topic.as_str()).copied();
-        Ok(Offset(self.read("high_watermark", of)?.unwrap_or(0)))
+        let topic_id = self.publisher.image().topic(at.topic.as_str()).unwrap().id;
+        let uploaded =
+            self.remote_log(TopicIdPartition { topic_id, partition: at.partition }).next_offset();
+        Ok(self.read("high_watermark", of)?.map_or(uploaded, Offset))
     }
 
     async fn last_stable_offset(&self, at: &TopicPartition) -> Result<Offset, RpcError> {

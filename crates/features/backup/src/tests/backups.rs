@@ -169,3 +169,30 @@ async fn a_check_names_another_bucket_and_one_that_hangs() {
     assert_eq!(probe(ProbeStep::Remove, &[]).await, "");
     assert_eq!(world.objects("").await, [""; 0]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn paused_uploads_make_a_backup_incomplete_at_once_if_it_lacks_records() {
+    let site = World::new().source().await;
+    assert!(site.configure(&[("remote.log.copy.disable", "true")]));
+    assert!(site.back_up().await.backup.unwrap().complete);
+    site.upload("orders", 100).await;
+    let start = Instant::now();
+    let taken = site.back_up().await;
+    assert!(taken.gaps[0].starts_with("offsets 10 to 99 of orders-0: remote.log.copy.disable"));
+    assert!(!taken.backup.unwrap().complete && start.elapsed().is_zero());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_that_becomes_tiered_during_a_backup_is_compared_too() {
+    let site = World::new().site(1);
+    site.create("slow", true);
+    site.create("orders", false);
+    site.state().high_watermarks.extend([("slow".to_owned(), 5), ("orders".to_owned(), 9)]);
+    let meanwhile = async {
+        sleep(Duration::from_secs(1)).await;
+        assert!(site.configure(&[("remote.storage.enable", "true")]));
+        site.upload("slow", 5).await;
+    };
+    let (taken, ()) = tokio::join!(site.back_up(), meanwhile);
+    assert_eq!(taken.gaps, ["offsets 0 to 8 of orders-0: they were not uploaded in time"]);
+}

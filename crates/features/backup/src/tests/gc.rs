@@ -252,3 +252,25 @@ async fn a_backup_that_lands_again_after_its_garbage_collection_is_not_restored(
     let restored = world.site(2).restore_with(site.id, Some(Choice::Number(1)), true).await;
     assert!(matches!(restored, Err(Error::GarbageCollected(1))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_erasure_names_a_restored_cluster_and_no_stranger() {
+    let world = World::new();
+    let (source, heir, stranger) = (world.source().await, world.site(2), world.site(3));
+    stranger.create("orders", true);
+    stranger.upload("orders", 10).await;
+    stranger.back_up().await;
+    source.back_up().await;
+    heir.restore(&source).await.unwrap();
+    heir.rewrite_next("orders", 10).await.unwrap();
+    heir.back_up().await;
+    heir.backups.collect_garbage_and_verify().await;
+    let topic_id = source.partition_id("orders").topic_id;
+    source.nodes.apply(vec![Record::TopicDeleted { topic_id }]);
+    for _ in 0..3 {
+        let remainders = source.backups.erase_backups().await.unwrap().remainders;
+        let places = Vec::from_iter(remainders.into_iter().map(|it| it.place));
+        assert_eq!(places, [format!("the bucket, in {}", heir.id)]);
+    }
+    assert_eq!(world.objects(&format!("{}/topics", source.id)).await, [""; 0]);
+}

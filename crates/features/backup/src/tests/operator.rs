@@ -293,6 +293,12 @@ impl Operator {
             member.site.state().high_watermarks.insert(TOPIC.to_owned(), end);
         }
         let taken = member.site.backups.take(PATIENCE).await;
+        // O9 is judged by the partition, and not by what it has uploaded.
+        if let (Ok(taken), Some(id)) = (&taken, member.tiered()) {
+            let (nodes, story) = (&member.site.nodes, self.story.join("\n"));
+            let lacking = member.values.range(nodes.remote_log(id).next_offset().0..).next();
+            assert!(lacking.is_none() || !taken.gaps.is_empty(), "it lacks {lacking:?}:\n{story}");
+        }
         self.note_promises(at);
         taken.map(drop)
     }

@@ -219,3 +219,18 @@ async fn a_restore_asks_which_copy_of_a_cluster_is_meant() {
     let restored = site.restore_with(original.id, Some(Choice::Id(real)), false).await.unwrap();
     assert_eq!((restored.warnings.len(), site.values().await), (1, original.values().await));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_is_finished_only_when_the_leaders_have_its_offsets() {
+    let world = World::new();
+    let (source, heir) = (world.source().await, world.site(2));
+    source.back_up().await;
+    heir.state().down = ["high_watermark"].into();
+    assert!(matches!(heir.restore(&source).await, Err(Error::NotServed { .. })));
+    heir.state().down.clear();
+    heir.state().high_watermarks.insert("orders".to_owned(), 9);
+    let said = heir.restore(&source).await.unwrap_err().to_string();
+    assert!(said.contains("it ends at offset 9, and the backup at 10"), "{said}");
+    heir.state().high_watermarks.clear();
+    assert!(heir.restore(&source).await.unwrap().finished);
+}

@@ -75,6 +75,17 @@ async fn now(server: &Server, format: OutputFormat) -> Result<(), Failure> {
         format!("Backup {} of cluster {} is {}.", backup.number, backup.cluster_id, state(&backup));
     let lines: Vec<_> = [first].into_iter().chain(gap_lines(&gaps)).collect();
     write(format, &json!({ "backup": facts(&backup), "gaps": gaps }), &lines.join("\n"))?;
+    // Describing topics needs other permissions than a backup does.
+    let topics = thalweg_doctor::topics(&mut server.admin()).await.unwrap_or_default();
+    let mut untiered = topics
+        .iter()
+        .filter(|it| !it.internal && it.partitions.iter().any(|it| it.archive.is_none()));
+    if let Some(first) = untiered.next() {
+        let (all, name) = (output::counted(1 + untiered.count(), "topic"), &first.name);
+        eprintln!(
+            "thalweg: no backup has the records of {all} without tiered storage, such as {name}"
+        );
+    }
     if backup.complete { Ok(()) } else { Err(Failure::Told) }
 }
 

@@ -68,8 +68,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
         Cluster::ReplaceBroker { node_id, timeout, output } => {
             replace::run(&server, node_id, timeout, output).await
         }
-        Cluster::Features { levels, latest, downgrade, dry_run, output } => {
-            let levels = if latest { features::latest(&server).await? } else { levels };
+        Cluster::Features { latest: true, dry_run, output, .. } => {
+            features::raise_all(&server, dry_run, output.format).await
+        }
+        Cluster::Features { levels, latest: false, downgrade, dry_run, output } => {
             features::run(&server, levels, downgrade, dry_run, output.format).await
         }
         Cluster::ShutdownBroker { node_id, timeout, output } => {

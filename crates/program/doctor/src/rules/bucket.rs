@@ -100,6 +100,11 @@ fn objects(status: &BackupStatus) -> impl Iterator<Item = Finding> {
         let count = amounts::counted(status.missing_count, "object");
         let what = format!("a check found {count} missing or damaged, such as {path}");
         match Vec::from_iter(status.losses.iter().map(lost_offsets)).as_slice() {
+            [] if path.contains("/backups/") => Finding::error(
+                "backups",
+                format!("the newest complete backup cannot be restored whole: {path}"),
+                "run `thalweg backup now`, and find out what changes the bucket",
+            ),
             [] => Finding::error("objects", what, "`thalweg backup verify` rebuilds what was lost"),
             lost => Finding::error(
                 "objects",

@@ -31,7 +31,10 @@ pub(super) async fn run(
         }
         eprintln!("thalweg: {} so far", progress(&all));
     }
+    let listed = server.admin().list_backups(proto::ListBackupsRequest::default()).await;
+    let newest = server.answer(listed)?.backups.pop();
     let facts = json!({
+        "newest_backup": newest.as_ref().map(super::facts),
         "backup_count": all.backup_count,
         "object_count": all.object_count,
         "read_bytes": all.read_bytes,
@@ -41,7 +44,7 @@ pub(super) async fn run(
         "dropped": loss_facts(&all.dropped),
         "problems": all.problems,
     });
-    write(format, &facts, &text(&all))?;
+    write(format, &facts, &text(&all, newest.as_ref()))?;
     match (all.losses.is_empty(), all.problems.is_empty()) {
         (false, _) => Err(Failure::Found(FOR_LOSSES.to_owned())),
         (true, false) => Err(Failure::Incomplete("not everything could be verified".to_owned())),
@@ -55,7 +58,7 @@ fn progress(all: &proto::VerifyBackupsResponse) -> String {
     format!("found {objects} and read {read}")
 }
 
-fn text(all: &proto::VerifyBackupsResponse) -> String {
+fn text(all: &proto::VerifyBackupsResponse, newest: Option<&proto::Backup>) -> String {
     let backups = output::counted(all.backup_count, "backup");
     let mut lines = vec![format!("Verified the topics and {backups}: {}.", progress(all))];
     if all.mended_count > 0 {
@@ -67,6 +70,12 @@ fn text(all: &proto::VerifyBackupsResponse) -> String {
         lines.push("Some older backups are damaged; `thalweg backup list` shows which.".to_owned());
     }
     lines.extend(all.problems.iter().map(|problem| format!("Problem: {problem}")));
+    if let Some(newest) = newest.filter(|it| !it.complete) {
+        lines.push(format!(
+            "The newest backup is {}. `thalweg backup now` takes another, and says what it lacks.",
+            super::state(newest)
+        ));
+    }
     if lines.len() == 1 {
         lines.push("Nothing is missing.".to_owned());
     }

@@ -105,3 +105,31 @@ fn a_trickle_of_records_without_local_retention_costs_few_uploads() {
     assert!(files(&server.data_directory().join("bucket"), ".records").len() <= 10);
     assert_eq!(consume(&server, "orders"), lines(0..12));
 }
+
+#[test]
+fn a_newest_backup_that_is_damaged_or_lacks_records_is_named() {
+    let Some(server) = Server::start("tiered storage: newest backup") else { return };
+    server.ok("topic create orders --config remote.storage.enable=true");
+    server.ok("topic create plain");
+    produce(&server, "orders", 0..10);
+    let folder = server.data_directory().join("bucket").join(back_up(&server)).join("backups");
+    for backup in files(&folder, "") {
+        let bytes = std::fs::read(&backup).unwrap();
+        std::fs::write(backup, &bytes[..bytes.len() - 1]).unwrap();
+    }
+    let damaged = "the newest complete backup cannot be restored whole";
+    assert!(said(&server, "doctor --json", 1).contains(damaged));
+    assert!(
+        said(&server, "backup now", 0).contains("1 topic without tiered storage, such as plain")
+    );
+    assert!(!doctor(&server).contains(damaged));
+
+    server.ok("config set topic orders remote.log.copy.disable=true");
+    server.ok("erase --accept-data-loss");
+    produce(&server, "orders", 10..100);
+    for command in ["backup now", "erase --accept-data-loss"] {
+        let told = said(&server, command, 1);
+        assert!(told.contains("offsets 10 to 99 of orders-0: remote.log.copy.disable"), "{told}");
+    }
+    assert!(server.ok("backup verify").contains("The newest backup is incomplete"));
+}
