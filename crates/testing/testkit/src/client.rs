@@ -33,7 +33,7 @@ impl Library {
     /// Those of Kafka's protocol that have every verb.
     pub const ALL: [Self; 3] = [Self::Librdkafka, Self::Java, Self::FranzGo];
 
-    /// Old libraries, which only consume. Only `make soak` installs them.
+    /// Old libraries, which have few verbs. Only `make soak` installs them.
     const OLD: [Self; 4] = [Self::Sarama, Self::KafkaGo, Self::KafkaJs, Self::KafkaPython];
 
     fn program(self) -> PathBuf {

@@ -2,10 +2,12 @@
 
 pub(crate) mod arguments;
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, TopicName};
 
 use crate::arguments::OutputFormat;
 use crate::arguments::values::{Bootstrap, Config as Setting};
@@ -94,6 +96,21 @@ async fn brokers(server: &Server) -> Result<Vec<Resource>, Failure> {
         .filter(|node| node.role == "broker")
         .map(|node| Resource::Broker(node.node_id))
         .collect())
+}
+
+/// The values that apply to a topic, by name.
+pub(super) async fn of_topic(
+    server: &Server,
+    topic: &TopicName,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let configs = described(server, &[Resource::Topic(topic.clone())]).await?.remove(0);
+    let configs =
+        configs.map_err(|error| Failure::Refused { what: format!("topic {topic}"), error })?;
+    Ok(configs.into_iter().filter_map(|it| Some((it.name, it.value?))).collect())
+}
+
+pub(super) fn is_compacted(configs: &BTreeMap<String, String>) -> bool {
+    configs.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
 }
 
 /// The configs of each resource, or the reason why they cannot be described.

@@ -1,17 +1,22 @@
 //! `thalweg erase`.
 //!
 //! ```text
-//!  list what it costs ─► erase the deleted topics ─► compact ─► EraseDeleted, until nothing is pending
+//!  read the topics ─► list what it costs ─► tombstones ─► erase the deleted topics ─► compact
+//!     ─► EraseDeleted, until nothing is pending ─► read the topics again
 //! ```
 
 pub(crate) mod arguments;
+mod keys;
+mod matching;
+mod reading;
+pub(super) mod tombstones;
 
 use std::time::Duration;
 
 use serde_json::json;
 use thalweg_proto::admin::v1::{self as proto, Remainder};
-use thalweg_types::Timestamp;
-use tokio::time::{Instant, sleep};
+use thalweg_types::{Timestamp, TopicName};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::arguments::OutputFormat;
 use crate::arguments::values::{Bootstrap, Span};
@@ -22,87 +27,213 @@ use crate::commands::topic::arguments::Selection;
 use crate::commands::topic::{compact, trash};
 use crate::output;
 use arguments::Erase;
+use keys::Wanted;
+use tombstones::Tombstones;
 
 /// Each round takes a backup, so the pause doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const TOPICS_PER_CALL: usize = 100;
 
+const ERASED: &str = "Erased. No file of a broker and no object in the bucket has";
+
+/// One run, and what it gives up whatever its keys are.
+struct Erasure {
+    server: Server,
+    arguments: Erase,
+    end: Instant,
+    backups: proto::EraseDeletedResponse,
+    deleted: Vec<proto::RestorableTopic>,
+}
+
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), Failure> {
-    let (server, format) = (Server::at(bootstrap)?, arguments.output.format);
-    let end = Instant::now() + arguments.timeout.0;
-    let call = async |accept_data_loss| {
-        server.answer(
-            server.admin().erase_deleted(proto::EraseDeletedRequest { accept_data_loss }).await,
-        )
+    let (wanted, server) = (Wanted::of(&arguments)?, Server::at(bootstrap)?);
+    let (end, format) = (Instant::now() + arguments.timeout.0, arguments.output.format);
+    for topic in &arguments.topics {
+        server.describe_topic(topic.as_str()).await?;
+    }
+    let (backups, deleted) = (erase_deleted(&server, false).await?, trash::listed(&server).await?);
+    let named = Vec::from_iter(arguments.topics.iter().map(TopicName::as_str)).join(", ");
+    let erasure = Erasure { server, arguments, end, backups, deleted };
+    let (remainders, claim) = match wanted {
+        Some(wanted) => (
+            erasure.erase_keys(wanted).await?,
+            format!(
+                "{ERASED} values of these keys in {named}. Their tombstones still hold the keys."
+            ),
+        ),
+        None if named.is_empty() => {
+            (erasure.erase_all().await?, format!("{ERASED} the deleted values."))
+        }
+        None => (erasure.erase_all().await?, format!("{ERASED} the deleted values of {named}.")),
     };
-    let (plan, deleted) = (call(false).await?, trash::listed(&server).await?);
-    if !arguments.accept_data_loss && (plan.backup_count > 0 || !deleted.is_empty()) {
-        return refuse(&plan, &deleted, format);
+    report(&remainders, &claim, format)
+}
+
+impl Erasure {
+    async fn erase_keys(&self, mut wanted: Wanted) -> Result<Vec<Remainder>, Failure> {
+        let (server, topics) = (&self.server, &self.arguments.topics);
+        let (mut all, mut records) = (Vec::new(), Vec::new());
+        for topic in topics {
+            let found = self.in_time(wanted.find(server, topic)).await?;
+            found.check_policy(server, topic).await?;
+            records.extend(found.values.in_words().map(|it| format!("in {topic}, {it}")));
+            all.push((topic, found));
+        }
+        if let Some(first) = wanted.unseen.first() {
+            let (count, number) = (wanted.unseen.len(), first + 1);
+            eprintln!("thalweg: no record has {count} of the keys, such as key number {number}");
+        }
+        if !self.arguments.accept_data_loss {
+            for (topic, found) in &all {
+                found.doubts().for_each(|doubt| eprintln!("thalweg: in {topic}, {doubt}"));
+            }
+            return self.refuse(&records);
+        }
+        records.iter().for_each(|it| eprintln!("thalweg: deleting, {it}"));
+        for (topic, found) in all {
+            found.delete(server, topic).await?;
+        }
+        let mut remainders = self.purge().await?;
+        for topic in topics {
+            match self.in_time(wanted.find(server, topic)).await {
+                Ok(found) => {
+                    let left =
+                        found.values.in_words().map(|it| format!("the keys still have {it}"));
+                    remainders.extend(
+                        left.into_iter().chain(found.doubts()).map(|it| in_topic(topic, it)),
+                    );
+                }
+                Err(failure) => remainders.push(unread(topic, &failure)),
+            }
+        }
+        Ok(remainders)
     }
-    for topics in deleted.chunks(TOPICS_PER_CALL) {
-        let topic_ids = topics.iter().map(|topic| topic.topic_id.clone()).collect();
-        // A topic that is refused stays in the trash, and is named as a remainder.
-        let request = proto::DeleteTopicsRequest { names: Vec::new(), topic_ids, now: true };
-        server.answer(server.admin().delete_topics(request).await)?;
-    }
-    let mut remainders = compact_all(&server, end).await?;
-    let mut pause = PAUSE_MIN;
-    loop {
-        let left = call(true).await?.remainders;
-        let Some(pending) = left.iter().find(|it| it.pending && Instant::now() + pause < end)
-        else {
-            remainders.extend(left);
-            return report(&remainders, format);
+
+    async fn erase_all(&self) -> Result<Vec<Remainder>, Failure> {
+        let Self { server, arguments, backups, deleted, .. } = self;
+        if !arguments.accept_data_loss && (backups.backup_count > 0 || !deleted.is_empty()) {
+            return self.refuse(&[]);
+        }
+        let topics = if arguments.topics.is_empty() {
+            &all_topics(server).await?
+        } else {
+            &arguments.topics
         };
-        eprintln!("thalweg: waiting for {}: {}", pending.place, pending.reason);
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        // The tombstones are read first, because compaction may remove them.
+        let mut all = Vec::new();
+        for topic in topics {
+            all.push(self.in_time(Tombstones::read(server, topic, Vec::new())).await);
+        }
+        let mut remainders = self.purge().await?;
+        for (topic, tombstones) in topics.iter().zip(all) {
+            match self.in_time(async { tombstones?.missed(server, true).await }).await {
+                Ok(missed) => remainders.extend(missed.map(|it| in_topic(topic, it))),
+                Err(failure) => remainders.push(unread(topic, &failure)),
+            }
+        }
+        Ok(remainders)
+    }
+
+    /// Removes all that is deleted from the disks and the bucket.
+    async fn purge(&self) -> Result<Vec<Remainder>, Failure> {
+        let server = &self.server;
+        for topics in self.deleted.chunks(TOPICS_PER_CALL) {
+            let topic_ids = topics.iter().map(|topic| topic.topic_id.clone()).collect();
+            // A topic that is refused stays in the trash, and is named as a remainder.
+            let request = proto::DeleteTopicsRequest { names: Vec::new(), topic_ids, now: true };
+            server.answer(server.admin().delete_topics(request).await)?;
+        }
+        let uncompacted = compact_all(server, self.end).await?;
+        let mut pause = PAUSE_MIN;
+        loop {
+            let left = erase_deleted(server, true).await?.remainders;
+            let Some(pending) =
+                left.iter().find(|it| it.pending && Instant::now() + pause < self.end)
+            else {
+                return Ok([uncompacted, left].concat());
+            };
+            eprintln!("thalweg: waiting for {}: {}", pending.place, pending.reason);
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
+        }
+    }
+
+    fn refuse<T>(&self, records: &[String]) -> Result<T, Failure> {
+        let proto::EraseDeletedResponse { backup_count, oldest_began_ms, .. } = self.backups;
+        let names: Vec<_> = self.deleted.iter().map(|topic| topic.name.as_str()).collect();
+        let mut lines = records.to_vec();
+        lines.extend(names.iter().map(|name| format!("the deleted topic {name}")));
+        if backup_count > 0 {
+            let (all, oldest) =
+                (output::counted(backup_count, "backup"), time(Timestamp(oldest_began_ms)));
+            lines.push(format!("{all}, back to {oldest}; a new one is taken first"));
+        }
+        let listed = if lines.is_empty() {
+            "nothing that can be read".to_owned()
+        } else {
+            lines.join("\n  ")
+        };
+        let facts =
+            json!({ "records": records, "deleted_topics": names, "backup_count": backup_count });
+        backup::write(
+            self.arguments.output.format,
+            &facts,
+            &format!("This would give up:\n  {listed}"),
+        )?;
+        Err(Failure::Usage(
+            "nothing was erased: add --accept-data-loss to lose that permanently".to_owned(),
+        ))
+    }
+
+    async fn in_time<T>(
+        &self,
+        reading: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
+        let late = |_| Failure::TimedOut("--timeout has passed while reading the topic".to_owned());
+        timeout_at(self.end, reading).await.map_err(late)?
     }
 }
 
-fn refuse(
-    plan: &proto::EraseDeletedResponse,
-    deleted: &[proto::RestorableTopic],
-    format: OutputFormat,
-) -> Result<(), Failure> {
-    let names: Vec<_> = deleted.iter().map(|topic| topic.name.as_str()).collect();
-    let mut lines = vec!["This would give up:".to_owned()];
-    lines.extend(names.iter().map(|name| format!("  the deleted topic {name}")));
-    if plan.backup_count > 0 {
-        let (all, oldest) =
-            (output::counted(plan.backup_count, "backup"), time(Timestamp(plan.oldest_began_ms)));
-        lines.push(format!("  {all}, back to {oldest}; a new one is taken first"));
-    }
-    let facts = json!({ "deleted_topics": names, "backup_count": plan.backup_count });
-    backup::write(format, &facts, &lines.join("\n"))?;
-    Err(Failure::Usage(
-        "nothing was erased: add --accept-data-loss to lose that permanently".to_owned(),
-    ))
+async fn erase_deleted(
+    server: &Server,
+    accept_data_loss: bool,
+) -> Result<proto::EraseDeletedResponse, Failure> {
+    server
+        .answer(server.admin().erase_deleted(proto::EraseDeletedRequest { accept_data_loss }).await)
+}
+
+async fn all_topics(server: &Server) -> Result<Vec<TopicName>, Failure> {
+    let topics = super::topic::listed(server, false).await?;
+    Ok(topics.iter().filter_map(|topic| topic.name.parse().ok()).collect())
+}
+
+fn in_topic(topic: &TopicName, reason: String) -> Remainder {
+    Remainder { place: format!("the topic {topic}"), reason, pending: false }
+}
+
+fn unread(topic: &TopicName, failure: &Failure) -> Remainder {
+    in_topic(topic, format!("it could not be checked: {failure}"))
 }
 
 /// Returns the topics whose old values may be left.
 async fn compact_all(server: &Server, end: Instant) -> Result<Vec<Remainder>, Failure> {
     let mut left = Vec::new();
-    let topics = super::topic::listed(server, false).await?;
-    for name in topics.iter().filter_map(|topic| topic.name.parse().ok()) {
+    for name in all_topics(server).await? {
         let timeout = Span(end.saturating_duration_since(Instant::now()));
         let selection = Selection { name, partition: None, timeout };
         if let Err(failure) = compact::if_compacted(server, &selection).await {
-            let place = format!("the topic {}", selection.name);
-            left.push(Remainder { place, reason: failure.to_string(), pending: false });
+            left.push(in_topic(&selection.name, failure.to_string()));
         }
     }
     Ok(left)
 }
 
-fn report(remainders: &[Remainder], format: OutputFormat) -> Result<(), Failure> {
+fn report(remainders: &[Remainder], claim: &str, format: OutputFormat) -> Result<(), Failure> {
     let fact = |it: &Remainder| json!({ "place": it.place, "reason": it.reason });
     let facts = json!({ "remainders": Vec::from_iter(remainders.iter().map(fact)) });
     if remainders.is_empty() {
-        let text =
-            "Erased. No file of a broker and no object in the bucket has the deleted values.";
-        return backup::write(format, &facts, text);
+        return backup::write(format, &facts, claim);
     }
     let lines = remainders.iter().map(|it| format!("\n  {}: {}", it.place, it.reason));
     backup::write(

@@ -9,16 +9,24 @@
 //! Everything between the stages is bounded, so a slow server slows the reader down.
 
 pub(crate) mod arguments;
+mod csv;
+mod documents;
+mod dumps;
 mod encoder;
+mod guess;
 mod lines;
 mod outlet;
+mod placement;
 mod progress;
 mod receipts;
 mod records;
 mod text;
-mod turns;
+mod tombstones;
+mod trial;
+mod warnings;
 
 use std::path::Path;
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -34,36 +42,61 @@ use crate::output;
 use arguments::{InputFormat, Produce};
 use encoder::Encoder;
 use outlet::Outlet;
+use placement::Placement;
 use progress::Progress;
 use receipts::{Batches, Receipts, Totals};
 use records::Records;
-use turns::Turns;
+use trial::Trial;
+use warnings::Warnings;
 
 /// Room for the longest line, with the headers of its record and its batch.
 const REQUEST_BYTES_MAX: usize = 2 * lines::LINE_BYTES_MAX;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(), Failure> {
     check(&arguments)?;
+    let arguments = Arc::new(arguments);
     // Before anything is made on the server: a file that cannot be read is a mistake of the caller.
     let input = if arguments.tombstone && arguments.record_key.is_some() {
         lines::Input::none()
     } else {
         lines::Input::open(arguments.file.as_deref())?
     };
-    let encoder = Encoder::open(bootstrap, &arguments).await?;
+    let mut encoder = Encoder::open(bootstrap, &arguments).await?;
+    // A pipe cannot be read twice.
+    let is_file = arguments.file.is_some() && input.size_bytes.is_some();
+    if is_file && arguments.create_topic {
+        Trial::default().run(&arguments, None)?;
+    }
     let link = link(bootstrap, &arguments).await?;
+    if is_file {
+        Trial::of_topic(&link, &arguments).await.run(&arguments, encoder.as_mut())?;
+    }
+    let ranges = tombstones::ranges(&link, &arguments).await;
+    send(&link, &arguments, input, encoder).await?;
+    if arguments.tombstone {
+        tombstones::warn_of_misses(&link, &arguments, ranges).await;
+    }
+    Ok(())
+}
+
+async fn send(
+    link: &Link,
+    arguments: &Arc<Produce>,
+    input: lines::Input,
+    mut encoder: Option<Encoder>,
+) -> Result<(), Failure> {
     let progress = Progress::new(&input);
     let started = Instant::now();
 
     let (topic, batches) = (Topic::from(arguments.topic.clone()), Batches::default());
-    let producer = link.run(producer(&link, &arguments, &topic, batches.clone())).await?;
-    let turns = Turns::new(link.partition_count(), arguments.batch_bytes as usize);
-    let (outlet, deliveries) = Outlet::new(producer, topic, arguments.partition, turns);
-    let records = Records::new(&arguments, link.partition_count(), outlet, encoder);
-    let reading = thread::Builder::new()
-        .name("lines".to_owned())
-        .spawn(move || lines::read_all(input, records))?;
-    let mut receipts = Receipts::new(&link, &arguments, &progress, &batches);
+    let producer = link.run(producer(link, arguments, &topic, batches.clone())).await?;
+    let (count, shared) = (link.partition_count(), Arc::clone(arguments));
+    let (mut outlet, deliveries) = Outlet::new(producer, topic, Placement::new(arguments, count));
+    let reading = thread::Builder::new().name("lines".to_owned()).spawn(move || {
+        let (encoder, warnings) = (encoder.as_mut(), Warnings::default());
+        lines::read_all(input, Records::new(&shared, Some(count), &mut outlet, encoder, warnings))
+    })?;
+    let mut receipts = Receipts::new(link, arguments, &progress, &batches);
     let delivered = link.run(receipts.await_all(deliveries)).await;
     progress.finish();
     if let Err(failure) = delivered {
@@ -74,12 +107,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     let read =
         reading.join().map_err(|_| Failure::Incomplete("the input thread panicked".to_owned()))?;
     let retries = link.bridge.as_ref().map(|bridge| bridge.retries());
-    report(
-        &arguments,
-        receipts.totals,
-        (batches.acknowledged_count(), retries),
-        started.elapsed(),
-    )?;
+    report(arguments, receipts.totals, (batches.acknowledged_count(), retries), started.elapsed())?;
     read.map_err(|error| named(error, arguments.file.as_deref()))
 }
 
@@ -90,6 +118,11 @@ fn check(arguments: &Produce) -> Result<(), Failure> {
         file,
         key_separator,
         record_key,
+        key_field,
+        csv_separator,
+        typed_columns,
+        partitioner,
+        keep_partitions,
         tombstone,
         encode_key,
         expected_offset,
@@ -107,25 +140,47 @@ fn check(arguments: &Produce) -> Result<(), Failure> {
         output: _,
         kafka: _,
     } = arguments;
-    let has_keys = *input == InputFormat::Json
+    let is_dump = matches!(input, InputFormat::Json | InputFormat::Kcat | InputFormat::Rpk);
+    let has_fields = matches!(input, InputFormat::Csv | InputFormat::Documents);
+    let has_keys = is_dump
         || key_separator.is_some()
         || record_key.is_some()
+        || key_field.is_some()
         || *tombstone;
-    if encode_key.is_some() && !has_keys {
-        eprintln!(
-            "thalweg: --encode-key has no effect, because no record has a key; add \
-             --key-separator, --record-key or --input json"
-        );
+    for (flag, is_given) in
+        [("--encode-key", encode_key.is_some()), ("--partitioner", partitioner.is_some())]
+    {
+        if is_given && !has_keys {
+            eprintln!(
+                "thalweg: {flag} has no effect, because no record has a key; add \
+                 --key-separator, --record-key, --key-field or --input json"
+            );
+        }
     }
+    let is_separator =
+        |it: &[u8]| matches!(it, [byte] if byte.is_ascii() && !b"\"\r\n".contains(byte));
     let problem = match input {
         _ if expected_offset.is_some() && *acks == Acks::None => {
             "--expected-offset cannot be used with --acks 0: it needs acknowledgements"
         }
-        InputFormat::Json if key_separator.is_some() => {
-            "--key-separator cannot be used with --input json: keys come from the `key` field"
+        _ if is_dump && key_separator.is_some() => {
+            "--key-separator cannot be used with --input json, kcat or rpk: keys come from the `key` field"
         }
-        InputFormat::Json if record_key.is_some() || *tombstone => {
-            "--record-key and --tombstone cannot be used with --input json: each line has its own"
+        _ if is_dump && (record_key.is_some() || *tombstone) => {
+            "--record-key and --tombstone cannot be used with --input json, kcat or rpk: each line has its own"
+        }
+        _ if has_fields && (key_separator.is_some() || *tombstone) => {
+            "--input csv and documents take --key-field, but no --key-separator or --tombstone"
+        }
+        _ if key_field.is_some() && !has_fields => "--key-field needs --input csv or documents",
+        _ if *keep_partitions && !is_dump => "--keep-partitions needs --input json, kcat or rpk",
+        _ if *input != InputFormat::Csv
+            && (csv_separator.is_some() || !typed_columns.is_empty()) =>
+        {
+            "--csv-separator and --typed-columns need --input csv"
+        }
+        _ if csv_separator.as_ref().is_some_and(|it| !is_separator(&it.0)) => {
+            "--csv-separator must be one ASCII character, and not a quote or a line break"
         }
         InputFormat::Whole if key_separator.is_some() || *tombstone => {
             "--input whole is one value; it takes --record-key, but no --key-separator or --tombstone"

@@ -27,14 +27,15 @@ def produce(channel, topic, partition, codec):
         for first in range(0, len(records), REQUEST_RECORDS):
             chosen = producer_pb2.Records(records=records[first:first + REQUEST_RECORDS])
             yield producer_pb2.ProduceRequest(
-                topic=topic, partition=int(partition), acks=producer_pb2.ACKS_ALL, records=chosen, compression=compression)
+                topic=topic, partition=None if partition == "-1" else int(partition),
+                acks=producer_pb2.ACKS_ALL, records=chosen, compression=compression)
 
     for answer in producer_pb2_grpc.ProducerStub(channel).ProduceStream(requests(), timeout=PATIENCE):
         require_no_error(answer.error)
-        [written] = answer.produced.partitions
-        require_no_error(written.error)
-        for place in range(written.record_count):
-            print("ack", answer.request_index * REQUEST_RECORDS + place, written.base_offset + place)
+        for written in answer.produced.partitions:
+            require_no_error(written.error)
+            for place, index in enumerate(written.record_indexes or range(written.record_count)):
+                print("ack", answer.request_index * REQUEST_RECORDS + index, written.base_offset + place)
 
 
 def consume(channel: grpc.Channel, topic: str, partition: str, start: str, count: str, fetch_bytes: str = "0") -> None:

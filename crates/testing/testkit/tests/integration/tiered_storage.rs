@@ -2,6 +2,7 @@
 
 mod compacted;
 mod disaster;
+mod erased_keys;
 mod erasure;
 mod losses;
 mod replicas;

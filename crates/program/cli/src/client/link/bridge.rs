@@ -42,7 +42,7 @@ const BY_NAME_MAX: i16 = 12;
 const REQUEST_TIMEOUT_MS: &str = "330000";
 
 pub(crate) struct Bridge {
-    pub(super) server: Server,
+    pub(crate) server: Server,
     topics: PartitionCounts,
     apis: ApiTable,
     appends: Appends,

@@ -17,14 +17,16 @@ use crate::arguments::{Kafka, OutputFormat};
   thalweg produce customers --record-key alice --tombstone
   echo '{\"id\": 7}' | thalweg produce orders --encode
   thalweg consume orders --output json | thalweg produce copy --input json
+  thalweg produce customers --file customers.csv --input csv --key-field id
+  thalweg produce copy --file dump.json --input kcat --keep-partitions
 
 Each line is one record, without its line ending. Empty lines and a last line
 without a newline are records too. Records with a key are partitioned by its
-hash, as in Kafka's clients. Records without a key are distributed round-robin,
-one batch at a time.")]
+hash, as in Kafka's Java client. Records without a key are distributed
+round-robin, one batch at a time.")]
 pub(crate) struct Produce {
     pub(crate) topic: TopicName,
-    /// File to read instead of standard input.
+    /// File to read instead of standard input. All of it is checked before anything is written.
     #[arg(long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
     /// Input format.
@@ -39,6 +41,15 @@ pub(crate) struct Produce {
     /// Key of every record.
     #[arg(long, short = 'k', value_name = "TEXT", conflicts_with = "key_separator")]
     pub(crate) record_key: Option<String>,
+    /// Column of --input csv, or field of --input documents, that is the key.
+    #[arg(long, value_name = "NAME", conflicts_with = "record_key")]
+    pub(crate) key_field: Option<String>,
+    /// Separator of --input csv [default: the comma, semicolon, tab or bar in the header].
+    #[arg(long, value_name = "CHARACTER")]
+    pub(crate) csv_separator: Option<Delimiter>,
+    /// Columns of --input csv that hold numbers or booleans, or null if empty. All others are text.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) typed_columns: Vec<String>,
     /// Write tombstones (null values), which delete their keys from a compacted topic. With
     /// --record-key, write one tombstone and read no input. Otherwise, each input line is a key.
     #[arg(long, conflicts_with = "key_separator")]
@@ -57,6 +68,12 @@ pub(crate) struct Produce {
     /// Partition for all records.
     #[arg(long, short, value_name = "NUMBER", value_parser = clap::value_parser!(i32).range(0..))]
     pub(crate) partition: Option<i32>,
+    /// Place keys as this client does by default [default: java].
+    #[arg(long, value_enum, value_name = "CLIENT", conflicts_with = "partition")]
+    pub(crate) partitioner: Option<Partitioner>,
+    /// Write each record of --input json, kcat or rpk to the partition that it names.
+    #[arg(long, conflicts_with_all = ["partition", "partitioner"])]
+    pub(crate) keep_partitions: bool,
     /// Write only if the first record gets this offset. Later records must follow without a gap.
     #[arg(
         long,
@@ -101,8 +118,26 @@ pub(crate) enum InputFormat {
     Text,
     /// Keeps every byte between two newlines.
     Raw,
-    /// Objects as `consume --output json` writes them. Key, value, headers and timestamp are kept; topic, partition and offset are ignored.
+    /// Objects as `consume --output json` writes them. Key, value, headers and timestamp are kept.
     Json,
     /// All of the input is the value of one record, byte for byte.
     Whole,
+    /// CSV with a header. Each row becomes a JSON object.
+    Csv,
+    /// JSON, indented or not. Each document is a value, and so is each item of a list.
+    Documents,
+    /// Records as `kcat -J` prints them.
+    Kcat,
+    /// Records as `rpk topic consume` prints them.
+    Rpk,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Partitioner {
+    /// Murmur2, also used by franz-go, kafka-python and Thalweg.
+    Java,
+    /// CRC-32, also used by kcat and confluent-kafka.
+    Librdkafka,
+    /// FNV-1a.
+    Sarama,
 }

@@ -13,7 +13,7 @@ use thalweg_types::Timestamp;
 use tokio::runtime::Handle;
 
 use super::arguments::Produce;
-use super::outlet::{Line, Outlet, Stopped};
+use super::outlet::{Line, Sink, Stopped};
 use crate::arguments::values::Bootstrap;
 use crate::client::{Failure, Server};
 
@@ -33,6 +33,7 @@ pub(super) struct Encoder {
 struct Held {
     number: u64,
     input_bytes: u64,
+    partition: Option<i32>,
     timestamp: Option<Timestamp>,
     /// The key and the value.
     parts: [Option<Bytes>; 2],
@@ -79,8 +80,8 @@ impl Encoder {
         }))
     }
 
-    pub(super) fn push(&mut self, line: &Line<'_>, outlet: &mut Outlet) -> Result<(), Stopped> {
-        let Line { number, input_bytes, timestamp, key, value, headers } = *line;
+    pub(super) fn push(&mut self, line: &Line<'_>, outlet: &mut dyn Sink) -> Result<(), Stopped> {
+        let Line { number, input_bytes, partition, timestamp, key, value, headers } = *line;
         let parts = [key, value];
         if self
             .requests
@@ -93,7 +94,7 @@ impl Encoder {
         let headers =
             headers.iter().map(|it| (it.name.to_vec(), it.value.map(<[u8]>::to_vec))).collect();
         let parts = parts.map(|part| part.map(Bytes::copy_from_slice));
-        self.held.push(Held { number, input_bytes, timestamp, parts, headers });
+        self.held.push(Held { number, input_bytes, partition, timestamp, parts, headers });
         self.held_bytes += input_bytes;
         if self.held.len() < HELD_LINES_MAX && self.held_bytes < HELD_BYTES_MAX {
             Ok(())
@@ -103,7 +104,7 @@ impl Encoder {
     }
 
     /// Sends the held lines, up to the first that does not fit its schema.
-    pub(super) fn flush(&mut self, outlet: &mut Outlet) -> Result<(), Stopped> {
+    pub(super) fn flush(&mut self, outlet: &mut dyn Sink) -> Result<(), Stopped> {
         let (mut held, mut failure) = (std::mem::take(&mut self.held), None);
         self.held_bytes = 0;
         for (part, request) in &self.requests {
@@ -115,7 +116,8 @@ impl Encoder {
                 held.truncate(place);
             }
         }
-        for Held { number, input_bytes, timestamp, parts: [key, value], headers } in held {
+        for Held { number, input_bytes, partition, timestamp, parts: [key, value], headers } in held
+        {
             let headers: Vec<_> = headers
                 .iter()
                 .map(|(name, value)| Header { name, value: value.as_deref() })
@@ -123,17 +125,13 @@ impl Encoder {
             let line = Line {
                 number,
                 input_bytes,
+                partition,
                 timestamp,
                 key: key.as_deref(),
                 value: value.as_deref(),
                 headers: &headers,
             };
-            outlet.push(&line).map_err(|stopped| match stopped {
-                Stopped::BadLine(reason) => {
-                    Stopped::Failed(Failure::Records(format!("line {number}: {reason}")))
-                }
-                other => other,
-            })?;
+            outlet.push(&line).map_err(|stopped| stopped.on_line(number))?;
         }
         failure.map_or(Ok(()), |reason| Err(Stopped::Failed(Failure::Records(reason))))
     }

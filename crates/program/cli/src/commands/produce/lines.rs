@@ -1,4 +1,4 @@
-//! The input, cut into lines.
+//! The input, cut into lines or JSON values.
 //!
 //! One thread reads, another cuts and sends, so that neither waits for the other. When the input pauses, the deliveries
 //! so far are handed over: a person typing sees a failure at once.
@@ -10,8 +10,11 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
+use super::arguments::InputFormat;
+use super::documents::Cutter;
 use super::outlet::Stopped;
 use super::records::Records;
+use super::text;
 use crate::client::Failure;
 
 /// Bytes read at a time.
@@ -60,7 +63,7 @@ impl Input {
 }
 
 /// Sends every line of the input. Ends early, without an error of its own, when a delivery has failed.
-pub(super) fn read_all(input: Input, mut records: Records) -> Result<(), Failure> {
+pub(super) fn read_all(input: Input, mut records: Records<'_>) -> Result<(), Failure> {
     let (chunks, incoming) = sync_channel(CHUNKS_AHEAD_MAX);
     let (used, spare) = sync_channel(CHUNKS_AHEAD_MAX + 2);
     thread::Builder::new()
@@ -82,28 +85,37 @@ pub(super) fn read_all(input: Input, mut records: Records) -> Result<(), Failure
 fn send_chunks(
     incoming: &Receiver<Chunk>,
     used: &SyncSender<Vec<u8>>,
-    records: &mut Records,
+    records: &mut Records<'_>,
 ) -> Result<(), Stopped> {
-    let mut splitter = Splitter::default();
+    use InputFormat::{Csv, Documents, Json, Kcat, Raw, Rpk, Text, Whole};
+    let (mut splitter, mut cutter, mut is_first) = (Splitter::default(), Cutter::default(), true);
     while let Some(chunk) = next_chunk(incoming, records)? {
         let chunk = chunk.map_err(|error| Stopped::Failed(error.into()))?;
-        if records.is_one() {
-            splitter.gather(&chunk)?
-        } else {
-            splitter.split(&chunk, |line| records.push(line, true))?
+        match records.format {
+            Whole => splitter.gather(&chunk)?,
+            Text | Raw | Json | Csv => splitter.split(&chunk, |line| records.push(line, true))?,
+            Documents | Kcat | Rpk => {
+                let json = if is_first { text::without_mark(&chunk) } else { Ok(&chunk[..]) };
+                cutter.cut(json.map_err(Stopped::BadLine)?, |it| records.push_document(&it))?;
+            }
         }
+        is_first = false;
         // No room means that enough spare buffers are around.
         let _ = used.try_send(chunk);
     }
-    if records.is_one() {
-        records.push(&splitter.begun, false)
-    } else {
-        splitter.finish(|line| records.push(line, false))
+    match records.format {
+        Whole => records.push(&splitter.begun, false)?,
+        Text | Raw | Json | Csv => splitter.finish(|line| records.push(line, false))?,
+        Documents | Kcat | Rpk => cutter.finish(|it| records.push_document(&it))?,
     }
+    records.finish()
 }
 
 /// The next chunk; flushes when none comes for a while. `None` at the end of the input.
-fn next_chunk(incoming: &Receiver<Chunk>, records: &mut Records) -> Result<Option<Chunk>, Stopped> {
+fn next_chunk(
+    incoming: &Receiver<Chunk>,
+    records: &mut Records<'_>,
+) -> Result<Option<Chunk>, Stopped> {
     match incoming.recv_timeout(LINGER) {
         Ok(chunk) => Ok(Some(chunk)),
         Err(RecvTimeoutError::Disconnected) => Ok(None),

@@ -1,11 +1,13 @@
 //! Passes records from the thread that splits lines to the producer, and their deliveries to `receipts`.
 
+use std::fmt::Display;
+
 use thalweg_client::{Delivery, ErrorKind, Header, Producer, Topic};
 use thalweg_types::Timestamp;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::turns::Turns;
+use super::placement::Placement;
 use crate::client::Failure;
 
 /// Deliveries that are handed over together.
@@ -15,10 +17,12 @@ const RUN_LENGTH_MAX: usize = 1_024;
 const RUNS_AHEAD_MAX: usize = 256;
 
 /// A line of the input, as the record that it stands for.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Line<'a> {
     pub(super) number: u64,
     pub(super) input_bytes: u64,
+    /// Set only with `--keep-partitions`.
+    pub(super) partition: Option<i32>,
     /// `None` stands for the present time.
     pub(super) timestamp: Option<Timestamp>,
     pub(super) key: Option<&'a [u8]>,
@@ -44,43 +48,65 @@ pub(super) enum Stopped {
     Failed(Failure),
 }
 
+/// Takes the records of the input.
+pub(super) trait Sink {
+    fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped>;
+
+    /// The input has paused or ended.
+    fn flush(&mut self) -> Result<(), Stopped>;
+}
+
 pub(super) struct Outlet {
     producer: Producer,
     topic: Topic,
-    partition: Option<i32>,
-    turns: Turns,
+    placement: Placement,
     runtime: Handle,
     run: Vec<Taken>,
     runs: mpsc::Sender<Vec<Taken>>,
+}
+
+impl Line<'_> {
+    /// Of the key, the value and the headers.
+    pub(super) fn content_bytes(&self) -> usize {
+        let headers = self.headers.iter().flat_map(|header| [Some(header.name), header.value]);
+        headers.chain([self.key, self.value]).flatten().map(<[u8]>::len).sum()
+    }
+}
+
+impl Stopped {
+    /// For an invalid line that need not be the one that is being read.
+    pub(super) fn at(line_number: u64, reason: impl Display) -> Self {
+        Self::Failed(Failure::Records(format!("line {line_number}: {reason}")))
+    }
+
+    /// Gives a bad line its number.
+    pub(super) fn on_line(self, line_number: u64) -> Self {
+        match self {
+            Self::BadLine(reason) => Self::at(line_number, reason),
+            other => other,
+        }
+    }
 }
 
 impl Outlet {
     pub(super) fn new(
         producer: Producer,
         topic: Topic,
-        partition: Option<i32>,
-        turns: Turns,
+        placement: Placement,
     ) -> (Self, mpsc::Receiver<Vec<Taken>>) {
         let (runs, taken) = mpsc::channel(RUNS_AHEAD_MAX);
         (
-            Self {
-                producer,
-                topic,
-                partition,
-                turns,
-                runtime: Handle::current(),
-                run: Vec::new(),
-                runs,
-            },
+            Self { producer, topic, placement, runtime: Handle::current(), run: Vec::new(), runs },
             taken,
         )
     }
+}
 
+impl Sink for Outlet {
     /// Blocks while the producer's memory is full.
-    pub(super) fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped> {
+    fn push(&mut self, line: &Line<'_>) -> Result<(), Stopped> {
         let topic = &self.topic;
-        let partition =
-            self.partition.or_else(|| line.key.is_none().then(|| self.turns.partition_for(line)));
+        let partition = self.placement.partition_for(line);
         let record = || {
             let mut record = topic.encoded(line.key, line.value);
             if let Some(partition) = partition {
@@ -104,9 +130,9 @@ impl Outlet {
         if self.run.len() == RUN_LENGTH_MAX { hand_over(&mut self.run, &self.runs) } else { Ok(()) }
     }
 
-    /// The input has paused or ended, so the open batches leave as they are.
-    pub(super) fn flush(&mut self) -> Result<(), Stopped> {
-        self.turns.end_turn();
+    /// The open batches leave as they are.
+    fn flush(&mut self) -> Result<(), Stopped> {
+        self.placement.end_turn();
         hand_over(&mut self.run, &self.runs)
     }
 }

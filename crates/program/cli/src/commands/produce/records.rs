@@ -1,71 +1,68 @@
-//! Lines to records, by the format of the input.
+//! Lines and JSON values to records, by the format of the input.
 
 use std::ops::Range;
 
 use memchr::memmem;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde_json::Value;
 use thalweg_client::Header;
 use thalweg_notation::record_json::{self, Invalid, Parsed};
 
 use super::arguments::{InputFormat, Produce};
+use super::csv::Csv;
+use super::documents::{self, Document};
 use super::encoder::Encoder;
-use super::outlet::{Line, Outlet, Stopped};
-use super::text::Text;
-use crate::arguments::values;
+use super::outlet::{Line, Sink, Stopped};
+use super::text::{self, Text};
+use super::warnings::Warnings;
+use super::{dumps, guess};
 
 /// As seconds, these are the years from 1973 on. As milliseconds, they are the first months of 1970.
 const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
 
-pub(super) struct Records {
-    format: InputFormat,
-    key_separator: Option<memmem::Finder<'static>>,
-    key: Option<String>,
-    is_tombstone: bool,
-    /// Headers that are added to every record, after its own.
-    headers: Vec<values::Header>,
+const IGNORED_PARTITION: &str = "has a `partition`, which is ignored without --keep-partitions; a record's key chooses its partition";
+
+pub(super) struct Records<'a> {
+    pub(super) format: InputFormat,
+    arguments: &'a Produce,
+    /// `None` if the topic may not exist yet.
+    partition_count: Option<usize>,
+    key_separator: Option<memmem::Finder<'a>>,
     text: Text,
+    csv: Csv,
+    /// The start of the first line of text, until the second shows what the input is.
+    first_line: Option<String>,
     line_number: u64,
-    has_warned_of_seconds: bool,
-    has_warned_of_separator: bool,
-    /// Set until a warning is given, if records can land in another partition than their line names.
-    partition_member: Option<memmem::Finder<'static>>,
-    outlet: Outlet,
-    encoder: Option<Encoder>,
+    /// Of the input since the last record.
+    input_bytes: u64,
+    warnings: Warnings,
+    sink: &'a mut dyn Sink,
+    encoder: Option<&'a mut Encoder>,
 }
 
-impl Records {
+impl<'a> Records<'a> {
     pub(super) fn new(
-        arguments: &Produce,
-        partition_count: usize,
-        outlet: Outlet,
-        encoder: Option<Encoder>,
+        arguments: &'a Produce,
+        partition_count: Option<usize>,
+        sink: &'a mut dyn Sink,
+        encoder: Option<&'a mut Encoder>,
+        warnings: Warnings,
     ) -> Self {
-        let separator = arguments.key_separator.as_ref();
+        let has_no_input = arguments.tombstone && arguments.record_key.is_some();
         Self {
-            format: if arguments.tombstone && arguments.record_key.is_some() {
-                InputFormat::Whole
-            } else {
-                arguments.input
-            },
-            key: arguments.record_key.clone(),
-            is_tombstone: arguments.tombstone,
-            key_separator: separator.map(|text| memmem::Finder::new(&text.0).into_owned()),
-            headers: arguments.headers.clone(),
+            format: if has_no_input { InputFormat::Whole } else { arguments.input },
+            arguments,
+            partition_count,
+            key_separator: arguments.key_separator.as_ref().map(|it| memmem::Finder::new(&it.0)),
             text: Text::default(),
+            csv: Csv::new(arguments),
+            first_line: None,
             line_number: 1,
-            has_warned_of_seconds: false,
-            has_warned_of_separator: false,
-            partition_member: (arguments.partition.is_none() && partition_count > 1)
-                .then(|| memmem::Finder::new(r#""partition""#)),
-            outlet,
+            input_bytes: 0,
+            warnings,
+            sink,
             encoder,
         }
-    }
-
-    /// Whether all of the input makes one record, even if it is empty.
-    pub(super) fn is_one(&self) -> bool {
-        self.format == InputFormat::Whole
     }
 
     /// Takes a line without its newline, which the last one may lack.
@@ -73,95 +70,59 @@ impl Records {
         let number = self.line_number;
         let content = match self.format {
             InputFormat::Raw | InputFormat::Whole => bytes,
-            InputFormat::Text | InputFormat::Json => {
-                self.text.content(number, bytes).map_err(Stopped::BadLine)?
-            }
+            _ => self.text.content(number, bytes).map_err(Stopped::BadLine)?,
         };
-        let common = self.headers.iter().map(|header| Header {
-            name: header.name.as_bytes(),
-            value: Some(header.value.as_bytes()),
-        });
-        let input_bytes = bytes.len() as u64 + u64::from(had_newline);
-        let line = Line { number, input_bytes, ..Line::default() };
+        self.input_bytes += bytes.len() as u64 + u64::from(had_newline);
         match self.format {
             InputFormat::Json if content.trim_ascii().is_empty() => {}
             InputFormat::Json => {
-                let Parsed { timestamp, key, value, headers } =
-                    parse_json(content).map_err(Stopped::BadLine)?;
-                let is_seconds = timestamp.is_some_and(|time| LIKELY_SECONDS.contains(&time.0));
-                if is_seconds && !std::mem::replace(&mut self.has_warned_of_seconds, true) {
-                    eprintln!(
-                        "thalweg: line {number} has a `timestamp_ms` that looks like seconds; it \
-                         is sent as a time in 1970, so retention may delete the record at once"
-                    );
+                let parsed = parse_json(content).map_err(Stopped::BadLine)?;
+                let matters = self.arguments.keep_partitions || self.warns_of_partition();
+                self.send_dumped((parsed, matters.then(|| partition_in(content)).flatten()))?;
+            }
+            InputFormat::Csv => {
+                if let Some((first, object)) = self.csv.push(number, content, &mut self.warnings)? {
+                    self.line_number = first;
+                    self.send_json(object.as_bytes())?;
                 }
-                if self
-                    .partition_member
-                    .take_if(|member| names_partition(member, content))
-                    .is_some()
-                {
-                    eprintln!(
-                        "thalweg: line {number} has a `partition`, which is ignored; a record's key \
-                         or --partition chooses its partition"
-                    );
-                }
-                let own =
-                    headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
-                let headers: Vec<_> = own.chain(common).collect();
-                send(
-                    &mut self.encoder,
-                    &mut self.outlet,
-                    &Line {
-                        timestamp,
-                        key: key.as_deref(),
-                        value: value.as_deref(),
-                        headers: &headers,
-                        ..line
-                    },
-                )?;
             }
             // An empty file, saved with a byte-order mark.
             InputFormat::Text if content.is_empty() && !had_newline => {}
             // A blank line is no JSON.
             InputFormat::Text if content.trim_ascii().is_empty() && self.encoder.is_some() => {}
             // A blank line is no key.
-            InputFormat::Text if content.is_empty() && self.is_tombstone => {}
-            InputFormat::Text | InputFormat::Raw | InputFormat::Whole => {
-                if self.format == InputFormat::Text {
-                    self.text.warn_if_odd(number, content);
-                }
-                let (key, value) = match (self.key.as_deref(), self.is_tombstone) {
-                    (Some(key), is_null) => (Some(key.as_bytes()), (!is_null).then_some(content)),
-                    (None, true) => (Some(content), None),
-                    (None, false) => {
-                        let (key, value) = self.split_key(content);
-                        (key, Some(value))
-                    }
-                };
-                if key.is_none()
-                    && self.key_separator.is_some()
-                    && !std::mem::replace(&mut self.has_warned_of_separator, true)
-                {
-                    eprintln!(
-                        "thalweg: line {number} lacks the --key-separator, so it is sent without a key"
-                    );
-                }
-                let headers: Vec<_> = common.collect();
-                send(
-                    &mut self.encoder,
-                    &mut self.outlet,
-                    &Line { key, value, headers: &headers, ..line },
-                )?;
+            InputFormat::Text if content.is_empty() && self.arguments.tombstone => {}
+            InputFormat::Text => {
+                self.guess_format(content);
+                self.first_line = (number == 1).then(|| guess::start_of(content));
+                text::warn_if_odd(number, content, &mut self.warnings);
+                self.send_plain(content)?;
             }
+            _ => self.send_plain(content)?,
         }
-        self.line_number += 1;
+        self.line_number = number + 1;
         Ok(())
     }
 
+    pub(super) fn push_document(&mut self, document: &Document<'_>) -> Result<(), Stopped> {
+        (self.line_number, self.input_bytes) = (document.line_number, document.input_bytes);
+        let dumped = match self.format {
+            InputFormat::Kcat => dumps::kcat(document)?,
+            InputFormat::Rpk => dumps::rpk(document, &mut self.warnings)?,
+            _ => return self.send_json(&document.compact()?),
+        };
+        self.send_dumped(dumped)
+    }
+
+    /// The input has ended.
+    pub(super) fn finish(&mut self) -> Result<(), Stopped> {
+        self.guess_format(b"");
+        self.csv.finish()
+    }
+
     pub(super) fn flush(&mut self) -> Result<(), Stopped> {
-        let encoded =
-            self.encoder.as_mut().map_or(Ok(()), |encoder| encoder.flush(&mut self.outlet));
-        self.outlet.flush().and(encoded)
+        let encoded = self.encoder.as_mut().map_or(Ok(()), |encoder| encoder.flush(self.sink));
+        self.sink.flush().and(encoded)
     }
 
     /// Of the line that is being read, counted from 1.
@@ -169,41 +130,113 @@ impl Records {
         self.line_number
     }
 
-    fn split_key<'a>(&self, line: &'a [u8]) -> (Option<&'a [u8]>, &'a [u8]) {
-        let Some(separator) = &self.key_separator else { return (None, line) };
-        let Some(end) = separator.find(line) else { return (None, line) };
-        let (key, rest) = line.split_at(end);
-        (Some(key), rest.get(separator.needle().len()..).unwrap_or_default())
+    fn guess_format(&mut self, second_line: &[u8]) {
+        let Some(first) = self.first_line.take() else { return };
+        let second = guess::start_of(second_line);
+        let guessed = guess::json(&first, &second)
+            .or_else(|| guess::by_name(self.arguments.file.as_deref()?))
+            .or_else(|| guess::csv(&first, &second).filter(|_| self.key_separator.is_none()));
+        if let Some(what) = guessed {
+            let sequel = ". Each line is sent as one record; if this is intended, use --input raw";
+            self.warnings.give_with(1, what, sequel);
+        }
+    }
+
+    fn send_plain(&mut self, content: &[u8]) -> Result<(), Stopped> {
+        let fixed_key = self.arguments.record_key.as_deref().map(str::as_bytes);
+        let (key, value) = match &self.key_separator {
+            None if self.arguments.tombstone => (fixed_key.or(Some(content)), None),
+            None => (fixed_key, Some(content)),
+            Some(separator) => match separator.find(content) {
+                Some(end) => (content.get(..end), content.get(end + separator.needle().len()..)),
+                None => {
+                    let what = "lacks the --key-separator, so it is sent without a key";
+                    self.warnings.give(self.line_number, what);
+                    (None, Some(content))
+                }
+            },
+        };
+        self.send(Line { key, value, ..Line::default() })
+    }
+
+    fn send_json(&mut self, value: &[u8]) -> Result<(), Stopped> {
+        let Some(field) = &self.arguments.key_field else { return self.send_plain(value) };
+        let key = documents::key_in(value, field).map_err(Stopped::BadLine)?;
+        self.send(Line { key: Some(&key), value: Some(value), ..Line::default() })
+    }
+
+    fn send_dumped(&mut self, (parsed, named): (Parsed<'_>, Option<i32>)) -> Result<(), Stopped> {
+        let Parsed { timestamp, key, value, headers } = parsed;
+        if timestamp.is_some_and(|time| LIKELY_SECONDS.contains(&time.0)) {
+            let what = "has a timestamp that looks like seconds; it is sent as a time in 1970, so \
+                        retention may delete the record at once";
+            self.warnings.give(self.line_number, what);
+        }
+        let partition = self.kept(named).map_err(Stopped::BadLine)?;
+        let headers = headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });
+        let (key, value, headers) = (key.as_deref(), value.as_deref(), &Vec::from_iter(headers));
+        self.send(Line { partition, timestamp, key, value, headers, ..Line::default() })
+    }
+
+    /// The partition that a record names, if it is to be kept.
+    fn kept(&mut self, named: Option<i32>) -> Result<Option<i32>, String> {
+        if !self.arguments.keep_partitions {
+            if named.is_some() && self.warns_of_partition() {
+                self.warnings.give(self.line_number, IGNORED_PARTITION);
+            }
+            return Ok(None);
+        }
+        let index = named.and_then(|it| usize::try_from(it).ok());
+        let index = index.ok_or("--keep-partitions needs a `partition` with a number from 0")?;
+        match self.partition_count.filter(|count| index >= *count) {
+            Some(count) => {
+                Err(format!("the topic has no partition {index}; it has {count}, numbered from 0"))
+            }
+            None => Ok(named),
+        }
+    }
+
+    fn warns_of_partition(&self) -> bool {
+        let is_chosen = self.arguments.partition.is_some() || self.arguments.partitioner.is_some();
+        !is_chosen && self.partition_count > Some(1) && self.warnings.would_give(IGNORED_PARTITION)
+    }
+
+    /// Adds the record's place in the input, and the headers of `--header` after its own.
+    fn send(&mut self, line: Line<'_>) -> Result<(), Stopped> {
+        let common = self.arguments.headers.iter().map(|header| Header {
+            name: header.name.as_bytes(),
+            value: Some(header.value.as_bytes()),
+        });
+        let headers = &Vec::from_iter(line.headers.iter().copied().chain(common));
+        let input_bytes = std::mem::take(&mut self.input_bytes);
+        let line = Line { number: self.line_number, input_bytes, headers, ..line };
+        match &mut self.encoder {
+            Some(encoder) => encoder.push(&line, self.sink),
+            None => self.sink.push(&line),
+        }
     }
 }
 
-fn send(
-    encoder: &mut Option<Encoder>,
-    outlet: &mut Outlet,
-    line: &Line<'_>,
-) -> Result<(), Stopped> {
-    match encoder {
-        Some(encoder) => encoder.push(line, outlet),
-        None => outlet.push(line),
-    }
-}
-
-/// The search spares most lines a second parse.
-fn names_partition(member: &memmem::Finder<'_>, line: &[u8]) -> bool {
+/// Negative if the field is not a partition's number. The search spares most lines without the field a second parse.
+fn partition_in(line: &[u8]) -> Option<i32> {
     #[derive(Deserialize)]
     struct Place {
-        partition: Option<IgnoredAny>,
+        partition: Option<Value>,
     }
-    member.find(line).is_some()
-        && serde_json::from_slice(line).is_ok_and(|it: Place| it.partition.is_some())
+    memmem::find(line, br#""partition""#)?;
+    let named = serde_json::from_slice::<Place>(line).ok()?.partition?;
+    Some(serde_json::from_value(named).unwrap_or(-1))
 }
 
 fn parse_json(line: &[u8]) -> Result<Parsed<'_>, String> {
-    let line = str::from_utf8(line).map_err(|_| "not UTF-8")?;
-    record_json::parse(line).map_err(|invalid| match invalid {
-        Invalid::UnknownField(_) => {
-            format!("{invalid}; to send each line as a value, leave out --input json")
+    let text = str::from_utf8(line).map_err(|_| Invalid::from("not UTF-8"));
+    text.and_then(record_json::parse).map_err(|invalid| {
+        match (guess::not_an_export(&guess::start_of(line)), &invalid) {
+            (Some(what), _) => format!("{invalid}; it {what}"),
+            (None, Invalid::UnknownField(_)) => {
+                format!("{invalid}; to send each line as a value, leave out --input json")
+            }
+            (None, Invalid::Other(_)) => invalid.to_string(),
         }
-        Invalid::Other(reason) => reason,
     })
 }

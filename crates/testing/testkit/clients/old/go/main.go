@@ -1,7 +1,8 @@
-// Sarama and kafka-go on the command line. The first argument names the library; the rest is the consume verb of ../../README.md.
+// Sarama and kafka-go on the command line. The first argument names the library; the rest is a verb of ../../README.md.
 package main
 
 import (
+	"bufio"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -24,6 +25,10 @@ type reading struct {
 
 func main() {
 	library, verb, args := os.Args[1], os.Args[3], os.Args[4:]
+	if library == "sarama" && verb == "produce" && args[1] == "-1" {
+		produceWithSarama(strings.Split(os.Args[2], ","), args[0])
+		return
+	}
 	if verb != "consume" {
 		check(fmt.Errorf("no such verb: %s", verb))
 	}
@@ -33,6 +38,27 @@ func main() {
 	}
 	time.AfterFunc(patience, func() { check(context.DeadlineExceeded) })
 	map[string]func(reading){"sarama": withSarama, "kafka-go": withKafkaGo}[library](wanted)
+}
+
+// Writes only keys and values, to the partitions that Sarama chooses.
+func produceWithSarama(brokers []string, topic string) {
+	config := sarama.NewConfig()
+	config.Producer.Return.Successes = true
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	producer, err := sarama.NewSyncProducer(brokers, config)
+	check(err)
+	for index, lines := 0, bufio.NewScanner(os.Stdin); lines.Scan(); index++ {
+		fields := strings.Split(lines.Text(), "\t")
+		_, offset, err := producer.SendMessage(&sarama.ProducerMessage{Topic: topic, Key: fromHex(fields[1]), Value: fromHex(fields[2])})
+		check(err)
+		fmt.Println("ack", index, offset)
+	}
+}
+
+func fromHex(text string) sarama.ByteEncoder {
+	value, err := hex.DecodeString(text)
+	check(err)
+	return value
 }
 
 func withSarama(wanted reading) {

@@ -86,7 +86,8 @@ public class Client {
                 String[] fields = line.split("\t", -1);
                 int index = sent.size();
                 sent.add(producer.send(
-                    new ProducerRecord<>(topic, partition, Long.parseLong(fields[0]), fromHex(fields[1]), fromHex(fields[2]), headers(fields[3])),
+                    new ProducerRecord<>(topic, partition < 0 ? null : partition, Long.parseLong(fields[0]),
+                        fromHex(fields[1]), fromHex(fields[2]), headers(fields[3])),
                     (metadata, error) -> {
                         if (error == null) {
                             System.out.println("ack " + index + " " + metadata.offset());

@@ -1,0 +1,166 @@
+//! `erase --record-key`: finds keys in every partition and encoding, and writes each tombstone where its key is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use thalweg_notation::Key;
+use thalweg_proto::common::v1::Header;
+use thalweg_proto::producer::v1 as proto;
+use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_types::TopicName;
+
+use super::arguments::Erase;
+use super::matching::Keys;
+use super::reading::{self, Keyed, Tally};
+use crate::client::{Failure, Server};
+use crate::commands::config;
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
+const TOMBSTONES_PER_CALL: usize = 500;
+/// A serializer may name the key's schema here. Consumers need it to read the tombstone.
+const SCHEMA_HEADER: &str = "__key_schema_id";
+
+/// The keys that the arguments name.
+pub(super) struct Wanted {
+    keys: Keys,
+    field: Option<String>,
+    /// Whether any is given as text, and so could hide in a format that is unknown.
+    has_text: bool,
+    /// The numbers of those that no record has had so far.
+    pub(super) unseen: BTreeSet<usize>,
+}
+
+/// What one topic has of the wanted keys.
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) values: Tally,
+    /// The keys of those values by partition, each with its [`SCHEMA_HEADER`].
+    places: BTreeMap<i32, BTreeMap<Bytes, Vec<Header>>>,
+    alike: Tally,
+    undecoded: Tally,
+}
+
+impl Wanted {
+    /// `None` if the arguments name no key.
+    pub(super) fn of(arguments: &Erase) -> Result<Option<Self>, Failure> {
+        let mut given = arguments.record_keys.clone();
+        if let Some(path) = &arguments.keys_from {
+            let bad = |why: String| Failure::Usage(format!("{}: {why}", path.display()));
+            let text = thalweg_settings::text::read(path, FILE_BYTES_MAX);
+            let text = text.map_err(|error| bad(error.to_string()))?;
+            for (line, number) in text.lines().map(str::trim).zip(1..).filter(|it| !it.0.is_empty())
+            {
+                given.push(line.parse().map_err(|why| bad(format!("line {number}: {why}")))?);
+            }
+            if given.len() == arguments.record_keys.len() {
+                return Err(bad("it has no key".to_owned()));
+            }
+        }
+        let mut keys = Keys::default();
+        for Key { bytes, is_text } in &given {
+            keys.add(bytes.clone().into(), str::from_utf8(bytes).ok().filter(|_| *is_text));
+        }
+        Ok((!given.is_empty()).then(|| Self {
+            keys,
+            field: arguments.key_field.clone(),
+            has_text: given.iter().any(|key| key.is_text),
+            unseen: (0..given.len()).collect(),
+        }))
+    }
+
+    pub(super) async fn find(
+        &mut self,
+        server: &Server,
+        topic: &TopicName,
+    ) -> Result<Found, Failure> {
+        let (mut found, field) = (Found::default(), self.field.as_deref());
+        let take = |it: Keyed| {
+            let same = self.keys.same(&it.key, it.text(), field);
+            for number in &same {
+                self.unseen.remove(number);
+            }
+            if it.record.value.is_none() {
+                return Ok(());
+            }
+            if !same.is_empty() {
+                found.add(it);
+            } else if !self.keys.alike(&it.key, it.text(), field).is_empty() {
+                found.alike.add(&it);
+            } else if self.has_text && it.text().is_none() {
+                found.undecoded.add(&it);
+            }
+            Ok(())
+        };
+        reading::each(server, topic, (Vec::new(), ""), take).await?;
+        Ok(found)
+    }
+}
+
+impl Found {
+    /// Fails if tombstones would remove nothing.
+    pub(super) async fn check_policy(
+        &self,
+        server: &Server,
+        topic: &TopicName,
+    ) -> Result<(), Failure> {
+        match self.values.in_words() {
+            Some(records) if !config::is_compacted(&config::of_topic(server, topic).await?) => {
+                Err(Failure::Usage(format!(
+                    "nothing was erased: topic {topic} is not compacted, so it cannot drop single \
+                     keys. They have {records}. `thalweg topic delete-records` deletes all records \
+                     before an offset, and cleanup.policy=compact,delete all but the last of each key"
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) async fn delete(self, server: &Server, topic: &TopicName) -> Result<(), Failure> {
+        let tombstone =
+            |(key, headers)| proto::Record { key: Some(key), headers, ..Default::default() };
+        for (partition, keys) in self.places {
+            for some in Vec::from_iter(keys.into_iter().map(tombstone)).chunks(TOMBSTONES_PER_CALL)
+            {
+                let records = proto::Records { records: some.to_vec() };
+                let request = proto::ProduceRequest {
+                    topic: topic.to_string(),
+                    partition: Some(partition),
+                    acks: proto::Acks::All.into(),
+                    payload: Some(proto::produce_request::Payload::Records(records)),
+                    ..Default::default()
+                };
+                let written =
+                    server.answer(ProducerClient::new(server.channel()).produce(request).await)?;
+                if let Some(error) = written.partitions.into_iter().find_map(|it| it.error) {
+                    return Err(Failure::refused(
+                        format!("a tombstone for {topic}-{partition}"),
+                        error,
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The records that are left alone, although they may belong to the keys.
+    pub(super) fn doubts(&self) -> impl Iterator<Item = String> {
+        let alike = self.alike.in_words().map(|records| {
+            format!("a similar key has {records}; if it is meant, name it too, or use --key-field")
+        });
+        let undecoded = self.undecoded.in_words().map(|records| {
+            format!("keys that cannot be decoded have {records}; name such keys as hex:BYTES")
+        });
+        alike.into_iter().chain(undecoded)
+    }
+
+    fn add(&mut self, keyed: Keyed) {
+        self.values.add(&keyed);
+        let headers = keyed.record.headers.into_iter().filter(|it| it.key == SCHEMA_HEADER);
+        let copied =
+            |it: Header| Header { value: it.value.as_deref().map(Bytes::copy_from_slice), ..it };
+        self.places
+            .entry(keyed.partition)
+            .or_default()
+            .insert(keyed.key, headers.map(copied).collect());
+    }
+}

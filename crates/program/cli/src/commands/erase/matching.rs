@@ -1,0 +1,145 @@
+//! When two keys mean the same, although their bytes differ.
+//!
+//! Keys are the *same* if they say the same: `42` as text, as a JSON string, as a 64-bit integer, or in any version of a schema. They are
+//! *alike* if one says more than the other, as after a field was added to the schema. Only a person can tell whether those are the same.
+
+use std::collections::{BTreeMap, HashMap};
+
+use bytes::Bytes;
+use serde_json::value::RawValue;
+
+/// Objects that are nested deeper are compared as they are written.
+const DEPTH_MAX: usize = 8;
+/// A topic's keys have a few shapes. If they have more, the indexes are built again as they are needed.
+const SHAPES_MAX: usize = 16;
+
+/// The fields of an object, each with its [`meaning`].
+type Fields = BTreeMap<String, String>;
+/// The sorted names of an object's fields.
+type Shape = Vec<String>;
+/// The numbers of keys, by what they have in common.
+type Index<K> = HashMap<K, Vec<usize>>;
+
+/// Keys to look for. They are numbered in the order in which they were added.
+#[derive(Default)]
+pub(super) struct Keys {
+    count: usize,
+    by_bytes: Index<Bytes>,
+    by_meaning: Index<String>,
+    objects: Vec<(usize, Fields)>,
+    /// For each shape that was looked up: the objects with more or fewer fields, by the values of the common ones.
+    by_shape: HashMap<Shape, HashMap<Shape, Index<Vec<String>>>>,
+}
+
+impl Keys {
+    /// All keys are added before the first is looked up.
+    pub(super) fn add(&mut self, bytes: Bytes, text: Option<&str>) {
+        self.by_bytes.entry(bytes).or_default().push(self.count);
+        if let Some(text) = text {
+            self.by_meaning.entry(meaning(text, 0)).or_default().push(self.count);
+            self.objects.extend(fields(text, 0).map(|it| (self.count, it)));
+        }
+        self.count += 1;
+    }
+
+    /// With `field`, an object also stands for the value of that field. A number may be returned twice.
+    pub(super) fn same(&self, bytes: &[u8], text: Option<&str>, field: Option<&str>) -> Vec<usize> {
+        let part = text.zip(field).and_then(|(text, field)| fields(text, 0)?.remove(field));
+        let meanings = text.map(|it| meaning(it, 0)).into_iter().chain(part);
+        let found = meanings.filter_map(|it| self.by_meaning.get(&it));
+        found.chain(self.by_bytes.get(bytes)).flatten().copied().collect()
+    }
+
+    /// An object that has `field` is decided by it, and so is never alike.
+    pub(super) fn alike(
+        &mut self,
+        bytes: &[u8],
+        text: Option<&str>,
+        field: Option<&str>,
+    ) -> Vec<usize> {
+        let Some(own) = text.and_then(|it| fields(it, 0)) else {
+            // The bytes of an integer can happen to be letters.
+            let short = bytes.try_into().map(|it| i64::from(i32::from_be_bytes(it)));
+            let number = short.or_else(|_| bytes.try_into().map(i64::from_be_bytes)).ok();
+            return number
+                .and_then(|it| self.by_meaning.get(&it.to_string()).cloned())
+                .unwrap_or_default();
+        };
+        if field.is_some_and(|field| own.contains_key(field)) {
+            return Vec::new();
+        }
+        if self.by_shape.len() > SHAPES_MAX {
+            self.by_shape.clear();
+        }
+        let shape = own.keys().cloned().collect();
+        let indexes =
+            self.by_shape.entry(shape).or_insert_with(|| overlapping(&self.objects, &own));
+        let objects = indexes.iter().filter_map(|(common, index)| index.get(&values(&own, common)));
+        let parts = own.values().filter_map(|value| self.by_meaning.get(value));
+        objects.chain(parts).flatten().copied().collect()
+    }
+}
+
+fn overlapping(objects: &[(usize, Fields)], own: &Fields) -> HashMap<Shape, Index<Vec<String>>> {
+    let mut indexes = HashMap::<_, Index<_>>::new();
+    for (number, other) in objects {
+        let common = Shape::from_iter(other.keys().filter(|it| own.contains_key(*it)).cloned());
+        if !common.is_empty() && common.len() == own.len().min(other.len()) {
+            let values = values(other, &common);
+            indexes.entry(common).or_default().entry(values).or_default().push(*number);
+        }
+    }
+    indexes
+}
+
+fn values(fields: &Fields, names: &[String]) -> Vec<String> {
+    names.iter().filter_map(|name| fields.get(name).cloned()).collect()
+}
+
+/// A string loses its quotes, and an object its blanks and the order of its fields. Numbers keep every digit.
+fn meaning(text: &str, depth: usize) -> String {
+    let string = || text.starts_with('"').then(|| serde_json::from_str(text).ok())?;
+    let object = fields(text, depth).map(|fields| format!("{fields:?}"));
+    object.or_else(string).unwrap_or_else(|| text.to_owned())
+}
+
+fn fields(text: &str, depth: usize) -> Option<Fields> {
+    let text = Some(text).filter(|it| it.starts_with('{') && depth < DEPTH_MAX)?;
+    let raw: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
+    Some(raw.into_iter().map(|(name, json)| (name, meaning(json.get(), depth + 1))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_the_same_or_alike_by_what_they_say() {
+        for (wanted, found, field, expected) in [
+            ("ann", r#""\u0061nn""#, None, "same"),
+            ("ann", "anna", None, "other"),
+            ("7", "07", None, "other"),
+            ("1633837924", "abcd", None, "alike"),
+            (r#"{"a": 1, "b": {"c": "x"}}"#, r#"{"b":{"c":"x"},"a":1}"#, None, "same"),
+            (r#"{"a":18446744073709551617}"#, r#"{"a":18446744073709551618}"#, None, "other"),
+            (r#"{"id":7}"#, r#"{"id":7,"shop":1}"#, None, "alike"),
+            (r#"{"id":7,"shop":1}"#, r#"{"id":7}"#, None, "alike"),
+            (r#"{"id":7,"shop":1}"#, r#"{"id":8,"shop":1}"#, None, "other"),
+            ("7", r#"{"id":7,"shop":1}"#, None, "alike"),
+            ("7", r#"{"id":7,"shop":1}"#, Some("id"), "same"),
+            ("7", r#"{"id":7,"shop":1}"#, Some("Id"), "alike"),
+            ("7", r#"{"id":8,"shop":7}"#, Some("id"), "other"),
+        ] {
+            let mut keys = Keys::default();
+            keys.add(wanted.into(), Some(wanted));
+            let same = keys.same(found.as_bytes(), Some(found), field);
+            let verdict = match (same.len(), keys.alike(found.as_bytes(), Some(found), field).len())
+            {
+                (0, 0) => "other",
+                (0, _) => "alike",
+                _ => "same",
+            };
+            assert_eq!(verdict, expected, "{wanted} and {found}");
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! CSV with a header. Each row becomes a JSON object with the header's names.
+//!
+//! Nothing is guessed but the separator, and that only if the header has one kind. A cell stays text unless its column is named as typed,
+//! because `007` and `1.10` would not survive as numbers.
+
+use std::collections::BTreeSet;
+
+use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::arguments::Produce;
+use super::lines::LINE_BYTES_MAX;
+use super::outlet::Stopped;
+use super::warnings::Warnings;
+
+pub(super) const SEPARATORS: [u8; 4] = *b",;\t|";
+
+#[derive(Default)]
+pub(super) struct Csv {
+    /// `None` until the header is read, and afterwards if it has one column.
+    separator: Option<u8>,
+    typed_columns: Vec<String>,
+    /// Made when the header begins.
+    reader: Option<Box<Reader>>,
+    /// A spreadsheet may add columns without a name or content.
+    names: Vec<String>,
+    row: Row,
+}
+
+/// The row that is being read.
+#[derive(Default)]
+struct Row {
+    line_number: u64,
+    text: String,
+    cells: Vec<String>,
+    begun_cell: Vec<u8>,
+}
+
+impl Csv {
+    pub(super) fn new(arguments: &Produce) -> Self {
+        Self {
+            separator: arguments.csv_separator.as_ref().and_then(|it| it.0.first().copied()),
+            typed_columns: arguments.typed_columns.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Takes a line without its newline. If that ends a row with content, returns the row's first line number and its object.
+    pub(super) fn push(
+        &mut self,
+        line_number: u64,
+        line: &[u8],
+        warnings: &mut Warnings,
+    ) -> Result<Option<(u64, String)>, Stopped> {
+        if self.row.text.is_empty() {
+            self.row.line_number = line_number;
+        }
+        let first = self.row.line_number;
+        let object = self.read(line, warnings).map_err(|reason| Stopped::at(first, reason))?;
+        Ok(object.map(|object| (first, object)))
+    }
+
+    pub(super) fn finish(&self) -> Result<(), Stopped> {
+        if self.row.text.is_empty() {
+            Ok(())
+        } else {
+            Err(Stopped::at(self.row.line_number, "a quote is never closed"))
+        }
+    }
+
+    fn read(&mut self, line: &[u8], warnings: &mut Warnings) -> Result<Option<String>, String> {
+        let line = str::from_utf8(line).map_err(|_| "not UTF-8: save the file as CSV in UTF-8")?;
+        let line = line.trim_end_matches('\r');
+        if self.row.text.is_empty() && line.trim().is_empty() {
+            return Ok(None);
+        }
+        if self.reader.is_none() {
+            // Excel reads and some programs write this line above the header.
+            if let [b's', b'e', b'p', b'=', separator] = line.as_bytes() {
+                self.separator.get_or_insert(*separator);
+                return Ok(None);
+            }
+            if self.separator.is_none() {
+                self.separator = separator_of(line)?;
+            }
+        }
+        let separator = self.separator.unwrap_or(b',');
+        let new = || Box::new(ReaderBuilder::new().delimiter(separator).build());
+        if !self.row.read(self.reader.get_or_insert_with(new), line)? {
+            return Ok(None);
+        }
+        let row = std::mem::take(&mut self.row);
+        row.check_quotes()?;
+        if row.cells.iter().all(|cell| cell.trim().is_empty()) {
+            Ok(None)
+        } else if self.names.is_empty() {
+            self.take_header(&row, warnings).map(|()| None)
+        } else {
+            self.object(&row, warnings).map(Some)
+        }
+    }
+
+    fn take_header(&mut self, row: &Row, warnings: &mut Warnings) -> Result<(), String> {
+        self.names = row.cells.iter().map(|name| name.trim().to_owned()).collect();
+        while self.names.pop_if(|name| name.is_empty()).is_some() {}
+        let mut seen = BTreeSet::new();
+        if let Some(name) = self.names.iter().find(|it| !it.is_empty() && !seen.insert(*it)) {
+            return Err(format!("the header has two columns named {name:?}"));
+        }
+        if let Some(name) = self.typed_columns.iter().find(|it| !seen.contains(it)) {
+            return Err(format!("the header lacks {name:?} of --typed-columns"));
+        }
+        if self.names.iter().any(|name| name.parse::<f64>().is_ok()) {
+            warnings.give(row.line_number, "has a number, but is taken for the header");
+        }
+        Ok(())
+    }
+
+    fn object(&self, row: &Row, warnings: &mut Warnings) -> Result<String, String> {
+        const HEADER_FIRST: &str = "the first row must be the header, and name every column";
+        let (cells, count) = (&row.cells, self.names.len());
+        if self.separator.is_none() && separator_of(&row.text) != Ok(None) {
+            return Err(format!(
+                "this row has a separator, and the first has none; {HEADER_FIRST}. For a single \
+                 column, give --csv-separator"
+            ));
+        }
+        if cells.len() < count {
+            return Err(format!("the header has {count} columns, and this row {}", cells.len()));
+        }
+        let is_name =
+            |(cell, name): (&String, &String)| cell.trim_start_matches('\u{feff}') == name;
+        if cells.iter().zip(&self.names).all(is_name) {
+            warnings.give(row.line_number, "repeats the header, and is sent as a record");
+        }
+        let mut fields = Vec::with_capacity(count);
+        for (index, cell) in cells.iter().enumerate() {
+            let json = |text: &str| Value::from(text).to_string();
+            match self.names.get(index).filter(|name| !name.is_empty()) {
+                Some(name) if self.typed_columns.contains(name) => {
+                    fields.push(format!("{}:{}", json(name), typed(name, cell)?));
+                }
+                Some(name) => {
+                    if cell.trim() != cell {
+                        warnings.give(row.line_number, "has blanks around a cell, which are kept");
+                    }
+                    fields.push(format!("{}:{}", json(name), json(cell)));
+                }
+                None if cell.trim().is_empty() => {}
+                None => {
+                    return Err(format!(
+                        "column {} has no name; {HEADER_FIRST}, and a cell with a separator needs quotes",
+                        index + 1
+                    ));
+                }
+            }
+        }
+        Ok(format!("{{{}}}", fields.join(",")))
+    }
+}
+
+impl Row {
+    /// Returns whether the row has ended.
+    fn read(&mut self, reader: &mut Reader, line: &str) -> Result<bool, String> {
+        let start = self.text.len();
+        if start + line.len() > LINE_BYTES_MAX {
+            return Err(format!("a quote is not closed within {LINE_BYTES_MAX} bytes"));
+        }
+        self.text.extend([line, "\n"]);
+        let (mut rest, mut buffer) = (&self.text.as_bytes()[start..], [0; 256]);
+        while !rest.is_empty() {
+            let (result, read, written) = reader.read_field(rest, &mut buffer);
+            rest = &rest[read..];
+            self.begun_cell.extend_from_slice(&buffer[..written]);
+            let ReadFieldResult::Field { record_end } = result else { continue };
+            self.cells.push(String::from_utf8_lossy(&self.begun_cell).into_owned());
+            self.begun_cell.clear();
+            match (record_end, rest) {
+                (false, _) => {}
+                (true, []) => return Ok(true),
+                (true, _) => {
+                    return Err("a row ends in CR alone: save the file with LF or CRLF".into());
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// The parser accepts any input. So a stray quote would join rows, up to the next quote.
+    fn check_quotes(&self) -> Result<(), String> {
+        let mut rest = self.text.as_str();
+        for (cell, column) in self.cells.iter().zip(1..) {
+            let behind = if rest.starts_with('"') {
+                rest.strip_prefix(&format!("\"{}\"", cell.replace('"', "\"\"")))
+            } else {
+                rest.get(cell.len()..)
+            };
+            rest = behind.and_then(|it| it.get(1..)).ok_or_else(|| {
+                format!("column {column} goes on after its closing quote; write a quote in a cell as \"\"")
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// The one kind of separator that stands outside quotes.
+fn separator_of(line: &str) -> Result<Option<u8>, String> {
+    let is_used = |it: &u8| line.split('"').step_by(2).any(|part| part.as_bytes().contains(it));
+    let mut used = SEPARATORS.into_iter().filter(is_used);
+    match (used.next(), used.next()) {
+        (Some(one), Some(other)) => Err(format!(
+            "the header has both {:?} and {:?}; choose one with --csv-separator",
+            char::from(one),
+            char::from(other)
+        )),
+        (only, _) => Ok(only),
+    }
+}
+
+/// The JSON of a cell in one of `--typed-columns`.
+fn typed(name: &str, cell: &str) -> Result<String, String> {
+    // Spreadsheets write TRUE and FALSE.
+    let json = cell.trim().to_ascii_lowercase();
+    if json.is_empty() {
+        Ok("null".to_owned())
+    } else if !json.starts_with(['"', '[', '{'])
+        && serde_json::from_str::<IgnoredAny>(&json).is_ok()
+    {
+        Ok(json)
+    } else {
+        Err(format!(
+            "column {name:?} has \"{cell:.100}\", and not true, false or a number such as -1234.5"
+        ))
+    }
+}

@@ -1,0 +1,139 @@
+//! The files that people bring to `produce`: CSV, JSON documents, and other tools' dumps.
+
+use thalweg_testkit::{Finished, finish, kcat};
+
+use crate::shell::{Shell, assert_says};
+
+const RPK: &str = r#"{
+  "topic": "old",
+  "key": "k",
+  "value": "\u003ca\\ufffd",
+  "headers": [{"key": "h", "value": "1"}],
+  "timestamp": 1700000000000,
+  "partition": 2,
+  "offset": 5
+}
+{"topic":"old","key":"k","timestamp":1700000000001,"partition":2,"offset":6}
+"#;
+
+fn produce(shell: &Shell, arguments: &str, content: impl AsRef<[u8]>) -> Finished {
+    let file = tempfile::NamedTempFile::new().expect("a temporary file");
+    std::fs::write(&file, content).expect("the file is ours");
+    finish(shell.command(&format!("produce {arguments}")).arg("--file").arg(file.path()), b"")
+}
+
+#[test]
+fn csv_as_spreadsheets_save_it_and_json_in_any_layout_give_the_same_records() {
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
+    shell.ok("topic create t");
+    let clean = "id,note,n\n007,\"a,;\n\n\"\"b\"\"\",1.50\n8,Zürich,\n";
+    let saved =
+        "\u{feff};;;\r\nid;note;n;\r\n007;\"a,;\r\n\r\n\"\"b\"\"\";1.50;\r\n;;;\r\n\r\n8;Zürich;;";
+    let tabs = "sep=\t\n\"id\"\tnote\tn\n\"007\"\t\"a,;\n\n\"\"b\"\"\"\t1.50\n8\tZürich\t\"\"\n\n";
+    let (one, two) = (
+        r#"{"id":"007","note":"a,;\n\n\"b\"","n":1.50}"#,
+        r#"{"id":"8","note":"Zürich","n":null}"#,
+    );
+    let list = format!("\u{feff}[{one}, {two}]").replace("\":", "\":\r\n  ");
+    let csv = "csv --typed-columns n";
+    let files = [
+        (csv, clean),
+        (csv, saved),
+        (csv, tabs),
+        ("documents", &list),
+        ("documents", &[one, two].concat()),
+    ];
+    for (format, content) in files {
+        let said = produce(&shell, &format!("t --key-field id --input {format}"), content).stderr;
+        assert!(said.starts_with("2 records"), "{content}: {said}");
+    }
+    assert_eq!(shell.ok("consume t -K ="), format!("007={one}\n8={two}\n").repeat(files.len()));
+}
+
+#[test]
+fn a_file_with_a_mistake_writes_nothing_and_names_the_line() {
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
+    shell.ok("topic create t -c cleanup.policy=compact -c max.message.bytes=1000");
+    let schema = br#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "int"}]}"#;
+    finish(&mut shell.command("schema add t-value - --type avro"), schema).expect_success();
+    let csv = "csv --key-field a";
+    for (format, content, cause) in [
+        (csv, "a,b\n1,2\n3\n", "line 3: the header has 2 columns, and this row 1"),
+        (csv, "a,b\n1,2\n3,4,5\n", "line 3: column 3 has no name"),
+        (csv, "a,b\n1,2\n3,\"4\n5,6\n", "line 3: a quote is never closed"),
+        (csv, "a,b\n1,\"2\n3,\"4\"\n", "line 2: column 2 goes on after its closing quote"),
+        (csv, "a,b\n1,2\n,4\n", "line 3: the --key-field \"a\" is empty"),
+        (csv, "Report\na;b\n1;2\n", "the first row must be the header"),
+        (csv, "a,b;c\n", "choose one with --csv-separator"),
+        (csv, "a,a\n", "two columns named"),
+        (csv, "a,b\r1,2\r", "CR alone"),
+        ("csv -k k --typed-columns b", "a;b\n1;2\n3;4,5\n", "line 3: column \"b\" has \"4,5\""),
+        (
+            "csv -k k --typed-columns a --encode",
+            "a\n1\n1.5\n",
+            "line 3: the value: it does not fit",
+        ),
+        ("documents -k k", "[1,\n2", "line 2: the input ends inside a JSON list"),
+        ("rpk --keep-partitions", RPK, "line 1: the topic has no partition 2"),
+        ("rpk", &RPK.replace(r"\\", r"\"), "rpk has replaced binary data"),
+        ("kcat", r#"{"key": "k"}"#, "missing field `payload`"),
+        ("json", RPK, "--input rpk"),
+        ("text -K =", "a=1\nb\n", "line 2: the topic is compacted"),
+        ("text -k k", &format!("a\n{:1000}", 1), "line 2: a record of 1001 bytes"),
+    ] {
+        let said = produce(&shell, &format!("t --input {format}"), content).expect_failure();
+        assert_says(&said, cause);
+    }
+    assert_eq!(shell.ok("consume t"), "");
+    let said = produce(&shell, "new --create-topic --input csv", b"a\nZ\xfcrich").expect_failure();
+    assert_says(&said, "line 2: not UTF-8");
+    shell.fails("topic describe new", 1);
+    for flag in ["--key-field a", "--keep-partitions", "--typed-columns a", "--csv-separator ;"] {
+        assert_says(&shell.fails(&format!("produce t {flag}"), 2), "--input");
+    }
+}
+
+#[test]
+fn dumps_come_back_with_their_partitions_and_are_named_without_their_flag() {
+    let Some((server, shell)) = Shell::standalone(&[]) else { return };
+    let Some(mut kcat) = kcat(server.kafka(), "produce: dumps") else { return };
+    for topic in ["old", "kcat", "json", "lines"] {
+        shell.ok(&format!("topic create {topic} -p 3 -c retention.ms=-1"));
+    }
+    assert_says(
+        &produce(&shell, "old --input rpk --keep-partitions", RPK).stderr,
+        "line 10 has no `value`",
+    );
+    assert_eq!(
+        shell.ok("consume old --format %p:%T:%k:%s:%S:%h;"),
+        r"2:1700000000000:k:<a\ufffd:8:h=1;2:1700000000001:k::-1:;"
+    );
+    let binary = r#"{"value_base64": "AP8iXAp/gA==", "headers": [{"key": "h", "value": null}]}"#;
+    produce(&shell, "old --input json -p 2", binary).expect_success();
+    let (own, dump) = (
+        shell.ok("consume old --output json"),
+        finish(kcat.args(["-CqeJ", "-t", "old"]), b"").stdout,
+    );
+    for (format, content) in [("kcat", &dump[..]), ("json", own.as_bytes())] {
+        produce(&shell, &format!("{format} --input {format} --keep-partitions"), content)
+            .expect_success();
+        assert_eq!(
+            shell.ok(&format!("consume {format} --output json")).replace(format, "old"),
+            own
+        );
+    }
+    for (format, content) in [
+        ("kcat", &dump[..]),
+        ("json", own.as_bytes()),
+        ("rpk", RPK.as_bytes()),
+        ("csv", b"id;name\n1;Ann"),
+        ("documents", b"{\n  \"id\": 7\n}"),
+        ("documents", b"[{\"id\": 7}]"),
+    ] {
+        assert_says(&produce(&shell, "lines", content).stderr, &format!("--input {format} reads"));
+    }
+    for content in ["Hello, world\nBye, world", "{\"a\":1,\"b\":2}\n{\"a\":3,\"b\":4}", "[INFO] up"]
+    {
+        assert!(!produce(&shell, "lines", content).stderr.contains("thalweg:"), "{content}");
+    }
+}
