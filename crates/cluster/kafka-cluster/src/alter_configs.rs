@@ -3,7 +3,7 @@
 //! The controller applies list operations to the newest image, so two concurrent appends both take effect. Success is reported only after
 //! this node has applied the change, so the next batch that it receives is checked against the new config.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::{
@@ -11,6 +11,7 @@ use thalweg_kafka::messages::{
     IncrementalAlterConfigsResponse, alter_configs as whole, incremental_alter_configs as single,
 };
 use thalweg_metadata_core::ConfigTarget;
+use thalweg_metadata_core::config::{InvalidConfig, Scope};
 use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 
@@ -164,10 +165,28 @@ impl Wanted {
             edits.retain(|(name, edit)| {
                 *edit != ConfigEdit::Delete || definition(&owner, name).is_some()
             });
+            check_names(&owner, &edits)?;
             Ok(Alteration { owner, edits, replace })
         });
         Self { resource_type, resource_name, alteration }
     }
+}
+
+/// The controller refuses these too, but with INVALID_CONFIG, which gRPC clients expect and Kafka clients do not.
+fn check_names(owner: &ConfigTarget, edits: &[(String, ConfigEdit)]) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::new();
+    for (name, edit) in edits {
+        let Some(config) = definition(owner, name) else { continue };
+        let refusal = if !seen.insert(name) {
+            thalweg_metadata_core::Error::DuplicateConfig(name.clone())
+        } else if config.scope == Scope::ReadOnly && *edit != ConfigEdit::Delete {
+            InvalidConfig::ReadOnly { name: config.name }.into()
+        } else {
+            continue;
+        };
+        return Err((ErrorCode::InvalidRequest, refusal.to_string()));
+    }
+    Ok(())
 }
 
 fn edits(configs: Vec<single::AlterableConfig>) -> Result<Vec<(String, ConfigEdit)>, Refusal> {
@@ -233,8 +252,9 @@ mod tests {
     #[test]
     fn operations_are_read_by_their_numbers_and_need_values() {
         let all = [(0, Some("a")), (1, None), (2, Some("b")), (3, Some("c"))];
-        let wanted = Wanted::single(resource(TOPIC, "t", &all)).alteration.unwrap();
-        let edits: Vec<_> = wanted.edits.into_iter().map(|(_, edit)| edit).collect();
+        let wanted = Wanted::single(resource(TOPIC, "t", &all[..1])).alteration.unwrap();
+        let read = edits(resource(TOPIC, "t", &all).configs).unwrap();
+        let edits: Vec<_> = read.into_iter().map(|(_, edit)| edit).collect();
         assert_eq!(wanted.owner, ConfigTarget::Topic("t".to_owned()));
         assert!(!wanted.replace);
         let [a, b, c] = ["a", "b", "c"].map(str::to_owned);
@@ -246,7 +266,7 @@ mod tests {
         ];
         assert_eq!(edits, expected);
         for wrong in [(0, None), (2, None), (3, None), (4, Some("x")), (-1, Some("x"))] {
-            let refused = Wanted::single(resource(TOPIC, "t", &[(0, Some("a")), wrong]));
+            let refused = Wanted::single(resource(TOPIC, "t", &[wrong]));
             assert_eq!(refused.alteration.unwrap_err().0, ErrorCode::InvalidRequest, "{wrong:?}");
         }
     }

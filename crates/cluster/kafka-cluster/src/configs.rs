@@ -19,6 +19,13 @@ pub(crate) const BROKER_LOGGER: i8 = 8;
 pub(crate) const CLIENT_METRICS: i8 = 16;
 pub(crate) const GROUP: i8 = 32;
 
+/// Kafka lists these only while they are set, so its tools take any listed value for a throttle.
+const THROTTLES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 pub(crate) async fn describe_configs(
     call: &Call<'_>,
     request: &DescribeConfigsRequest,
@@ -50,7 +57,9 @@ async fn describe(
         BROKER_LOGGER => loggers::describe(call, &resource.resource_name)?,
         kind => {
             let target = target(kind, &resource.resource_name)?;
-            let entries = entries(call, &target).await?.into_iter();
+            let entries = entries(call, &target).await?.into_iter().filter(|entry| {
+                entry.source != Source::Default || !THROTTLES.contains(&entry.name)
+            });
             entries.map(|entry| result(with_kafkas_synonyms(entry, &target), request)).collect()
         }
     };

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use thalweg_access::{Authorizer, Refusal, Rights};
 use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
+use thalweg_metadata_core::GROUP_VERSION;
 use thalweg_metadata_core::access::Mode;
 use thalweg_types::{Caller, ErrorCode};
 
@@ -61,6 +62,17 @@ impl<B: Backend> Gate<B> {
         let ruling = match context.api_key {
             ApiKey::AlterUserScramCredentials if !(self.accepts_secrets)(&context.caller) => {
                 Err(in_the_clear())
+            }
+            ApiKey::ConsumerGroupHeartbeat | ApiKey::ConsumerGroupDescribe
+                if self
+                    .authorizer
+                    .feed()
+                    .with_image(|image| image.feature_level(GROUP_VERSION))
+                    == 0 =>
+            {
+                // Clients explain this code themselves, or fall back to the classic protocol.
+                let refused = request.refuse(ErrorCode::UnsupportedVersion, context.api_version);
+                Ok(Ruling::Answer(Box::new(refused.map_or(Reply::Close, Reply::Response))))
             }
             _ if request.is_of_share_groups()
                 && !self.authorizer.feed().image().has_share_groups() =>

@@ -48,6 +48,9 @@ pub(crate) async fn metadata(call: &Call<'_>, request: MetadataRequest) -> Metad
         }
         Some(topics) => topics.iter().map(|one| answer(&view, permit, &forbidden, one)).collect(),
     };
+    if version == 0 {
+        topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(omit_offline_replicas);
+    }
     let operations =
         Resource::Topic.authorized_operations(request.include_topic_authorized_operations);
     let allowed = topics.iter_mut().filter(|topic| topic.error_code != REFUSED.code());
@@ -96,6 +99,16 @@ pub(crate) fn describe_cluster(
         cluster_authorized_operations: Resource::Cluster
             .authorized_operations(request.include_cluster_authorized_operations),
         ..Default::default()
+    }
+}
+
+/// A client of version 0 looks every replica up among the response's brokers.
+fn omit_offline_replicas(partition: &mut MetadataResponsePartition) {
+    let offline = std::mem::take(&mut partition.offline_replicas);
+    partition.replica_nodes.retain(|node| !offline.contains(node));
+    partition.isr_nodes.retain(|node| !offline.contains(node));
+    if !offline.is_empty() && partition.error_code == ErrorCode::None.code() {
+        partition.error_code = ErrorCode::ReplicaNotAvailable.code();
     }
 }
 

@@ -22,6 +22,9 @@ use thalweg_types::{ErrorCode, NodeId, PartitionIndex, TopicId};
 use crate::{Call, admin_code};
 use thalweg_controller_client::{Created, NewPartitions, NewTopic, TopicSelector};
 
+/// First version of DeleteTopics whose client knows TOPIC_DELETION_DISABLED.
+const DELETION_DISABLED_SINCE: i16 = 3;
+
 /// Names and values, as the client gave them.
 type Configs = Vec<(String, Option<String>)>;
 
@@ -102,7 +105,12 @@ pub(crate) async fn delete_topics(
             Err(error) => DeletableTopicResult {
                 name: topic.name,
                 topic_id: topic.topic_id,
-                error_code: admin_code(error.code).code(),
+                error_code: match error.code {
+                    ErrorCode::TopicDeletionDisabled if version < DELETION_DISABLED_SINCE => {
+                        ErrorCode::InvalidRequest.code()
+                    }
+                    code => admin_code(code).code(),
+                },
                 error_message: Some(KafkaString::from(error.message)),
             },
         })
@@ -121,7 +129,11 @@ pub(crate) async fn create_partitions(
         .map(|topic| NewPartitions {
             topic: topic.name.to_string(),
             count: topic.count,
-            assignments: topic.assignments.map(|assignments| {
+            assignments: topic.assignments.map(|mut assignments| {
+                // The controller takes an empty list for none, and would place the partitions. It refuses a partition without replicas.
+                if assignments.is_empty() {
+                    assignments.push(Default::default());
+                }
                 assignments.into_iter().map(|assignment| nodes(&assignment.broker_ids)).collect()
             }),
         })
@@ -167,6 +179,10 @@ fn selector(topic: &DeleteTopicState) -> Result<TopicSelector, Error> {
 
 /// Converts the topic for the controller. A partition that is assigned twice is refused here, because the controller would not see that.
 fn new_topic(topic: CreatableTopic) -> Result<NewTopic, Error> {
+    if topic.name.as_str() == "__cluster_metadata" {
+        let message = "the name __cluster_metadata is reserved for the metadata log";
+        return Err(Error::invalid_request(message).not_applied());
+    }
     let mut partitions = HashSet::new();
     for assignment in &topic.assignments {
         let partition = assignment.partition_index;

@@ -55,15 +55,18 @@ pub(crate) async fn alter_credentials(
 }
 
 /// A response has one result for each user. As in Kafka, a user that is named twice is refused, even with different mechanisms.
+/// If its first item is malformed, that is the reason given.
 fn once_each<T>(
     items: impl Iterator<Item = (KafkaString, Result<T, Error>)>,
 ) -> BTreeMap<KafkaString, Result<T, Error>> {
-    let mut by_user = BTreeMap::new();
+    let mut by_user = BTreeMap::<_, Result<T, Error>>::new();
     for (user, item) in items {
         let message = "the request names the user more than once";
-        let is_repeated = by_user.contains_key(&user);
-        let item =
-            if is_repeated { Err(Error::new(ErrorCode::DuplicateResource, message)) } else { item };
+        let item = match by_user.get(&user) {
+            None => item,
+            Some(Err(first)) if first.code != ErrorCode::ResourceNotFound => continue,
+            Some(_) => Err(Error::new(ErrorCode::DuplicateResource, message)),
+        };
         by_user.insert(user, item);
     }
     by_user
@@ -81,7 +84,7 @@ fn credential_infos(image: &Image, user: &str) -> Result<Vec<CredentialInfo>, Er
 }
 
 fn deletion(deletion: &ScramCredentialDeletion) -> Result<SecurityChange, Error> {
-    let (user, mechanism) = (deletion.name.to_string(), mechanism(deletion.mechanism)?);
+    let (user, mechanism) = (user(&deletion.name)?, mechanism(deletion.mechanism)?);
     Ok(SecurityChange::DeleteCredential { user, mechanism })
 }
 
@@ -93,8 +96,18 @@ fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<SecurityChange, Err
     let iterations = u32::try_from(*iterations)
         .map_err(|_| invalid(format!("iterations must be positive, not {iterations}")))?;
     let credential = credential_from_salted_password(mechanism, salted_password, salt, iterations);
-    let (user, credentials) = (name.to_string(), vec![(mechanism, credential)]);
+    let (user, credentials) = (user(name)?, vec![(mechanism, credential)]);
     Ok(SecurityChange::SetCredentials { user, credentials })
+}
+
+fn user(name: &str) -> Result<String, Error> {
+    if name.is_empty() {
+        return Err(Error::new(
+            ErrorCode::UnacceptableCredential,
+            "the user's name must not be empty",
+        ));
+    }
+    Ok(name.to_owned())
 }
 
 fn mechanism(code: i8) -> Result<ScramMechanism, Error> {

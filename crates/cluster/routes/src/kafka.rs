@@ -3,23 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::describe_producers::{
     PartitionResponse, ProducerState, TopicResponse,
 };
-use thalweg_kafka::messages::fetch::{AbortedTransaction, PartitionData};
+use thalweg_kafka::messages::fetch::{AbortedTransaction, EpochEndOffset, PartitionData};
 use thalweg_kafka::messages::list_offsets::ListOffsetsPartitionResponse;
 use thalweg_kafka::messages::produce::BatchIndexAndErrorMessage;
 use thalweg_kafka::messages::{DescribeProducersRequest, DescribeProducersResponse};
-use thalweg_record::Batches;
 use thalweg_rpc::{Error, RecordError};
 use thalweg_types::{
-    AbortedRange, CompressionType, ErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicName,
+    AbortedRange, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicName,
     TopicPartition, TransactionProtocol,
 };
 
-use crate::calls::{ListedOffset, OffsetQuery};
+use crate::calls::{EpochEnd, ListedOffset, OffsetQuery};
 use crate::fetched::Fetched;
 use crate::transactions::{PartitionProducers, ProducerStatus, Transaction};
 
@@ -27,9 +25,6 @@ use crate::transactions::{PartitionProducers, ProducerStatus, Transaction};
 const ABORTABLE_SINCE: i16 = 11;
 /// First version of Produce that adds its partitions to the transaction (KIP-890).
 const PROTOCOL_2_SINCE: i16 = 12;
-
-/// First version of Fetch whose reader understands zstd (KIP-110).
-const ZSTD_SINCE: i16 = 10;
 
 /// Special timestamps in ListOffsets requests.
 const LATEST: i64 = -1;
@@ -70,10 +65,9 @@ pub fn record_errors(errors: &[RecordError]) -> Vec<BatchIndexAndErrorMessage> {
 }
 
 /// One partition of a Fetch response. The fetch session fills in the partition's index.
-pub fn partition_data(fetched: Fetched, version: i16) -> PartitionData {
-    if version < ZSTD_SINCE && holds_zstd(&fetched.batches) {
-        return refused_partition(ErrorCode::UnsupportedCompressionType);
-    }
+///
+/// Every version gets zstd batches, as from Kafka 4. Clients such as kafka-python 2.0 read them with a Fetch from before KIP-110.
+pub fn partition_data(fetched: Fetched) -> PartitionData {
     let aborted = |range: &AbortedRange| AbortedTransaction {
         producer_id: range.producer_id.0,
         first_offset: range.first_offset.0,
@@ -94,13 +88,40 @@ pub fn refused_partition(code: ErrorCode) -> PartitionData {
     PartitionData { error_code: code.code(), high_watermark: -1, ..Default::default() }
 }
 
+/// The response to a reader at `offset` whose last record is of the epoch `last_fetched`, if the log has another history (KIP-595).
+/// `end` is where that epoch ends in the log.
+pub fn divergence(
+    offset: Offset,
+    last_fetched: LeaderEpoch,
+    end: Option<EpochEnd>,
+) -> Option<PartitionData> {
+    let Some(EpochEnd { epoch, end_offset }) = end else {
+        return Some(refused_partition(ErrorCode::OffsetOutOfRange));
+    };
+    (epoch < last_fetched || end_offset < offset).then(|| PartitionData {
+        diverging_epoch: EpochEndOffset { epoch: epoch.0, end_offset: end_offset.0 },
+        ..refused_partition(ErrorCode::None)
+    })
+}
+
 /// Decodes the timestamp of a ListOffsets request. `None` yields neither an offset nor an error.
 ///
 /// Until the cluster has tiered storage, the local log is the whole log, and a broker may not know the queries about them.
 pub fn offset_query(
     timestamp: i64,
+    version: i16,
     has_tiered_storage: bool,
 ) -> Result<Option<OffsetQuery>, ErrorCode> {
+    let known_since = match timestamp {
+        MAX_TIMESTAMP => 7,
+        EARLIEST_LOCAL => 8,
+        LATEST_TIERED => 9,
+        EARLIEST_PENDING_UPLOAD => 11,
+        _ => 0,
+    };
+    if version < known_since {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
     Ok(match timestamp {
         EARLIEST_LOCAL if has_tiered_storage => Some(OffsetQuery::EarliestLocal),
         LATEST_TIERED if has_tiered_storage => Some(OffsetQuery::LatestTiered),
@@ -110,7 +131,7 @@ pub fn offset_query(
         MAX_TIMESTAMP => Some(OffsetQuery::MaxTimestamp),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => None,
         at if at >= 0 => Some(OffsetQuery::Timestamp(Timestamp(at))),
-        _ => return Err(ErrorCode::InvalidRequest),
+        _ => return Err(ErrorCode::UnsupportedVersion),
     })
 }
 
@@ -192,12 +213,4 @@ fn described_partition(
             ..Default::default()
         },
     }
-}
-
-fn holds_zstd(slices: &[Bytes]) -> bool {
-    slices
-        .iter()
-        .flat_map(|slice| Batches::new(slice))
-        .flatten()
-        .any(|(header, _)| header.attributes.compression() == Some(CompressionType::Zstd))
 }

@@ -61,6 +61,7 @@ pub struct GroupConfig {
 /// The directions in which a group with members may change its protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Migration {
+    /// Members of the two protocols never share a group.
     Disabled,
     /// To the consumer protocol, when the first member that uses it joins.
     Upgrade,

@@ -170,9 +170,15 @@ impl<C: Cores> To<'_, C> {
             let partitions = topic.partitions.into_iter().map(partition).collect();
             Some(OffsetFetchResponseTopics { name, topic_id, partitions })
         });
+        // Kafka answers for the unknown ids last.
+        let mut topics: Vec<_> = topics.collect();
+        let unknown = ErrorCode::UnknownTopicId.code();
+        topics.sort_by_key(|topic| {
+            topic.partitions.first().is_some_and(|it| it.error_code == unknown)
+        });
         OffsetFetchResponseGroup {
             group_id: group.group_id,
-            topics: topics.collect(),
+            topics,
             error_code: fetched.error.code(),
         }
     }

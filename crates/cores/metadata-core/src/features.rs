@@ -76,7 +76,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// | 1 | an empty cleanup policy, which 0.1.0 reads as `delete`; see also [`COMPACTION_LEVEL`] |
 /// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
 /// | 3 | see [`HEALTH_LEVEL`] |
-/// | 4 | see [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
+/// | 4 | the configs `group.share.*`; see also [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -262,6 +262,14 @@ impl Record {
                     feature: REGISTRY_VERSION,
                     level: 2,
                     subject: "a list of subjects",
+                })
+            }
+            // A node of release 0.4.0 would ignore it.
+            Self::ConfigSet { name, .. } if name.starts_with("group.share.") => {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: 4,
+                    subject: "a default for all share groups",
                 })
             }
             // A controller of release 0.2.0 would go on refusing the disk.

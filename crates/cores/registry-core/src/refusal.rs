@@ -4,7 +4,7 @@ use crate::{Id, Level};
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    #[error("Subject '{0}' not found")]
+    #[error("Subject '{0}' not found.")]
     NoSubject(String),
     #[error("Version {1} of subject '{0}' not found")]
     NoVersion(String, i32),

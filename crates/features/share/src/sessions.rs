@@ -114,7 +114,12 @@ impl Sessions {
         request: ShareFetchRequest,
         memory: &FetchMemory,
     ) -> ShareFetchResponse {
-        match self.exchange(context, SessionRequest::of_fetch(request), Some(memory)).await {
+        let parsed = SessionRequest::of_fetch(request);
+        let listed = match &parsed {
+            Ok(opening) if opening.epoch == INITIAL_EPOCH => opening.added.clone(),
+            _ => Vec::new(),
+        };
+        match self.exchange(context, parsed, Some(memory)).await {
             Ok((acknowledged, mut answer)) => {
                 let mut batches: Vec<_> = answer
                     .acquisitions
@@ -125,7 +130,7 @@ impl Sessions {
                 let mut lease = memory.take(batches.iter().map(|batch| batch.len()).sum()).await;
                 batches.iter_mut().for_each(|batch| **batch = lease.tie(std::mem::take(batch)));
                 batches.pop().into_iter().for_each(|last| lease.tie_rest(last));
-                messages::fetch_response(acknowledged, answer)
+                messages::fetch_response(listed, acknowledged, answer)
             }
             Err(ShareError { code, message }) => ShareFetchResponse {
                 error_code: code.code(),

@@ -86,6 +86,8 @@ pub enum Kind {
     Voters,
     /// Letters, digits, `.`, `_` and `-`; empty for none.
     Name,
+    /// A short text that can be the label of a metric; empty for none.
+    Label,
     /// A filter of log lines in the notation of `tracing` (`info`, `thalweg_storage=debug,warn`).
     Filter,
 }
@@ -137,6 +139,7 @@ impl Kind {
             | Self::Text
             | Self::Protocol
             | Self::Name
+            | Self::Label
             | Self::Filter => false,
         }
     }

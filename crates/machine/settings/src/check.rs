@@ -122,6 +122,7 @@ pub(crate) fn allowed(kind: Kind) -> String {
                          1@controller-1:9190,2@controller-2:9190"
             .to_owned(),
         Kind::Name => "letters, digits, '.', '_' and '-'".to_owned(),
+        Kind::Label => "a line of up to 249 bytes, without double quotes or backslashes".to_owned(),
         Kind::Path => "a path".to_owned(),
         Kind::PemFile => "the path of a PEM file".to_owned(),
         Kind::Secret => "`file:PATH` or `env:NAME`, never the secret itself".to_owned(),
@@ -205,6 +206,9 @@ fn text_fits(kind: Kind, text: &str) -> bool {
         Kind::Name => {
             text.len() <= 249
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_'))
+        }
+        Kind::Label => {
+            text.len() <= 249 && !text.contains(|c: char| c.is_control() || matches!(c, '"' | '\\'))
         }
         Kind::Path => !text.is_empty() && !text.contains('\0'),
         Kind::Filter => !text.is_empty(),

@@ -75,7 +75,7 @@ fn allowed(kind: Kind) -> String {
         Kind::Path | Kind::KeysFile => "path".to_owned(),
         Kind::PemFile => "PEM file".to_owned(),
         Kind::Name => "name".to_owned(),
-        Kind::Text | Kind::Filter => "text".to_owned(),
+        Kind::Text | Kind::Label | Kind::Filter => "text".to_owned(),
         Kind::Texts => "list".to_owned(),
         Kind::Secret | Kind::Location | Kind::Url | Kind::Networks | Kind::Origins => {
             check::allowed(kind)

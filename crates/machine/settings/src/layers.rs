@@ -192,9 +192,10 @@ impl Loaded {
             .filter_map(|key| {
                 let (value, source) = self.values.get(key.path)?;
                 let name = key.broker_config?;
-                // Kafka has no number that leaves the replication factor to the cluster.
-                let is_unset = name == "default.replication.factor"
-                    && self.settings.broker.default_replication_factor == 0;
+                // Kafka has no number that leaves these to the cluster.
+                let is_unset =
+                    matches!(name, "default.replication.factor" | "transaction.state.log.min.isr")
+                        && value.plain() == "0";
                 (*source != Source::Default && !is_unset).then(|| (name, value.plain()))
             })
             .chain(self.derived_configs())

@@ -126,6 +126,8 @@ pub struct Broker {
     pub offsets_topic_replication_factor: i32,
     pub transactions_topic_partitions: i32,
     pub transactions_topic_replication_factor: i32,
+    pub transactions_topic_min_isr: i32,
+    pub delete_topics: bool,
     pub auto_create_topics: bool,
     pub tail_bytes_max: u64,
     pub read_cache_bytes_max: u64,

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use thalweg_record::{
-    BatchHeader, DecompressLimits, ProduceLimits, Produced, check_produced, records,
+    BatchError, BatchHeader, DecompressLimits, ProduceLimits, Produced, check_produced, records,
 };
 use thalweg_storage::Appended;
-use thalweg_types::{Acks, ErrorCode};
+use thalweg_types::{Acks, CompressionType, ErrorCode};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
@@ -29,6 +29,9 @@ use crate::record_errors;
 const UNPACKED_RATIO_MAX: usize = 8;
 /// Batches that decompress to at most this size never hit that limit.
 const UNPACKED_BYTES_FREE: usize = 16 << 20;
+
+/// The most bytes that the length in front of a record takes.
+const RECORD_LENGTH_BYTES_MAX: usize = 5;
 
 /// A batch that has its place in its partition's order.
 #[derive(Debug)]
@@ -131,6 +134,7 @@ impl Broker {
 pub(crate) fn check(rules: AppendRules, batch: BytesMut) -> Result<Checked, AppendError> {
     let produced =
         check_produced(&batch, &ProduceLimits { batch_bytes_max: rules.batch_bytes_max })?;
+    check_decompressed(&batch, &produced.header, rules.decompressed_record_bytes_max)?;
     match rules.compression {
         // Control batches, which hold one marker, stay as they are.
         Some(target) if !target.is_met_by(&produced.header) => {
@@ -165,6 +169,37 @@ pub(crate) async fn acknowledged(
         Ok(verdict) => Ok(verdict?),
         Err(_elapsed) => Err(AckError::TimedOut.into()),
     }
+}
+
+/// Refuses a compressed batch that has a record of more than `bytes_max`. Only a topic that sets such a limit pays for this second pass.
+fn check_decompressed(
+    batch: &[u8],
+    header: &BatchHeader,
+    bytes_max: usize,
+) -> Result<(), AppendError> {
+    let mut limits = DecompressLimits::default();
+    if bytes_max >= limits.output_bytes_max
+        || header.attributes.compression() == Some(CompressionType::None)
+    {
+        return Ok(());
+    }
+    // More output than this proves that a record is too large, so the rest need not be held in memory.
+    let room = (bytes_max + RECORD_LENGTH_BYTES_MAX)
+        .saturating_mul(header.record_count.unsigned_abs() as usize);
+    limits.output_bytes_max = limits.output_bytes_max.min(room);
+    let unpacked = records(batch, &limits).map_err(|error| match error {
+        BatchError::Expansion { .. } => AppendError::TooLargeDecompressed(bytes_max),
+        error => error.into(),
+    })?;
+    for record in &unpacked {
+        let record = record?;
+        let headers = record.headers.flat_map(|header| [Some(header.key), header.value]);
+        let parts = headers.chain([record.key, record.value]).flatten();
+        if parts.map(<[u8]>::len).sum::<usize>() > bytes_max {
+            return Err(AppendError::TooLargeDecompressed(bytes_max));
+        }
+    }
+    Ok(())
 }
 
 fn recompress(
@@ -220,7 +255,7 @@ impl Waiting {
 #[cfg(test)]
 mod tests {
     use thalweg_record::BatchBuilder;
-    use thalweg_types::{CompressionType, ProducerEpoch, ProducerId, Sequence, Timestamp};
+    use thalweg_types::{ProducerEpoch, ProducerId, Sequence, Timestamp};
 
     use super::*;
     use crate::fixture::Fixture;

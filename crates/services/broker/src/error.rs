@@ -158,6 +158,10 @@ pub enum AppendError {
          the limit is {bytes_max}"
     )]
     TooLargeRecompressed { codec: thalweg_types::CompressionType, bytes: usize, bytes_max: usize },
+    #[error(
+        "a decompressed record exceeds the limit of {0} bytes (max.decompressed.message.bytes)"
+    )]
+    TooLargeDecompressed(usize),
     #[error(transparent)]
     Condition(#[from] ConditionError),
     #[error(transparent)]
@@ -239,6 +243,16 @@ pub enum DeleteRecordsError {
 }
 
 impl NotLeading {
+    /// The code of a look-up by a Kafka client. Kafka's followers check the reader's epoch before they say that they do not lead.
+    pub(crate) fn code_for(&self, reader_epoch: LeaderEpoch) -> ErrorCode {
+        match *self {
+            _ if reader_epoch == LeaderEpoch::NONE => self.code(),
+            Self::NotLeader { epoch, .. } if reader_epoch < epoch => ErrorCode::FencedLeaderEpoch,
+            Self::NotLeader { epoch, .. } if reader_epoch > epoch => ErrorCode::UnknownLeaderEpoch,
+            _ => self.code(),
+        }
+    }
+
     pub fn code(&self) -> ErrorCode {
         match self {
             Self::NotLeader { .. } | Self::SelfFenced | Self::ShuttingDown | Self::Draining => {
@@ -361,6 +375,7 @@ impl AppendError {
             Self::Batch(error) => error.code(),
             Self::InternalTopic(_) => ErrorCode::InvalidTopicException,
             Self::Records(error) => error.code,
+            Self::TooLargeDecompressed(_) => ErrorCode::InvalidRecord,
             Self::TooLargeRecompressed { .. } => ErrorCode::MessageTooLarge,
             Self::CompressionNotCarried(_) => ErrorCode::UnsupportedCompressionType,
             Self::Condition(error) => error.code(),

@@ -26,6 +26,7 @@ use crate::partition::{AppendRules, Lease, Partition, PartitionHub};
 /// The append rules of test topics.
 pub(crate) const RULES: AppendRules = AppendRules {
     batch_bytes_max: 1 << 20,
+    decompressed_record_bytes_max: usize::MAX,
     keys_required: false,
     checks_schemas: [false; 2],
     timestamps: thalweg_log_core::TimestampLimits::NONE,

@@ -98,6 +98,8 @@ pub struct Partition {
 pub(crate) struct AppendRules {
     /// `max.message.bytes`.
     pub(crate) batch_bytes_max: usize,
+    /// `max.decompressed.message.bytes`.
+    pub(crate) decompressed_record_bytes_max: usize,
     /// `cleanup.policy` contains `compact`.
     pub(crate) keys_required: bool,
     /// `thalweg.schema.check` contains `key`, and `value`.

@@ -87,6 +87,7 @@ mod tests {
 
     const STRICT: AppendRules = AppendRules {
         batch_bytes_max: 1 << 20,
+        decompressed_record_bytes_max: usize::MAX,
         keys_required: true,
         checks_schemas: [false; 2],
         timestamps: TimestampLimits { before_ms: 1_000, after_ms: 1_000 },

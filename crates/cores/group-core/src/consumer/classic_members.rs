@@ -17,6 +17,7 @@ use super::group::Group;
 use super::member::Member;
 use super::reconcile::{MayTakeUp, MemberState, OwnedReport};
 use crate::classic::CONSUMER_PROTOCOL_TYPE;
+use crate::config::Migration;
 use crate::record::{ClassicMemberMetadata, MemberMetadata};
 use crate::request::{Client, Heartbeat, Join, Leave, LeavingMember, Sync};
 use crate::response::{Joined, Left, LeftMember, Synced};
@@ -34,7 +35,7 @@ impl Group {
         step: &mut Step<'_>,
     ) -> Joined {
         let joined = self.decide_join(join, client, fresh, step);
-        joined.unwrap_or_else(|error| Joined::refused(join.member.clone(), error))
+        joined.unwrap_or_else(|error| Joined::refused("".into(), error))
     }
 
     fn decide_join(
@@ -44,6 +45,9 @@ impl Group {
         fresh: Uuid,
         step: &mut Step<'_>,
     ) -> Result<Joined, ErrorCode> {
+        if step.config.consumer_migration == Migration::Disabled {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         let given = &join.member;
         let before = join.instance.as_ref().and_then(|instance| self.static_member(instance));
         let resumed = self.resumed(client, join.instance.as_ref()).filter(|_| given.is_empty());
@@ -238,22 +242,21 @@ impl Group {
         Left { error: ErrorCode::None, members }
     }
 
+    /// Administrators remove the members of both protocols with LeaveGroup.
     fn find_leaving(&self, leaving: &LeavingMember) -> Result<MemberId, ErrorCode> {
         let id = match &leaving.instance {
             None => leaving.member.clone(),
             Some(instance) => {
                 let found = self.static_member(instance);
                 let (id, _) = found.ok_or(ErrorCode::UnknownMemberId)?;
-                // Administrators give only the instance id, and may remove a member of either protocol.
+                // Administrators give only the instance id.
                 if !leaving.member.is_empty() && leaving.member != *id {
                     return Err(ErrorCode::FencedInstanceId);
                 }
                 id.clone()
             }
         };
-        let is_removed = leaving.instance.is_some() && leaving.member.is_empty();
-        let speaks_classic = self.members.get(&id).is_some_and(|member| member.classic().is_some());
-        if speaks_classic || is_removed { Ok(id) } else { Err(ErrorCode::UnknownMemberId) }
+        if self.members.contains_key(&id) { Ok(id) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
     // ---- Checks ----

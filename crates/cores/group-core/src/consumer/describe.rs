@@ -28,7 +28,8 @@ impl Group {
                 client_host: Arc::clone(&metadata.client_host),
                 subscribed_names: metadata.subscribed_names.clone(),
                 subscribed_regex: metadata.subscribed_regex.clone(),
-                assignment: described(&current.assigned, topics),
+                // A member holds a partition until it has confirmed the revocation.
+                assignment: described(&current.assigned.union(&current.revoking), topics),
                 target: described(self.target(id), topics),
                 member_type: if metadata.classic.is_some() { 0 } else { 1 },
             }

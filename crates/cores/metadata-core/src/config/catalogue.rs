@@ -51,7 +51,6 @@ const FLUSHED_BY_DURABILITY: &str =
     "No effect: thalweg.durability decides when records are flushed.";
 const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apache Kafka.";
 const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are written.";
-const OWN_EXPANSION_LIMIT: &str = "No effect: the decompressed size of a batch has a fixed limit.";
 const THROTTLED_UNLISTED: &str =
     "No effect: the throttled rates apply to every replica that a reassignment adds.";
 const NO_SASL_CLIENT: &str = "No effect: nodes never authenticate as SASL clients.";
@@ -100,7 +99,7 @@ pub(super) const TOPIC: &[Definition] = configs! {
     "max.compaction.lag.ms" Long Some(LONG_MAX_TEXT), Allowed::Range(1, LONG_MAX), ["log.cleaner.max.compaction.lag.ms"], Dynamic,
         "Maximum time that a record stays uncompacted.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Range(1, INT_MAX), ["max.decompressed.message.bytes"], Dynamic,
-        OWN_EXPANSION_LIMIT;
+        "Maximum size of one record of a compressed batch, checked when it is produced.";
     "max.message.bytes" Int Some("1048588"), Allowed::Range(0, INT_MAX), ["message.max.bytes"], Dynamic,
         "Maximum size of a record batch, capped at 32 MiB.";
     "message.timestamp.after.max.ms" Long Some("3600000"), Allowed::Range(0, LONG_MAX), ["log.message.timestamp.after.max.ms"], Dynamic,
@@ -169,19 +168,19 @@ pub(super) const GROUP: &[Definition] = configs! {
     "share.auto.offset.reset" String Some("latest"), SHARE_STARTS, [], Dynamic,
         "Where a share group starts in a topic. Partitions added later are read from their \
          beginning.";
-    "share.delivery.count.limit" Int Some("5"), Allowed::Range(2, 25), [], Dynamic,
+    "share.delivery.count.limit" Int None, Allowed::Range(2, 25), ["group.share.delivery.count.limit"], Dynamic,
         "Maximum delivery attempts for a record.";
-    "share.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(500, HOUR_MS), [], Dynamic,
+    "share.heartbeat.interval.ms" Int None, Allowed::Range(500, HOUR_MS), ["group.share.heartbeat.interval.ms"], Dynamic,
         "Heartbeat interval in a share group.";
     "share.isolation.level" String Some("read_uncommitted"), Allowed::OneOf(&["read_uncommitted", "read_committed"]), [], Dynamic,
         "Whether records of open and aborted transactions are delivered.";
-    "share.partition.max.record.locks" Int Some("2000"), Allowed::Range(100, 10_000), [], Dynamic,
+    "share.partition.max.record.locks" Int None, Allowed::Range(100, 10_000), ["group.share.partition.max.record.locks"], Dynamic,
         "Maximum records per share-partition that are acquired or await their dead letter.";
-    "share.record.lock.duration.ms" Int Some("30000"), Allowed::Range(1_000, HOUR_MS), [], Dynamic,
+    "share.record.lock.duration.ms" Int None, Allowed::Range(1_000, HOUR_MS), ["group.share.record.lock.duration.ms"], Dynamic,
         "Duration of a record's acquisition lock.";
     "share.renew.acknowledge.enable" Boolean Some("true"), Allowed::Any, [], Dynamic,
         "Whether members may renew acquisition locks.";
-    "share.session.timeout.ms" Int Some("45000"), Allowed::Range(1_000, HOUR_MS), [], Dynamic,
+    "share.session.timeout.ms" Int None, Allowed::Range(1_000, HOUR_MS), ["group.share.session.timeout.ms"], Dynamic,
         "Session timeout in a share group.";
     "thalweg.share.order" String Some("none"), Allowed::OneOf(&["none", "key"]), [], Dynamic,
         "With key, a record waits until earlier records with its key are acknowledged or \
@@ -264,6 +263,16 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Maximum number of members in a classic group.";
     "group.min.session.timeout.ms" Int Some("6000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Minimum session timeout that a classic group member may request, in milliseconds.";
+    "group.share.delivery.count.limit" Int Some("5"), Allowed::Range(2, 25), [], AllBrokers,
+        "Default of the group config share.delivery.count.limit.";
+    "group.share.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(500, HOUR_MS), [], AllBrokers,
+        "Default of the group config share.heartbeat.interval.ms.";
+    "group.share.partition.max.record.locks" Int Some("2000"), Allowed::Range(100, 10_000), [], AllBrokers,
+        "Default of the group config share.partition.max.record.locks.";
+    "group.share.record.lock.duration.ms" Int Some("30000"), Allowed::Range(1_000, HOUR_MS), [], AllBrokers,
+        "Default of the group config share.record.lock.duration.ms.";
+    "group.share.session.timeout.ms" Int Some("45000"), Allowed::Range(1_000, HOUR_MS), [], AllBrokers,
+        "Default of the group config share.session.timeout.ms.";
     "leader.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Total bytes per second that this broker may send to replicas that a reassignment adds.";
     "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,
@@ -343,7 +352,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "max.connections.per.ip" Int Some("2147483647"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "Maximum number of open connections per IP address.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Allowed::Range(1, INT_MAX), [], Dynamic,
-        OWN_EXPANSION_LIMIT;
+        "Default of the topic config of the same name.";
     "max.incremental.fetch.session.cache.slots" Int Some("1000"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "Maximum number of cached fetch sessions.";
     "message.max.bytes" Int Some("1048588"), Allowed::Range(0, INT_MAX), [], Dynamic,
@@ -423,6 +432,8 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Maximum transaction timeout that a producer may request, in milliseconds.";
     "transaction.partition.verification.enable" Boolean Some("true"), Allowed::Only("true", ALWAYS_VERIFIED), [], Dynamic,
         "Partitions always verify new transactions with the coordinator.";
+    "transaction.state.log.min.isr" Int None, Allowed::Range(1, INT_MAX), [], ReadOnly,
+        "The min.insync.replicas with which __transaction_state is created.";
     "transaction.state.log.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
         "Partition count of __transaction_state, which is created on first use.";
     "transaction.state.log.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,

@@ -74,7 +74,8 @@ pub enum Allowed {
 /// The value or name cannot be accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidConfig {
-    #[error("unknown {what} config name: {name}{}", hint.map(|hint| format!("; {hint}")).unwrap_or_default())]
+    // Programs match Kafka's text, with its capital letter.
+    #[error("Unknown {what} config name: {name}{}", hint.map(|hint| format!("; {hint}")).unwrap_or_default())]
     Unknown {
         what: &'static str,
         name: String,

@@ -1,4 +1,4 @@
-//! Per-group configs, as Kafka describes them. Those of share groups have fixed defaults and bounds.
+//! Per-group configs, as Kafka describes them. Those of share groups have fixed bounds, and some have a cluster-wide default.
 //!
 //! A group of the consumer protocol (KIP-848) uses the coordinators' setting for a config that it does not set. That default and the bounds
 //! are broker configs that change only at a restart:
@@ -57,10 +57,7 @@ struct Bounded {
 impl GroupConfig {
     /// The same two of a share group, with their defaults.
     pub fn of_share_group(image: &Image, group: &GroupId) -> Self {
-        let resource = ConfigResource::Group(group.clone());
-        let number = |name| {
-            image.config(&resource, name).or_else(|| group_config(name)?.default)?.parse().ok()
-        };
+        let number = |name| share_value(image, group, name)?.parse().ok();
         Self {
             heartbeat_interval_ms: number(SHARE_HEARTBEAT),
             session_timeout_ms: number(SHARE_SESSION),
@@ -72,6 +69,16 @@ impl GroupConfig {
         let number = |config: &Bounded| image.config(&resource, config.name)?.trim().parse().ok();
         Self { heartbeat_interval_ms: number(&HEARTBEAT), session_timeout_ms: number(&SESSION) }
     }
+}
+
+/// The value of a share group's config: its own, or else that of the broker config which is its default.
+pub fn share_value<'a>(image: &'a Image, group: &GroupId, name: &str) -> Option<&'a str> {
+    image.config(&ConfigResource::Group(group.clone()), name).or_else(|| {
+        let of_brokers = group_config(name)?.synonyms.first()?.name;
+        image
+            .config(&ConfigResource::Cluster, of_brokers)
+            .or_else(|| broker_config(of_brokers)?.default)
+    })
 }
 
 /// Every config of a group; whether it exists does not matter.
@@ -128,6 +135,17 @@ pub(crate) fn check_group(
     let heartbeat = set.heartbeat_interval_ms.or_else(|| limit(HEARTBEAT.default));
     let session = set.session_timeout_ms.or_else(|| limit(SESSION.default));
     check_times((SESSION.name, session), (HEARTBEAT.name, heartbeat))?;
+    check_share_times(image, group)
+}
+
+/// Checks that the cluster's defaults leave every share group a session that is longer than its heartbeat interval.
+pub(crate) fn check_share_defaults(image: &Image) -> Result<(), InvalidConfig> {
+    // No config can be set for the empty name, so it stands for all groups without their own.
+    check_share_times(image, &"".into())?;
+    image.configured_groups().try_for_each(|group| check_share_times(image, group))
+}
+
+fn check_share_times(image: &Image, group: &GroupId) -> Result<(), InvalidConfig> {
     let share = GroupConfig::of_share_group(image, group);
     check_times(
         (SHARE_SESSION, share.session_timeout_ms),

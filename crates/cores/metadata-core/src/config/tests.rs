@@ -257,13 +257,13 @@ fn an_unknown_name_is_told_with_what_it_is_called_elsewhere() {
     let of_topics = |name| InvalidConfig::unknown_of_topics(name).to_string();
     assert_eq!(
         of_brokers("retention.ms"),
-        "unknown broker config name: retention.ms; the equivalent broker config is log.retention.ms"
+        "Unknown broker config name: retention.ms; the equivalent broker config is log.retention.ms"
     );
     assert_eq!(
         of_topics("message.max.bytes"),
-        "unknown topic config name: message.max.bytes; the equivalent topic config is max.message.bytes"
+        "Unknown topic config name: message.max.bytes; the equivalent topic config is max.message.bytes"
     );
-    assert_eq!(of_topics("no.such"), "unknown topic config name: no.such");
+    assert_eq!(of_topics("no.such"), "Unknown topic config name: no.such");
 }
 
 #[test]
@@ -308,7 +308,6 @@ fn the_log_configs_of_kafka_that_the_catalogue_lacks_are_refused_with_a_reason()
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         "transaction.remove.expired.transaction.cleanup.interval.ms",
         "transaction.state.log.load.buffer.size",
-        "transaction.state.log.min.isr",
         "transaction.state.log.segment.bytes",
         "transaction.two.phase.commit.enable",
     ];

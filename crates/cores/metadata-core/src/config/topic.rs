@@ -26,6 +26,7 @@ pub struct TopicConfig {
     pub durability: Durability,
     pub index_interval_bytes: u64,
     pub max_compaction_lag_ms: i64,
+    pub max_decompressed_message_bytes: u64,
     pub max_message_bytes: u64,
     pub min_cleanable_dirty_ratio: f64,
     pub min_compaction_lag_ms: i64,
@@ -76,6 +77,9 @@ impl TopicConfig {
             },
             index_interval_bytes: values.size("index.interval.bytes").unwrap_or(0),
             max_compaction_lag_ms: values.number("max.compaction.lag.ms"),
+            max_decompressed_message_bytes: values
+                .number("max.decompressed.message.bytes")
+                .unsigned_abs(),
             max_message_bytes: values
                 .size("max.message.bytes")
                 .unwrap_or(0)

@@ -32,10 +32,6 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         &["transaction.state.log.segment.bytes"],
         "set segment.bytes on the topic __transaction_state instead",
     ),
-    (
-        &["transaction.state.log.min.isr"],
-        "set min.insync.replicas on the topic __transaction_state instead",
-    ),
     (&["transaction.state.log.load."], "coordinators use a fixed value"),
     (
         &["transaction.abort.timed.out.", "transaction.remove.expired."],
@@ -45,7 +41,7 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         &["add.partitions.to.txn."],
         "a request waits at the coordinator until the previous transaction has ended",
     ),
-    (&["group.share."], "set it on each share group, without the prefix \"group.\""),
+    (&["group.share."], "the bounds and limits of share groups are fixed"),
     (&["share.coordinator."], "share groups keep their progress in __consumer_offsets"),
     (
         &["errors.deadletterqueue.auto.", "errors.deadletterqueue.topic.name.prefix"],

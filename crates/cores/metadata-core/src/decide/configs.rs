@@ -156,6 +156,9 @@ impl Image {
             ConfigResource::Group(group) => config::check_group(&altered, group, &policy.settings)?,
             _ => config::check_compaction_lags(&altered, &resource, &records, &policy.settings)?,
         }
+        if resource == ConfigResource::Cluster {
+            config::check_share_defaults(&altered)?;
+        }
         if let ConfigResource::Topic(id) = resource {
             config::check_tiering(self.is_tiered(id), &altered, id, &policy.settings)?;
         }

@@ -128,10 +128,10 @@ impl Image {
         let response = found
             .into_iter()
             .map(|topic| {
-                let topic = topic?;
                 if disabled {
                     return Err(Error::TopicDeletionDisabled);
                 }
+                let topic = topic?;
                 if self.is_reserved_topic(topic.name.as_str()) {
                     return Err(Error::ReservedTopic(topic.name.clone()));
                 }

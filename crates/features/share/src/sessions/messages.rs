@@ -142,13 +142,18 @@ fn acks<'a>(
     Ok(acks)
 }
 
-pub(super) fn fetch_response(acknowledged: AckResults, answer: ShareAnswer) -> ShareFetchResponse {
-    let mut partitions = BTreeMap::new();
+/// The partitions in `listed` are in the response even if they have no news, as all are when a session opens.
+pub(super) fn fetch_response(
+    listed: Vec<TopicIdPartition>,
+    acknowledged: AckResults,
+    answer: ShareAnswer,
+) -> ShareFetchResponse {
     let blank = |at: TopicIdPartition| share_fetch::PartitionData {
         partition_index: at.partition.0,
         current_leader: share_fetch::LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 },
         ..Default::default()
     };
+    let mut partitions: BTreeMap<_, _> = listed.into_iter().map(|at| (at, blank(at))).collect();
     for (at, result) in acknowledged {
         let data = partitions.entry(at).or_insert_with(|| blank(at));
         (data.acknowledge_error_code, data.acknowledge_error_message) = ack_error_fields(result);

@@ -388,7 +388,7 @@ pub const KEYS: &[Key] = &[
     .in_cluster_only(),
     Key::new(
         "broker.rack",
-        Kind::Name,
+        Kind::Label,
         Default::Text(""),
         "Rack of the broker. The replicas of a partition are spread across racks. Kafka's \
          `broker.rack`.",
@@ -480,6 +480,22 @@ pub const KEYS: &[Key] = &[
          topic is created.",
     )
     .sets("transaction.state.log.replication.factor"),
+    Key::integer(
+        "broker.transactions_topic_min_isr",
+        0,
+        0,
+        32_767,
+        "The `min.insync.replicas` with which `__transaction_state` is created. 0 means the \
+         default of all topics.",
+    )
+    .sets("transaction.state.log.min.isr"),
+    Key::new(
+        "broker.delete_topics",
+        Kind::Boolean,
+        Default::Boolean(true),
+        "Whether topics can be deleted. In a cluster, set it on every controller.",
+    )
+    .sets("delete.topic.enable"),
     Key::new(
         "broker.auto_create_topics",
         Kind::Boolean,
@@ -851,7 +867,7 @@ pub const KEYS: &[Key] = &[
     ),
     Key::new(
         "gateway.rack",
-        Kind::Name,
+        Kind::Label,
         Default::Text(""),
         "Rack of the gateway. It reads from replicas in that rack, and sends Kafka clients to the \
          gateways there. See [zones](../guides/zones.md).",
@@ -1187,7 +1203,7 @@ pub const KEYS: &[Key] = &[
     .in_cluster_only(),
     Key::new(
         "coordinator.rack",
-        Kind::Name,
+        Kind::Label,
         Default::Text(""),
         "Rack of the coordinator, as reported to Kafka clients.",
     )

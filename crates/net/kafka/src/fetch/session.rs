@@ -33,6 +33,8 @@ pub struct Session<C: Call> {
     call: C,
     entries: Vec<Entry>,
     places: HashMap<Key, usize>,
+    /// The epoch of the last record that the client has read. Consumers rarely name it, so it is not part of every entry.
+    last_fetched: HashMap<Key, LeaderEpoch>,
     /// Bytes of the names of topics.
     names_bytes: usize,
 }
@@ -67,7 +69,13 @@ pub enum Topic {
 impl<C: Call> Default for Session<C> {
     fn default() -> Self {
         const { assert!(size_of::<C::Partition>() <= CALL_PARTITION_BYTES_MAX) };
-        Self { call: C::new(), entries: Vec::new(), places: HashMap::new(), names_bytes: 0 }
+        Self {
+            call: C::new(),
+            entries: Vec::new(),
+            places: HashMap::new(),
+            last_fetched: HashMap::new(),
+            names_bytes: 0,
+        }
     }
 }
 
@@ -78,7 +86,7 @@ impl<C: Call> Session<C> {
 
     /// An upper bound of the memory it holds, nearly.
     pub fn bytes(&self) -> usize {
-        self.entries.len() * PARTITION_BYTES + self.names_bytes
+        (self.entries.len() + self.last_fetched.len()) * PARTITION_BYTES + self.names_bytes
     }
 
     pub fn call(&self) -> &C {
@@ -88,6 +96,12 @@ impl<C: Call> Session<C> {
     /// For what a request says besides its partitions and bounds.
     pub fn call_mut(&mut self) -> &mut C {
         &mut self.call
+    }
+
+    /// The places of the partitions for which the client has named its last fetched epoch, with that epoch.
+    pub fn last_fetched_epochs(&self) -> Vec<(usize, LeaderEpoch)> {
+        let named = self.last_fetched.iter();
+        named.filter_map(|(key, epoch)| Some((*self.places.get(key)?, *epoch))).collect()
     }
 
     // ---- requests ----
@@ -128,10 +142,16 @@ impl<C: Call> Session<C> {
             self.entries.shrink_to_fit();
             self.call.partitions_mut().shrink_to_fit();
             self.places.shrink_to_fit();
+            self.last_fetched.shrink_to_fit();
         }
     }
 
     fn want(&mut self, key: Key, wanted: &WirePartition) {
+        if wanted.last_fetched_epoch >= 0 {
+            self.last_fetched.insert(key.clone(), LeaderEpoch(wanted.last_fetched_epoch));
+        } else if !self.last_fetched.is_empty() {
+            self.last_fetched.remove(&key);
+        }
         let place = match self.places.entry(key) {
             Place::Occupied(place) => *place.get(),
             Place::Vacant(place) => {
@@ -155,6 +175,7 @@ impl<C: Call> Session<C> {
 
     fn remove(&mut self, key: &Key) {
         let Some(place) = self.places.remove(key) else { return };
+        self.last_fetched.remove(key);
         self.names_bytes -= key.topic.bytes();
         self.entries.swap_remove(place);
         self.call.partitions_mut().swap_remove(place);
@@ -239,6 +260,7 @@ impl Told {
         data.error_code == ErrorCode::None.code()
             && data.records.is_empty()
             && data.preferred_read_replica < 0
+            && data.diverging_epoch.end_offset < 0
             && data.high_watermark == self.high_watermark
             && data.log_start_offset == self.log_start_offset
     }

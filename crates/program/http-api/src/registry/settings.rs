@@ -92,7 +92,7 @@ impl Routes {
         }
         setting
             .json(previous)
-            .ok_or_else(|| Refused::new(40401, format!("Subject '{subject}' not found")))
+            .ok_or_else(|| Refused::new(40401, format!("Subject '{subject}' not found.")))
     }
 
     async fn describe(

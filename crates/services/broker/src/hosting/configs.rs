@@ -24,6 +24,8 @@ const INTERNAL_ROLL_BYTES: u64 = 1 << 20;
 pub(super) fn append_rules(config: &TopicConfig) -> AppendRules {
     AppendRules {
         batch_bytes_max: usize::try_from(config.max_message_bytes).unwrap_or(usize::MAX),
+        decompressed_record_bytes_max: usize::try_from(config.max_decompressed_message_bytes)
+            .unwrap_or(usize::MAX),
         keys_required: config.cleanup_compact,
         checks_schemas: config.checks_schemas,
         timestamps: match config.timestamp_type {

@@ -1,5 +1,6 @@
 //! Fetch for consumers: full, or incremental within a session (KIP-227). See [`Sessions`](thalweg_kafka::fetch::Sessions).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use thalweg_kafka::RequestContext;
 use thalweg_kafka::fetch::{BYTES_MAX, Bounds, Call, Hurry, Session, Topic, Wanted};
 use thalweg_kafka::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
-use thalweg_routes::{Fetched, kafka};
+use thalweg_routes::{EpochEnd, Fetched, kafka};
 use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId};
 
 use super::{Readers, hints};
@@ -42,8 +43,14 @@ pub(super) async fn fetch(
     session.call_mut().replicas = replicas(broker, version, &request);
     drop(request);
     resolve(broker, context, session);
+    let mut diverged = diverged(session);
+    if !diverged.is_empty() {
+        session.call_mut().bounds.max_wait = Duration::ZERO;
+    }
     let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
-    let results = fetched.into_iter().map(|one| partition_data(broker.node_id(), one, version));
+    let results = fetched.into_iter().enumerate().map(|(place, one)| {
+        diverged.remove(&place).unwrap_or_else(|| partition_data(broker.node_id(), one))
+    });
     let mut response = exchange.answer(results);
     response.node_endpoints =
         hints::fetch_endpoints(broker, &context.caller.listener, &response.responses);
@@ -84,14 +91,21 @@ fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<Fetc
     });
 }
 
+/// The responses for the partitions whose reader has seen another history, by their places. The read reports all other errors.
+fn diverged(session: &Session<FetchCall>) -> BTreeMap<usize, PartitionData> {
+    let check = |(place, last_fetched): (usize, LeaderEpoch)| {
+        let FetchPartition { target, wanted } = session.call().partitions.get(place)?;
+        let end = target.as_ref().ok()?.epoch_end(last_fetched, wanted.reader_epoch).ok()?;
+        let end = end.map(|end| EpochEnd { epoch: end.epoch, end_offset: end.end_offset });
+        Some((place, kafka::divergence(wanted.offset, last_fetched, end)?))
+    };
+    session.last_fetched_epochs().into_iter().filter_map(check).collect()
+}
+
 /// The session fills in the partition index.
-fn partition_data(
-    broker: NodeId,
-    result: Result<Fetched, FetchError>,
-    version: i16,
-) -> PartitionData {
+fn partition_data(broker: NodeId, result: Result<Fetched, FetchError>) -> PartitionData {
     match result {
-        Ok(fetched) => kafka::partition_data(fetched, version),
+        Ok(fetched) => kafka::partition_data(fetched),
         Err(error) => PartitionData {
             current_leader: leader_hint(broker, &error),
             ..kafka::refused_partition(error.code())

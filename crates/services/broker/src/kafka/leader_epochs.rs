@@ -39,7 +39,7 @@ fn answer(partition: &Partition, wanted: &OffsetForLeaderPartition) -> EpochEndO
             end_offset: end.end_offset.0,
         },
         Ok(None) => refused(wanted, ErrorCode::None),
-        Err(error) => refused(wanted, error.code()),
+        Err(error) => refused(wanted, error.code_for(reader_epoch)),
     }
 }
 
@@ -102,5 +102,7 @@ mod tests {
         assert_eq!(ask(&partition, 3, 1), (ErrorCode::UnknownLeaderEpoch.code(), -1, -1));
         follow(&partition, 5, 3);
         assert_eq!(ask(&partition, 3, 1), (ErrorCode::NotLeaderOrFollower.code(), -1, -1));
+        assert_eq!(ask(&partition, 2, 1), (ErrorCode::FencedLeaderEpoch.code(), -1, -1));
+        assert_eq!(ask(&partition, 4, 1), (ErrorCode::UnknownLeaderEpoch.code(), -1, -1));
     }
 }

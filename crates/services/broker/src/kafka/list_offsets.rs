@@ -8,6 +8,7 @@ use thalweg_routes::kafka::{listed_partition, offset_query};
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex};
 
 use crate::broker::{Broker, TopicRef};
+use crate::error::FetchError;
 use crate::fetch::list_offset;
 
 pub(super) async fn list_offsets(
@@ -22,7 +23,7 @@ pub(super) async fn list_offsets(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let topic = TopicRef::Name(&topic.name);
-            let found = find(broker, topic, wanted, isolation).await;
+            let found = find(broker, topic, wanted, isolation, version).await;
             partitions.push(listed_partition(wanted.partition_index, found, version));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
@@ -35,13 +36,18 @@ async fn find(
     topic: TopicRef<'_>,
     wanted: &ListOffsetsPartition,
     isolation: Option<IsolationLevel>,
+    version: i16,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
-    let Some(query) = offset_query(wanted.timestamp, broker.image().has_tiered_storage())? else {
+    let Some(query) = offset_query(wanted.timestamp, version, broker.image().has_tiered_storage())?
+    else {
         return Ok(None);
     };
     let index = PartitionIndex(wanted.partition_index);
     let partition = broker.partition(&topic, index).map_err(|unknown| unknown.code())?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
-    list_offset(&partition, query, isolation, reader_epoch).await.map_err(|error| error.code())
+    list_offset(&partition, query, isolation, reader_epoch).await.map_err(|error| match error {
+        FetchError::NotLeading(error) => error.code_for(reader_epoch),
+        error => error.code(),
+    })
 }

@@ -9,7 +9,7 @@ use thalweg_kafka::messages::{
     alter_share_group_offsets as alter, delete_share_group_offsets, describe_share_group_offsets,
     share_group_describe,
 };
-use thalweg_metadata_core::ConfigResource;
+use thalweg_metadata_core::config::share_value;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
 use thalweg_rpc::{CallContext, Error};
@@ -36,8 +36,8 @@ pub(super) struct Progress {
 }
 
 pub(crate) fn config(shared: &Shared, group: &str) -> ShareConfig {
-    let resource = ConfigResource::Group(group.into());
-    shared.feed.with_image(|image| ShareConfig::of(|name| image.config(&resource, name)))
+    let group = group.into();
+    shared.feed.with_image(|image| ShareConfig::of(|name| share_value(image, &group, name)))
 }
 
 pub(super) async fn describe(

@@ -4,16 +4,19 @@
 
 use std::time::Duration;
 
+use futures_util::stream::{self, StreamExt as _};
 use thalweg_kafka::RequestContext;
 use thalweg_kafka::fetch::{Bounds, Call, Session, Topic, Wanted};
 use thalweg_kafka::messages::fetch::PartitionData;
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
-use thalweg_routes::kafka::{partition_data, refused_partition};
+use thalweg_routes::kafka::{divergence, partition_data, refused_partition};
 use thalweg_routes::{BrokerPort as _, FetchCall, FetchPartition, Target};
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, TopicId, TopicPartition};
+use tokio::time::Instant;
 
 use super::KafkaBackend;
 use super::errors::{TopicRef, read_code};
+use super::offsets::{ANSWER_TIME_MAX, ASKED_AT_ONCE, in_time};
 
 /// What a client reads.
 #[derive(Debug)]
@@ -44,8 +47,40 @@ pub(super) async fn fetch(
     drop(request);
     let session = exchange.session();
     resolve(backend, context, session);
-    let results = read(backend, session.call(), rack, context).await;
+    let epochs = session.last_fetched_epochs();
+    let mut refusals = Vec::new();
+    if !epochs.is_empty() {
+        // Boxed, so that the future of every other fetch stays small.
+        refusals = Box::pin(diverged(backend, session.call(), epochs)).await;
+    }
+    if !refusals.is_empty() {
+        session.call_mut().bounds.max_wait = Duration::ZERO;
+    }
+    let mut results = read(backend, session.call(), rack, context).await;
+    for (place, refusal) in refusals {
+        results[place] = refusal;
+    }
     exchange.answer(results)
+}
+
+/// The responses for the partitions whose reader has seen another history, or whose leader cannot tell, with their places.
+async fn diverged(
+    backend: &KafkaBackend,
+    reading: &Reading,
+    epochs: Vec<(usize, LeaderEpoch)>,
+) -> Vec<(usize, PartitionData)> {
+    let until = Instant::now() + ANSWER_TIME_MAX;
+    let check = |(place, last_fetched): (usize, LeaderEpoch)| async move {
+        let Asked { target, wanted } = reading.partitions.get(place)?;
+        let at = target.as_ref().ok()?.at.clone();
+        let end = backend.parts.brokers.find_epoch_end(at, last_fetched, wanted.reader_epoch);
+        match in_time(until, end).await {
+            Ok(end) => Some((place, divergence(wanted.offset, last_fetched, end)?)),
+            Err(error) => Some((place, refused_partition(read_code(&error)))),
+        }
+    };
+    let checked: Vec<_> = stream::iter(epochs).map(check).buffered(ASKED_AT_ONCE).collect().await;
+    checked.into_iter().flatten().collect()
 }
 
 fn resolve(backend: &KafkaBackend, context: &RequestContext, session: &mut Session<Reading>) {
@@ -89,7 +124,7 @@ async fn read(
     for (place, fetched) in places.into_iter().zip(fetched) {
         if let Some(result) = results.get_mut(place) {
             *result = match fetched.result {
-                Ok(fetched) => partition_data(fetched, context.api_version),
+                Ok(fetched) => partition_data(fetched),
                 Err(error) => refused_partition(read_code(&error)),
             };
         }

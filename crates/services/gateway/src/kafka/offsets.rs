@@ -29,10 +29,10 @@ use super::KafkaBackend;
 use super::errors::{TopicRef, read_code, write_code};
 
 /// Partitions of one request that are asked for at a time. If so many are led by brokers that do not answer, the others have to wait.
-const ASKED_AT_ONCE: usize = 1_000;
+pub(super) const ASKED_AT_ONCE: usize = 1_000;
 
 /// Longest time for all partitions of a request together: a third of what clients wait by default.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The low watermark reported for a partition whose log start offset did not move.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -49,7 +49,7 @@ pub(super) async fn list_offsets(
     let until = Instant::now() + ANSWER_TIME_MAX;
     let wanted = request.topics.into_iter().map(|topic| (topic.name, topic.partitions));
     let answers = each(wanted.collect(), |name, wanted: ListOffsetsPartition| async move {
-        let found = listed(backend, &name, &wanted, isolation, until).await;
+        let found = listed(backend, &name, &wanted, isolation, version, until).await;
         listed_partition(wanted.partition_index, found, version)
     });
     let topic = |(name, partitions)| ListOffsetsTopicResponse { name, partitions };
@@ -64,11 +64,12 @@ async fn listed(
     topic: &str,
     wanted: &ListOffsetsPartition,
     isolation: Option<IsolationLevel>,
+    version: i16,
     until: Instant,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
     let Some(query) =
-        offset_query(wanted.timestamp, backend.parts.feed.image().has_tiered_storage())?
+        offset_query(wanted.timestamp, version, backend.parts.feed.image().has_tiered_storage())?
     else {
         return Ok(None);
     };
@@ -180,7 +181,7 @@ async fn each<W, F: Future>(
     shapes.into_iter().map(topic).collect()
 }
 
-async fn in_time<T>(
+pub(super) async fn in_time<T>(
     until: Instant,
     asked: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {

@@ -1,7 +1,7 @@
 //! Calls about groups, transactions, topics and configs, answered by a server of ours and by Apache Kafka: the same talk with both, word by word.
 //!
 //! `apache-kafka.txt` is that talk with the version that `scripts/install-kafka` fetches. To record it again, start a fresh broker with
-//! `node.id=1`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`,
+//! `node.id=1`, `broker.rack=/dc1/rack 2`, `offsets.topic.num.partitions=1`, `group.initial.rebalance.delay.ms=0`,
 //! `transaction.state.log.replication.factor=1`, `transaction.state.log.min.isr=1`, `group.consumer.assignment.interval.ms=0`,
 //! `group.consumer.assignor.offload.enable=false`, the same two for `group.share`, `share.coordinator.state.topic.replication.factor=1`
 //! and `share.coordinator.state.topic.min.isr=1`, and run `LIKENESS_KAFKA=HOST:PORT scripts/test thalweg-testkit -- likeness`.
@@ -13,6 +13,7 @@ mod cluster;
 mod configs;
 mod consumer;
 mod offsets;
+mod records;
 mod rights;
 mod share;
 mod talk;
@@ -27,13 +28,14 @@ use thalweg_kafka::messages::{
     CreateTopicsRequest, CreateTopicsResponse, FindCoordinatorRequest, FindCoordinatorResponse,
     HeartbeatRequest, HeartbeatResponse, MetadataRequest, MetadataResponse,
 };
-use thalweg_testkit::Server;
+use thalweg_testkit::{Cluster, Server, Shape};
 use thalweg_types::{ErrorCode, Uuid};
 
 use talk::Talk;
 
-/// Apache Kafka's defaults where ours differ, and no wait for more members.
-const SETTINGS: [(&str, &str); 2] = [
+/// Apache Kafka's defaults where ours differ, no wait for more members, and a rack that is a path.
+const SETTINGS: [(&str, &str); 3] = [
+    ("broker.rack", "/dc1/rack 2"),
     ("coordinator.groups.initial_rebalance_delay_ms", "0"),
     ("broker.offsets_topic_partitions", "1"),
 ];
@@ -51,6 +53,19 @@ async fn calls_are_answered_as_by_apache_kafka() {
     }
     let Some(server) = Server::start_with("likeness", &SETTINGS) else { return };
     compare(&whole_talk(server.kafka().to_string()).await, "apache-kafka.txt", "ours.txt");
+}
+
+/// A gateway has its own code for these calls.
+#[test]
+fn a_gateway_answers_about_records_as_apache_kafka() {
+    let Some(cluster) = Cluster::start("likeness of a gateway", &Shape::new(1, 1, 1)) else {
+        return;
+    };
+    let mut talk = Talk::new(cluster.gateway_bootstrap());
+    tokio::runtime::Runtime::new().expect("it starts").block_on(records::talk(&mut talk));
+    let reference = std::fs::read_to_string(file("apache-kafka.txt")).expect("it is there");
+    let said = talk.into_text();
+    assert!(reference.contains(&said), "{said}");
 }
 
 /// Fails unless every line is as in the file `reference`, or is explained in the file `reasons`.
@@ -104,6 +119,10 @@ async fn whole_talk(address: String) -> String {
     cluster::talk(&mut talk).await;
     transactions::talk(&mut talk).await;
     share::talk(&mut talk).await;
+    records::talk(&mut talk).await;
+    cluster::refusals(&mut talk).await;
+    consumer::removed(&mut talk, topic_id).await;
+    consumer::switched_off(&mut talk).await;
     talk.into_text()
 }
 

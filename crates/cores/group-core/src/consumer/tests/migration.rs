@@ -325,6 +325,11 @@ fn groups_that_may_not_change_do_not() {
 
         let mut world = World::with_config(&[("t", 4)], config());
         world.accepted(&join("new", &["t"]));
+        if migration == Migration::Disabled {
+            let refused = world.join_classic(classic_join("", &[]));
+            assert_eq!(refused.error, ErrorCode::InconsistentGroupProtocol);
+            continue;
+        }
         let member = world.join_classic(classic_join("", &[])).member.as_str().to_owned();
         world.join_classic(classic_join(&member, &[]));
         world.accepted(&beat("new", -1));
@@ -553,12 +558,13 @@ fn classic_members_leave_by_id_or_by_instance() {
     let promised = world.join_classic(classic_join("", &[])).member;
     world.join_classic(classic_join(promised.as_str(), &[]));
     let error = |left: Left| left.members[0].error;
-    assert_eq!(error(world.leave_classic("new", None)), ErrorCode::UnknownMemberId);
+    assert_eq!(error(world.leave_classic("x", None)), ErrorCode::UnknownMemberId);
     assert_eq!(error(world.leave_classic("x", Some("one"))), ErrorCode::FencedInstanceId);
     assert_eq!(error(world.leave_classic("", Some("two"))), ErrorCode::UnknownMemberId);
     assert_eq!(error(world.leave_classic("", Some("one"))), ErrorCode::None);
     assert_eq!(error(world.leave_classic(promised.as_str(), None)), ErrorCode::None);
     let group = world.group().unwrap();
     assert!(group.members.len() == 1 && !group.members.contains_key(&fixed));
+    assert_eq!(error(world.leave_classic("new", None)), ErrorCode::None);
     world.check_log();
 }

@@ -148,7 +148,7 @@ fn a_description_says_what_is_and_what_shall_be() {
     let group = world.describe();
     assert_eq!((group.state, group.group_epoch.0, group.assignment_epoch.0), ("Reconciling", 2, 2));
     let [a, b] = &group.members[..] else { panic!("{group:?}") };
-    assert_eq!((a.assignment[0].partitions.len(), a.target[0].partitions.len()), (1, 1));
+    assert_eq!((a.assignment[0].partitions.len(), a.target[0].partitions.len()), (2, 1));
     assert_eq!((b.assignment.len(), b.target[0].partitions.len()), (0, 1));
     assert_eq!((a.subscribed_regex.as_deref(), a.member_type), (Some("t"), 1));
     assert_eq!((b.subscribed_names.len(), &*b.client_host), (1, "/127.0.0.1"));

@@ -181,6 +181,30 @@ fn partition_records_follow_their_configs_in_the_same_decision() {
 }
 
 #[test]
+fn share_groups_inherit_the_defaults_of_the_cluster_if_those_suit_every_group() {
+    let mut cluster = Cluster::of_brokers(1);
+    let mut set =
+        |target, name, value| cluster.alter(&alter(target, &[(name, Some(value))]))[0].is_ok();
+    assert!(!set(ConfigTarget::Cluster, "group.share.session.timeout.ms", "5000"));
+    assert!(set(ConfigTarget::Group("own".into()), "share.session.timeout.ms", "6000"));
+    assert!(!set(ConfigTarget::Cluster, "group.share.heartbeat.interval.ms", "6000"));
+    assert!(set(ConfigTarget::Cluster, "group.share.session.timeout.ms", "9000"));
+    let session =
+        |group: &str| GroupConfig::of_share_group(&cluster.image, &group.into()).session_timeout_ms;
+    assert_eq!(["own", "other"].map(session), [Some(6_000), Some(9_000)]);
+}
+
+#[test]
+fn only_the_topic_of_transactions_gets_its_minimum_from_the_settings() {
+    let mut cluster =
+        Cluster::of_brokers(3).with_settings(&[("transaction.state.log.min.isr", "3")]);
+    for (topic, minimum) in [("__transaction_state", 3), ("__consumer_offsets", 2)] {
+        cluster.create_on(topic, &[1, 2, 3], &[]);
+        assert_eq!(cluster.partition(topic).min_isr, minimum);
+    }
+}
+
+#[test]
 fn a_change_of_the_minimum_forgets_the_eligible_replicas() {
     let mut cluster = Cluster::of_brokers(3);
     cluster.create_on("t", &[1, 2, 3], &[("min.insync.replicas", "3")]);

@@ -44,7 +44,10 @@ pub(super) fn completed<'a>(
             request.replication_factor = image.within_brokers(replication_factor);
         }
     }
-    for (name, value) in CONFIGS {
+    let min_in_sync = static_value(policy, "transaction.state.log.min.isr")
+        .filter(|_| request.name == TRANSACTIONS_TOPIC)
+        .map(|value| ("min.insync.replicas", value));
+    for (name, value) in CONFIGS.into_iter().chain(min_in_sync) {
         if request.configs.iter().all(|(given, _)| given != name) {
             request.configs.push((name.to_owned(), Some(value.to_owned())));
         }

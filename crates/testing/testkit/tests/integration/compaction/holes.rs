@@ -41,10 +41,6 @@ struct Writer {
 
 impl Holes {
     pub(super) fn make(test: &str) -> Option<Self> {
-        Self::with_codecs(test, &CODECS)
-    }
-
-    pub(super) fn with_codecs(test: &str, codecs: &[&str]) -> Option<Self> {
         let shape = Shape::new(1, 1, 1)
             .coordinators(1)
             .with("coordinator.groups.initial_rebalance_delay_ms", "0")
@@ -62,7 +58,7 @@ impl Holes {
             written: Log::new(),
             timestamp_ms: now_ms() - 2 * SEGMENT_MS,
         };
-        let (lost_end, in_run) = writer.fill(codecs);
+        let (lost_end, in_run) = writer.fill();
 
         let Writer { cluster, written, .. } = writer;
         let folder = Folder::new(&cluster.data_directory(BROKER), TOPIC, 0);
@@ -74,7 +70,7 @@ impl Holes {
         let holes =
             Self { cluster, folder, kept: compacted(written.clone()), written, lost_end, in_run };
         assert_eq!(holes.folder.clean_end(), holes.end() - 1);
-        holes.assert_has_every_kind_of_batch(codecs);
+        holes.assert_has_every_kind_of_batch();
         Leader::at(holes.cluster.gateway_kafka(1));
         Some(holes)
     }
@@ -96,14 +92,14 @@ impl Holes {
         self.cluster.json(&format!("log dump {}", self.folder.path().display()))
     }
 
-    fn assert_has_every_kind_of_batch(&self, codecs: &[&str]) {
+    fn assert_has_every_kind_of_batch(&self) {
         let batches = self.batches();
         let is_empty = |batch: &Value| batch["record_count"] == 0;
         assert!(is_empty(&batches[0]), "{}", batches[0]);
         let emptied =
             batches.iter().filter(|batch| is_empty(batch) && !batch["producer"].is_null());
-        assert_eq!(emptied.count(), 4 * codecs.len(), "last batches of idempotent producers");
-        for &codec in codecs {
+        assert_eq!(emptied.count(), 4 * CODECS.len(), "last batches of idempotent producers");
+        for codec in CODECS {
             let has_horizon =
                 |batch: &Value| batch["codec"] == codec && batch["flags"][0] == "horizon";
             assert!(batches.iter().any(has_horizon), "no delete horizon with codec {codec}");
@@ -120,11 +116,11 @@ impl Holes {
 
 impl Writer {
     /// Returns [`Holes::lost_end`] and [`Holes::in_run`].
-    fn fill(&mut self, codecs: &[&str]) -> (i64, i64) {
+    fn fill(&mut self) -> (i64, i64) {
         let plain = || BatchBuilder::new(CompressionType::None);
         self.write(plain(), "-----");
         self.write(plain(), "---");
-        self.write_each_codec(codecs);
+        self.write_each_codec();
         let lost_end = self.write(plain(), "kk------") + 2;
         let mut in_run = 0;
         for _ in 0..3 {
@@ -134,7 +130,7 @@ impl Writer {
             }
             self.restart();
         }
-        self.write_each_codec(codecs);
+        self.write_each_codec();
         // The last record of the key that all others replace.
         self.write(plain(), "k-");
         // The jump in time starts a new segment.
@@ -143,8 +139,8 @@ impl Writer {
         (lost_end, in_run)
     }
 
-    fn write_each_codec(&mut self, codecs: &[&str]) {
-        for &codec in codecs {
+    fn write_each_codec(&mut self) {
+        for codec in CODECS {
             let batch = || BatchBuilder::new(codec.parse().expect("a codec"));
             for pattern in ["kkk", "---kk", "kk---", "----", "k--k", "--k--", "-ktk", "k", "t"] {
                 self.write(batch(), pattern);

@@ -33,10 +33,11 @@ fn every_client_reads_a_log_full_of_holes() {
 fn old_clients_read_a_log_full_of_holes() {
     let test = "old clients read a compacted log";
     let Some(holes) = Holes::make(test) else { return };
-    read_with_each(&holes, test, &[Library::Sarama, Library::KafkaGo, Library::KafkaJs]);
-    // kafka-python 2.0 uses a version of Fetch from before zstd.
-    let Some(holes) = Holes::with_codecs(test, &["none", "gzip", "snappy", "lz4"]) else { return };
-    read_with_each(&holes, test, &[Library::KafkaPython]);
+    read_with_each(
+        &holes,
+        test,
+        &[Library::Sarama, Library::KafkaGo, Library::KafkaJs, Library::KafkaPython],
+    );
 }
 
 /// First offset and fetch size.

@@ -116,7 +116,7 @@ fn offsets() -> Vec<Case> {
         request.topics[0].partitions[0].timestamp = time;
     };
     vec![
-        list("the least timestamp", &|request| time(request, i64::MIN), "INVALID_REQUEST"),
+        list("the least timestamp", &|request| time(request, i64::MIN), "UNSUPPORTED_VERSION"),
         list("the most timestamp", &|request| time(request, i64::MAX), "NONE"),
         list("isolation level 7", &|request| request.isolation_level = 7, "INVALID_REQUEST"),
         list(

@@ -6,6 +6,7 @@ use thalweg_kafka::messages::alter_partition_reassignments::{
 use thalweg_kafka::messages::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
+use thalweg_kafka::messages::alter_user_scram_credentials::ScramCredentialDeletion;
 use thalweg_kafka::messages::create_acls::AclCreation;
 use thalweg_kafka::messages::create_partitions::CreatePartitionsTopic;
 use thalweg_kafka::messages::delete_acls::DeleteAclsFilter;
@@ -13,9 +14,10 @@ use thalweg_kafka::messages::describe_topic_partitions::TopicRequest;
 use thalweg_kafka::messages::metadata::MetadataRequestTopic;
 use thalweg_kafka::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, ConsumerGroupDescribeRequest,
-    ConsumerGroupDescribeResponse, CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest,
-    CreatePartitionsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest,
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
+    CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest, CreatePartitionsResponse,
+    CreateTopicsResponse, DeleteAclsRequest, DeleteAclsResponse, DeleteTopicsRequest,
     DeleteTopicsResponse, DescribeAclsRequest, DescribeAclsResponse, DescribeClusterRequest,
     DescribeClusterResponse, DescribeGroupsRequest, DescribeGroupsResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -23,6 +25,7 @@ use thalweg_kafka::messages::{
     MetadataResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
+use crate::hostile::words::{create_request, new_topic};
 use crate::likeness::talk::Talk;
 
 pub(crate) async fn talk(talk: &mut Talk) {
@@ -30,6 +33,26 @@ pub(crate) async fn talk(talk: &mut Talk) {
     without_security(talk).await;
     log_directories(talk).await;
     successes(talk).await;
+}
+
+pub(crate) async fn refusals(talk: &mut Talk) {
+    talk.scene("refusals");
+    let topics = vec![CreatePartitionsTopic {
+        name: "topic".into(),
+        count: 3,
+        assignments: Some(Vec::new()),
+    }];
+    let request = with!(CreatePartitionsRequest { topics, timeout_ms: 30_000 });
+    let _: CreatePartitionsResponse = talk.call("no assignments", 3, request).await;
+    let request = create_request(vec![new_topic("__cluster_metadata")]);
+    let _: CreateTopicsResponse = talk.call("the metadata log", 4, request).await;
+    for (name, mechanisms) in [("", [1, 1]), ("user", [9, 1])] {
+        let deletions =
+            mechanisms.map(|mechanism| ScramCredentialDeletion { name: name.into(), mechanism });
+        let request = with!(AlterUserScramCredentialsRequest { deletions: deletions.into() });
+        let _: AlterUserScramCredentialsResponse =
+            talk.call("malformed and repeated", 0, request).await;
+    }
 }
 
 async fn authorized_operations(talk: &mut Talk) {

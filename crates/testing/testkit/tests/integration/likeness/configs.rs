@@ -20,7 +20,7 @@ const LOGGERS: Resource = (8, "1");
 const GROUP: Resource = (32, "configured");
 
 /// Apache Kafka answers a change before its broker shows it.
-const SETTLING: Duration = Duration::from_millis(150);
+pub(super) const SETTLING: Duration = Duration::from_millis(150);
 
 /// No value deletes the config.
 const CHANGES: &[(Resource, &str, Option<&str>)] = &[
@@ -62,6 +62,7 @@ pub(crate) async fn talk(talk: &mut Talk) {
     describe(talk, TOPIC, &[]).await;
     describe(talk, BROKER, &["log.retention.hours", "log.roll.ms", "offsets.retention.minutes"])
         .await;
+    describe(talk, BROKER, &["broker.rack", "leader.replication.throttled.rate"]).await;
     describe(talk, (8, "99"), &["root"]).await;
 
     talk.scene("changing configs");
@@ -84,6 +85,14 @@ pub(crate) async fn talk(talk: &mut Talk) {
             describe(talk, resource, &[name]).await;
         }
     }
+    let config = with!(AlterableConfig { name: "retention.ms".into(), value: Some("5".into()) });
+    let resources = vec![AlterConfigsResource {
+        resource_type: TOPIC.0,
+        resource_name: TOPIC.1.into(),
+        configs: vec![config; 2],
+    }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let _: IncrementalAlterConfigsResponse = talk.call("one config twice", 1, request).await;
     describe(talk, TOPIC, &["retention.ms"]).await;
 
     talk.scene("creating with configs");

@@ -1,10 +1,14 @@
 //! The consumer protocol (KIP-848): heartbeats, who is refused what, and calls of one protocol in groups of the other.
 
+use std::collections::BTreeMap;
+
 use thalweg_kafka::KafkaString;
 use thalweg_kafka::messages::consumer_group_heartbeat::OwnedTopicPartitions;
+use thalweg_kafka::messages::update_features::FeatureUpdateKey;
 use thalweg_kafka::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, JoinGroupRequest,
-    SyncGroupResponse,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
+    ConsumerGroupHeartbeatResponse, JoinGroupRequest, SyncGroupResponse, UpdateFeaturesRequest,
+    UpdateFeaturesResponse,
 };
 use thalweg_types::Uuid;
 
@@ -75,6 +79,42 @@ pub(crate) async fn talk(talk: &mut Talk, topic_id: Uuid) {
     one_member(talk, topic_id).await;
     static_members(talk).await;
     other_protocol(talk).await;
+}
+
+pub(crate) async fn removed(talk: &mut Talk, topic_id: Uuid) {
+    talk.scene("a member that does not revoke");
+    let group = "stuck";
+    let epoch = beats(talk, "joins", 1, first(group, "slow")).await.member_epoch;
+    let holding = Beat { topic_partitions: owned(topic_id, &[0, 1]), ..next(group, "slow", epoch) };
+    for beat in [holding.clone(), first(group, "new"), holding] {
+        let _: ConsumerGroupHeartbeatResponse = talk.ask(1, beat).await;
+    }
+    holdings(talk, group).await;
+    leave(talk, "by its member id", 5, group, &[("slow", None)]).await;
+    holdings(talk, group).await;
+}
+
+/// No scene of the consumer protocol can follow this one.
+pub(crate) async fn switched_off(talk: &mut Talk) {
+    talk.scene("group.version=0");
+    let feature_updates =
+        vec![with!(FeatureUpdateKey { feature: "group.version".into(), upgrade_type: 2 })];
+    let _: UpdateFeaturesResponse =
+        talk.ask(2, with!(UpdateFeaturesRequest { feature_updates })).await;
+    tokio::time::sleep(super::configs::SETTLING).await;
+    beats(talk, "joins", 1, first("late", "member")).await;
+    holdings(talk, "stuck").await;
+}
+
+async fn holdings(talk: &mut Talk, group: &str) {
+    let request = with!(ConsumerGroupDescribeRequest { group_ids: vec![group.into()] });
+    let answer: ConsumerGroupDescribeResponse = talk.ask(1, request).await;
+    let held = answer.groups[0].members.iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        (member.member_id.as_str(), topics.map(|topic| topic.partitions.len()).sum::<usize>())
+    });
+    let (code, held) = (answer.groups[0].error_code, held.collect::<BTreeMap<_, _>>());
+    talk.write(format!("ConsumerGroupDescribe: error_code: {code}, partitions {held:?}"));
 }
 
 type Change = fn(&mut Beat);

@@ -35,6 +35,30 @@ pub(crate) async fn talk(talk: &mut Talk) {
     sessions(talk, topic_id).await;
     talk.scene("offsets of a share group");
     offsets(talk).await;
+    talk.scene("a share session without records");
+    idle(talk, topic_id).await;
+}
+
+/// A new group starts at the end of the log.
+async fn idle(talk: &mut Talk, topic_id: Uuid) {
+    let mut answer = beat(talk, "idle", "one", 0, Some(&[TOPIC])).await;
+    while answer.assignment.as_ref().is_none_or(|it| it.topic_partitions.is_empty()) {
+        pause().await;
+        answer = beat(talk, "idle", "one", answer.member_epoch, None).await;
+    }
+    let request = with!(ShareFetchRequest {
+        group_id: Some("idle".into()),
+        member_id: Some("one".into()),
+        max_wait_ms: 500,
+        max_records: 1,
+        batch_size: 1,
+        topics: vec![share_fetch::FetchTopic { topic_id, partitions: vec![Default::default()] }],
+    });
+    let answer: ShareFetchResponse = talk.ask(2, request).await;
+    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    let listed: Vec<_> =
+        partitions.map(|it| (name(it.error_code), it.acquired_records.len())).collect();
+    talk.write(format!("ShareFetch, opening: {listed:?}"));
 }
 
 /// A topic with one batch of ten records.

@@ -121,7 +121,7 @@ fn a_mistake_is_told_with_its_line_and_cause() {
             "partitions = 3\nPartitions = 4",
             "line 7: partitions: it is given twice",
         ),
-        ("\"retention.ms", "\"retension.ms", "line 8: retension.ms: unknown topic config name"),
+        ("\"retention.ms", "\"retension.ms", "line 8: retension.ms: Unknown topic config name"),
         ("\"3600000\"", "\"7 days\"", "line 8: retention.ms: invalid value \"7 days\""),
         (
             "\"3600000\"",
