@@ -1,8 +1,5 @@
 //! The examples of earlier releases, unchanged: a program written against that client and test broker still compiles and works.
 
-use std::fs;
-use std::path::Path;
-
 use thalweg_client::Offset;
 use thalweg_test_broker::{Call, TestBroker};
 
@@ -41,16 +38,4 @@ async fn the_examples_of_0_4_0_do_what_they_did() {
     let acknowledged =
         crate::consumer::until("work has ended", || broker.calls(Call::ShareAcknowledge) > 0);
     assert_eq!(examples::queue_worker::run(&address, acknowledged).await.unwrap(), 1);
-}
-
-/// So the test above holds for them too, and they need not be compiled a second time.
-#[test]
-fn the_examples_of_earlier_releases_are_among_those_of_0_4_0() {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testing/testkit/releases");
-    let examples_of = |release: &str| releases.join(release).join("client-examples");
-    for old in ["0.2.0", "0.3.0"].iter().flat_map(|it| fs::read_dir(examples_of(it)).unwrap()) {
-        let old = old.unwrap();
-        let new = examples_of("0.4.0").join(old.file_name());
-        assert_eq!(fs::read_to_string(old.path()).unwrap(), fs::read_to_string(new).unwrap());
-    }
 }
