@@ -179,6 +179,8 @@ pub struct Report {
     pub copier: u64,
     pub topics: Vec<TopicReport>,
     pub problems: Vec<String>,
+    /// It asks for the leases of a rescue, not for those of the way back.
+    pub is_rescue: bool,
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -29,6 +29,7 @@ pub use sync::Conflict;
 pub use verify::Verified;
 
 use crate::patience::in_words;
+use crate::source_writer::MARK_SEEN_AFTER;
 use crate::{Error, Patience};
 
 /// How a command runs.
@@ -84,6 +85,13 @@ impl Chosen {
 }
 
 impl Run<'_> {
+    /// After a way back has ended.
+    async fn outlast_copiers(&self) {
+        let seconds = MARK_SEEN_AFTER.as_secs();
+        (self.tell)(&format!("waiting {seconds} s, until no copier can still be writing"));
+        tokio::time::sleep(MARK_SEEN_AFTER).await;
+    }
+
     /// Looks until nothing is in the way. A dry run looks once, and tells what it would wait for.
     async fn wait(
         &self,

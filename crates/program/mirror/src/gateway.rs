@@ -358,26 +358,27 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
 
     async fn report(
         &self,
-        Report { copier, topics, problems }: Report,
+        Report { copier, topics, problems, is_rescue }: Report,
     ) -> Result<BTreeSet<TopicId>, Error> {
-        let topic =
-            |&TopicReport { times, progress, is_writing_back, late_partition_count }: &TopicReport| proto::TopicReport {
-                topic_id: times.topic_id.to_string(),
-                epoch: times.epoch,
-                progress: progress
-                    .map(|it| proto::Progress { lag: it.lag, time_left_ms: it.time_left_ms }),
-                current_at_ms: times.current_at.0,
-                recovery_point_ms: times.recovery_point.map(|point| point.0),
-                is_writing_back,
-late_partition_count,
-            };
+        let topic = |it: &TopicReport| proto::TopicReport {
+            topic_id: it.times.topic_id.to_string(),
+            epoch: it.times.epoch,
+            progress: it
+                .progress
+                .map(|it| proto::Progress { lag: it.lag, time_left_ms: it.time_left_ms }),
+            current_at_ms: it.times.current_at.0,
+            recovery_point_ms: it.times.recovery_point.map(|point| point.0),
+            is_writing_back: it.is_writing_back,
+            late_partition_count: it.late_partition_count,
+        };
         let problems: Vec<_> =
             problems.iter().map(|text| codec::shortened(text).to_owned()).collect();
         let mut writable = BTreeSet::new();
         // The problems are sent even if there is no topic.
         for topics in topics.chunks(ITEMS_PER_CALL).chain(topics.is_empty().then_some(&[][..])) {
             let (topics, problems) = (topics.iter().map(topic).collect(), problems.clone());
-            let request = proto::ReportProgressRequest { copier_id: copier, topics, problems };
+            let request =
+                proto::ReportProgressRequest { copier_id: copier, topics, problems, is_rescue };
             let answer = self.call(self.mirror().report_progress(request)).await?;
             writable.extend(
                 answer.writable_topic_ids.iter().filter_map(|id| id.parse::<TopicId>().ok()),

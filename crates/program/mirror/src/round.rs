@@ -50,7 +50,8 @@ impl<'a> Round<'a> {
                 if (pair.at.partition.0 as usize) < topic.partition_counts().1 {
                     pairs.push(pair);
                 } else {
-                    obstacles.push(Obstacle::Other(format!("{} does not exist here yet", pair.at)));
+                    let text = format!("`thalweg mirror run` has yet to create {}", pair.at);
+                    obstacles.push(Obstacle::Other(text));
                 }
             }
         }

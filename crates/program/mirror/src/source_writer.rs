@@ -3,6 +3,7 @@
 //! The copier writes only what a recent survey shows to be handed over with a way back. A command writes only the offsets that it was asked
 //! to return, and the marks of a return. Each change of an offset, a log start or a partition count is logged.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -178,9 +179,15 @@ impl SourceWriter {
                 },
             )
         };
-        let marks = ends.into_iter().map(mark).collect();
+        let topics = BTreeSet::from_iter(ends.iter().map(|(at, _)| at.topic.to_string()));
+        let change = format!(
+            "at the source, {} the marks of a return in group {RETURN_GROUP}: {}",
+            if is_returned { "setting" } else { "clearing" },
+            Vec::from_iter(topics).join(", ")
+        );
+        (self.log)(&change);
         let marked =
-            match self.commit(Cause::Command, &return_group(), &Offsets::new(), marks).await {
+            match self.writes.commit(&return_group(), ends.into_iter().map(mark).collect()).await {
                 Ok(Commit::HasMembers) => Err(Error::refusal("it must have no members")),
                 outcome => outcome.map(drop),
             };

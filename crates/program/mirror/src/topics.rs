@@ -2,7 +2,7 @@
 
 use thalweg_metadata_core::{AlterMirror, MirrorChange, MirrorProgress, Ownership};
 use thalweg_mirror_core::configs::{self, Configs, Following};
-use thalweg_mirror_core::survey::{Standing, Survey, TargetTopic, Topic};
+use thalweg_mirror_core::survey::{Pause, Standing, Survey, TargetTopic, Topic};
 use thalweg_types::TopicName;
 
 use crate::{Clusters, Error, NewTopic, Report, Target, TopicReport};
@@ -142,7 +142,10 @@ impl Clusters {
             late_partition_count,
         };
         let topics = seen.into_iter().map(report).collect();
-        self.target.report(Report { copier: 0, topics, problems: Vec::new() }).await.map(drop)
+        self.target
+            .report(Report { copier: 0, topics, problems: Vec::new(), is_rescue: false })
+            .await
+            .map(drop)
     }
 }
 
@@ -202,5 +205,13 @@ pub(crate) fn check_unhalted(topic: &Topic) -> Result<(), Error> {
             topic.name, halt.reason
         ))),
         None => Ok(()),
+    }
+}
+
+/// Such a topic still looks promoted, but its clients are at the source. No command may act on that look.
+pub(crate) fn check_unreturned(topic: &Topic) -> Result<(), Error> {
+    match topic.pause {
+        Some(pause @ Pause::Returned) => Err(Error::refusal(crate::commands::paused(topic, pause))),
+        _ => Ok(()),
     }
 }

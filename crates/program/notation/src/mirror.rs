@@ -1,6 +1,6 @@
 //! The state of a mirror topic, the same in commands, findings and pages.
 
-use thalweg_proto::mirror::v1::{Halt, HaltCause, Link, MirrorTopic, State};
+use thalweg_proto::mirror::v1::{Halt, HaltCause, Link, MirrorTopic, SourceEnds, State};
 
 use crate::amounts::{age, counted};
 
@@ -56,11 +56,12 @@ pub fn halt(topic: &str, link: &Link, halt: &Halt) -> (String, String) {
     let count = counted(halt.partitions.len(), "partition");
     let what = format!("topic {topic} has {count} halted as {} ({})", cause(halt), halt.reason);
     let command = cure(topic, link);
+    let is_rescued = link.source_ends.as_ref().is_some_and(|it| *it != SourceEnds::default());
     let cure = match halt.cause() {
         _ if link.writes_back && link.state() == State::Demoted => {
             format!("the return cannot be completed; `{command}` calls it off")
         }
-        HaltCause::Diverged if link.writes_back => format!(
+        HaltCause::Diverged if link.writes_back && !is_rescued => format!(
             "stop its producers at the source; `thalweg mirror rescue FILE {topic}` brings their records here. If the way back stays halted, `{command}` gives it up"
         ),
         _ if link.writes_back => format!(
@@ -73,7 +74,7 @@ pub fn halt(topic: &str, link: &Link, halt: &Halt) -> (String, String) {
             "delete the records up to that batch at the source; then `{command}` copies it anew"
         ),
         HaltCause::Diverged | HaltCause::Unspecified => format!(
-            "`{command}` copies it anew; if nobody writes to it at the source any more, `thalweg mirror promote --force FILE {topic}` keeps it as it is"
+            "save any records that only this cluster has, because `{command}` deletes the topic here and copies it anew; if nobody writes to it at the source any more, `thalweg mirror promote --force FILE {topic}` keeps it as it is"
         ),
     };
     (what, cure)

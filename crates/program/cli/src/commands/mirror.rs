@@ -123,7 +123,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             manner.report("demoted, and read-only here", &demoted)
         }
         Mirror::Rescue { file, topics, manner } => {
-            let rescued = connect(file)?.rescue(&topics.chosen(), &run(&manner)).await?;
+            let rescued =
+                connect(file)?.rescue(&topics.chosen(), OsRandom.next_u64(), &run(&manner)).await?;
             manner.report("complete here", &rescued)
         }
         Mirror::Finish { file, topics, force, manner } => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use thalweg_metadata_core::{
     HaltCause, MirrorChange, MirrorProgress, MirrorState, Owned, Owner, Ownership,
 };
@@ -12,7 +13,7 @@ use thalweg_mirror_core::{Direction, Obstacle};
 use thalweg_types::{Offset, TopicName, TopicPartition};
 
 use super::{Chosen, Done, Run, again, refuse_all, unchanged};
-use crate::groups::{Moves, queue_notes, sync_command};
+use crate::groups::{Moves, at_once, queue_notes, sync_command};
 use crate::logs::Logs;
 use crate::round::check_unheld;
 use crate::topics::{
@@ -23,7 +24,7 @@ use crate::{Clusters, Error};
 /// For a source that is not known to copy this cluster, but may.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
-const NO_WAY_BACK: &str = "the source lacks records, and there is no way back. `thalweg mirror promote --back` opens one, and --accept-data-loss leaves the records here";
+const NO_WAY_BACK: &str = "the source lacks records, and there is no way back. --accept-data-loss leaves the records here";
 
 /// How a topic's records come to be at the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +54,11 @@ impl Clusters {
         accepts_loss: bool,
         run: &Run<'_>,
     ) -> Result<Done, Error> {
-        let (survey, reverse) = (self.survey().await?, self.reverse_mirrors().await?);
+        let survey = self.survey().await.map_err(|error| match error.is_final {
+            true => error,
+            false => error.advising("to return while this cluster is down, see --force"),
+        })?;
+        let reverse = self.reverse_mirrors().await?;
         let topics = chosen.of(&survey, |it| {
             it.is(|it| it.writes_back) || (it.there.is_some() && it.here.is_some())
         })?;
@@ -173,11 +178,13 @@ impl<'a> Demotion<'a> {
                 };
                 Ok(clusters.lacking(&unknown, &mut ends).await?.into_iter().map(named).collect())
             };
-            run.patience
-                .at_most(CATCH_UP)
-                .until_clear(lacking)
-                .await
-                .map_err(|it| it.advising(NO_WAY_BACK))?;
+            if let Err(error) = run.patience.at_most(CATCH_UP).until_clear(lacking).await {
+                let can_open = clusters.source.check_way_back(&names(&unknown)).await.is_ok()
+                    && clusters.reopening(&unknown).await.is_ok();
+                let cure =
+                    if can_open { ", and `thalweg mirror promote --back` opens a way" } else { "" };
+                return Err(error.advising(format_args!("{NO_WAY_BACK}{cure}")));
+            }
         }
         run.wait(async || clusters.lacking(&flowing, &mut ends).await).await?;
         let returning = run.patience.retry(async || {
@@ -284,12 +291,10 @@ impl<'a> Demotion<'a> {
                 .await?;
         }
         if obstacles.is_empty() {
-            let mut changes = Changes::default();
-            for topic in topics.iter().filter(|it| it.is(|it| it.writes_back)) {
-                changes.push(here(topic), [MirrorChange::Follow]);
-            }
-            // The copier may have done it first, which the next look shows.
-            clusters.make(&survey, changes).await?;
+            // The copier does the same, topic by topic, so a call for all or none would fail again and again.
+            let returning = topics.iter().filter(|it| it.is(|it| it.writes_back));
+            let calls = returning.map(|it| clusters.change(here(it), MirrorChange::Follow).boxed());
+            at_once(calls.collect()).await.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(obstacles)
     }
@@ -436,7 +441,7 @@ fn check_topic(topic: &Topic, route: Route) -> Result<(), Error> {
 pub(crate) fn paused(Topic { name, .. }: &Topic, pause: Pause) -> String {
     match pause {
         Pause::Returned => format!(
-            "topic {name} has returned to the source without this cluster; a running copier demotes it"
+            "topic {name} has returned to the source without this cluster; `thalweg mirror run` demotes it"
         ),
         Pause::Rested => format!(
             "the way back of topic {name} has rested for a day, and writes nothing. If its clients are still here, run `thalweg mirror promote FILE {name} --back`. If they have returned, run `thalweg mirror demote FILE {name} --force`"

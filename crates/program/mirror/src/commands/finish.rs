@@ -9,7 +9,7 @@ use thalweg_types::TopicName;
 
 use super::{Chosen, Done, Run, refuse_all, unchanged};
 use crate::groups::sync_command;
-use crate::topics::Changes;
+use crate::topics::{Changes, check_unreturned};
 use crate::{Clusters, Error};
 
 impl Clusters {
@@ -64,6 +64,9 @@ impl Clusters {
                 changes.owners.extend(owners.change(Owned::Registry, Some(Owner::Here)));
             }
             changes.make(&*self.target, view.records_owners).await?;
+            if names.iter().filter_map(mirror).any(|it| it.writes_back) {
+                run.outlast_copiers().await;
+            }
         }
         Ok(Done { topics: names.into_iter().collect(), notes })
     }
@@ -80,6 +83,7 @@ impl Clusters {
                 .values()
                 .filter(|it| names.contains(&it.name) && it.standing == Standing::Linked),
         );
+        refuse_all(topics.iter().filter_map(|it| check_unreturned(it).err()))?;
         let (pairs, mut refusals, mut notes) =
             (Vec::from_iter(topics.iter().flat_map(|it| it.all_pairs())), Vec::new(), Vec::new());
         for (pair, is_late) in pairs.iter().zip(self.are_late(survey, &pairs).await) {

@@ -8,7 +8,6 @@ use thalweg_mirror_core::survey::{Pause, Survey, TargetView, Topic};
 use thalweg_types::{Offset, TopicPartition};
 
 use super::{Chosen, Done, Run};
-use crate::source_writer::MARK_SEEN_AFTER;
 use crate::topics::{Changes, here, names};
 use crate::{Clusters, Error};
 
@@ -28,11 +27,7 @@ impl Clusters {
         let ends = self.source_ends(&topics).await?;
         if !run.is_dry {
             run.patience.retry(async || self.writer.mark(ends.clone(), true).await).await?;
-            (run.tell)(&format!(
-                "waiting {} s, until no copier can still be writing",
-                MARK_SEEN_AFTER.as_secs()
-            ));
-            tokio::time::sleep(MARK_SEEN_AFTER).await;
+            run.outlast_copiers().await;
             let marks = run.patience.renewed().retry(async || self.marks_of_return().await).await?;
             if let Some((at, _)) = ends.iter().find(|(at, _)| !marks.contains_key(at)) {
                 return Err(Error::refusal(format!(

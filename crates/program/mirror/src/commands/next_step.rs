@@ -26,7 +26,7 @@ pub fn next_step(topics: &[(&MirrorTopic, &Link)], problems: &[String]) -> (&'st
         return ("after reading about the halt", mirror::cure(&topic.name, link));
     } else if topics.is_empty() || !problems.is_empty() {
         (
-            if problems.is_empty() { "" } else { "after mending the problems" },
+            if problems.is_empty() { "" } else { "after doing what each problem says" },
             "plan FILE".to_owned(),
         )
     } else if named(&|topic, link| flows(link) && topic.progress.is_none())
@@ -47,7 +47,10 @@ pub fn next_step(topics: &[(&MirrorTopic, &Link)], problems: &[String]) -> (&'st
     {
         ("until the copy has caught up", "status".to_owned())
     } else if let Some(names) = in_state(State::Mirroring, false) {
-        ("to see what a move needs", format!("promote FILE {names} --dry-run"))
+        (
+            "to see what a move needs, with --back for a way back",
+            format!("promote FILE {names} --dry-run"),
+        )
     } else if let Some(names) = in_state(State::Promoted, true) {
         ("when you no longer need the way back", format!("finish FILE {names}"))
     } else {

@@ -3,7 +3,7 @@
 use thalweg_metadata_core::{MirrorChange, MirrorProgress, MirrorState};
 use thalweg_mirror_core::configs::{Configs, message_bytes_max, tombstone_life_ms};
 use thalweg_mirror_core::late::Late;
-use thalweg_mirror_core::survey::{Pair, Pause, Standing, Survey, Topic};
+use thalweg_mirror_core::survey::{Pair, Standing, Survey, Topic};
 use thalweg_mirror_core::{Direction, Obstacle};
 use thalweg_notation::amounts::counted;
 use thalweg_types::Timestamp;
@@ -11,20 +11,68 @@ use thalweg_types::Timestamp;
 use super::{Chosen, Done, Run, again, refuse_all, unchanged};
 use crate::logs::{Logs, PAGE_BYTES, page};
 use crate::source_writer::HALT_SEEN_AFTER;
-use crate::topics::{RAISE_LEVEL, check_linked, here, names};
-use crate::{Clusters, Error};
+use crate::topics::{RAISE_LEVEL, check_linked, check_unreturned, here, names};
+use crate::{Clusters, Error, Report, TopicReport};
 
 /// Records are brought over in parts of this size, which end between transactions.
 const PART_BYTES: usize = 64 << 20;
 const PART_BYTES_MAX: usize = 16 * PART_BYTES;
 
+const HALT_MAY_STAY: &str = "the way back stays halted if the partitions were also written here, or if the late records are in transactions";
+const OTHER_RESCUE: &str = "another rescue has these topics, or was stopped in the last 30 seconds";
+
+/// The sole right to bring the topics' late records over.
+#[derive(Clone, Copy)]
+struct Lease<'a> {
+    command: u64,
+    topics: &'a [&'a Topic],
+}
+
 impl Clusters {
-    pub async fn rescue(&self, chosen: &Chosen, run: &Run<'_>) -> Result<Done, Error> {
+    /// `command` is a random number, which tells this rescue from others.
+    pub async fn rescue(
+        &self,
+        chosen: &Chosen,
+        command: u64,
+        run: &Run<'_>,
+    ) -> Result<Done, Error> {
+        let claimed = run.wait(async || {
+            let survey = self.survey().await?;
+            let lease = Lease { command, topics: &rescuable(&survey, chosen)? };
+            let is_free = run.is_dry || self.claim(lease, false).await?;
+            Ok(Vec::from_iter((!is_free).then(|| Obstacle::Other(OTHER_RESCUE.to_owned()))))
+        });
+        claimed.await.map_err(unchanged)?;
+        let done = self.rescue_alone(chosen, command, run).await;
+        // After another failure, a batch may still be on its way.
+        if !run.is_dry && done.as_ref().err().is_none_or(|it| it.is_final) {
+            self.claim(Lease { command, topics: &[] }, false).await.ok();
+        }
+        done
+    }
+
+    async fn claim(&self, lease: Lease<'_>, is_renewal: bool) -> Result<bool, Error> {
+        let report = |topic: &&Topic| TopicReport {
+            times: no_progress(topic),
+            progress: None,
+            is_writing_back: is_renewal,
+            late_partition_count: None,
+        };
+        let topics = lease.topics.iter().map(report).collect();
+        let report =
+            Report { copier: lease.command, topics, problems: Vec::new(), is_rescue: true };
+        Ok(self.target.report(report).await?.len() == lease.topics.len())
+    }
+
+    async fn rescue_alone(
+        &self,
+        chosen: &Chosen,
+        command: u64,
+        run: &Run<'_>,
+    ) -> Result<Done, Error> {
         let survey = self.survey().await?;
-        let topics = chosen.of(&survey, |it| {
-            it.standing == Standing::Linked && it.is(|it| it.state == MirrorState::Promoted)
-        })?;
-        refuse_all(topics.iter().filter_map(|it| check(&survey, it).err())).map_err(unchanged)?;
+        let topics = rescuable(&survey, chosen).map_err(unchanged)?;
+        let lease = (!run.is_dry).then_some(Lease { command, topics: &topics });
         let mut late = Vec::new();
         run.wait(async || self.find_late(&topics, &mut late).await).await.map_err(unchanged)?;
         if !run.is_dry
@@ -45,7 +93,7 @@ impl Clusters {
             (self.configs(&topics).await.into_iter().collect::<Result<Vec<_>, _>>()?, Vec::new());
         for (topic, (ours, _)) in topics.iter().zip(&configs) {
             for (pair, logs) in late.iter().filter(|(pair, _)| pair.at.topic == topic.name) {
-                let brought = self.rescue_partition(topic, pair, *logs, ours, run.is_dry).await;
+                let brought = self.rescue_partition(topic, pair, *logs, ours, lease).await;
                 (run.tell)(&brought.map_err(|error| {
                     error.of(&pair.at).advising("this command can be repeated")
                 })?);
@@ -60,6 +108,9 @@ impl Clusters {
                 )));
             }
             notes = self.mend_ways_back(&topics).await?;
+        } else if late.iter().any(|(pair, _)| survey.topics[&pair.at.topic].is(|it| it.writes_back))
+        {
+            notes.push(HALT_MAY_STAY.to_owned());
         }
         Ok(Done { topics: names(&topics), notes })
     }
@@ -92,14 +143,14 @@ impl Clusters {
         Ok(obstacles)
     }
 
-    /// Returns what it has done, in words.
+    /// Returns what it has done, in words. Without a `lease`, it only counts.
     async fn rescue_partition(
         &self,
         topic: &Topic,
         pair: &Pair,
         logs: Logs,
         configs: &Configs,
-        is_dry: bool,
+        lease: Option<Lease<'_>>,
     ) -> Result<String, Error> {
         let (Logs { ours, theirs }, agreed) = (logs, self.agreement(pair, logs).await?.end);
         let known = topic.mirror().and_then(|it| it.source_ends.get(&pair.at.partition)).copied();
@@ -127,8 +178,13 @@ impl Clusters {
                 late.strike(&entries, tombstone_life_ms(configs).is_some());
                 left.start = reach;
             }
-            if !is_dry {
+            if let Some(lease) = lease {
                 for batch in late.to_batches(message_bytes_max(configs).unwrap_or(usize::MAX))? {
+                    if !self.claim(lease, true).await? {
+                        return Err(Error::refusal(
+                            "another command or a new controller has come in between",
+                        ));
+                    }
                     self.target.produce(&pair.at, batch.freeze()).await?;
                 }
                 let ends = [(pair.at.partition, from.min(theirs.end))].into();
@@ -154,13 +210,7 @@ impl Clusters {
         for topic in again(&survey, topics)? {
             let Some(mirror) = topic.mirror() else { continue };
             if !mirror.writes_back {
-                let times = MirrorProgress {
-                    topic_id: here(topic).id,
-                    epoch: mirror.epoch,
-                    current_at: Timestamp(0),
-                    recovery_point: None,
-                };
-                seen.push((times, Some(0)));
+                seen.push((no_progress(topic), Some(0)));
             } else if !mirror.halts.is_empty() && topic.pause.is_none() {
                 match self.reopening(&[topic]).await {
                     Ok(changes) => self.make(&survey, changes).await?,
@@ -176,15 +226,31 @@ impl Clusters {
     }
 }
 
+fn no_progress(topic: &Topic) -> MirrorProgress {
+    let epoch = topic.mirror().map_or(0, |it| it.epoch);
+    MirrorProgress {
+        topic_id: here(topic).id,
+        epoch,
+        current_at: Timestamp(0),
+        recovery_point: None,
+    }
+}
+
+fn rescuable<'a>(survey: &'a Survey, chosen: &Chosen) -> Result<Vec<&'a Topic>, Error> {
+    let topics = chosen.of(survey, |it| {
+        it.standing == Standing::Linked && it.is(|it| it.state == MirrorState::Promoted)
+    })?;
+    refuse_all(topics.iter().filter_map(|it| check(survey, it).err())).map(|()| topics)
+}
+
 fn check(survey: &Survey, topic: &Topic) -> Result<(), Error> {
     check_linked(topic)?;
+    check_unreturned(topic)?;
     let (name, (there, here)) = (&topic.name, topic.partition_counts());
     Err(Error::refusal(if !survey.records_owners {
         format!("this cluster cannot record what was brought over; {RAISE_LEVEL}")
     } else if !topic.is(|it| it.state == MirrorState::Promoted) {
         format!("topic {name} is not promoted")
-    } else if topic.pause == Some(Pause::Returned) {
-        super::paused(topic, Pause::Returned)
     } else if there > here {
         format!("topic {name} has {there} partitions at the source; add the others here")
     } else {

@@ -11,7 +11,7 @@ use super::{Run, refuse_all, unchanged};
 use crate::groups::{Moves, Position, queue_notes, sync_command};
 use crate::logs::Logs;
 use crate::round::{Round, check_unheld};
-use crate::topics::{Changes, RAISE_LEVEL};
+use crate::topics::{Changes, RAISE_LEVEL, check_unreturned};
 use crate::{Clusters, Error};
 
 /// What to do if a group has run on the side that does not own it. Only the operator knows whether that was a trial.
@@ -202,6 +202,7 @@ impl Handover {
         };
         let (topics, others): (Vec<_>, Vec<_>) =
             position.topics().into_iter().partition(|it| is_mirrored(it));
+        topics.iter().try_for_each(|it| check_unreturned(&survey.topics[*it]))?;
         if topics.is_empty() && !others.is_empty() {
             return Err(Error::refusal(format!(
                 "group {id} has offsets in no topic that this file mirrors"

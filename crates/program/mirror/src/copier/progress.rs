@@ -140,7 +140,12 @@ pub(super) async fn report(copier: &Copier) -> Infallible {
         match copier
             .clusters
             .target
-            .report(Report { copier: copier.id, topics, problems: copier.problems.all() })
+            .report(Report {
+                copier: copier.id,
+                topics,
+                problems: copier.problems.all(),
+                is_rescue: false,
+            })
             .await
         {
             Ok(writable) => {

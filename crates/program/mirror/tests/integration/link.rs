@@ -420,7 +420,7 @@ impl Target for Link {
 
     async fn report(
         &self,
-        Report { copier, topics, problems }: Report,
+        Report { copier, topics, problems, is_rescue }: Report,
     ) -> Result<BTreeSet<TopicId>, Error> {
         self.call(|world| {
             let times: Vec<_> = topics.iter().map(|it| it.times).collect();
@@ -438,7 +438,10 @@ impl Target for Link {
             let wanted: Vec<_> =
                 current.map(|it| (it.times.topic_id, it.is_writing_back)).collect();
             let now = world.clock.moment();
-            Ok(world.leases.claim(&world.image, copier, &wanted, now).into_iter().collect())
+            Ok(BTreeSet::from_iter(match is_rescue {
+                true => world.leases.claim_rescue(&world.image, copier, &wanted, now),
+                false => world.leases.claim(&world.image, copier, &wanted, now),
+            }))
         })
         .await
     }

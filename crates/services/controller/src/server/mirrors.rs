@@ -159,7 +159,9 @@ impl Board {
             known.late_partition_count =
                 asked.late_partition_count.unwrap_or(known.late_partition_count);
         }
-        self.leases.claim(image, request.copier_id, &wanted, now)
+        let claim =
+            if request.is_rescue { WayBackLeases::claim_rescue } else { WayBackLeases::claim };
+        claim(&mut self.leases, image, request.copier_id, &wanted, now)
     }
 
     /// A forced topic shows for good what it may have lost, so it gets the exact point in place of the stored one.

@@ -178,6 +178,23 @@ fn one_copier_holds_the_way_back_also_across_a_change_of_controller() {
 }
 
 #[test]
+fn a_rescue_goes_on_only_if_no_other_came_in_between() {
+    let (mut cluster, mut leases) = (Cluster::of_brokers(1), WayBackLeases::default());
+    let id = cluster.written_back("orders");
+    let (first, again, lease) = ([(id, false)], [(id, true)], WAY_BACK_LEASE_MS);
+    let mut holds = |command, wanted: &[_], now| {
+        leases.claim_rescue(&cluster.image, command, wanted, Moment(now)) == [id]
+    };
+    assert!(holds(1, &first, 0));
+    assert!(!holds(2, &first, lease - 1));
+    assert!(holds(1, &again, 2 * lease));
+    assert!(holds(2, &first, 3 * lease));
+    holds(2, &[], 3 * lease);
+    assert!(!holds(1, &again, 3 * lease));
+    assert!(holds(3, &first, 3 * lease));
+}
+
+#[test]
 fn a_promoted_name_belongs_here_beyond_its_deletion_until_it_is_copied_again() {
     let mut cluster = Cluster::of_brokers(1);
     let owner = |it: &Cluster| it.image.owner("kafka", &Owned::Topic("orders".parse().unwrap()));

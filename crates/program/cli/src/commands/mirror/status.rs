@@ -71,7 +71,7 @@ pub(super) async fn run(
         .iter()
         .any(|(topic, link)| is_flowing(link) && topic.progress.is_none() && link.halts.is_empty())
     {
-        notes.push("note: where the lag is unknown, no copier has reported for a minute; see `thalweg mirror run`".to_owned());
+        notes.push("note: where the lag is unknown, the state has just changed, or no copier runs; see `thalweg mirror run`".to_owned());
     }
     notes.push(format!("next{}{when}: {next}", if when.is_empty() { "" } else { ", " }));
     Ok(notes.iter().try_for_each(|note| writeln!(Stdout, "{}", hidden::escaped(note, &[])))?)

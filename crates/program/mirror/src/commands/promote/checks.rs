@@ -10,7 +10,7 @@ use thalweg_types::TopicName;
 use crate::commands::refuse_all;
 use crate::groups::{Moves, queue_notes, sync_command};
 use crate::round::check_unheld;
-use crate::topics::{check_linked, check_unhalted, here, too_few_partitions};
+use crate::topics::{check_linked, check_unhalted, check_unreturned, here, too_few_partitions};
 use crate::{Clusters, Error};
 
 /// What `promote` has to do for a topic.
@@ -31,6 +31,7 @@ pub(in crate::commands) struct Review {
 }
 
 pub(in crate::commands) fn need(topic: &Topic, writes_back: bool) -> Result<Need, Error> {
+    check_unreturned(topic)?;
     let refuse = |why: &str| Err(Error::refusal(format!("topic {} {why}", topic.name)));
     let is_open = topic.direction() == Some(Direction::Back) && topic.is(|it| it.halts.is_empty());
     let need = match (topic.mirror().map(|it| (it.state, it.writes_back)), writes_back) {

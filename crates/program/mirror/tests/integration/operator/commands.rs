@@ -71,10 +71,15 @@ impl Operator {
     }
 
     pub(super) async fn rescue(&mut self) -> Result<(), String> {
-        let first = killed(self.rare_moment(), self.clusters.rescue(&Chosen::All, &run())).await;
+        let id = 3 * self.story.len() as u64;
+        let first =
+            killed(self.rare_moment(), self.clusters.rescue(&Chosen::All, id, &run())).await;
         self.note(&first);
         self.calm();
-        let rescued = self.clusters.rescue(&Chosen::All, &run()).await;
+        // Two operators answer the same alert.
+        let rescue = async |id| self.clusters.rescue(&Chosen::All, id, &run()).await;
+        let (one, other) = tokio::join!(rescue(id + 1), rescue(id + 2));
+        let rescued = one.or(other);
         self.note(&rescued);
         let world = &mut *self.world.lock();
         let astray = std::mem::take(&mut world.judge.astray);

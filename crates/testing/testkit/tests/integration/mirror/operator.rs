@@ -24,7 +24,7 @@ const STEPS: usize = 24;
 const FILES: [(&str, &[&str]); 2] =
     [("shop.toml", &[ORDERS, INVOICES, SCRATCH]), ("site.toml", &[CLICKS])];
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 enum Step {
     Trial,
     Reset,
@@ -40,7 +40,7 @@ enum Step {
     Outage,
 }
 
-/// Each with its weight. Those that are seldom possible have more.
+/// Each with its weight. Those that are seldom possible have more, and those that end a way back have less.
 const CHOICES: [(Step, usize); 10] = [
     (Step::Switch, 8),
     (Step::Trial, 2),
@@ -49,9 +49,9 @@ const CHOICES: [(Step, usize); 10] = [
     (Step::MoveAudit, 3),
     (Step::ShortenRetention, 4),
     (Step::DeleteScratch, 1),
-    (Step::Outage, 5),
-    (Step::WriteAstray, 3),
-    (Step::Finish, 2),
+    (Step::Outage, 8),
+    (Step::WriteAstray, 1),
+    (Step::Finish, 1),
 ];
 
 struct Operator {
@@ -71,12 +71,17 @@ fn whatever_an_operator_types_kafka_is_unharmed_and_no_work_is_skipped() {
     for seed in first..first + number("THALWEG_OPERATOR_SEEDS", 3) {
         eprintln!("==== THALWEG_OPERATOR_SEED={seed}");
         let Some(mut operator) = Operator::start(seed) else { return };
-        let steps = Vec::from_iter(CHOICES.iter().flat_map(|(step, weight)| vec![*step; *weight]));
+        let mut taken = Vec::new();
         for _ in 0..STEPS {
+            // A step that has not been taken yet is preferred, so that a short run has the rare ones too.
+            let steps = Vec::from_iter(CHOICES.iter().flat_map(|(step, weight)| {
+                vec![*step; weight * if taken.contains(step) { 1 } else { 5 }]
+            }));
             loop {
                 let (step, file) =
                     (steps[operator.below(steps.len())], operator.below(FILES.len()));
                 if operator.take(step, file) {
+                    taken.push(step);
                     break eprintln!("-- that was {step:?}, {}", FILES[file].0);
                 }
             }
@@ -205,8 +210,8 @@ impl Operator {
         self.users.stop_producer_after(topic, Duration::ZERO).join().unwrap();
         let outcome = self.mirror(file, "demote FILE --all").or_else(|said| {
             assert!(!had_way_back && said.contains("nothing was changed"));
-            self.mirror(file, &format!("{} FILE --all", advice(&said, "promote --back").unwrap()))?;
-            Ok::<_, String>(self.must(file, "demote FILE --all"))
+            self.must(file, &format!("{} FILE --all", advice(&said, "promote --back").ok_or(())?));
+            Ok::<_, ()>(self.must(file, "demote FILE --all"))
         });
         // After a refusal, the producer goes on here.
         self.users.move_topics(FILES[file].1, if outcome.is_ok() { Kafka } else { Here });
@@ -229,6 +234,10 @@ impl Operator {
         });
         let stranded = self.users.return_all();
         self.here.server.restart();
+        for line in ["promote FILE --all --back", "finish FILE --all", "rescue FILE --all"] {
+            let said = self.mirror(promoted[0], line).unwrap_err();
+            assert!(said.contains("has returned to the source"), "{said}");
+        }
         (0..FILES.len()).for_each(|file| self.restart_copier(file));
         for (topic, records) in stranded {
             let said = wait_for_status(&self.here, &format!("recopy FILE {topic}"));

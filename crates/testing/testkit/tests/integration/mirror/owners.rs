@@ -77,7 +77,8 @@ fn what_was_promoted_stays_here_and_late_records_come_over_once() {
     assert!(said.ends_with(": thalweg mirror rescue FILE orders\n"), "{said}");
     assert_refused(&here, "mirror finish mirror.toml orders", &["mirror rescue"]);
     for flags in ["--dry-run", "", ""] {
-        here.ok(&format!("mirror rescue mirror.toml orders {flags}"));
+        let rescue = || here.ok(&format!("mirror rescue mirror.toml orders {flags}"));
+        std::thread::scope(|scope| drop([scope.spawn(rescue), scope.spawn(rescue)]));
         assert_eq!(here.ok("consume orders"), lines(0..if flags.is_empty() { 8 } else { 6 }));
     }
     produce(&source, "later", 0..1);
