@@ -59,7 +59,7 @@ fn told(recovery: &proto::Recovery, is_done: bool) -> String {
     }
     let moves_records = doubtful.iter().any(|it| !it.moved_aside.is_empty());
     lines.push(String::from(match (is_done, moves_records) {
-        (true, _) => "Recovered. The brokers start now.",
+        (true, _) => "Recovered the metadata. The brokers start now, and `thalweg cluster wait` returns when they serve.",
         (false, false) => "Nothing was changed. Add --execute to recover.",
         (false, true) => {
             "Nothing was changed. Add --execute --accept-data-loss to recover. The logs that are \

@@ -3,7 +3,7 @@
 use serde_json::json;
 use thalweg_env::{Clock as _, SystemClock};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_types::{Timestamp, TopicName};
+use thalweg_types::{ErrorCode, Timestamp, TopicName};
 
 use super::PAGE;
 use crate::arguments::OutputFormat;
@@ -56,6 +56,18 @@ pub(super) async fn restore(
 ) -> Result<(), Failure> {
     let proto::RestoreTopicResponse { name, topic_id } =
         server.answer(server.admin().restore_topic(request).await)?;
+    let partitions = match server.describe_led_topic(&name).await {
+        // Restoring does not need the permission to describe.
+        Err(failure) if failure.is(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
+        described => described?.partitions,
+    };
+    let leaderless = partitions.iter().filter(|it| it.leader < 0).count();
+    if leaderless > 0 {
+        let count = output::counted(leaderless, "partition");
+        return Err(Failure::Incomplete(format!(
+            "topic {name} is back, but has {count} without a leader; see `thalweg doctor`"
+        )));
+    }
     let facts = json!({ "name": name, "topic_id": topic_id });
     let row = vec![name, topic_id, "restored".to_owned()];
     Ok(output::write(format, &facts, &["name", "topic id", "result"], vec![row])?)

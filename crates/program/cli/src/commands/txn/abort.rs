@@ -1,12 +1,17 @@
 //! `thalweg txn abort`: shows what would be lost, or aborts.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use thalweg_proto::admin::v1 as proto;
+use tokio::time::{Instant, sleep};
 
 use super::arguments::Abort;
 use super::blocking;
-use crate::client::{Failure, Server};
+use crate::client::{Failure, LEADER_WAIT, Server};
 use crate::output;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) async fn run(server: &Server, arguments: Abort) -> Result<(), Failure> {
     let Abort { id, topic, partition, producer, accept_data_loss, output } = arguments;
@@ -23,6 +28,9 @@ pub(super) async fn run(server: &Server, arguments: Abort) -> Result<(), Failure
             let response = server.admin().abort_transaction(request).await;
             let response = response.map_err(|status| server.failed(status))?.into_inner();
             let one = response.transaction.unwrap_or_default();
+            if accept_data_loss {
+                wait_until_ended(server, &one).await?;
+            }
             let facts = facts(super::facts(&one));
             output::write(output.format, &facts, &super::HEADING, super::rows(&one))?;
             let name = format!("transaction {:?}", one.transactional_id);
@@ -60,4 +68,33 @@ pub(super) async fn run(server: &Server, arguments: Abort) -> Result<(), Failure
     }
     eprintln!("aborted {name}: {loss}");
     Ok(())
+}
+
+/// Consumers go on only once each partition has the marker.
+async fn wait_until_ended(
+    server: &Server,
+    aborted: &proto::TransactionDescription,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + LEADER_WAIT;
+    loop {
+        let request = proto::ListBlockingTransactionsRequest::default();
+        let listed = server.answer(server.admin().list_blocking_transactions(request).await)?;
+        let open = listed.transactions.into_iter().filter(|it| {
+            it.producer_id == aborted.producer_id && it.producer_epoch <= aborted.producer_epoch
+        });
+        let unreached = listed.unreached.into_iter().filter_map(|it| it.partition);
+        let mut left = open
+            .map(|it| (it.topic, it.partition))
+            .chain(unreached.map(|it| (it.topic, it.partition)));
+        let is_its = |(topic, index): &(String, i32)| {
+            aborted.partitions.iter().any(|it| it.topic == *topic && it.partition == *index)
+        };
+        let Some((topic, index)) = left.find(is_its) else { return Ok(()) };
+        if Instant::now() >= deadline {
+            return Err(Failure::Incomplete(format!(
+                "the abort is decided, but has not reached {topic}-{index} yet; see `thalweg txn list --blocking`"
+            )));
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
