@@ -36,6 +36,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(60);
 const TOPICS_PER_CALL: usize = 100;
 
 const ERASED: &str = "Erased. No file of a broker and no object in the bucket has";
+const NOT_FOUND: &str = "nothing was erased: no record has such a key. If its records were deleted \
+                         earlier, `thalweg erase` without keys removes them from the files and the bucket";
 
 /// One run, and what it gives up whatever its keys are.
 struct Erasure {
@@ -56,12 +58,17 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
     let named = Vec::from_iter(arguments.topics.iter().map(TopicName::as_str)).join(", ");
     let erasure = Erasure { server, arguments, end, backups, deleted };
     let (remainders, claim) = match wanted {
-        Some(wanted) => (
-            erasure.erase_keys(wanted).await?,
-            format!(
-                "{ERASED} values of these keys in {named}. Their tombstones still hold the keys."
-            ),
-        ),
+        Some(mut wanted) => {
+            let remainders = erasure.erase_keys(&mut wanted).await?;
+            let which =
+                if wanted.unseen().is_some() { "the keys that were found" } else { "these keys" };
+            (
+                remainders,
+                format!(
+                    "{ERASED} values of {which} in {named}. Their tombstones still hold the keys."
+                ),
+            )
+        }
         None if named.is_empty() => {
             (erasure.erase_all().await?, format!("{ERASED} the deleted values."))
         }
@@ -71,7 +78,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
 }
 
 impl Erasure {
-    async fn erase_keys(&self, mut wanted: Wanted) -> Result<Vec<Remainder>, Failure> {
+    async fn erase_keys(&self, wanted: &mut Wanted) -> Result<Vec<Remainder>, Failure> {
         let (server, topics) = (&self.server, &self.arguments.topics);
         let (mut all, mut records) = (Vec::new(), Vec::new());
         for topic in topics {
@@ -80,14 +87,17 @@ impl Erasure {
             records.extend(found.values.in_words().map(|it| format!("in {topic}, {it}")));
             all.push((topic, found));
         }
-        if let Some(first) = wanted.unseen.first() {
-            let (count, number) = (wanted.unseen.len(), first + 1);
-            eprintln!("thalweg: no record has {count} of the keys, such as key number {number}");
-        }
-        if !self.arguments.accept_data_loss {
+        if !self.arguments.accept_data_loss || !wanted.is_any_seen() {
             for (topic, found) in &all {
                 found.doubts().for_each(|doubt| eprintln!("thalweg: in {topic}, {doubt}"));
             }
+        }
+        // A mistyped key must neither cost the backups nor count as erased.
+        if !wanted.is_any_seen() {
+            return Err(Failure::Found(NOT_FOUND.to_owned()));
+        }
+        wanted.unseen().iter().for_each(|it| eprintln!("thalweg: {it}"));
+        if !self.arguments.accept_data_loss {
             return self.refuse(&records);
         }
         records.iter().for_each(|it| eprintln!("thalweg: deleting, {it}"));

@@ -22,8 +22,8 @@ older backups, and waits until the values are gone from the brokers' files and
 from the bucket. Last, it reads the topics again. It names each place where
 values remain.
 
-Exit code: 0 if nothing remains, 1 if something does, and 2 if it needs
---accept-data-loss.")]
+Exit code: 0 if nothing remains, 1 if something does or no key is found, and 2
+if it needs --accept-data-loss.")]
 #[command(group(ArgGroup::new("keys").multiple(true).requires("topics")))]
 pub(crate) struct Erase {
     /// Topic that has the keys; may be repeated. Without keys, only these topics are read for values
@@ -37,6 +37,7 @@ pub(crate) struct Erase {
     #[arg(long, value_name = "FILE", group = "keys")]
     pub(crate) keys_from: Option<PathBuf>,
     /// Also erase each key that is an object with KEY in this field, whatever its other fields are.
+    /// Dots lead to a nested field.
     #[arg(long, value_name = "NAME", requires = "keys")]
     pub(crate) key_field: Option<String>,
     /// Permanently lose the records, the deleted topics and the backups that the command lists.

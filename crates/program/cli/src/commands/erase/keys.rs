@@ -1,6 +1,6 @@
 //! `erase --record-key`: finds keys in every partition and encoding, and writes each tombstone where its key is.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use bytes::Bytes;
 use thalweg_notation::Key;
@@ -10,7 +10,7 @@ use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_types::TopicName;
 
 use super::arguments::Erase;
-use super::matching::Keys;
+use super::matching::{Keys, guesses, is_decided, meaning};
 use super::reading::{self, Keyed, Tally};
 use crate::client::{Failure, Server};
 use crate::commands::config;
@@ -24,10 +24,11 @@ const SCHEMA_HEADER: &str = "__key_schema_id";
 pub(super) struct Wanted {
     keys: Keys,
     field: Option<String>,
-    /// Whether any is given as text, and so could hide in a format that is unknown.
-    has_text: bool,
+    /// Those that are given as text, in lower case. They could hide in a format that is unknown.
+    texts: HashSet<String>,
+    count: usize,
     /// The numbers of those that no record has had so far.
-    pub(super) unseen: BTreeSet<usize>,
+    unseen: BTreeSet<usize>,
 }
 
 /// What one topic has of the wanted keys.
@@ -56,16 +57,29 @@ impl Wanted {
                 return Err(bad("it has no key".to_owned()));
             }
         }
-        let mut keys = Keys::default();
+        let (mut keys, mut texts) = (Keys::default(), HashSet::new());
         for Key { bytes, is_text } in &given {
-            keys.add(bytes.clone().into(), str::from_utf8(bytes).ok().filter(|_| *is_text));
+            let text = str::from_utf8(bytes).ok().filter(|_| *is_text);
+            keys.add(bytes.clone().into(), text);
+            texts.extend(text.map(|it| meaning(it, 0).to_lowercase()));
         }
         Ok((!given.is_empty()).then(|| Self {
             keys,
             field: arguments.key_field.clone(),
-            has_text: given.iter().any(|key| key.is_text),
+            texts,
+            count: given.len(),
             unseen: (0..given.len()).collect(),
         }))
+    }
+
+    pub(super) fn is_any_seen(&self) -> bool {
+        self.unseen.len() < self.count
+    }
+
+    /// Names the keys that no record has had. They may be mistyped.
+    pub(super) fn unseen(&self) -> Option<String> {
+        let (unseen, count, number) = (self.unseen.len(), self.count, self.unseen.first()? + 1);
+        Some(format!("not found: {unseen} of the {count} keys, such as key number {number}"))
     }
 
     pub(super) async fn find(
@@ -79,14 +93,21 @@ impl Wanted {
             for number in &same {
                 self.unseen.remove(number);
             }
-            if it.record.value.is_none() {
+            // A tombstone's headers can hold as much as a value.
+            if it.record.value.is_none()
+                && it.record.headers.iter().all(|it| it.key == SCHEMA_HEADER)
+            {
                 return Ok(());
             }
+            let is_suspect = || {
+                !is_decided(it.text(), field)
+                    && guesses(&it.key, it.text()).iter().any(|it| self.texts.contains(it))
+            };
             if !same.is_empty() {
                 found.add(it);
-            } else if !self.keys.alike(&it.key, it.text(), field).is_empty() {
+            } else if !self.keys.alike(&it.key, it.text(), field).is_empty() || is_suspect() {
                 found.alike.add(&it);
-            } else if self.has_text && it.text().is_none() {
+            } else if !self.texts.is_empty() && it.text().is_none() {
                 found.undecoded.add(&it);
             }
             Ok(())

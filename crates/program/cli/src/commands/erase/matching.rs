@@ -3,6 +3,7 @@
 //! Keys are the *same* if they say the same: `42` as text, as a JSON string, as a 64-bit integer, or in any version of a schema. They are
 //! *alike* if one says more than the other, as after a field was added to the schema. Only a person can tell whether those are the same.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
@@ -44,7 +45,7 @@ impl Keys {
 
     /// With `field`, an object also stands for the value of that field. A number may be returned twice.
     pub(super) fn same(&self, bytes: &[u8], text: Option<&str>, field: Option<&str>) -> Vec<usize> {
-        let part = text.zip(field).and_then(|(text, field)| fields(text, 0)?.remove(field));
+        let part = text.zip(field).and_then(|(text, field)| value_of(text, field));
         let meanings = text.map(|it| meaning(it, 0)).into_iter().chain(part);
         let found = meanings.filter_map(|it| self.by_meaning.get(&it));
         found.chain(self.by_bytes.get(bytes)).flatten().copied().collect()
@@ -65,7 +66,7 @@ impl Keys {
                 .and_then(|it| self.by_meaning.get(&it.to_string()).cloned())
                 .unwrap_or_default();
         };
-        if field.is_some_and(|field| own.contains_key(field)) {
+        if is_decided(text, field) {
             return Vec::new();
         }
         if self.by_shape.len() > SHAPES_MAX {
@@ -96,22 +97,83 @@ fn values(fields: &Fields, names: &[String]) -> Vec<String> {
     names.iter().filter_map(|name| fields.get(name).cloned()).collect()
 }
 
+/// Whether the key is an object that has `field`.
+pub(super) fn is_decided(text: Option<&str>, field: Option<&str>) -> bool {
+    text.zip(field).is_some_and(|(text, field)| value_of(text, field).is_some())
+}
+
+/// The meaning of a field. Dots lead into nested objects, unless a field has them in its name.
+fn value_of(text: &str, field: &str) -> Option<String> {
+    let members = members(payload(text))?;
+    members.get(field).map(|it| meaning(it.get(), 1)).or_else(|| {
+        let (outer, rest) = field.split_once('.')?;
+        value_of(members.get(outer)?.get(), rest)
+    })
+}
+
+/// What a key of an unknown make may stand for, in lower case: itself, a part between brackets or quotes, the text after Avro's
+/// length, or a little-endian integer.
+pub(super) fn guesses(bytes: &[u8], text: Option<&str>) -> Vec<String> {
+    let whole = text.map_or_else(|| String::from_utf8_lossy(bytes), Cow::from).to_lowercase();
+    let parts = whole.split(|it: char| it.is_control() || "{}[](),=\"".contains(it));
+    let parts = parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':']).to_owned());
+    let avro = bytes.split_first().filter(|(length, rest)| usize::from(**length) == 2 * rest.len());
+    let short = bytes.try_into().map(|it| i64::from(i32::from_le_bytes(it)));
+    let number = short.or_else(|_| bytes.try_into().map(i64::from_le_bytes)).ok();
+    parts
+        .filter(|it| !it.is_empty())
+        .chain(avro.map(|(_, rest)| String::from_utf8_lossy(rest).to_lowercase()))
+        .chain(number.map(|it| it.to_string()))
+        .collect()
+}
+
 /// A string loses its quotes, and an object its blanks and the order of its fields. Numbers keep every digit.
-fn meaning(text: &str, depth: usize) -> String {
-    let string = || text.starts_with('"').then(|| serde_json::from_str(text).ok())?;
+pub(super) fn meaning(text: &str, depth: usize) -> String {
     let object = fields(text, depth).map(|fields| format!("{fields:?}"));
-    object.or_else(string).unwrap_or_else(|| text.to_owned())
+    object.unwrap_or_else(|| {
+        let text = payload(text);
+        let string = text.starts_with('"').then(|| serde_json::from_str(text).ok());
+        string.flatten().unwrap_or_else(|| text.to_owned())
+    })
 }
 
 fn fields(text: &str, depth: usize) -> Option<Fields> {
-    let text = Some(text).filter(|it| it.starts_with('{') && depth < DEPTH_MAX)?;
-    let raw: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
+    let raw = members(payload(text)).filter(|_| depth < DEPTH_MAX)?;
     Some(raw.into_iter().map(|(name, json)| (name, meaning(json.get(), depth + 1))).collect())
+}
+
+fn members(text: &str) -> Option<BTreeMap<String, &RawValue>> {
+    text.starts_with('{').then(|| serde_json::from_str(text).ok())?
+}
+
+/// Kafka Connect's JSON converter wraps each key, and puts its schema beside it.
+fn payload(text: &str) -> &str {
+    let is_schema = |it: &&RawValue| it.get().starts_with('{') || it.get() == "null";
+    let envelope = text.contains("\"payload\"").then(|| members(text)).flatten();
+    let envelope = envelope.filter(|it| it.len() == 2 && it.get("schema").is_some_and(is_schema));
+    envelope.and_then(|mut it| it.remove("payload")).map_or(text, RawValue::get)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_is_suspected_inside_wrappings_but_not_inside_other_words() {
+        for (wanted, found, expected) in [
+            ("42", "Struct{id=42}", true),
+            ("42", r#"{"c": {"id": 42}}"#, true),
+            ("42", "*\0\0\0", true),
+            ("a-b", "A-B", true),
+            ("ann@shops.example.com", "*ann@shops.example.com", true),
+            ("ann", "jo.ann", false),
+            ("42", "order:42", false),
+            ("42", "42.0", false),
+        ] {
+            let guesses = guesses(found.as_bytes(), Some(found));
+            assert_eq!(guesses.iter().any(|it| it == wanted), expected, "{wanted} in {found}");
+        }
+    }
 
     #[test]
     fn keys_are_the_same_or_alike_by_what_they_say() {
@@ -129,6 +191,10 @@ mod tests {
             ("7", r#"{"id":7,"shop":1}"#, Some("id"), "same"),
             ("7", r#"{"id":7,"shop":1}"#, Some("Id"), "alike"),
             ("7", r#"{"id":8,"shop":7}"#, Some("id"), "other"),
+            ("7", r#"{"c":{"id":7}}"#, Some("c.id"), "same"),
+            ("7", r#"{"schema":{"type":"struct"},"payload":{"id":7}}"#, Some("id"), "same"),
+            ("ann", r#"{"schema":null,"payload":"ann"}"#, None, "same"),
+            ("ann", r#"{"schema":"public","payload":"ann"}"#, None, "alike"),
         ] {
             let mut keys = Keys::default();
             keys.add(wanted.into(), Some(wanted));

@@ -66,8 +66,8 @@ impl Keyed {
     pub(super) fn shown(&self) -> String {
         let digits = self.key.iter().map(|byte| format!("{byte:02x}"));
         let key = match self.text() {
-            Some(text) => hidden::escaped(text, &[]),
-            None => format!("hex:{}", String::from_iter(digits)),
+            Some(text) if !text.contains(char::is_control) => hidden::escaped(text, &[]),
+            _ => format!("hex:{}", String::from_iter(digits)),
         };
         format!("{key:.300} at offset {} of partition {}", self.record.offset, self.partition)
     }

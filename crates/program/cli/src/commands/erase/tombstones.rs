@@ -73,7 +73,7 @@ impl Tombstones {
             format!(
                 "tombstones have missed {records}. A tombstone removes only a key with the same \
                  bytes, in the same partition of a compacted topic. `thalweg erase --topic {topic} \
-                 --record-key KEY` finds a key wherever it is"
+                 --record-key KEY` finds a key anywhere in such a topic"
             )
         }))
     }

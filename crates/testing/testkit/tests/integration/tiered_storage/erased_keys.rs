@@ -134,7 +134,15 @@ fn a_key_with_a_new_field_or_of_an_unknown_format_is_named_and_left() {
     std::fs::write(&file, "\u{feff}7\r\n\r\n99\r\n").unwrap();
     let told = erase(&format!("--key-field id --keys-from {}", file.display()), 1);
     assert_says(&told, "cannot be decoded have 1 record, such as hex:0207");
-    assert_says(&told, "no record has 1 of the keys, such as key number 2");
+    assert_says(&told, "not found: 1 of the 2 keys, such as key number 2");
     erase("-k hex:0207", 0);
     assert_eq!(consume(&server, "t").trim(), "public\npublic");
+
+    run(&server, "produce t -K |", "Struct{id=42}|wrapped");
+    let told = erase("-k 42", 1);
+    assert_says(&told, "similar key has 1 record, such as Struct{id=42}");
+    assert_says(&told, "nothing was erased: no record has such a key");
+    run(&server, "produce t --tombstone -H mail=private", "ann");
+    erase("-k ann", 0);
+    assert_eq!(holding(&server.data_directory(), "private"), Vec::<PathBuf>::new());
 }
