@@ -6,7 +6,7 @@ use thalweg_proto::admin::v1::{BackupStatus, BrokerBucket, TopicDescription};
 use super::named;
 use crate::advice::{FOR_LOSSES, lost_offsets};
 use crate::facts::Facts;
-use crate::finding::Finding;
+use crate::finding::{Finding, Severity};
 
 /// One interval until a backup begins, one for it to finish, and one to spare.
 const INTERVALS_MAX: i64 = 3;
@@ -46,7 +46,10 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     found.extend(untiered(&facts.topics));
     found.extend(mended(&described.brokers));
     if let Some(status) = &described.backups {
-        found.push(recovery_point(status));
+        // A backup that lacks objects is not in order, however young it is.
+        let point = recovery_point(status);
+        found
+            .extend((point.severity != Severity::Ok || status.missing.is_empty()).then_some(point));
         found.extend(objects(status));
         found.extend(source(status));
         found.extend(status.holds.iter().map(|holder| hold(holder, &facts.cluster.cluster_id)));

@@ -48,6 +48,9 @@ pub(super) async fn run(
     match (all.losses.is_empty(), all.problems.is_empty()) {
         (false, _) => Err(Failure::Found(FOR_LOSSES.to_owned())),
         (true, false) => Err(Failure::Incomplete("not everything could be verified".to_owned())),
+        (true, true) if all.dropped.is_empty() && newest.is_some_and(|it| it.damaged) => {
+            Err(Failure::Told)
+        }
         (true, true) => Ok(()),
     }
 }

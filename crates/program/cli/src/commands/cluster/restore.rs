@@ -61,12 +61,12 @@ fn text(plan: &proto::RestoreClusterResponse) -> String {
     lines.push(match plan.finished {
         true => format!(
             "Restored. The records are now copied from the folder of cluster {source}, which stays \
-             as it is."
+             as it is. `thalweg backup verify` reads them all, and finds any that are damaged."
         ),
-        false if !plan.losses.is_empty() => {
-            "Nothing was changed. Add --execute --accept-data-loss to restore without them."
-                .to_owned()
-        }
+false if !plan.losses.is_empty() => format!(
+"Nothing was changed. Add --execute --accept-data-loss to restore without them. An older \
+             backup may be whole: see `thalweg backup list --from {source}`, and --backup."
+),
         false => "Nothing was changed. Add --execute to restore.".to_owned(),
     });
     lines.join("\n")

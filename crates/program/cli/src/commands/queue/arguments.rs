@@ -46,7 +46,7 @@ pub(crate) struct Create {
     /// Start position: earliest, latest, an offset or a time.
     #[arg(long, value_name = "POSITION", default_value = "earliest")]
     pub(crate) from: StartAt,
-    /// Maximum number of delivery attempts for a job, from 2 to 25 [default: 5].
+    /// Maximum number of delivery attempts for a job, from 2 to 25 [default: the cluster's, usually 5].
     #[arg(long, value_name = "COUNT")]
     pub(crate) deliveries: Option<u8>,
     /// Delays before successive retries. The last delay repeats [default: 1s,10s,1m,5m].

@@ -118,7 +118,8 @@ fn a_newest_backup_that_is_damaged_or_lacks_records_is_named() {
         std::fs::write(backup, &bytes[..bytes.len() - 1]).unwrap();
     }
     let damaged = "the newest complete backup cannot be restored whole";
-    assert!(said(&server, "doctor --json", 1).contains(damaged));
+    let found = said(&server, "doctor --json", 1);
+    assert!(found.contains(damaged) && !found.contains("complete backup began"), "{found}");
     assert!(
         said(&server, "backup now", 0).contains("1 topic without tiered storage, such as plain")
     );
@@ -132,4 +133,16 @@ fn a_newest_backup_that_is_damaged_or_lacks_records_is_named() {
         assert!(told.contains("offsets 10 to 99 of orders-0: remote.log.copy.disable"), "{told}");
     }
     assert!(server.ok("backup verify").contains("The newest backup is incomplete"));
+}
+
+#[test]
+fn a_verification_fails_while_the_newest_backup_stays_damaged() {
+    let Some(server) = Server::start("tiered storage: damaged after a repair") else { return };
+    server.ok("topic create orders --config remote.storage.enable=true");
+    produce(&server, "orders", 0..10);
+    let folder = server.data_directory().join("bucket").join(back_up(&server));
+    std::fs::remove_dir_all(folder.join("topics")).unwrap();
+    assert!(said(&server, "backup verify", 1).contains("The newest backup is damaged"));
+    back_up(&server);
+    server.ok("backup verify");
 }
