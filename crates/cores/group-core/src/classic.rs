@@ -64,8 +64,8 @@ pub(crate) struct Group {
     protocol_type: Option<Arc<str>>,
     /// The protocol chosen for this generation.
     protocol: Option<Arc<str>>,
-    /// A group downgraded from the consumer protocol has no leader until its members rejoin. Until then, the partitions of members that
-    /// left have no owner.
+    /// A group downgraded from the consumer protocol may have no leader until its members rejoin. Until then, the partitions of members
+    /// that left have no owner.
     leader: Option<MemberId>,
     members: BTreeMap<MemberId, Member>,
     static_members: BTreeMap<InstanceId, MemberId>,

@@ -91,6 +91,8 @@ pub struct Position {
 pub(crate) struct Group {
     id: GroupId,
     epoch: GroupEpoch,
+    /// Of the subscribed topics in this epoch, or 0 if that is not known.
+    topics_hash: i64,
     members: BTreeMap<MemberId, Member>,
     share_partitions: BTreeMap<TopicIdPartition, StoredSharePartition>,
     alarm: Alarm,
@@ -101,6 +103,7 @@ impl Group {
         Self {
             id,
             epoch: GroupEpoch(0),
+            topics_hash: 0,
             members: BTreeMap::new(),
             share_partitions: BTreeMap::new(),
             alarm: Alarm::default(),
@@ -140,7 +143,8 @@ impl Group {
 
     fn apply(&mut self, record: ShareRecord) {
         match record {
-            ShareRecord::Group(epoch) => self.epoch = epoch.unwrap_or(self.epoch),
+            ShareRecord::Group(Some(stored)) => (self.epoch, self.topics_hash) = stored,
+            ShareRecord::Group(None) => {}
             ShareRecord::Member(id, Some(stored)) => {
                 self.members.entry(id).or_default().stored = stored
             }
@@ -155,7 +159,8 @@ impl Group {
         }
     }
 
-    fn raise_epoch(&mut self, step: &mut Step<'_>) {
-        self.emit(step, ShareRecord::Group(Some(GroupEpoch(self.epoch.0.saturating_add(1)))));
+    fn raise_epoch(&mut self, topics_hash: i64, step: &mut Step<'_>) {
+        let epoch = GroupEpoch(self.epoch.0.saturating_add(1));
+        self.emit(step, ShareRecord::Group(Some((epoch, topics_hash))));
     }
 }

@@ -1,6 +1,6 @@
 //! The cluster metadata that the rules need: topics, gateways and per-group settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use thalweg_types::{GroupId, Holder, LeaderEpoch, TopicId, TopicIdPartition, TopicName};
@@ -59,4 +59,42 @@ pub struct OwnTimes {
 pub struct TopicFacts {
     pub id: TopicId,
     pub partitions: i32,
+}
+
+/// The hash of the subscribed topics that exist, or 0 if there are none. It differs from Kafka's hash, so a Kafka coordinator that
+/// takes over the group raises its epoch once.
+pub(crate) fn hash_of(subscribed: BTreeSet<&TopicName>, topics: &dyn Topics) -> i64 {
+    let mut hash = Fnv::new();
+    let mut is_any = false;
+    for name in subscribed {
+        let Some(facts) = topics.topic(name.as_str()) else { continue };
+        is_any = true;
+        hash.write(name.as_str().as_bytes());
+        // A separator that no name contains, so different lists of names give different bytes.
+        hash.write(&[0]);
+        hash.write(facts.id.0.as_bytes());
+        hash.write(&facts.partitions.to_be_bytes());
+    }
+    // 0 means no topics.
+    if is_any { hash.finish().max(1) } else { 0 }
+}
+
+/// The FNV-1a hash: stored, so it must be the same in every version and on every machine.
+struct Fnv(u64);
+
+impl Fnv {
+    fn new() -> Self {
+        Self(0xcbf2_9ce4_8422_2325)
+    }
+
+    fn write(&mut self, bytes: &[u8]) {
+        for byte in bytes {
+            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+        }
+    }
+
+    /// The upper 63 bits: a positive number.
+    fn finish(self) -> i64 {
+        i64::try_from(self.0 >> 1).unwrap_or(i64::MAX)
+    }
 }

@@ -64,16 +64,18 @@ impl Group {
         }
     }
 
-    /// Builds a group from members of a consumer-protocol group, stores it and starts a rebalance. `None` if it does not fit into one
-    /// record.
+    /// Builds a group from members of a consumer-protocol group, and stores it. Without a leader, it starts a rebalance. `None` if it does
+    /// not fit into one record.
     pub(crate) fn of_migrants(
         id: GroupId,
         generation: GenerationId,
         migrants: Vec<Migrant>,
+        leader: Option<MemberId>,
         step: &mut Step<'_>,
     ) -> Option<Self> {
         let mut group = Self::new(id, step.now.wall);
         group.generation = generation;
+        group.leader = leader;
         group.protocol_type = Some(CONSUMER_PROTOCOL_TYPE.into());
         for migrant in migrants {
             group.add_migrant(migrant);
@@ -86,8 +88,15 @@ impl Group {
         }
         let members: Vec<MemberId> = group.members.keys().cloned().collect();
         members.iter().for_each(|id| group.renew_session(step, id));
-        group.prepare_rebalance(step);
+        if group.leader.is_none() {
+            group.prepare_rebalance(step);
+        }
         Some(group)
+    }
+
+    /// The answer to the join that has downgraded the group, if its member leads it. The assignment stands (KIP-814).
+    pub(crate) fn joined_as_leader(&self, id: &MemberId) -> Option<Joined> {
+        self.is_leader(id).then(|| Joined { skips_assignment: true, ..self.joined(id, true) })
     }
 
     fn add_migrant(&mut self, migrant: Migrant) {

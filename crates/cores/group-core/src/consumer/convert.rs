@@ -14,7 +14,7 @@ use thalweg_types::{
 
 use super::calls::not_found;
 use super::classic_members::{by_id, by_name};
-use super::group::Group;
+use super::group::{Group, State};
 use super::member::Member;
 use super::reconcile::{Current, MemberState};
 use crate::Refusal;
@@ -24,8 +24,8 @@ use crate::groups::{AnyGroup, Groups};
 use crate::record::{
     ClassicMemberMetadata, ConsumerGroupMetadata, DecodeError, MemberMetadata, Record,
 };
-use crate::request::{Client, ConsumerHeartbeat, Protocol};
-use crate::response::ConsumerHeartbeatAnswer;
+use crate::request::{Client, ConsumerHeartbeat, Join, Protocol};
+use crate::response::{ConsumerHeartbeatAnswer, Joined};
 use crate::step::Step;
 use crate::topics::Topics;
 
@@ -63,6 +63,30 @@ impl Groups {
 
     /// Downgrades a group that has only classic members, unless they do not fit into a classic group's single record.
     pub(crate) fn downgrade_if_classic(&mut self, id: &GroupId, step: &mut Step<'_>) {
+        self.downgrade(id, None, step);
+    }
+
+    /// Downgrades the group if this join has replaced its last consumer-protocol member, and returns the answer to the join.
+    ///
+    /// A stable group needs no rebalance for that. But it needs a client that knows that it leads, because only the leader watches for new
+    /// partitions. So the rebalance is saved only if the joining member can lead without assigning.
+    pub(crate) fn downgrade_after_join(
+        &mut self,
+        join: &Join,
+        joined: Joined,
+        step: &mut Step<'_>,
+    ) -> Joined {
+        let leader = join.supports_skipping_assignment.then(|| joined.member.clone());
+        self.downgrade(&join.group, leader, step);
+        match self.groups.get(&join.group) {
+            Some(AnyGroup::Classic(group)) => {
+                group.joined_as_leader(&joined.member).unwrap_or(joined)
+            }
+            _ => joined,
+        }
+    }
+
+    fn downgrade(&mut self, id: &GroupId, leader: Option<MemberId>, step: &mut Step<'_>) {
         let Some(AnyGroup::Consumer(group)) = self.groups.get(id) else { return };
         if !group.may_downgrade(step.config) {
             return;
@@ -71,7 +95,9 @@ impl Groups {
         let generation = GenerationId(group.assignment_epoch.0);
         let migrants = group.migrants(step.topics);
         let mut tried = Step::new(step.config, step.topics, step.now);
-        let classic = classic::Group::of_migrants(id.clone(), generation, migrants, &mut tried);
+        let leader = leader.filter(|_| group.state() == State::Stable);
+        let classic =
+            classic::Group::of_migrants(id.clone(), generation, migrants, leader, &mut tried);
         let Some(classic) = classic else { return };
 
         for record in group.tombstones() {

@@ -13,7 +13,7 @@ use super::group::{Group, after};
 use super::sizes::{RecordLimits, matched};
 use crate::record::{ConsumerGroupMetadata, Record, RegularExpression, RegularExpressionKey};
 use crate::step::Step;
-use crate::topics::Topics;
+use crate::topics::hash_of;
 
 impl Group {
     /// Raises the group epoch if a subscription or a subscribed topic has changed.
@@ -38,7 +38,7 @@ impl Group {
         }
         self.refresh_expressions(own, step);
         self.is_metadata_stale = false;
-        let metadata_hash = self.current_hash(step.topics);
+        let metadata_hash = hash_of(self.subscribed_topics(), step.topics);
         if is_subscription_changed || metadata_hash != self.metadata_hash {
             self.raise_epoch(metadata_hash, step);
         }
@@ -96,45 +96,5 @@ impl Group {
     ) -> Record {
         let (group, regular_expression) = (self.id.clone(), Arc::clone(expression));
         Record::RegularExpression(RegularExpressionKey { group, regular_expression }, value)
-    }
-
-    // ---- The hash ----
-
-    /// The hash of the subscribed topics that exist, or 0 if there are none. It differs from Kafka's hash, so a Kafka coordinator that
-    /// takes over the group raises its epoch once.
-    fn current_hash(&self, topics: &dyn Topics) -> i64 {
-        let mut hash = Fnv::new();
-        let mut is_any = false;
-        for name in self.subscribed_topics() {
-            let Some(facts) = topics.topic(name.as_str()) else { continue };
-            is_any = true;
-            hash.write(name.as_str().as_bytes());
-            // A separator that no name contains, so different lists of names give different bytes.
-            hash.write(&[0]);
-            hash.write(facts.id.0.as_bytes());
-            hash.write(&facts.partitions.to_be_bytes());
-        }
-        // 0 means no topics.
-        if is_any { hash.finish().max(1) } else { 0 }
-    }
-}
-
-/// The FNV-1a hash: stored, so it must be the same in every version and on every machine.
-struct Fnv(u64);
-
-impl Fnv {
-    fn new() -> Self {
-        Self(0xcbf2_9ce4_8422_2325)
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-        }
-    }
-
-    /// The upper 63 bits: a positive number.
-    fn finish(self) -> i64 {
-        i64::try_from(self.0 >> 1).unwrap_or(i64::MAX)
     }
 }

@@ -46,12 +46,11 @@ impl Groups {
             AnyGroup::Consumer(group) => {
                 let classic::Joining { client, fresh, join, .. } = &joining;
                 let was_classic = group.speaks_classic();
-                let joined = group.join_classic(join, client, *fresh, step);
-                step.answer(token, Response::Join(joined));
-                // The member may have replaced the last consumer-protocol member.
+                let mut joined = group.join_classic(join, client, *fresh, step);
                 if !was_classic {
-                    self.downgrade_if_classic(&id, step);
+                    joined = self.downgrade_after_join(join, joined, step);
                 }
+                step.answer(token, Response::Join(joined));
             }
         }
     }

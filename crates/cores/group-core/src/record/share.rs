@@ -27,7 +27,8 @@ const VERSION: i16 = 0;
 /// One record of a share group. `None` is a tombstone.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ShareRecord {
-    Group(Option<GroupEpoch>),
+    /// The epoch, and the hash of the subscribed topics.
+    Group(Option<(GroupEpoch, i64)>),
     Member(MemberId, Option<ShareMember>),
     Head(TopicIdPartition, Option<Head>),
     Block(TopicIdPartition, i64, Option<Block>),
@@ -78,7 +79,7 @@ impl ShareRecord {
             key
         };
         let (key, value) = match self {
-            Self::Group(epoch) => (key(Kind::ShareGroup, None), epoch.map(encode_group)),
+            Self::Group(stored) => (key(Kind::ShareGroup, None), stored.map(encode_group)),
             Self::Member(id, member) => {
                 let mut key = key(Kind::ShareMember, None);
                 key.text(id.as_str());
@@ -119,20 +120,19 @@ impl ShareRecord {
     }
 }
 
-/// Kafka's hash of the subscribed topics is not used: assignments are not stored.
-fn encode_group(epoch: GroupEpoch) -> Bytes {
+fn encode_group((epoch, topics_hash): (GroupEpoch, i64)) -> Bytes {
     let mut writer = Writer::flexible(VERSION);
     writer.i32(epoch.0);
-    writer.i64(0);
+    writer.i64(topics_hash);
     writer.no_tagged();
     writer.finish()
 }
 
-fn decode_group(reader: &mut Reader, version: i16) -> Result<GroupEpoch, DecodeError> {
+fn decode_group(reader: &mut Reader, version: i16) -> Result<(GroupEpoch, i64), DecodeError> {
     begin(reader, Kind::ShareGroup, version)?;
-    let (epoch, _hash) = (reader.i32()?, reader.i64()?);
+    let (epoch, topics_hash) = (reader.i32()?, reader.i64()?);
     reader.no_tagged()?;
-    Ok(GroupEpoch(epoch))
+    Ok((GroupEpoch(epoch), topics_hash))
 }
 
 impl ShareMember {

@@ -228,7 +228,7 @@ fn groups_of_other_versions_are_read_with_what_they_have() {
 fn kinds_of_others_are_skipped_and_versions_of_the_future_are_not() {
     let (key, value) = golden("share-group");
     let share =
-        Record::Share("group".into(), ShareRecord::Group(Some(thalweg_types::GroupEpoch(1))));
+        Record::Share("group".into(), ShareRecord::Group(Some((thalweg_types::GroupEpoch(1), 0))));
     assert_eq!(
         (decode(&key, value.as_ref()), encode(&share)),
         (Ok(Some(share)), (key, value.clone()))

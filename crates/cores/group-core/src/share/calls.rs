@@ -133,7 +133,7 @@ impl Groups {
             return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
         }
         let mut group = Group::new(id.clone());
-        group.raise_epoch(step);
+        group.raise_epoch(0, step);
         self.groups.insert(id.clone(), AnyGroup::Share(group));
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::response::{
     ConsumerHeartbeatAnswer, DescribedConsumerGroup, DescribedConsumerMember, DescribedPartitions,
 };
 use crate::step::Step;
-use crate::topics::{TopicFacts, Topics};
+use crate::topics::{TopicFacts, Topics, hash_of};
 
 /// The largest group size that Kafka can be configured to allow.
 const MEMBERS_MAX: usize = 1_000;
@@ -25,7 +25,7 @@ const LEAVES: MemberEpoch = MemberEpoch(-1);
 pub(super) struct Member {
     pub(super) stored: ShareMember,
     session_ends: Moment,
-    /// The assignment in the member's last response, if this coordinator sent that response.
+    /// The assignment as of the member's last response, if this coordinator sent that response.
     told: Option<Vec<TopicFacts>>,
 }
 
@@ -59,7 +59,7 @@ impl Group {
         let silent =
             self.members.iter().filter(|(_, member)| member.session_ends <= step.now.moment);
         for id in silent.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.store_member(id, None, step);
+            self.remove_member(id, step);
         }
         self.alarm.clear();
         self.members.values().for_each(|member| self.alarm.no_later_than(member.session_ends));
@@ -88,7 +88,7 @@ impl Group {
             ..ConsumerHeartbeatAnswer::refused(ErrorCode::None, None)
         };
         if member_epoch == LEAVES {
-            self.store_member(id, None, step);
+            self.remove_member(id, step);
             return Ok(answer);
         }
         // A member sends all fields when it joins, and after it has missed an answer.
@@ -108,17 +108,25 @@ impl Group {
             .filter_map(|name| step.topics.topic(name.as_str()))
             .collect();
         if before != Some(&stored) {
-            self.store_member(id.clone(), Some(stored), step);
+            self.emit(step, ShareRecord::Member(id.clone(), Some(stored)));
+            self.raise_epoch(self.current_hash(step.topics), step);
+        } else if self.members[&id].told.as_ref() != Some(&topics) {
+            // The first member to notice a changed topic raises the epoch for all.
+            let topics_hash = self.current_hash(step.topics);
+            if topics_hash != self.topics_hash {
+                self.raise_epoch(topics_hash, step);
+            }
         }
         let session_ends = self.session_end(step);
         self.alarm.no_later_than(session_ends);
         let member = self.members.entry(id).or_default();
         member.session_ends = session_ends;
-        if is_full || member.told.as_ref() != Some(&topics) {
+        let is_behind = member_epoch.0 < self.epoch.0;
+        if is_full || member.told.as_ref().map_or(is_behind, |told| *told != topics) {
             answer.assignment =
                 Some(topics.iter().map(|topic| (topic.id, partitions(topic))).collect());
-            member.told = Some(topics);
         }
+        member.told = Some(topics);
         let interval_ms = step
             .topics
             .share_times(&self.id)
@@ -181,9 +189,15 @@ impl Group {
         }
     }
 
-    fn store_member(&mut self, id: MemberId, stored: Option<ShareMember>, step: &mut Step<'_>) {
-        self.emit(step, ShareRecord::Member(id, stored));
-        self.raise_epoch(step);
+    /// Keeps the hash, because all members can expire at once. An outdated hash only costs one more epoch.
+    fn remove_member(&mut self, id: MemberId, step: &mut Step<'_>) {
+        self.emit(step, ShareRecord::Member(id, None));
+        self.raise_epoch(self.topics_hash, step);
+    }
+
+    fn current_hash(&self, topics: &dyn Topics) -> i64 {
+        let names = self.members.values().flat_map(|member| &member.stored.subscribed_names);
+        hash_of(names.collect(), topics).max(1)
     }
 
     fn session_end(&self, step: &Step<'_>) -> Moment {

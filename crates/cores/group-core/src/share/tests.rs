@@ -75,12 +75,25 @@ fn every_member_gets_every_partition_and_outlives_its_coordinator() {
         (Err(ErrorCode::FencedMemberEpoch), Err(ErrorCode::UnknownMemberId))
     );
     world.change_topics(|topics| topics.set("t", 1, 5));
-    assert_eq!(world.share_beat("a", 3), Ok((3, Some(5))));
+    assert_eq!(world.share_beat("a", 3), Ok((4, Some(5))));
+    assert_eq!(world.share_beat("b", 3), Ok((4, Some(5))), "one change is one epoch");
     world.reload();
     world.pass(44_000);
-    assert_eq!(world.share_beat("a", 3), Ok((3, Some(5))));
+    assert_eq!(world.share_beat("a", 4), Ok((4, None)));
     world.pass(1_000);
     assert_eq!(world.share_beat("b", 3), Err(ErrorCode::UnknownMemberId));
+}
+
+#[test]
+fn a_new_coordinator_sends_the_assignments_that_members_have_missed() {
+    let mut world = World::new(&[("t", 2)]);
+    world.share_beat("a", 0).unwrap();
+    world.share_beat("b", 0).unwrap();
+    world.change_topics(|topics| topics.set("t", 1, 5));
+    for member in ["b", "a"] {
+        world.reload();
+        assert_eq!(world.share_beat(member, 3), Ok((4, Some(5))));
+    }
 }
 
 #[test]

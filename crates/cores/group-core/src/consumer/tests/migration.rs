@@ -551,6 +551,36 @@ fn static_members_change_their_protocol_when_they_restart() {
 }
 
 #[test]
+fn a_static_member_that_downgrades_a_stable_group_leads_it_without_a_rebalance() {
+    let mut world = World::new(&[("t", 2)]);
+    world.accepted(&as_instance("one", join("new", &["t"])));
+    let joined = world.join_classic(static_join("one", ""));
+    assert!(world.is_classic() && joined.skips_assignment);
+    assert_eq!((&joined.leader, joined.members.len()), (&joined.member, 1));
+    let (member, generation) = (joined.member.as_str(), joined.generation.0);
+    assert_eq!(partitions(&world.synced(member, generation).assignment), t(&[0, 1]));
+    world.check_log();
+    world.fail_over();
+    assert_eq!(world.beat_classic(member, generation), ErrorCode::None);
+}
+
+#[test]
+fn a_downgrade_rebalances_if_the_group_is_not_stable_or_the_member_cannot_skip_assigning() {
+    for (is_stable, supports_skipping_assignment) in [(false, true), (true, false)] {
+        let mut world = World::new(&[("t", 2)]);
+        world.accepted(&as_instance("one", join("new", &["t"])));
+        if !is_stable {
+            world.join_classic(static_join("two", ""));
+        }
+        let join = request::Join { supports_skipping_assignment, ..static_join("one", "") };
+        let joined = world.join_classic(join);
+        assert!(world.is_classic() && joined.leader.is_empty());
+        let error = world.beat_classic(joined.member.as_str(), joined.generation.0);
+        assert_eq!(error, ErrorCode::RebalanceInProgress);
+    }
+}
+
+#[test]
 fn classic_members_leave_by_id_or_by_instance() {
     let mut world = World::new(&[("t", 4)]);
     world.accepted(&join("new", &["t"]));
