@@ -57,3 +57,17 @@ async fn a_returning_broker_catches_up_while_the_throttles_stop_a_move_to_it() {
     rig.in_sync("moved", 3).await;
     rig.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_throttle_holds_back_a_partition_that_fits_into_one_part() {
+    let rig = Rig::new(2).await;
+    rig.create("small", &[1], 1).await;
+    produce(&rig, "small", 0..2).await;
+    rig.configure_all("leader.replication.throttled.rate", "1").await;
+    rig.begin_move("small", &[1, 2]).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert_eq!(rig.log(2, "small").size_bytes(), 0);
+    rig.configure_all("leader.replication.throttled.rate", "1000000").await;
+    rig.in_sync("small", 2).await;
+    rig.stop().await;
+}

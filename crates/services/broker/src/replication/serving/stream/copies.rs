@@ -177,8 +177,8 @@ impl FollowerStream {
             return None;
         }
         if let LoadedCopy { read, unsent: Some(unsent) } = copies.loaded.front_mut()? {
-            response.bytes =
-                copies.pace.take(unsent.len(), window.sent_count() + 1, self.pace_time())?;
+            let wanted = unsent.len().min(self.part_bytes_max());
+            response.bytes = copies.pace.take(wanted, window.sent_count() + 1, self.pace_time())?;
             response.sizes.push((read.partition.id(), response.bytes));
             let bytes = unsent.split_to(response.bytes);
             response.message.part = Some(proto::PushPart { bytes, is_last: unsent.is_empty() });
@@ -188,6 +188,13 @@ impl FollowerStream {
             }
         }
         copies.loaded.pop_front().map(|copy| copy.read)
+    }
+
+    /// One second's worth. A part is charged after it is sent, so a larger one would let a small partition pass any throttle.
+    fn part_bytes_max(&self) -> usize {
+        let of_leader = self.hub.configs().leader_catch_up_rate;
+        let rate = of_leader.min(self.hub.follower_catch_up_rate(self.node));
+        usize::try_from(rate).unwrap_or(usize::MAX).max(1)
     }
 
     /// How long copies must wait, under both the leader's and the follower's rate limit.
