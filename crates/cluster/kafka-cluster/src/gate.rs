@@ -26,6 +26,7 @@ use thalweg_access::{Authorizer, Refusal, Rights};
 use thalweg_kafka::{ApiKey, ApiTable, Backend, Features, Reply, Request, RequestContext};
 use thalweg_metadata_core::GROUP_VERSION;
 use thalweg_metadata_core::access::Mode;
+use thalweg_types::access::Operation::ClusterAction;
 use thalweg_types::{Caller, ErrorCode};
 
 use check::{Check, Ruling};
@@ -82,6 +83,9 @@ impl<B: Backend> Gate<B> {
                     message: SHARE_GROUPS_OFF.to_owned(),
                 })
             }
+            _ if is_from_follower(request) => {
+                rights.check(ClusterAction.on_cluster()).and_then(|()| Err(no_followers()))
+            }
             _ if rights.mode() == Mode::Off => return Ruling::Pass,
             _ => table::rule(check, request),
         };
@@ -137,4 +141,14 @@ fn in_the_clear() -> Refusal {
     let message = "passwords can only be changed over TLS or from the same host: use a listener \
                    with the protocol SSL or SASL_SSL, or set sasl.allow_cleartext";
     Refusal { code: ErrorCode::ClusterAuthorizationFailed, message: message.to_owned() }
+}
+
+fn is_from_follower(request: &Request) -> bool {
+    matches!(request, Request::Fetch(it) if it.replica_id.max(it.replica_state.replica_id) >= 0)
+}
+
+/// For a client that has a follower's permission, so that it does not look for a missing ACL.
+fn no_followers() -> Refusal {
+    let message = "followers do not use Kafka's protocol: fetch with the replica id -1";
+    Refusal { code: ErrorCode::InvalidRequest, message: message.to_owned() }
 }

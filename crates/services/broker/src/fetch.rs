@@ -32,6 +32,7 @@ use crate::blocking::blocking;
 use crate::error::{FetchError, Unknown};
 use crate::partition::{Partition, View};
 pub use offsets::list_offset;
+pub(crate) use offsets::list_offset_in;
 pub use thalweg_kafka::fetch::FetchMemory;
 use thalweg_kafka::fetch::Lease;
 

@@ -10,9 +10,10 @@ use thalweg_kafka::messages::{
     ProduceResponse,
 };
 use thalweg_kafka::{Reason, Refused as _, Reply};
+use thalweg_metadata_core::access::Mode;
 use thalweg_record::BatchHeader;
 use thalweg_types::ErrorCode;
-use thalweg_types::access::Operation::{Delete, Describe, Read, Write};
+use thalweg_types::access::Operation::{ClusterAction, Delete, Describe, Read, Write};
 
 use super::check::{Check, Ruling};
 
@@ -52,6 +53,10 @@ pub(super) fn leader_epochs(
     check: &Check<'_>,
     request: &mut OffsetForLeaderEpochRequest,
 ) -> Ruling {
+    // As in Kafka, either permission is enough. A rehearsal allows everything, and must still report the topics.
+    if check.rights.mode() == Mode::On && check.rights.allows(ClusterAction.on_cluster()) {
+        return Ruling::Pass;
+    }
     check.sift(
         &mut request.topics,
         |topic| check.rights.check(Describe.on_topic(&topic.topic)),

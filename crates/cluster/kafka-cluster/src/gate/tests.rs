@@ -8,10 +8,11 @@ use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt as _;
 use thalweg_env::SimClock;
 use thalweg_kafka::messages::fetch::{FetchableTopicResponse, PartitionData};
+use thalweg_kafka::messages::offset_for_leader_epoch::OffsetForLeaderTopic;
 use thalweg_kafka::messages::produce::{PartitionProduceData, TopicProduceData};
 use thalweg_kafka::messages::{
     AlterUserScramCredentialsRequest, FetchRequest, FetchResponse, LoadWindowRequest,
-    MetadataRequest, ProduceRequest, alter_user_scram_credentials,
+    MetadataRequest, OffsetForLeaderEpochRequest, ProduceRequest, alter_user_scram_credentials,
 };
 use thalweg_kafka::{Reader, Response, Writer};
 use thalweg_kafka_codec::fuzzing::{SampleMessage, samples};
@@ -259,4 +260,18 @@ fn a_request_keeps_its_rights_when_the_node_loses_the_controllers_meanwhile() {
     let permit = permit::of(&rig.gate.authorizer, &Arc::new(rig.caller.clone()));
     rig.gate.authorizer.require_contact(|| false);
     assert_eq!([permit.may_describe("a"), permit.may_describe("b")], [true, false]);
+}
+
+#[test]
+fn cluster_action_allows_asking_for_epochs_but_no_fetch_as_a_follower() {
+    let rig = Rig::new(Mode::On);
+    let passed = || {
+        let topics = vec![OffsetForLeaderTopic { topic: "a".into(), ..Default::default() }];
+        rig.send(4, OffsetForLeaderEpochRequest { topics, ..Default::default() });
+        rig.send(12, FetchRequest { replica_id: 5, ..Default::default() });
+        rig.seen().len()
+    };
+    assert_eq!(passed(), 0);
+    rig.allow(ClusterAction.on_cluster());
+    assert_eq!(passed(), 1);
 }

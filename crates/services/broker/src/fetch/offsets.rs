@@ -8,7 +8,7 @@ use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, RemoteLog, Timestamp};
 use super::{readable_end, tiered_storage_of};
 use crate::blocking::blocking;
 use crate::error::{FetchError, NotCurrent};
-use crate::partition::Partition;
+use crate::partition::{Partition, View};
 
 /// Looks up one offset; `None` when no record matches. A look-up by timestamp may read segments, on a blocking thread, and the remote log.
 ///
@@ -21,8 +21,17 @@ pub async fn list_offset(
     isolation: IsolationLevel,
     reader_epoch: LeaderEpoch,
 ) -> Result<Option<ListedOffset>, FetchError> {
-    let view = partition.view(reader_epoch)?;
-    if !view.is_current && query != OffsetQuery::Earliest {
+    list_offset_in(partition, partition.view(reader_epoch)?, query, isolation).await
+}
+
+/// A follower's view gives the offsets as far as that follower knows them to be committed.
+pub(crate) async fn list_offset_in(
+    partition: &Partition,
+    view: View,
+    query: OffsetQuery,
+    isolation: IsolationLevel,
+) -> Result<Option<ListedOffset>, FetchError> {
+    if view.is_leaders && !view.is_current && query != OffsetQuery::Earliest {
         return Err(NotCurrent.into());
     }
     let (end, local_start) = (readable_end(&view, isolation), view.offsets.log_start());

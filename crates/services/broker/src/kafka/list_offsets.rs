@@ -8,8 +8,10 @@ use thalweg_routes::kafka::{listed_partition, offset_query};
 use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, PartitionIndex};
 
 use crate::broker::{Broker, TopicRef};
-use crate::error::FetchError;
-use crate::fetch::list_offset;
+use crate::fetch::list_offset_in;
+
+/// The replica id of tools that compare replicas. Followers answer them too.
+const DEBUGGING_REPLICA_ID: i32 = -2;
 
 pub(super) async fn list_offsets(
     broker: &Broker,
@@ -23,7 +25,7 @@ pub(super) async fn list_offsets(
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let topic = TopicRef::Name(&topic.name);
-            let found = find(broker, topic, wanted, isolation, version).await;
+            let found = find(broker, topic, wanted, isolation, request.replica_id, version).await;
             partitions.push(listed_partition(wanted.partition_index, found, version));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name, partitions });
@@ -36,6 +38,7 @@ async fn find(
     topic: TopicRef<'_>,
     wanted: &ListOffsetsPartition,
     isolation: Option<IsolationLevel>,
+    replica_id: i32,
     version: i16,
 ) -> Result<Option<ListedOffset>, ErrorCode> {
     let isolation = isolation.ok_or(ErrorCode::InvalidRequest)?;
@@ -46,8 +49,10 @@ async fn find(
     let index = PartitionIndex(wanted.partition_index);
     let partition = broker.partition(&topic, index).map_err(|unknown| unknown.code())?;
     let reader_epoch = LeaderEpoch(wanted.current_leader_epoch);
-    list_offset(&partition, query, isolation, reader_epoch).await.map_err(|error| match error {
-        FetchError::NotLeading(error) => error.code_for(reader_epoch),
-        error => error.code(),
-    })
+    let view = match replica_id {
+        DEBUGGING_REPLICA_ID => partition.any_view(reader_epoch),
+        _ => partition.view(reader_epoch),
+    };
+    let view = view.map_err(|error| error.code_for(reader_epoch))?;
+    list_offset_in(&partition, view, query, isolation).await.map_err(|error| error.code())
 }

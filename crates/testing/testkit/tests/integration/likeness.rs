@@ -68,6 +68,16 @@ fn a_gateway_answers_about_records_as_apache_kafka() {
     assert!(reference.contains(&said), "{said}");
 }
 
+#[test]
+fn a_follower_lists_offsets_only_for_the_debugging_replica_id() {
+    let Some(cluster) = Cluster::start("offsets of a follower", &Shape::new(1, 2, 0)) else {
+        return;
+    };
+    let brokers = cluster.brokers().into_iter();
+    let talks = brokers.map(|broker| Talk::new(cluster.kafka(broker).to_string())).collect();
+    tokio::runtime::Runtime::new().expect("it starts").block_on(records::ask_replicas(talks));
+}
+
 /// Fails unless every line is as in the file `reference`, or is explained in the file `reasons`.
 fn compare(ours: &str, reference: &str, reasons: &str) {
     let reference = std::fs::read_to_string(file(reference)).expect("it is there");

@@ -76,11 +76,7 @@ fn fetches() -> Vec<Case> {
         epoch("leader epoch in the future", 1000, "UNKNOWN_LEADER_EPOCH"),
         epoch("leader epoch -2", -2, "FENCED_LEADER_EPOCH"),
         fetch("isolation level 7", &|request| request.isolation_level = 7, "INVALID_REQUEST"),
-        fetch(
-            "a client as replica 5",
-            &|request| request.replica_id = 5,
-            "CLUSTER_AUTHORIZATION_FAILED",
-        ),
+        fetch("a client as replica 5", &|request| request.replica_id = 5, "INVALID_REQUEST"),
         fetch(
             "partition -1",
             &|request| request.topics[0].partitions[0].partition = -1,

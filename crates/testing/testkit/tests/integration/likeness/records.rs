@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use thalweg_kafka::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use thalweg_kafka::messages::{
-    CreateTopicsResponse, FetchResponse, ListOffsetsResponse, ProduceResponse,
+    CreateTopicsRequest, CreateTopicsResponse, FetchResponse, ListOffsetsRequest,
+    ListOffsetsResponse, ProduceResponse,
 };
 use thalweg_record::BatchBuilder;
-use thalweg_types::{CompressionType, Timestamp};
+use thalweg_types::{CompressionType, ErrorCode, Timestamp};
 
 use crate::hostile::words::{
     create_request, end_offset_request, fetch_request, new_topic, produce_request,
@@ -22,7 +23,7 @@ pub(crate) async fn talk(talk: &mut Talk) {
         value: Some("1000".into()),
     };
     let topic = CreatableTopic { configs: vec![limit], ..new_topic(TOPIC) };
-    let _: CreateTopicsResponse = talk.ask(7, create_request(vec![topic])).await;
+    create(talk, topic).await;
     while list_offset(talk, 7, -1).await != 0 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -35,6 +36,33 @@ pub(crate) async fn talk(talk: &mut Talk) {
             talk.write(format!("ListOffsets v{version}, {timestamp}: error_code: {code}"));
         }
     }
+}
+
+/// There is a talk with each of two brokers.
+pub(crate) async fn ask_replicas(mut talks: Vec<Talk>) {
+    let topic = CreatableTopic { replication_factor: 2, ..new_topic(TOPIC) };
+    create(&mut talks[0], topic).await;
+    let request = ListOffsetsRequest { replica_id: -2, ..end_offset_request(TOPIC) };
+    let mut codes = Vec::new();
+    for talk in &mut talks {
+        for attempt in 0.. {
+            let answer: ListOffsetsResponse = talk.ask(7, request.clone()).await;
+            if answer.topics[0].partitions[0].offset == 0 {
+                break;
+            }
+            assert!(attempt < 1_000, "{answer:?}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        codes.push(list_offset(talk, 7, -1).await);
+    }
+    codes.sort_unstable();
+    assert_eq!(codes, [0, ErrorCode::NotLeaderOrFollower.code()]);
+}
+
+async fn create(talk: &mut Talk, topic: CreatableTopic) {
+    let request = CreateTopicsRequest { validate_only: false, ..create_request(vec![topic]) };
+    let answer: CreateTopicsResponse = talk.ask(7, request).await;
+    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
 }
 
 /// Leaves three records.
