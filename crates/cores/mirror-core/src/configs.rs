@@ -118,9 +118,14 @@ pub fn keeps_longer(one: &Configs, other: &Configs) -> bool {
     RETENTION.iter().any(|name| retention(one, name) > retention(other, name))
 }
 
-/// Whether only DeleteRecords takes a topic's records, as in the repartition topics of Kafka Streams.
-pub fn is_never_cleaned(configs: &Configs) -> bool {
-    tombstone_life_ms(configs).is_none()
+/// Whether it is a repartition topic of Kafka Streams, whose records only DeleteRecords takes. The configs alone do not tell, because
+/// somebody may have shortened the retention by mistake, and restored it since.
+pub fn is_repartition_topic(name: &str, configs: &Configs) -> bool {
+    // The last two serve joins by a foreign key.
+    let endings =
+        ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+    endings.iter().any(|it| name.ends_with(it))
+        && tombstone_life_ms(configs).is_none()
         && RETENTION.iter().all(|name| retention(configs, name) == u64::MAX)
 }
 

@@ -63,6 +63,12 @@ impl Owners {
         (self.get(&owned) != owner).then(|| Ownership { source: self.source.clone(), owned, owner })
     }
 
+    /// The changes that give all groups' offsets in these topics back to the source.
+    pub fn return_groups(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<Ownership> {
+        let groups = self.moved_groups().filter(|(_, topic)| is_wanted(topic));
+        groups.filter_map(|(id, topic)| self.move_group(id, topic, Direction::Back)).collect()
+    }
+
     /// The change for a group that moves in `direction`.
     pub fn move_group(
         &self,

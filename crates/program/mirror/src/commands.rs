@@ -20,6 +20,7 @@ use thalweg_mirror_core::Obstacle;
 use thalweg_mirror_core::survey::{Standing, Survey, Topic};
 use thalweg_types::TopicName;
 
+pub use demote::Loss;
 pub(crate) use demote::paused;
 pub use force::{Forced, force, forcible};
 pub use next_step::next_step;

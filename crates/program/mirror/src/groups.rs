@@ -76,6 +76,29 @@ impl Position {
         )
     }
 
+    /// The partitions in which a group of the source has offsets only here. It has not committed there yet, but a trial may have.
+    pub(crate) fn tried(
+        &self,
+        survey: &Survey,
+        is_wanted: impl Fn(&TopicName) -> bool,
+    ) -> Vec<&TopicPartition> {
+        let has_moved = survey.owners.moved_groups().any(|it| it.0 == self.group.id);
+        if has_moved || !self.read.offsets.keys().any(|at| survey.topics.contains_key(&at.topic)) {
+            return Vec::new();
+        }
+        let is_tried =
+            |at: &&TopicPartition| is_wanted(&at.topic) && !self.read.offsets.contains_key(*at);
+        self.present.keys().filter(is_tried).collect()
+    }
+
+    /// Says that it was [`Self::tried`], and what to do.
+    pub(crate) fn trial(&self, at: &TopicPartition) -> String {
+        let (id, sync) = (&self.group.id, sync_command(&self.group.id, Direction::Forward));
+        format!(
+            "group {id} belongs at the source, but has an offset in {at} only here. If it has moved, run `{sync} --keep-offsets`. If that was a trial, delete the group here, or move it with `{sync} --replace-offsets`, so that it begins at the log's start"
+        )
+    }
+
     pub(crate) fn unstable(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Option<Obstacle> {
         let is_unstable = self.read.unstable.iter().any(|at| is_wanted(&at.topic));
         is_unstable.then(|| {
@@ -88,6 +111,12 @@ impl Position {
         let flows = |topic: &TopicName| survey.direction(topic).is_some();
         if let Some(at) = self.ahead(survey, direction, flows) {
             return Some(self.conflict(at, direction));
+        }
+        let is_copied = |topic: &TopicName| {
+            direction == Direction::Forward && survey.direction(topic) == Some(direction)
+        };
+        if let Some(at) = self.tried(survey, is_copied).first() {
+            return Some(self.trial(at));
         }
         let (sync, copied) = (
             sync_command(id, direction),

@@ -9,6 +9,11 @@ pub fn is_copied(link: &Link) -> bool {
     link.state() != State::Promoted || link.writes_back
 }
 
+/// Whether a running copier would report its progress now.
+pub fn is_flowing(link: &Link) -> bool {
+    is_copied(link) && (link.state() != State::Demoted || link.writes_back)
+}
+
 pub fn state(link: &Link) -> &'static str {
     match (link.state(), link.writes_back) {
         (State::Unspecified, _) => "unknown",

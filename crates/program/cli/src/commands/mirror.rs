@@ -15,8 +15,8 @@ use thalweg_env::{OsRandom, Random as _};
 use thalweg_metadata_core::MirrorState;
 use thalweg_mirror::file::MirrorFile;
 use thalweg_mirror::{
-    Chosen, Clusters, Conflict, Done, Forced, Gateway, Kafka, Patience, Promote, Run, SourceWriter,
-    Target,
+    Chosen, Clusters, Conflict, Done, Forced, Gateway, Kafka, Loss, Patience, Promote, Run,
+    SourceWriter, Target,
 };
 use thalweg_mirror_core::Direction;
 use thalweg_node::signals::{StopSignal, StopSignals};
@@ -106,7 +106,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             promoted.notes.extend((!manner.dry_run).then(|| advice.to_owned()));
             manner.report(if back { "promoted, with a way back" } else { "promoted" }, &promoted)
         }
-        Mirror::Demote { file, topics, force: true, accept_data_loss, manner } => {
+        Mirror::Demote { file, topics, force: true, accept_data_loss, manner, .. } => {
             let run = Run { is_dry: manner.dry_run || !accept_data_loss, ..run(&manner) };
             let returned = connect(file)?.give_back(&topics.chosen(), &run).await?;
             if run.is_dry && !manner.dry_run {
@@ -117,9 +117,13 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             }
             manner.report("returned to the source", &returned)
         }
-        Mirror::Demote { file, topics, accept_data_loss, manner, .. } => {
-            let demoted =
-                connect(file)?.demote(&topics.chosen(), accept_data_loss, &run(&manner)).await?;
+        Mirror::Demote { file, topics, drop_history, accept_data_loss, manner, .. } => {
+            let loss = match (drop_history, accept_data_loss) {
+                (true, _) => Loss::History,
+                (false, true) => Loss::Unsent,
+                (false, false) => Loss::None,
+            };
+            let demoted = connect(file)?.demote(&topics.chosen(), loss, &run(&manner)).await?;
             manner.report("demoted, and read-only here", &demoted)
         }
         Mirror::Rescue { file, topics, manner } => {
@@ -141,7 +145,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
                     "this deletes {names}, with any records that only this cluster has; add --accept-data-loss"
                 )));
             }
-            done(&format!("deleted, and copied again from the beginning: {names}"), &notes)
+            done(
+                &format!("deleted, and `thalweg mirror run` copies from the beginning: {names}"),
+                &notes,
+            )
         }
     }
 }

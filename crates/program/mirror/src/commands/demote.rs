@@ -15,7 +15,7 @@ use thalweg_types::{Offset, TopicName, TopicPartition};
 use super::{Chosen, Done, Run, again, refuse_all, unchanged};
 use crate::groups::{Moves, at_once, queue_notes, sync_command};
 use crate::logs::Logs;
-use crate::round::check_unheld;
+use crate::round::{Round, check_unheld};
 use crate::topics::{
     Changes, RAISE_LEVEL, check_linked, check_unhalted, here, names, too_few_partitions,
 };
@@ -25,6 +25,16 @@ use crate::{Clusters, Error};
 const CATCH_UP: Duration = Duration::from_secs(10);
 
 const NO_WAY_BACK: &str = "the source lacks records, and there is no way back. --accept-data-loss leaves the records here";
+
+/// What the operator gives up in a demotion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    None,
+    /// The new records that the source lacks.
+    Unsent,
+    /// Those, and the old records that the source no longer keeps.
+    History,
+}
 
 /// How a topic's records come to be at the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,12 +58,7 @@ struct Demotion<'a> {
 
 impl Clusters {
     /// Makes the topics read-only, and waits until the source has all their records. With a way back, their stopped groups return too.
-    pub async fn demote(
-        &self,
-        chosen: &Chosen,
-        accepts_loss: bool,
-        run: &Run<'_>,
-    ) -> Result<Done, Error> {
+    pub async fn demote(&self, chosen: &Chosen, loss: Loss, run: &Run<'_>) -> Result<Done, Error> {
         let survey = self.survey().await.map_err(|error| match error.is_final {
             true => error,
             false => error.advising("to return while this cluster is down, see --force"),
@@ -68,20 +73,21 @@ impl Clusters {
             Some(theirs) if theirs.state.admits_copier() && theirs.halts.is_empty() => {
                 Route::Standby
             }
-            theirs if accepts_loss || theirs.is_some_and(|it| it.is_forced) => Route::Lost,
+            theirs if loss != Loss::None || theirs.is_some_and(|it| it.is_forced) => Route::Lost,
             _ => Route::Unknown,
         };
         let routed = topics.iter().map(|it| (*it, route(it))).collect();
         let mut demotion = Demotion { clusters: self, topics: routed, notes: Vec::new() };
-        let mut changes = demotion.check(&survey, accepts_loss, run).await.map_err(unchanged)?;
+        let mut changes = demotion.check(&survey, loss, run).await.map_err(unchanged)?;
         if matches!(chosen, Chosen::All) {
-            // The source owns these names again.
+            // The source owns these names again, and the groups' offsets in them.
             for topic in survey
                 .topics
                 .values()
                 .filter(|it| it.standing == Standing::Deleted && it.here.is_none())
             {
                 changes.owners.extend(survey.owners.change(Owned::Topic(topic.name.clone()), None));
+                changes.owners.extend(survey.owners.return_groups(|name| *name == topic.name));
                 demotion.notes.push(format!(
                     "topic {} was deleted here, but the source still has it, so it is copied again",
                     topic.name
@@ -159,7 +165,7 @@ impl<'a> Demotion<'a> {
     async fn check(
         &mut self,
         survey: &Survey,
-        accepts_loss: bool,
+        loss: Loss,
         run: &Run<'_>,
     ) -> Result<Changes, Error> {
         let (clusters, mut ends) = (self.clusters, BTreeMap::new());
@@ -200,20 +206,20 @@ impl<'a> Demotion<'a> {
         });
         let notes = returning.await?.notes;
         self.notes.extend(notes.into_iter().filter(|_| run.is_dry));
-        self.changes(survey, accepts_loss, run).await
+        self.changes(survey, loss, run).await
     }
 
-    /// A topic that is demoted now always keeps its history, because the loss that an operator accepts may be another topic's.
+    /// Giving up history takes a consent of its own, because the unsent records that an operator gives up may be another topic's.
     async fn changes(
         &mut self,
         survey: &Survey,
-        accepts_loss: bool,
+        loss: Loss,
         run: &Run<'_>,
     ) -> Result<Changes, Error> {
         let clusters = self.clusters;
         let all = Vec::from_iter(self.topics.iter().map(|(topic, _)| *topic));
         let open = Vec::from_iter(all.iter().copied().filter(|it| {
-            (survey.records_owners || !accepts_loss)
+            (loss == Loss::None || (loss == Loss::Unsent && survey.records_owners))
                 && !it.is(|it| it.state != MirrorState::Promoted)
         }));
         let have_history = run
@@ -230,19 +236,20 @@ impl<'a> Demotion<'a> {
                 return Err(history_at_risk(topic));
             }
             self.notes.extend(keeps.then(|| format!(
-                "topic {name} keeps its own retention and log start, because the source keeps less; `thalweg mirror demote FILE {name} --accept-data-loss` makes them follow"
+                "topic {name} keeps its own retention and log start, because the source keeps less; `thalweg mirror demote FILE {name} --drop-history --accept-data-loss` makes them follow"
             )));
             let steps = [
                 topic.is(|it| it.state == MirrorState::Draining).then_some(MirrorChange::Undrain),
                 survey.source_of(topic).filter(|_| !is_demoted(topic)).map(MirrorChange::Demote),
-                (keeps || (accepts_loss && topic.is(|it| it.keeps_history)))
+                (keeps || (loss == Loss::History && topic.is(|it| it.keeps_history)))
                     .then_some(MirrorChange::KeepsHistory(keeps)),
             ];
             changes.push(here(topic), steps.into_iter().flatten());
         }
         if self.topics.iter().any(|(_, route)| *route != Route::None) {
+            let lost = with_unpromoted(survey, &self.by(&[Route::Lost]));
             changes.owners =
-                returned_owners(survey, &all, &self.by(&[Route::Standby, Route::Lost]));
+                returned_owners(survey, &all, &[self.by(&[Route::Standby]), lost].concat());
         }
         Ok(changes)
     }
@@ -251,10 +258,20 @@ impl<'a> Demotion<'a> {
         let (clusters, patience) = (self.clusters, run.patience.renewed());
         patience.until_clear(async || self.look().await).await?;
         patience.retry(async || self.report_current().await).await?;
-        let mut returned = Returning::default();
+        let (mut returned, mut begun) = (Returning::default(), None::<(Moves, Round<'_>)>);
         let sent = patience.until_clear(async || {
             let survey = clusters.survey().await?;
             returned = self.returning_groups(&survey).await?;
+            // The groups may also have written to topics that stay here (N6).
+            if !returned.moves.is_empty() {
+                let survey = clusters.survey().await?;
+                let mut round = match begun.take() {
+                    Some((moves, round)) if moves == returned.moves => round,
+                    _ => Round::begin(clusters, Direction::Back, &survey).await?,
+                };
+                returned.obstacles.extend(round.obstacles(&survey).await);
+                begun = Some((returned.moves.clone(), round));
+            }
             if returned.obstacles.is_empty() {
                 if let Some(id) = clusters.apply(Direction::Back, &returned.moves).await?.first() {
                     return Err(Error::new(format!("group {id} has just started at the source")));
@@ -397,10 +414,7 @@ pub(super) fn returned_owners(
 ) -> Vec<Ownership> {
     let (owners, [demoted, with_groups]) =
         (&survey.owners, [demoted, with_groups].map(|it| BTreeSet::from_iter(names(it))));
-    let groups = owners.moved_groups().filter(|(_, topic)| with_groups.contains(*topic));
-    let mut changes = Vec::from_iter(
-        groups.filter_map(|(id, topic)| owners.move_group(id, topic, Direction::Back)),
-    );
+    let mut changes = owners.return_groups(|topic| with_groups.contains(topic));
     if survey
         .mirrors
         .iter()
@@ -415,6 +429,13 @@ pub(super) fn returned_owners(
             .filter(|_| survey.mirrors.is_empty()),
     );
     changes
+}
+
+/// The topics whose groups return after `lost` have lost records. A group that had moved ahead of its own topic may have written those.
+pub(super) fn with_unpromoted<'a>(survey: &'a Survey, lost: &[&'a Topic]) -> Vec<&'a Topic> {
+    let is_unpromoted = |topic: &&Topic| topic.is(|it| it.state != MirrorState::Promoted);
+    let others = survey.topics.values().filter(is_unpromoted).filter(|_| !lost.is_empty());
+    others.chain(lost.iter().copied()).collect()
 }
 
 pub(super) fn history_at_risk(topic: &Topic) -> Error {

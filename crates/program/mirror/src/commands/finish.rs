@@ -59,6 +59,11 @@ impl Clusters {
             if left.is_none() && self.setup.has_registry() && !owners.is_here(&Owned::Registry) {
                 // The source's registry has taken schemas all along. If it cannot be read, the ids that it may have given out are skipped.
                 let imported = self.setup.import_schemas(Registry::FollowsIfReadOnly, true).await;
+                if let Some(error) = imported.as_ref().err().filter(|_| !is_forced) {
+                    return Err(error.clone().advising(
+                        "the way back stays; --force gives it up without those schemas",
+                    ));
+                }
                 self.setup.open_registry(imported.is_err()).await?;
                 notes.extend(imported.unwrap_or_else(|error| vec![error.message]));
                 changes.owners.extend(owners.change(Owned::Registry, Some(Owner::Here)));
@@ -77,12 +82,10 @@ impl Clusters {
         names: &BTreeSet<TopicName>,
         run: &Run<'_>,
     ) -> Result<Vec<String>, Error> {
-        let topics = Vec::from_iter(
-            survey
-                .topics
-                .values()
-                .filter(|it| names.contains(&it.name) && it.standing == Standing::Linked),
-        );
+        let mut topics =
+            Vec::from_iter(survey.topics.values().filter(|it| names.contains(&it.name)));
+        refuse_all(self.find_unpaired(&topics).await?.into_iter().map(Error::refusal))?;
+        topics.retain(|it| it.standing == Standing::Linked);
         refuse_all(topics.iter().filter_map(|it| check_unreturned(it).err()))?;
         let (pairs, mut refusals, mut notes) =
             (Vec::from_iter(topics.iter().flat_map(|it| it.all_pairs())), Vec::new(), Vec::new());

@@ -7,6 +7,7 @@ use thalweg_metadata_core::{MirrorChange, MirrorState};
 use thalweg_mirror_core::survey::{Pause, Survey, TargetView, Topic};
 use thalweg_types::{Offset, TopicPartition};
 
+use super::demote::{history_at_risk, returned_owners, with_unpromoted};
 use super::{Chosen, Done, Run};
 use crate::topics::{Changes, here, names};
 use crate::{Clusters, Error};
@@ -50,7 +51,7 @@ impl Clusters {
         for (topic, keeps) in topics.iter().zip(self.have_history(&topics).await?) {
             let Some(mirror) = topic.mirror() else { continue };
             if keeps && !survey.records_owners {
-                return Err(super::demote::history_at_risk(topic));
+                return Err(history_at_risk(topic));
             }
             let first = (mirror.state == MirrorState::Demoted).then_some(MirrorChange::Force);
             let steps = [
@@ -60,7 +61,7 @@ impl Clusters {
             ];
             changes.push(here(topic), first.into_iter().chain(steps));
         }
-        changes.owners = super::demote::returned_owners(survey, &topics, &topics);
+        changes.owners = returned_owners(survey, &topics, &with_unpromoted(survey, &topics));
         self.make(survey, changes).await?;
         topics.iter().for_each(
             |it| tracing::warn!(topic = %it.name, "demoted, because it has returned to the source"),

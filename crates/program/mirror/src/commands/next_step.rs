@@ -17,9 +17,6 @@ pub fn next_step(topics: &[(&MirrorTopic, &Link)], problems: &[String]) -> (&'st
     let in_state = |state: State, writes_back: bool| {
         named(&|_, link| (link.state(), link.writes_back) == (state, writes_back))
     };
-    let flows = |link: &Link| {
-        mirror::is_copied(link) && (link.state() != State::Demoted || link.writes_back)
-    };
     let (when, command) = if let Some(names) = named(&|topic, _| topic.late_partition_count > 0) {
         ("when their producers at the source have stopped", format!("rescue FILE {names}"))
     } else if let Some((topic, link)) = topics.iter().find(|(_, link)| !link.halts.is_empty()) {
@@ -29,7 +26,7 @@ pub fn next_step(topics: &[(&MirrorTopic, &Link)], problems: &[String]) -> (&'st
             if problems.is_empty() { "" } else { "after doing what each problem says" },
             "plan FILE".to_owned(),
         )
-    } else if named(&|topic, link| flows(link) && topic.progress.is_none())
+    } else if named(&|topic, link| mirror::is_flowing(link) && topic.progress.is_none())
         .or_else(|| in_state(State::Demoted, false))
         .is_some()
     {
@@ -39,7 +36,7 @@ pub fn next_step(topics: &[(&MirrorTopic, &Link)], problems: &[String]) -> (&'st
     } else if let Some(names) = in_state(State::Draining, false) {
         ("with --back if you want a way back", format!("promote FILE {names}"))
     } else if named(&|topic, link| {
-        flows(link)
+        mirror::is_flowing(link)
             && (link.recovery_point_ms.is_none()
                 || topic.progress.is_some_and(|it| it.time_left_ms != Some(0)))
     })

@@ -224,6 +224,28 @@ impl Clusters {
         }
         self.report_once(seen).await.map(|()| notes)
     }
+
+    /// Names the source's records that have no partition here: a forgotten producer has created its topic anew, or somebody has added partitions.
+    pub(crate) async fn find_unpaired(&self, promoted: &[&Topic]) -> Result<Vec<String>, Error> {
+        let mut found = Vec::new();
+        for topic in promoted {
+            let (name, is_new) = (&topic.name, topic.standing == Standing::Replaced);
+            let pairs = Vec::from_iter(topic.source_pairs().skip(if is_new {
+                0
+            } else {
+                topic.partition_counts().1
+            }));
+            let has_records =
+                self.source.bounds(&pairs).await.into_iter().flatten().any(|it| !it.is_empty());
+            if has_records && !self.reverse_mirrors().await?.contains_key(name) {
+                found.push(match is_new {
+                    true => format!("topic {name} is promoted, but was created again at the source, and has records there; stop its producers, copy them with `thalweg consume` and `thalweg produce`, and delete it there"),
+                    false => format!("topic {name} is promoted, but has records in further partitions at the source; add those here, and run `thalweg mirror rescue FILE {name}`"),
+                });
+            }
+        }
+        Ok(found)
+    }
 }
 
 fn no_progress(topic: &Topic) -> MirrorProgress {

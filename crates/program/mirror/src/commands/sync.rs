@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use thalweg_mirror_core::round::{Committed, Offsets};
 use thalweg_mirror_core::survey::{Standing, Survey};
 use thalweg_mirror_core::{Direction, Obstacle};
-use thalweg_types::{Offset, TopicName, TopicPartition};
+use thalweg_types::{Offset, TopicName};
 
 use super::{Run, refuse_all, unchanged};
 use crate::groups::{Moves, Position, queue_notes, sync_command};
@@ -108,6 +108,10 @@ impl Clusters {
                 (round.obstacles(&survey).await, Handover::default());
             for position in &positions {
                 let mut offsets = handover.choose(&survey, position, direction, conflict)?;
+                // Even a group that keeps its offsets gets those that it lacks.
+                if !offsets.is_empty() {
+                    check_unheld(&survey, direction)?;
+                }
                 handover
                     .notes
                     .extend(self.fit(&survey, direction, &position.group.id, &mut offsets).await?);
@@ -218,20 +222,9 @@ impl Handover {
             .owners
             .extend(moved.iter().filter_map(|it| owners.move_group(id, it, direction)));
         let mut offsets = position.offsets_in(is_mirrored);
-        // Where the real group has not committed yet, a trial may have.
-        let is_known = !offsets.is_empty() && !owners.moved_groups().any(|it| it.0 == id);
-        let is_suspect = |at: &&TopicPartition| {
-            direction == Direction::Forward
-                && is_known
-                && is_mirrored(&at.topic)
-                && !offsets.contains_key(*at)
-        };
-        let tried = Vec::from_iter(position.present.keys().filter(is_suspect));
+        let tried = position.tried(survey, |it| direction == Direction::Forward && is_mirrored(it));
         if let Some(at) = tried.first().filter(|_| conflict == Conflict::Refuse) {
-            let sync = sync_command(id, direction);
-            return Err(Error::refusal(format!(
-                "group {id} has an offset in {at} only here. If it has moved, run `{sync} --keep-offsets`. If that was a trial, `{sync} --replace-offsets` makes it begin at the log's start"
-            )));
+            return Err(Error::refusal(position.trial(at)));
         }
         match conflict {
             Conflict::Replace => offsets.extend(tried.into_iter().map(|at| {
@@ -250,15 +243,17 @@ impl Handover {
                     !has_moved(&at.topic)
                         || position.present.get(at).is_none_or(|old| old.offset < it.offset)
                 });
-                let pushed = offsets
-                    .keys()
-                    .find(|at| has_moved(&at.topic) && position.present.contains_key(*at));
+                // At the source, even a first offset may be a trial's, and would make the group skip.
+                let pushed = offsets.keys().find(|at| {
+                    has_moved(&at.topic)
+                        && (direction == Direction::Back || position.present.contains_key(*at))
+                });
                 if let Some(at) = pushed.filter(|_| owners.knows_all_groups()) {
                     let ((origin, destination), sync) =
                         (direction.places(), sync_command(id, direction));
                     return Err(Error::refusal(format!(
-                        "group {id} belongs {destination}, and would skip from offset {} to {} of {at}. If it has really done that work {origin}, run `{sync} --replace-offsets`",
-                        position.present[at].offset, offsets[at].offset
+                        "group {id} belongs {destination}, and would skip to offset {} of {at}. If it has really done that work {origin}, run `{sync} --replace-offsets`",
+                        offsets[at].offset
                     )));
                 }
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_metadata_core::{MirrorChange, MirrorState, Owned};
 use thalweg_mirror_core::Direction;
-use thalweg_mirror_core::configs::is_never_cleaned;
+use thalweg_mirror_core::configs::is_repartition_topic;
 use thalweg_mirror_core::survey::{Pair, Standing, Survey, Topic};
 use thalweg_mirror_core::way_back::check_not_overtaken;
 use thalweg_types::{Offset, TopicPartition};
@@ -50,7 +50,9 @@ pub(super) async fn run(copier: &Copier) -> Infallible {
         // After a failure, the next survey finds the same to do.
         keep_names(clusters, survey).await.ok();
         record_ends(clusters, survey, &sound).await.ok();
-        if let Ok(found) = find_unpaired(clusters, survey).await {
+        let promoted =
+            Vec::from_iter(survey.topics.values().filter(|it| it.is(|it| !it.is_copied())));
+        if let Ok(found) = clusters.find_unpaired(&promoted).await {
             problems.set("unpaired", found);
         }
     }
@@ -79,7 +81,7 @@ async fn watch_ways_back(
     starts
 }
 
-/// Deletes at the source what was deleted here, in topics that would grow there for ever. Where there is a retention, the source's own one
+/// Deletes at the source what was deleted here, in repartition topics, which would grow there for ever. In other topics the source's own retention
 /// decides, so that a mistake here leaves it its history. Nothing goes that a group of the source has yet to read.
 async fn trim(
     clusters: &Clusters,
@@ -91,8 +93,9 @@ async fn trim(
     let mut purged = Vec::new();
     for (topic, configs) in topics.iter().zip(clusters.configs(&topics).await) {
         let (ours, theirs) = configs?;
-        purged
-            .extend((is_never_cleaned(&ours) && is_never_cleaned(&theirs)).then_some(&topic.name));
+        let is_purged =
+            [ours, theirs].iter().all(|it| is_repartition_topic(topic.name.as_str(), it));
+        purged.extend(is_purged.then_some(&topic.name));
     }
     if purged.is_empty() {
         return Ok(Vec::new());
@@ -203,28 +206,6 @@ async fn record_ends(
     clusters.make(survey, changes).await
 }
 
-/// Names the source's records that have no partition here: a forgotten producer has created its topic anew, or somebody has added partitions.
-async fn find_unpaired(clusters: &Clusters, survey: &Survey) -> Result<Vec<String>, Error> {
-    let mut found = Vec::new();
-    for topic in survey.topics.values().filter(|it| it.is(|it| !it.is_copied())) {
-        let (name, is_new) = (&topic.name, topic.standing == Standing::Replaced);
-        let pairs = Vec::from_iter(topic.source_pairs().skip(if is_new {
-            0
-        } else {
-            topic.partition_counts().1
-        }));
-        let has_records =
-            clusters.source.bounds(&pairs).await.into_iter().flatten().any(|it| !it.is_empty());
-        if has_records && !clusters.reverse_mirrors().await?.contains_key(name) {
-            found.push(match is_new {
-                true => format!("topic {name} is promoted, but was created again at the source, and has records there; stop its producers, copy them with `thalweg consume` and `thalweg produce`, and delete it there"),
-                false => format!("topic {name} is promoted, but has records in further partitions at the source; add those here, and run `thalweg mirror rescue FILE {name}`"),
-            });
-        }
-    }
-    Ok(found)
-}
-
 /// N9: records the topics that were promoted before owners were, and forgets a name once neither side has its topic.
 async fn keep_names(clusters: &Clusters, survey: &Survey) -> Result<(), Error> {
     let (owners, mut changes) = (&survey.owners, Changes::default());
@@ -245,10 +226,7 @@ async fn keep_names(clusters: &Clusters, survey: &Survey) -> Result<(), Error> {
     {
         if clusters.source.is_deleted(name).await? {
             changes.owners.extend(owners.change(Owned::Topic(name.clone()), None));
-            let groups = owners.moved_groups().filter(|(_, topic)| *topic == name);
-            changes.owners.extend(
-                groups.filter_map(|(id, topic)| owners.move_group(id, topic, Direction::Back)),
-            );
+            changes.owners.extend(owners.return_groups(|topic| topic == name));
         }
     }
     clusters.make(survey, changes).await

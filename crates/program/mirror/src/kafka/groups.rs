@@ -1,5 +1,7 @@
 //! The source's groups and their offsets.
 
+use std::time::Duration;
+
 use thalweg_client::admin::GroupType;
 use thalweg_client::raw::{self, Call, To};
 use thalweg_kafka_codec::messages::offset_commit::{
@@ -11,6 +13,7 @@ use thalweg_kafka_codec::messages::{
 use thalweg_mirror_core::round::{Committed, Offsets};
 use thalweg_types::access::Operation;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
+use tokio::time::{Instant, sleep};
 
 use super::{Kafka, check, partition};
 use crate::{Commit, Error, Group, GroupOffsets};
@@ -21,6 +24,10 @@ const COMMIT_VERSION_MAX: i16 = 9;
 
 /// The last version that also tells the rights on a group which does not exist.
 const DESCRIBE_VERSION_MAX: i16 = 5;
+
+/// How long a read waits for a coordinator that is loading or moving, and its pause between two tries.
+const COORDINATOR_WAIT: Duration = Duration::from_secs(20);
+const COORDINATOR_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) async fn list(kafka: &Kafka) -> Result<Vec<Group>, Error> {
     let admin = kafka.admin().await?;
@@ -65,7 +72,7 @@ pub(super) async fn offsets(
         ..Default::default()
     };
     let response =
-        at_coordinator(kafka, group, FETCH_VERSION_MAX, request, |it| it.error_code).await?;
+        read_at_coordinator(kafka, group, FETCH_VERSION_MAX, request, |it| it.error_code).await?;
     for topic in response.topics {
         for it in topic.partitions {
             let Some(at) = partition(&topic.name, it.partition_index) else { continue };
@@ -103,7 +110,7 @@ pub(super) async fn check_commit(kafka: &Kafka, group: &Group) -> Result<(), Err
             }
         })
     };
-    at_coordinator(kafka, group, DESCRIBE_VERSION_MAX, request, code).await.map(drop)
+    read_at_coordinator(kafka, group, DESCRIBE_VERSION_MAX, request, code).await.map(drop)
 }
 
 pub(super) async fn commit(
@@ -152,6 +159,28 @@ pub(super) async fn commit(
         at_coordinator(kafka, group, COMMIT_VERSION_MAX, request, first_error).await.map(drop)
     };
     Commit::of(committed)
+}
+
+/// Only reads are repeated here. A write must not begin long after the survey that allowed it.
+async fn read_at_coordinator<R: Call>(
+    kafka: &Kafka,
+    group: &Group,
+    version_max: i16,
+    request: impl Fn(i16) -> R,
+    code: impl Fn(&R::Response) -> i16,
+) -> Result<R::Response, Error> {
+    use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
+    let deadline = Instant::now() + COORDINATOR_WAIT;
+    loop {
+        match at_coordinator(kafka, group, version_max, &request, &code).await {
+            Err(Error {
+                code: Some(CoordinatorLoadInProgress | CoordinatorNotAvailable | NotCoordinator),
+                ..
+            }) if Instant::now() < deadline => {}
+            answer => return answer,
+        }
+        sleep(COORDINATOR_PAUSE).await;
+    }
 }
 
 /// `code` finds the response's error.

@@ -20,6 +20,7 @@ mod wrong_sources;
 use std::fs;
 use std::ops::Range;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -39,6 +40,13 @@ impl Target {
         let target = Self { server, folder };
         target.write("mirror.toml", file_for(source.kafka()));
         Some(target)
+    }
+
+    /// Starts a source too.
+    fn with_source(test: &str) -> Option<(Server, Self)> {
+        let settings = [("broker.offsets_topic_partitions", "1")];
+        let source = Server::start_with(test, &settings)?;
+        Self::start(test, &source, &settings).map(|here| (source, here))
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -104,6 +112,15 @@ pub(crate) fn status(cluster: &impl Operator, topic: &str) -> Value {
 fn wait_copied(cluster: &impl Operator, topic: &str, end: i64) {
     wait_until(&format!("{topic} is copied up to {end}"), || {
         !status(cluster, topic).is_null() && cluster.end_offset(topic, 0) == end
+    });
+}
+
+/// Waits for a topic's first recovery point. That takes seconds, and each look starts a process, so it looks seldom.
+#[track_caller]
+fn wait_round(cluster: &impl Operator, topic: &str) {
+    wait_until("a round is complete", || {
+        std::thread::sleep(Duration::from_millis(400));
+        status(cluster, topic)["recovery_point_ms"].is_i64()
     });
 }
 

@@ -135,7 +135,10 @@ them. With a way back, the stopped groups that were handed over return too.")]
         /// source.
         #[arg(long)]
         force: bool,
-        /// Go on although the source lacks records or keeps fewer, and confirm --force.
+        /// Follow the source's retention and log start, although that deletes older records here.
+        #[arg(long, requires = "accept_data_loss", conflicts_with = "force")]
+        drop_history: bool,
+        /// Go on although the source lacks records, and confirm --force or --drop-history.
         #[arg(long)]
         accept_data_loss: bool,
         #[command(flatten)]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use thalweg_env::{Clock as _, SystemClock};
 use thalweg_notation::{hidden, mirror};
 use thalweg_proto::mirror::v1::{
-    DescribeMirrorsRequest, Link, MirrorTopic, OwnedKind, Owner, Ownership, State,
+    DescribeMirrorsRequest, Link, MirrorTopic, OwnedKind, Owner, Ownership,
 };
 use thalweg_types::TopicName;
 
@@ -64,13 +64,9 @@ pub(super) async fn run(
             .map(|(what, cure)| format!("late: {what}; {cure}")),
     );
     notes.extend(found.problems.iter().map(|problem| format!("problem: {problem}")));
-    let is_flowing = |link: &Link| {
-        mirror::is_copied(link) && (link.state() != State::Demoted || link.writes_back)
-    };
-    if topics
-        .iter()
-        .any(|(topic, link)| is_flowing(link) && topic.progress.is_none() && link.halts.is_empty())
-    {
+    if topics.iter().any(|(topic, link)| {
+        mirror::is_flowing(link) && topic.progress.is_none() && link.halts.is_empty()
+    }) {
         notes.push("note: where the lag is unknown, the state has just changed, or no copier runs; see `thalweg mirror run`".to_owned());
     }
     notes.push(format!("next{}{when}: {next}", if when.is_empty() { "" } else { ", " }));

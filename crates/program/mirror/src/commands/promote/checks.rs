@@ -83,16 +83,18 @@ impl Clusters {
             };
             review.obstacles.extend(position.unstable(is_due));
             let offsets = position.offsets_in(is_due);
-            if let Some(at) = position.ahead(survey, Direction::Forward, is_due) {
+            let ahead = position.ahead(survey, Direction::Forward, is_due);
+            let conflict = ahead
+                .map(|at| position.conflict(at, Direction::Forward))
+                .or_else(|| position.tried(survey, is_due).first().map(|at| position.trial(at)));
+            if let Some(conflict) = conflict {
                 // With a way back, the group can stay at the source, and the copier goes on naming it. Without records, no command could settle it.
                 match writes_back
                     || !survey.records_owners
                     || (position.runs_at_destination && !position.group.has_members)
                 {
-                    true => review.notes.push(position.conflict(at, Direction::Forward)),
-                    false => {
-                        refusals.push(Error::refusal(position.conflict(at, Direction::Forward)))
-                    }
+                    true => review.notes.push(conflict),
+                    false => refusals.push(Error::refusal(conflict)),
                 }
             } else if !offsets.is_empty() {
                 let sync = sync_command(id, Direction::Forward);

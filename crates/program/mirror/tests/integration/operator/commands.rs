@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use thalweg_env::Clock as _;
 use thalweg_metadata_core::{Mirror, MirrorState};
-use thalweg_mirror::{Chosen, Conflict, Error, Patience, Promote, Run, force, forcible};
+use thalweg_mirror::{Chosen, Conflict, Error, Loss, Patience, Promote, Run, force, forcible};
 use thalweg_mirror_core::Direction;
 use thalweg_types::{TopicName, TransactionResult};
 use tokio::time::{sleep, timeout};
@@ -218,7 +218,8 @@ impl Operator {
             programs.move_worker(world, None);
             world.judge.damaged.extend(TOPICS.into_iter().filter(|_| accepts_loss));
         });
-        let demoted = killed(kill, self.clusters.demote(&Chosen::All, accepts_loss, &run())).await;
+        let loss = if accepts_loss { Loss::Unsent } else { Loss::None };
+        let demoted = killed(kill, self.clusters.demote(&Chosen::All, loss, &run())).await;
         self.note(&demoted);
         if !self.world.lock().all_mirrors(|it| it.state == MirrorState::Promoted) {
             if self.home.take().is_some()
@@ -242,7 +243,7 @@ impl Operator {
             // The model has no retention, so its log starts must follow the source's.
             while !self.world.lock().all_mirrors(|it| !it.keeps_history) {
                 self.calm();
-                let accepted = self.clusters.demote(&Chosen::All, true, &run()).await;
+                let accepted = self.clusters.demote(&Chosen::All, Loss::History, &run()).await;
                 accepted.map_err(|error| error.message)?;
             }
         }

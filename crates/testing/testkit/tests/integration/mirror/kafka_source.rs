@@ -89,12 +89,17 @@ impl<const N: usize> Scene<N> {
 
     /// Runs a command of `thalweg mirror` that takes the file. It must succeed.
     pub(super) fn mirror(&self, verb: &str, arguments: &str) {
+        self.try_mirror(verb, arguments).unwrap();
+    }
+
+    /// The error is all that the command says.
+    pub(super) fn try_mirror(&self, verb: &str, arguments: &str) -> Result<(), String> {
         let mut command =
             self.thalweg.command_of(&format!("mirror {verb} mirror.toml {arguments}"));
         let done = finish(command.current_dir(&self.directory), b"");
         let said = format!("{}{}", String::from_utf8_lossy(&done.stdout), done.stderr);
         self.note(&format!("mirror {verb} {arguments}\n{}", said.trim_end()));
-        assert!(done.status.success(), "mirror {verb} {arguments}: {}", done.status);
+        if done.status.success() { Ok(()) } else { Err(said) }
     }
 
     /// The topics of `thalweg mirror status`.

@@ -198,6 +198,7 @@ impl Operator {
         }
         self.users.move_topics(FILES[file].1, Here);
         if back.is_empty() {
+            self.users.leave_kafka(FILES[file].1);
             self.sync(file, AUDIT, Here, "");
         }
         if topic == ORDERS {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use thalweg_testkit::{
-    Client, Library, Operator, Server, Watched, finish, sample, wait_repeatable, wait_until,
+    Client, Library, Operator, Watched, finish, sample, wait_repeatable, wait_until,
 };
 
 use super::{
@@ -19,8 +19,7 @@ const PROMOTE: &str = "mirror promote mirror.toml orders --producers-stopped";
 fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
     let test = "mirror: writers";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let Some(source) = Server::start(test) else { return };
-    let Some(here) = Target::start(test, &source, &[]) else { return };
+    let Some((source, here)) = Target::with_source(test) else { return };
     produce(&source, "orders", 0..10);
     let _copiers = [here.copier(), here.copier()];
     wait_copied(&here, "orders", 10);
@@ -72,8 +71,7 @@ fn two_copiers_copy_each_record_once_and_nobody_else_writes() {
 #[test]
 fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
     let test = "mirror: interrupted";
-    let Some(source) = Server::start(test) else { return };
-    let Some(here) = Target::start(test, &source, &[]) else { return };
+    let Some((source, here)) = Target::with_source(test) else { return };
     produce(&source, "orders", 0..3);
     let copier = here.copier();
     wait_copied(&here, "orders", 3);
@@ -115,8 +113,7 @@ fn an_interrupted_promotion_promotes_nothing_and_can_be_repeated() {
 #[test]
 fn a_queue_goes_on_at_its_oldest_unfinished_record() {
     let test = "mirror: queue";
-    let Some(source) = Server::start(test) else { return };
-    let Some(here) = Target::start(test, &source, &[]) else { return };
+    let Some((source, here)) = Target::with_source(test) else { return };
     source.ok("queue create workers --topic orders");
     produce(&source, "orders", 0..5);
     assert_eq!(source.ok("consume orders --queue workers --count 2"), lines(0..2));

@@ -42,8 +42,7 @@ fn a_log_that_starts_late_is_read_from_the_bucket_at_its_offsets() {
 fn a_transaction_that_stays_open_in_a_copy_holds_up_no_backup() {
     let test = "mirror: backup";
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
-    let Some(source) = Server::start(test) else { return };
-    let Some(here) = Target::start(test, &source, &[]) else { return };
+    let Some((source, here)) = Target::with_source(test) else { return };
     produce(&source, "orders", 0..3);
     let mut command = client.command(source.kafka(), "transact", &["payer", "orders"]);
     let mut payer = Program::start("payer", &mut command, Clock::new());

@@ -13,8 +13,7 @@ const PLAN: &str = "mirror plan mirror.toml";
 #[test]
 fn a_file_may_come_from_any_editor_but_must_be_right() {
     let test = "mirror: files";
-    let Some(source) = Server::start(test) else { return };
-    let Some(here) = Target::start(test, &source, &[]) else { return };
+    let Some((source, here)) = Target::with_source(test) else { return };
     produce(&source, "orders", 0..3);
     let (plain, planned) = (file_for(source.kafka()), here.json(PLAN)[0]["topics"].take());
     assert_eq!(planned[0]["action"], "create");
@@ -110,8 +109,7 @@ fn a_secured_source_needs_its_ca_the_password_and_the_rights() {
 #[test]
 fn another_topic_of_the_same_name_is_never_taken_for_the_mirrored_one() {
     let test = "mirror: names";
-    let Some(source) = Server::start(test) else { return };
-    let Some(here) = Target::start(test, &source, &[]) else { return };
+    let Some((source, here)) = Target::with_source(test) else { return };
     for topic in ["deleted", "renewed", "taken", "sound"] {
         produce(&source, topic, 0..3);
     }

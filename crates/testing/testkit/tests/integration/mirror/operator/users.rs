@@ -56,6 +56,8 @@ struct Topic {
     home: Side,
     /// While it is Kafka's own: Kafka's end less the number of acknowledged records.
     surplus: Option<i64>,
+    /// While it is promoted without a way back: what Kafka has.
+    left: Option<Values>,
     /// What Kafka's retention has taken, and what was announced to be lost.
     expired: Values,
     lost: Values,
@@ -109,7 +111,7 @@ impl Users {
         for name in [ORDERS, INVOICES, CLICKS] {
             users.on(Kafka).ask(&format!("create {name} 1 retention.ms=86400000"));
             users.writer.write(Kafka, name, None);
-            let (expired, lost, history) = Default::default();
+            let (left, expired, lost, history) = Default::default();
             users.topics.insert(
                 name,
                 Topic {
@@ -118,6 +120,7 @@ impl Users {
                     expired,
                     lost,
                     history,
+                    left,
                     retention: [Some("86400000"), None],
                 },
             );
@@ -187,8 +190,11 @@ impl Users {
         );
     }
 
-    pub(super) fn write_astray(&self, topic: Name) {
+    pub(super) fn write_astray(&mut self, topic: Name) {
         self.writer.write(Kafka, topic, None);
+        if self.topics[topic].left.is_some() {
+            self.leave_kafka(&[topic]);
+        }
     }
 
     pub(super) fn write_once_more(&mut self) {
@@ -228,13 +234,24 @@ impl Users {
             .for_each(|(_, it)| it.surplus = None);
     }
 
+    /// After a promotion without a way back.
+    pub(super) fn leave_kafka(&mut self, names: &[Name]) {
+        for &name in names.iter().filter(|it| **it != SCRATCH) {
+            let left = Some(self.values(Kafka, name));
+            self.topics.entry(name).and_modify(|it| it.left = left);
+        }
+    }
+
     /// Starts their producer on that side.
     pub(super) fn move_topics(&mut self, names: &[Name], side: Side) {
         self.is_scratch_deleted &= side == Here || !names.contains(&SCRATCH);
         for &name in names.iter().filter(|it| **it != SCRATCH) {
             let (surplus, writer) =
                 ((side == Kafka).then(|| self.surplus(name)), self.writer.clone());
-            self.topics.entry(name).and_modify(|it| (it.home, it.surplus) = (side, surplus));
+            self.topics.entry(name).and_modify(|it| {
+                (it.home, it.surplus) = (side, surplus);
+                it.left.take_if(|_| side == Kafka);
+            });
             let pause = Duration::from_secs(if name == ORDERS { 2 } else { 7 });
             let produce = move |goes_on: &dyn Fn() -> bool| {
                 while goes_on() {
@@ -295,6 +312,9 @@ impl Users {
                 surplus.is_none_or(|it| it == self.surplus(name)),
                 "the mirror has written to Kafka's own {name}"
             );
+            if let Some(left) = self.topics[name].left.clone() {
+                assert_eq!(self.values(Kafka, name), left, "{name} has no way back");
+            }
             let (here, there) = (self.values(Here, name), self.read(Kafka, name));
             let topic = self.topics.get_mut(name).unwrap();
             assert_eq!(
