@@ -57,11 +57,13 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
     let (backups, deleted) = (erase_deleted(&server, false).await?, trash::listed(&server).await?);
     let named = Vec::from_iter(arguments.topics.iter().map(TopicName::as_str)).join(", ");
     let erasure = Erasure { server, arguments, end, backups, deleted };
+    let mut not_found = Vec::new();
     let (remainders, claim) = match wanted {
         Some(mut wanted) => {
             let remainders = erasure.erase_keys(&mut wanted).await?;
+            not_found = wanted.unseen_numbers();
             let which =
-                if wanted.unseen().is_some() { "the keys that were found" } else { "these keys" };
+                if not_found.is_empty() { "these keys" } else { "the keys that were found" };
             (
                 remainders,
                 format!(
@@ -74,7 +76,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
         }
         None => (erasure.erase_all().await?, format!("{ERASED} the deleted values of {named}.")),
     };
-    report(&remainders, &claim, format)
+    report(&remainders, &not_found, &claim, format)
 }
 
 impl Erasure {
@@ -239,9 +241,17 @@ async fn compact_all(server: &Server, end: Instant) -> Result<Vec<Remainder>, Fa
     Ok(left)
 }
 
-fn report(remainders: &[Remainder], claim: &str, format: OutputFormat) -> Result<(), Failure> {
+fn report(
+    remainders: &[Remainder],
+    not_found: &[usize],
+    claim: &str,
+    format: OutputFormat,
+) -> Result<(), Failure> {
     let fact = |it: &Remainder| json!({ "place": it.place, "reason": it.reason });
-    let facts = json!({ "remainders": Vec::from_iter(remainders.iter().map(fact)) });
+    let facts = json!({
+        "remainders": Vec::from_iter(remainders.iter().map(fact)),
+        "keys_not_found": not_found,
+    });
     if remainders.is_empty() {
         return backup::write(format, &facts, claim);
     }

@@ -82,6 +82,11 @@ impl Wanted {
         Some(format!("not found: {unseen} of the {count} keys, such as key number {number}"))
     }
 
+    /// Their numbers, counted from 1.
+    pub(super) fn unseen_numbers(&self) -> Vec<usize> {
+        self.unseen.iter().map(|number| number + 1).collect()
+    }
+
     pub(super) async fn find(
         &mut self,
         server: &Server,

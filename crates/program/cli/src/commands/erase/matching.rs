@@ -111,20 +111,49 @@ fn value_of(text: &str, field: &str) -> Option<String> {
     })
 }
 
-/// What a key of an unknown make may stand for, in lower case: itself, a part between brackets or quotes, the text after Avro's
-/// length, or a little-endian integer.
+/// What a key of an unknown make may stand for, in lower case: itself, a part between brackets or quotes, a value in Avro or
+/// Protobuf whose schema is unknown, or a little-endian integer.
 pub(super) fn guesses(bytes: &[u8], text: Option<&str>) -> Vec<String> {
     let whole = text.map_or_else(|| String::from_utf8_lossy(bytes), Cow::from).to_lowercase();
     let parts = whole.split(|it: char| it.is_control() || "{}[](),=\"".contains(it));
     let parts = parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':']).to_owned());
-    let avro = bytes.split_first().filter(|(length, rest)| usize::from(**length) == 2 * rest.len());
     let short = bytes.try_into().map(|it| i64::from(i32::from_le_bytes(it)));
     let number = short.or_else(|_| bytes.try_into().map(i64::from_le_bytes)).ok();
     parts
         .filter(|it| !it.is_empty())
-        .chain(avro.map(|(_, rest)| String::from_utf8_lossy(rest).to_lowercase()))
+        .chain(without_schema(bytes))
         .chain(number.map(|it| it.to_string()))
         .collect()
+}
+
+/// The single string or number that the bytes would be in Avro or Protobuf, with or without a registry's prefix.
+fn without_schema(bytes: &[u8]) -> impl Iterator<Item = String> {
+    let body = match bytes {
+        // No schema has the id 0, so those bytes are a small integer.
+        [0, a, b, c, d, body @ ..] if [*a, *b, *c, *d] != [0; 4] => body,
+        _ => bytes,
+    };
+    let lower = |text| String::from_utf8_lossy(text).to_lowercase();
+    let avro = varint(body).and_then(|(number, rest)| match rest {
+        // A single letter is not taken for a number.
+        [] if bytes.len() > 1 => {
+            Some(((number >> 1).cast_signed() ^ -(number & 1).cast_signed()).to_string())
+        }
+        _ => (number == 2 * rest.len() as u64).then(|| lower(rest)),
+    });
+    // After the prefix, a zero names the schema's first message.
+    let protobuf = match body.strip_prefix(&[0]).unwrap_or(body) {
+        [0x08, value @ ..] => varint(value).map(|(number, _)| number.cast_signed().to_string()),
+        [0x0a, value @ ..] => {
+            varint(value).and_then(|(length, rest)| rest.get(..length as usize)).map(lower)
+        }
+        _ => None,
+    };
+    avro.into_iter().chain(protobuf)
+}
+
+fn varint(mut bytes: &[u8]) -> Option<(u64, &[u8])> {
+    Some((prost::encoding::decode_varint(&mut bytes).ok()?, bytes))
 }
 
 /// A string loses its quotes, and an object its blanks and the order of its fields. Numbers keep every digit.
@@ -172,6 +201,23 @@ mod tests {
         ] {
             let guesses = guesses(found.as_bytes(), Some(found));
             assert_eq!(guesses.iter().any(|it| it == wanted), expected, "{wanted} in {found}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_suspected_in_avro_and_protobuf_whose_schema_is_unknown() {
+        let uuid = "0f8fad5b-d9cb-469f-a165-70867728950e";
+        for (wanted, found, expected) in [
+            ("10000", &b"\0\0\0\0\x01\xa0\x9c\x01"[..], true),
+            ("10000", b"\0\0\0\0\0\xa0\x9c\x01", false),
+            ("-2", b"\0\0\0\0\x01\x03", true),
+            ("7", b"\0\0\0\0\x01\0\x08\x07", true),
+            ("20000", b"\x08\xa0\x9c\x01", true),
+            (uuid, &[b"\x0a\x24", uuid.as_bytes()].concat(), true),
+            ("42", b"T", false),
+        ] {
+            let is_guessed = guesses(found, None).iter().any(|it| it == wanted);
+            assert_eq!(is_guessed, expected, "{wanted} in {found:?}");
         }
     }
 

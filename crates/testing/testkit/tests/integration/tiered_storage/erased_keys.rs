@@ -135,7 +135,8 @@ fn a_key_with_a_new_field_or_of_an_unknown_format_is_named_and_left() {
     let told = erase(&format!("--key-field id --keys-from {}", file.display()), 1);
     assert_says(&told, "cannot be decoded have 1 record, such as hex:0207");
     assert_says(&told, "not found: 1 of the 2 keys, such as key number 2");
-    erase("-k hex:0207", 0);
+    let erased = server.json("erase --topic t --accept-data-loss -k hex:0207 -k hex:ff");
+    assert_eq!(erased[0]["keys_not_found"], serde_json::json!([2]));
     assert_eq!(consume(&server, "t").trim(), "public\npublic");
 
     run(&server, "produce t -K |", "Struct{id=42}|wrapped");
