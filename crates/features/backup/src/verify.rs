@@ -176,7 +176,7 @@ impl Backups {
             inventories.next().await.filter(|_| verified.next.is_none())
         {
             let outcome = async {
-                let Inventory { id, present, mut broken, folders } = inventory?;
+                let Inventory { id, present, mut broken, intact, folders } = inventory?;
                 verified.folders.extend(folders);
                 let is_left =
                     |it: &Entry| from.is_none_or(|from| (from.id, from.object) <= (id, it.object));
@@ -198,8 +198,11 @@ impl Backups {
                 if !broken.is_empty() && !self.keeps(oldest).await? {
                     return Err(Error::Overtaken);
                 }
-                let is_stale =
-                    |it: &&BrokenObject| it.id == id && knows_all && !broken.contains(it);
+                let is_stale = |it: &&BrokenObject| {
+                    it.id == id
+                        && !broken.contains(it)
+                        && (knows_all || intact.contains(&it.object))
+                };
                 self.set_marks(marks.objects.iter().filter(is_stale).copied().collect(), false)
                     .await?;
                 let new = broken.difference(&marks.objects).take(MARKS_MAX - verified.mark_count);
@@ -269,7 +272,9 @@ impl Backups {
             }
             match read {
                 Ok((_, body)) => add(&body.image),
-                Err(error) => verified.problems.push(error.to_string()),
+                Err(error) => verified.problems.push(format!(
+                    "{error}. Put that object back, or wait until the backup expires (`thalweg.backup.keep.ms`)"
+                )),
             }
             verified.backup_count += 1;
         }

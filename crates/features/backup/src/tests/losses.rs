@@ -99,6 +99,30 @@ async fn an_object_that_is_put_back_is_no_longer_called_lost() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_object_that_is_put_back_is_kept_although_a_backup_cannot_be_read() {
+    for part in [".records", ".manifest"] {
+        let world = World::new();
+        let (site, _) = three_objects(&world).await;
+        site.drop_local("orders").await.unwrap();
+        world.bucket.delete(&world.objects("/backups/").await[0]).await.unwrap();
+        let mut lost = Vec::new();
+        for path in [world.objects(part).await, world.objects(".records").await].concat() {
+            lost.push((world.bucket.get(&path).await.unwrap(), path));
+        }
+        for (_, path) in &lost {
+            world.bucket.delete(path).await.unwrap();
+        }
+        assert!(!site.verify(false).await.unwrap().losses.is_empty());
+        for (whole, path) in lost {
+            world.bucket.put(&path, vec![whole]).await.unwrap();
+        }
+        let verified = site.verify(true).await.unwrap();
+        assert_eq!((verified.losses, verified.dropped), (vec![], vec![]), "{part}");
+        assert_eq!(site.values().await.len(), 30);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn lost_manifests_and_pages_lose_no_record() {
     for (part, count) in [(".manifest", 1), (".manifest", usize::MAX), (".page", usize::MAX)] {
         let world = World { sizes: Sizes { page_entries: 2, ..Sizes::default() }, ..World::new() };

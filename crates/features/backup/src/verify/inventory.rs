@@ -17,6 +17,8 @@ pub(crate) struct Inventory {
     /// The objects of records that are there with the right size, and are not marked.
     pub(crate) present: BTreeMap<ObjectId, Entry>,
     pub(crate) broken: BTreeSet<BrokenObject>,
+    /// The manifests, pages and marked objects that were read whole, and are intact.
+    pub(crate) intact: BTreeSet<ObjectId>,
     /// The clusters whose folders have any of the objects.
     pub(crate) folders: BTreeSet<ClusterId>,
 }
@@ -70,6 +72,7 @@ impl Backups {
         let is_marked = |object| marked.objects.iter().any(|it| (it.id, it.object) == (id, object));
         let (mut files, mut listed) = (BTreeMap::new(), BTreeSet::new());
         let (mut entries, mut broken) = (BTreeMap::new(), BTreeSet::new());
+        let mut intact = BTreeSet::new();
         let (mut folders, mut later) = (BTreeSet::new(), None::<Later>);
         let (mut unread, mut skipped) = (Vec::from_iter(0..facts.len()), BTreeSet::new());
         while let Some(index) = unread.pop() {
@@ -104,7 +107,9 @@ impl Backups {
                     .iter()
                     .filter(|it| it.start < it.end || index + 1 == facts.len()),
             );
-            if !object_list.broken.is_empty() {
+            if object_list.broken.is_empty() {
+                intact.extend(object_list.indexes.iter().map(|(object, _)| *object));
+            } else {
                 unread.extend(skipped.get(&(index + 1)));
             }
             later = object_list.broken.is_empty().then(|| Later::new(*remote_log, &object_list));
@@ -122,8 +127,10 @@ impl Backups {
             }
             false
         });
+        intact.extend(doubtful.iter().map(|it| it.object));
         broken.extend(self.broken_among(id, doubtful).await?);
-        Ok(Inventory { id, present: entries, broken, folders })
+        broken.iter().for_each(|it| _ = intact.remove(&it.object));
+        Ok(Inventory { id, present: entries, broken, intact, folders })
     }
 
     /// Reads the objects whole.

@@ -74,14 +74,15 @@ async fn now(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let first =
         format!("Backup {} of cluster {} is {}.", backup.number, backup.cluster_id, state(&backup));
     let lines: Vec<_> = [first].into_iter().chain(gap_lines(&gaps)).collect();
-    write(format, &json!({ "backup": facts(&backup), "gaps": gaps }), &lines.join("\n"))?;
     // Describing topics needs other permissions than a backup does.
-    let topics = thalweg_doctor::topics(&mut server.admin()).await.unwrap_or_default();
-    let mut untiered = topics
-        .iter()
-        .filter(|it| !it.internal && it.partitions.iter().any(|it| it.archive.is_none()));
-    if let Some(first) = untiered.next() {
-        let (all, name) = (output::counted(1 + untiered.count(), "topic"), &first.name);
+    let untiered = thalweg_doctor::topics(&mut server.admin()).await.ok().map(|mut topics| {
+        topics.retain(|it| !it.internal && it.partitions.iter().any(|it| it.archive.is_none()));
+        Vec::from_iter(topics.into_iter().map(|it| it.name))
+    });
+    let facts = json!({ "backup": facts(&backup), "gaps": gaps, "untiered_topics": untiered });
+    write(format, &facts, &lines.join("\n"))?;
+    if let Some(names @ [name, ..]) = untiered.as_deref() {
+        let all = output::counted(names.len(), "topic");
         eprintln!(
             "thalweg: no backup has the records of {all} without tiered storage, such as {name}"
         );

@@ -79,6 +79,9 @@ fn text(all: &proto::VerifyBackupsResponse, newest: Option<&proto::Backup>) -> S
             super::state(newest)
         ));
     }
+    if newest.is_none() {
+        lines.push("There is no backup yet. `thalweg backup now` takes one.".to_owned());
+    }
     if lines.len() == 1 {
         lines.push("Nothing is missing.".to_owned());
     }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use thalweg_notation::hidden::escaped;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::restore_cluster_request::Choice;
-use thalweg_types::Timestamp;
+use thalweg_types::{ErrorCode, Timestamp};
 
 use super::arguments::Restore;
 use crate::client::{Failure, Server};
@@ -21,7 +21,13 @@ pub(super) async fn run(server: &Server, arguments: Restore) -> Result<(), Failu
         execute,
         accept_data_loss,
     };
-    let plan = server.answer(server.admin().restore_cluster(request).await)?;
+    let mut answer = server.answer(server.admin().restore_cluster(request).await);
+    if let Err(Failure::Refused { error, .. }) = &mut answer
+        && error.code == ErrorCode::CorruptMessage
+    {
+        error.message += "; --backup takes another, and `thalweg backup list` shows them";
+    }
+    let plan = answer?;
     backup::write(output.format, &facts(&plan), &text(&plan))
 }
 
