@@ -10,7 +10,7 @@ use tonic::Status;
 pub(crate) const RESUME_WAIT_MAX: Duration = Duration::from_secs(30);
 pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(100);
 
-/// Whether the gateway, the connection to it, or the coordinator behind it is gone or silent.
+/// Whether the gateway, the connection to it, or the coordinator or leader behind it is gone or silent.
 pub(crate) fn is_broken(status: &Status) -> bool {
     matches!(
         thalweg_rpc::Error::from(status.clone()).code,
@@ -20,6 +20,7 @@ pub(crate) fn is_broken(status: &Status) -> bool {
             | ErrorCode::CoordinatorNotAvailable
             | ErrorCode::CoordinatorLoadInProgress
             | ErrorCode::NotCoordinator
+            | ErrorCode::NotLeaderOrFollower
     )
 }
 

@@ -1,4 +1,4 @@
-//! `consume` on a topic of which one partition has no leader.
+//! Commands on a topic of which one partition has no leader.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
@@ -7,6 +7,7 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Operator as _, Shape, Watched, finish, wait_repeatable};
 
 use crate::shell::{Shell, assert_says};
+use crate::txn_command::producer::Producer;
 
 #[test]
 fn the_other_partitions_are_printed_and_it_is_taken_up_when_it_returns() {
@@ -47,4 +48,25 @@ fn the_other_partitions_are_printed_and_it_is_taken_up_when_it_returns() {
         assert_eq!(Vec::from_iter(lines), ["value 0", "value 1"]);
         assert!(follower.wait_end().success());
     }
+}
+
+#[test]
+fn a_restore_and_an_abort_that_do_not_reach_it_report_no_success() {
+    let shape = Shape::new(1, 3, 1)
+        .short_sessions()
+        .coordinators(1)
+        .with("broker.transactions_topic_partitions", "1");
+    let Some(mut cluster) = Cluster::start("claims without a leader", &shape) else { return };
+    let shell = Shell(cluster.grpc(1));
+    shell.ok("topic create t --partitions 1 --replication-factor 1");
+    shell.ok("topic create old --partitions 3 --replication-factor 1");
+    shell.ok("topic delete old");
+    Producer::start(shell.0, "open", 0).send("1").unwrap();
+    let holder = cluster.broker_with_id(cluster.partition("t", 0)["leader"].as_i64().unwrap());
+    cluster.kill(Party::Broker(holder));
+    wait_repeatable("the partition has no leader", || cluster.partition("t", 0)["leader"] == -1);
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_says(&shell.fails("topic restore old", 1), "without a leader"));
+        assert_says(&shell.fails("txn abort open --accept-data-loss", 1), "has not reached t-0");
+    });
 }

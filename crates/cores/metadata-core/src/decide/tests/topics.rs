@@ -348,6 +348,25 @@ fn replicas_are_spread_over_racks_while_there_are_any() {
 }
 
 #[test]
+fn a_topic_with_fewer_replicas_than_brokers_in_racks_loads_them_evenly() {
+    let mut cluster = Cluster::new();
+    for disk in 1..=4 {
+        let rack = Some(format!("rack-{}", disk % 2));
+        let node_id = cluster.register(&RegisterNode { rack, ..broker(disk) }).unwrap().node_id;
+        cluster.unfence(node_id);
+    }
+    let topic = CreateTopic { partition_count: 8, replication_factor: 2, ..cluster.topic("t") };
+    cluster.create_one(topic).unwrap();
+    let mut counts: BTreeMap<NodeId, [usize; 2]> = BTreeMap::new();
+    for partition in cluster.image.topic("t").unwrap().partitions.values() {
+        for (position, id) in partition.replicas.iter().enumerate() {
+            counts.entry(*id).or_default()[position] += 1;
+        }
+    }
+    assert_eq!(Vec::from_iter(counts.into_values()), [[2, 2]; 4]);
+}
+
+#[test]
 fn placement_is_the_same_for_the_same_seed_only() {
     let mut cluster = Cluster::of_brokers(5);
     let topic = CreateTopic { partition_count: 20, replication_factor: 3, ..cluster.topic("t") };
