@@ -73,8 +73,8 @@ final class Instance {
                 "controller.quorum.voters", CONTROLLER_ID + "@localhost:0"));
             properties.putAll(config.serverProperties());
             properties.putAll(config.perServerOverrideProperties().getOrDefault(id, Map.of()));
-            // Thalweg assigns at once, whatever these say, and tests read them to know what to expect.
-            properties.putAll(Map.of("group.consumer.assignment.interval.ms", "0", "group.share.assignment.interval.ms", "0"));
+            // Thalweg assigns at once, whatever this says, and tests read it to know what to expect.
+            properties.put("group.consumer.assignment.interval.ms", "0");
             brokers.put(id, StandIns.broker(cluster, cluster.broker(new KafkaConfig(properties, false))));
             startBroker(id);
         }
