@@ -148,8 +148,8 @@ them. With a way back, the stopped groups that were handed over return too.")]
     #[command(after_help = "Example:
   thalweg mirror rescue mirror.toml orders
 
-Stop their producers first. The records are appended to the same partitions, with
-new offsets. The command can be repeated.")]
+Stop their producers first. The records are appended to the same partitions,
+with new offsets. The command can be repeated.")]
     Rescue {
         #[command(flatten)]
         file: File,
