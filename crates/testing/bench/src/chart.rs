@@ -1,27 +1,42 @@
-//! Draws Thalweg's results relative to Apache Kafka as an SVG bar chart, from Markdown tables in the form that `compare` prints.
+//! Draws Thalweg's results relative to Apache Kafka as an SVG bar chart, from Markdown tables in the form that `paths` and `compare` print.
 
 mod results;
 mod svg;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
-/// The results that get a bar: the load and the figure as the tables name them, then the bar's label and its second line.
+/// The sections, and the results that get a bar: the load and the figure as the tables name them, then the bar's label.
 #[rustfmt::skip]
-const SHOWN: [[&str; 4]; 10] = [
-    ["full speed, defaults", "resident MiB, without the page cache", "Low memory use", "at full speed, without caches"],
-    ["10 MB/s, 1 live reader", "producer's p99 ms", "Low write latency", "99th percentile, 10 MB/s, fast disk"],
-    ["10 MB/s, 1 live reader", "CPU s/GB produced", "Low CPU use", "writing and reading 10 MB/s"],
-    ["queue, 16 partitions, 8 workers", "thousand records/s", "Queue throughput", "8 workers"],
-    ["backlog, 4 kcats", "MB/s", "Read throughput", "4 consumers, fast disk"],
-    ["full speed, defaults", "MB/s", "Write throughput", "1 producer, fast disk"],
-    ["slow disk, four kcats", "MB/s", "Read throughput", "4 consumers, slow disk"],
-    ["slow disk, defaults", "sustained MB/s", "Write throughput", "1 producer, slow disk"],
-    ["full speed, defaults", "disk bytes written per byte", "Few bytes written to disk", "1 producer, fast disk"],
-    ["1,000 partitions, one at a time", "MB/s", "Read throughput", "1,000 partitions, one after another"],
+const SHOWN: [(&str, &[[&str; 3]]); 4] = [
+    ("Three replicas, Kafka's protocol at the brokers", &[
+        ["brokers, one caller", "records/s", "Writing, one caller"],
+        ["brokers, 256 callers", "records/s", "Writing, 256 callers"],
+        ["brokers, 500 records a call", "records/s", "Writing, 500 records a call"],
+        ["brokers, backlog", "records/s", "Reading a backlog"],
+    ]),
+    ("Three replicas, gRPC through the edge", &[
+        ["gRPC, one caller", "records/s", "Writing, one caller"],
+        ["gRPC, 256 callers", "records/s", "Writing, 256 callers"],
+        ["gRPC, 500 records a call", "records/s", "Writing, 500 records a call"],
+        ["gRPC, backlog", "records/s", "Reading a backlog"],
+        ["gRPC, backlog", "CPU s per million", "Low CPU use for that reading"],
+    ]),
+    ("Three replicas on volumes of 125 MB/s", &[
+        ["volumes, brokers, 500 records a call", "records/s", "Writing at the brokers"],
+        ["volumes, gRPC, 500 records a call", "records/s", "Writing by gRPC"],
+    ]),
+    ("One node", &[
+        ["full speed, defaults", "resident MiB, without the page cache", "Low memory use, without caches"],
+        ["10 MB/s, 1 live reader", "producer's p99 ms", "Low p99 latency at 10 MB/s"],
+        ["queue, 16 partitions, 8 workers", "thousand records/s", "Working off a queue"],
+        ["backlog, 4 kcats", "MB/s", "Reading, four consumers"],
+        ["full speed, defaults", "MB/s", "Writing, one producer"],
+        ["slow disk, defaults", "sustained MB/s", "Writing, one producer, slow disk"],
+        ["full speed, defaults", "disk bytes written per byte", "Few bytes written to disk"],
+    ]),
 ];
 
 /// Kafka's own score. A score is in hundredths of Kafka's result, and higher is better.
@@ -36,10 +51,16 @@ pub(crate) enum ChartError {
     Missing(&'static str, &'static str),
 }
 
+struct Section {
+    title: &'static str,
+    bars: Vec<Bar>,
+}
+
 struct Bar {
     label: &'static str,
-    detail: &'static str,
     score: u32,
+    /// Beside a Kafka that flushes every batch.
+    flushing_score: Option<u32>,
 }
 
 pub(crate) fn run(page: &Path, svg: &Path) -> Result<(), ChartError> {
@@ -50,20 +71,23 @@ pub(crate) fn run(page: &Path, svg: &Path) -> Result<(), ChartError> {
 /// Fails if the page has a better or a worse result than all bars, so that the chart never hides either end.
 fn draw(page: &str) -> Result<String, ChartError> {
     let results = results::parse(page)?;
-    let mut bars = Vec::new();
-    for [load, figure, label, detail] in SHOWN {
+    let bar = |&[load, figure, label]: &[&'static str; 3]| {
         let result = results.iter().find(|it| (it.load, it.figure) == (load, figure));
-        let score = result.ok_or(ChartError::Missing(load, figure))?.score;
-        bars.push(Bar { label, detail, score });
+        let result = result.ok_or(ChartError::Missing(load, figure))?;
+        Ok(Bar { label, score: result.score, flushing_score: result.flushing_score })
+    };
+    let mut sections = Vec::new();
+    for (title, shown) in SHOWN {
+        sections.push(Section { title, bars: shown.iter().map(bar).collect::<Result<_, _>>()? });
     }
-    bars.sort_by_key(|bar| Reverse(bar.score));
-    let shown = bars[bars.len() - 1].score..=bars[0].score;
+    let scores = || sections.iter().flat_map(|section| &section.bars).map(|bar| bar.score);
+    let shown = scores().fold(u32::MAX, u32::min)..=scores().fold(0, u32::max);
     match results.iter().find(|result| !shown.contains(&result.score)) {
         Some(hidden) => Err(ChartError::Row(
             hidden.line,
             "the best and the worst result need a bar; add this one to SHOWN in chart.rs",
         )),
-        None => Ok(svg::Chart(&bars).to_string()),
+        None => Ok(svg::Chart(&sections).to_string()),
     }
 }
 

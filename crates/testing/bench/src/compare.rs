@@ -1,7 +1,7 @@
-//! Compares Thalweg with a warmed-up Apache Kafka on the same loads, mostly with Kafka's own clients and kcat.
+//! Compares one node of Thalweg with one of a warm Apache Kafka on the same loads, mostly with Kafka's own clients and kcat.
 //!
-//! Each system starts once for each [`Stage`] and stays up, idle while the others take their turns. It first carries the selected cases
-//! until its JIT compiler is quiet. A turn has its own topics and deletes them at its end.
+//! Each system starts once for each [`Stage`] and stays up, idle while the others take their turns. It first warms up with the selected
+//! cases. A turn has its own topics and deletes them at its end.
 
 mod cases;
 mod ceilings;
@@ -12,10 +12,11 @@ pub(crate) mod paths;
 mod queues;
 mod table;
 mod turn;
+mod warm_up;
 
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use clap::Args;
 
@@ -25,17 +26,22 @@ use cases::Case;
 use ceilings::Ceilings;
 use clients::Clients;
 use disk::SlowDisk;
-use table::Table;
+use table::{Readings, Table};
 use turn::{Contender, Turn};
+use warm_up::WarmUp;
 
-/// A system is warm when its compiler takes less than this share of its CPU time in one pass over the cases.
-const COMPILER_SHARE_MAX: f64 = 0.05;
+/// The share of the cases' amounts in one pass of the warm-up.
+const WARM_UP_SHARE: f64 = 0.2;
+
+/// Each holds one turn's topics and every system's journal.
+const SLOW_DISK_BYTES: f64 = 12e9;
+const MODEL_VOLUME_BYTES: f64 = 6e9;
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Compare {
     #[command(flatten)]
     contest: Contest,
-    /// Multiplies all amounts and the warm-up; 0.1 gives a first impression.
+    /// Multiplies all amounts; 0.1 gives a first impression.
     #[arg(long, default_value_t = 1.0, value_parser = parse_scale)]
     scale: f64,
     /// The file system on the slow disk and the model volumes.
@@ -79,23 +85,13 @@ fn parse_scale(text: &str) -> Result<f64, &'static str> {
 /// What the systems run on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    OneNode,
-    ThreeNodes,
+    FastDisk,
     SlowDisk,
     /// With so many bytes a second.
     ModelVolume(u64),
 }
 
 impl Stage {
-    /// The share of the cases' amounts in one pass of the warm-up, and the seconds that all passes may take.
-    fn warm_up(self) -> (f64, f64) {
-        match self {
-            Self::OneNode => (0.2, 120.0),
-            Self::ThreeNodes => (2.0, 70.0),
-            Self::SlowDisk | Self::ModelVolume(_) => (0.2, 70.0),
-        }
-    }
-
     /// The limit of a stage that has one.
     fn bytes_per_second(self) -> u64 {
         if let Self::ModelVolume(limit) = self { limit } else { disk::SLOW_BYTES_PER_SECOND }
@@ -129,7 +125,7 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
         let stage = cases[0].group.stage;
         let outcome = match stage {
             Stage::SlowDisk | Stage::ModelVolume(_) => run.on_slow_disk(stage, cases),
-            _ => run.on(&arguments.contest.site, stage, cases),
+            Stage::FastDisk => run.on(&arguments.contest.site, stage, cases),
         };
         run.note(cases[0].group.title, outcome);
     }
@@ -139,7 +135,12 @@ pub(crate) fn run(arguments: &Compare) -> Result<(), Error> {
 impl Run<'_> {
     fn on_slow_disk(&mut self, stage: Stage, cases: &[Case]) -> Result<(), Error> {
         let site = &self.arguments.contest.site;
-        match SlowDisk::make(site, stage, self.arguments.scale, &self.arguments.file_system) {
+        let bytes = match stage {
+            Stage::ModelVolume(_) => MODEL_VOLUME_BYTES * self.arguments.scale.max(0.7),
+            _ => SLOW_DISK_BYTES * self.arguments.scale.max(0.4),
+        };
+        match SlowDisk::make(site.new_file("slow-disk")?, stage, bytes, &self.arguments.file_system)
+        {
             Ok(disk) => self.on(&site.on(disk.path()), stage, cases),
             Err(error) => {
                 println!("The slow disk is skipped: {error}\n");
@@ -152,59 +153,50 @@ impl Run<'_> {
     fn on(&mut self, site: &Site, stage: Stage, cases: &[Case]) -> Result<(), Error> {
         let Compare { contest: Contest { rounds, .. }, scale, .. } = *self.arguments;
         let ceilings = match stage {
-            Stage::OneNode => Some(Ceilings::of_machine(site.volume(), scale, rounds)?),
-            Stage::ThreeNodes => None,
+            Stage::FastDisk => Ceilings::of_machine(site.volume(), scale, rounds)?,
             Stage::SlowDisk | Stage::ModelVolume(_) => {
-                Some(Ceilings::of_slow_disk(site.volume(), stage.bytes_per_second())?)
+                Ceilings::of_slow_disk(site.volume(), stage.bytes_per_second())?
             }
         };
-        ceilings.iter().for_each(|ceilings| println!("{ceilings}"));
+        println!("{ceilings}");
         let sites: Vec<_> = (0..self.systems.len()).map(|index| site.part(index)).collect();
         let mut contenders = Vec::new();
         for (system, site) in self.systems.iter().filter(|it| stage.admits(it)).zip(&sites) {
-            let started = Contender::start(site, system, stage == Stage::ThreeNodes);
+            let started = Contender::start(site, system);
             contenders.push(started.map_err(|error| error.during(&system.name))?);
         }
         for contender in &mut contenders {
-            self.warm_up(contender, stage, cases);
+            self.warm_up(contender, cases);
         }
         for cases in cases.chunk_by(|a, b| a.group == b.group) {
             let table = self.measure(&mut contenders, cases);
-            println!("{}", table.markdown(cases[0].group.title, ceilings.as_ref()));
+            println!("{}", table.markdown(cases[0].group.title, Some(&ceilings)));
         }
         drop(contenders);
         sites.iter().try_for_each(Site::clear)
     }
 
-    fn warm_up(&mut self, contender: &mut Contender, stage: Stage, cases: &[Case]) {
-        let (share, seconds_max) = stage.warm_up();
-        let time_max = Duration::from_secs_f64(seconds_max * self.arguments.scale.min(1.0));
-        let (name, started) = (contender.name, Instant::now());
-        loop {
-            let (before, pass_started) = (contender.cpu(), Instant::now());
-            let mut turn = Turn::new(contender, &self.clients, self.arguments, share, None);
+    /// Thalweg needs only one pass, in which it preallocates its journal files.
+    fn warm_up(&mut self, contender: &mut Contender, cases: &[Case]) {
+        let (name, mut warm_up) = (contender.name, WarmUp::begin());
+        while !warm_up.is_over() {
+            let mut turn = Turn::new(contender, &self.clients, self.arguments, WARM_UP_SHARE, None);
+            let mut readings = Readings::new();
             for case in cases {
-                if let Err(error) = (case.run)(&mut turn) {
-                    eprintln!("warm-up, {name}, {case}: {error}");
+                match (case.run)(&mut turn) {
+                    Ok(more) => readings.extend(more),
+                    Err(error) => eprintln!("warm-up, {name}, {case}: {error}"),
                 }
             }
             let ended = turn.end();
             self.note(name, ended);
-            let compiling = contender.cpu().compiler_share_since(before);
-            let reached = format!(
-                "{name} after {:.0} s of warm-up: {:.1} % of the last pass's CPU time in a JIT compiler.",
-                started.elapsed().as_secs_f64(),
-                compiling * 100.0
-            );
-            eprintln!("{reached}");
-            let is_late = started.elapsed() + pass_started.elapsed() / 2 > time_max;
-            if compiling < COMPILER_SHARE_MAX || is_late {
-                if !contender.is_ours {
-                    println!("{reached}\n");
-                }
+            if contender.is_ours {
                 return;
             }
+            warm_up.add_pass(&readings);
+            eprintln!("{warm_up}");
         }
+        println!("{warm_up}\n");
     }
 
     /// All rounds of the cases of one group.

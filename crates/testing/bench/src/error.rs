@@ -12,8 +12,6 @@ pub(crate) enum Error {
     Io(#[from] io::Error),
     #[error("broker returned {}", name(*.0))]
     Broker(i16),
-    #[error("gateway returned an error: {0}")]
-    Gateway(String),
     #[error("protocol error: {0}")]
     Malformed(&'static str),
     #[error(transparent)]
@@ -46,8 +44,6 @@ pub(crate) enum Error {
     NoSuchLoad { text: String, names: Vec<String> },
     #[error("{0}: {1}")]
     During(String, Box<Error>),
-    #[error("cannot list offsets after {0} attempts; check that the partitions have leaders")]
-    NotLed(u32),
     #[error(transparent)]
     Chart(#[from] crate::chart::ChartError),
 }
@@ -67,22 +63,4 @@ impl Error {
 fn name(code: i16) -> String {
     ErrorCode::from_code(code)
         .map_or_else(|| format!("error {code}"), |code| code.name().to_owned())
-}
-
-impl From<tonic::Status> for Error {
-    fn from(status: tonic::Status) -> Self {
-        Self::Gateway(format!("{}: {}", status.code(), status.message()))
-    }
-}
-
-impl From<thalweg_rpc::InvalidEndpoint> for Error {
-    fn from(error: thalweg_rpc::InvalidEndpoint) -> Self {
-        Self::Gateway(error.to_string())
-    }
-}
-
-impl From<thalweg_proto::common::v1::ErrorDetail> for Error {
-    fn from(detail: thalweg_proto::common::v1::ErrorDetail) -> Self {
-        Self::Gateway(detail.message)
-    }
 }

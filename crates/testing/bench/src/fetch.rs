@@ -7,7 +7,7 @@ use thalweg_record::{BatchError, Batches, DecompressLimits, records, verify_crc}
 
 use crate::error::Error;
 use crate::measurement::{Measurement, Tally};
-use crate::{Fetch, Protocol, connections, grpc, kafka};
+use crate::{Fetch, connections, kafka};
 
 /// Reads everything that is there. With an output, each batch's CRC is checked and each value written; without, batches are counted.
 pub(crate) fn run(arguments: &Fetch) -> Result<Measurement, Error> {
@@ -19,10 +19,7 @@ pub(crate) fn run(arguments: &Fetch) -> Result<Measurement, Error> {
             partitions.retain(|_| index < place.partitions.unsigned_abs());
         }
         let mut taker = Taker::new(arguments)?;
-        match place.protocol {
-            Protocol::Kafka => kafka::fetch(arguments, &partitions, &mut taker, start)?,
-            Protocol::Grpc => grpc::fetch(arguments, &partitions, &mut taker, start)?,
-        }
+        kafka::fetch(arguments, &partitions, &mut taker, start)?;
         taker.finish()
     })
 }

@@ -12,7 +12,6 @@ use thalweg_kafka::{ApiKey, KafkaString};
 use crate::connections::Start;
 use crate::error::Error;
 use crate::fetch::Taker;
-use crate::produce::Sender;
 use crate::{Fetch, Place};
 pub(crate) use calls::{Resource, create_topic, delete_topic, metadata, set_config};
 pub(crate) use connection::Connection;
@@ -35,17 +34,15 @@ pub(crate) struct Producer {
 impl Producer {
     /// Ready once all `partitions` are led.
     pub(crate) fn open(place: &Place, partitions: &[i32]) -> Result<Self, Error> {
-        let mut connection = Connection::open(place.address())?;
+        let mut connection = Connection::open(place.address)?;
         for partition in partitions {
             connection.end_of(&place.topic, *partition)?;
         }
         Ok(Self { connection, topic: place.topic.as_str().into() })
     }
-}
 
-impl Sender for Producer {
     /// A `ProduceRequest` owns its batch. Written by hand, the request refers to the prebuilt one, which is not copied.
-    fn send(&mut self, partition: i32, batch: &Bytes) -> Result<(), Error> {
+    pub(crate) fn send(&mut self, partition: i32, batch: &Bytes) -> Result<(), Error> {
         self.connection.send(ApiKey::Produce, PRODUCE, |writer| {
             writer.nullable_string(None, false, true)?; // No transactional id.
             writer.i16(ACKS_ALL);
@@ -58,7 +55,8 @@ impl Sender for Producer {
         })
     }
 
-    fn take_answer(&mut self) -> Result<(), Error> {
+    /// Answers come in the order of the batches. A refusal is an error.
+    pub(crate) fn take_answer(&mut self) -> Result<(), Error> {
         let answer: ProduceResponse = self.connection.receive_message(PRODUCE)?;
         Error::check(only(only(answer.responses)?.partition_responses)?.error_code)
     }
@@ -72,7 +70,7 @@ pub(crate) fn fetch(
     start: Start<'_>,
 ) -> Result<(), Error> {
     let topic = &arguments.place.topic;
-    let mut connection = Connection::open(arguments.place.address())?;
+    let mut connection = Connection::open(arguments.place.address)?;
     let mut ends = Vec::new();
     for partition in partitions {
         let end = connection.end_of(topic, *partition)?;

@@ -1,14 +1,13 @@
 //! Moves records through a server and measures what that costs: time, and the server's CPU and memory.
 //!
-//! Clients as thin as they can be, so that the server is what is measured. On the Kafka protocol: blocking sockets, prebuilt
-//! batches, and fixed versions that every broker since Kafka 0.11 answers.
-//! On gRPC: the public streams. `compare` runs whole systems side by side on the same load.
+//! Its Kafka client is as thin as it can be, so that the server is what is measured: blocking sockets, prebuilt batches, and fixed
+//! versions that every broker since Kafka 0.11 answers. `compare` and `paths` run whole systems side by side on the same load.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, Parser, Subcommand};
 use thalweg_types::CompressionType;
 
 mod batches;
@@ -17,7 +16,6 @@ mod compare;
 mod connections;
 mod error;
 mod fetch;
-mod grpc;
 mod kafka;
 mod measurement;
 mod model_volume;
@@ -28,12 +26,12 @@ mod system;
 mod tiered_storage;
 mod usage;
 
-/// Measures throughput and latency of a Kafka listener or a gRPC gateway.
+/// Measures throughput and latency of a Kafka listener, and compares Thalweg with Apache Kafka.
 #[derive(Debug, Parser)]
 #[command(name = "thalweg-bench", version)]
 #[command(after_help = "Examples:
   thalweg-bench produce --topic load --bytes 1073741824 --batch-bytes 65536 --server-pid 4711
-  thalweg-bench produce --topic load --protocol grpc --connections 10 --partitions 10
+  thalweg-bench produce --topic load --connections 10 --partitions 10
   thalweg-bench fetch --topic load --server-pid 4711
   thalweg-bench produce --topic lines --file /var/log/dpkg.log --compression lz4
   thalweg-bench fetch --topic lines --output lines.txt
@@ -53,11 +51,11 @@ enum Command {
     Produce(Produce),
     /// Read partitions from the beginning to their current end.
     Fetch(Fetch),
-    /// Run systems side by side, by turns, and print medians and ratios as Markdown.
+    /// Run single nodes side by side, by turns, and print medians and ratios as Markdown.
     Compare(compare::Compare),
-    /// The same for clusters of three replicas, by gRPC and Kafka's protocol through the edge.
+    /// The same for clusters of three replicas, at the brokers and through the edge.
     Paths(compare::paths::Paths),
-    /// Draw the tables of `compare` in a Markdown page as a bar chart.
+    /// Draw the tables of `paths` and `compare` in a Markdown page as a bar chart.
     Chart {
         /// The Markdown page to read.
         page: PathBuf,
@@ -71,20 +69,11 @@ enum Command {
     ModelVolume(model_volume::ModelVolume),
 }
 
-/// How the server is talked to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Protocol {
-    Kafka,
-    Grpc,
-}
-
 #[derive(Debug, Clone, Args)]
 struct Place {
-    #[arg(long, value_enum, default_value = "kafka")]
-    protocol: Protocol,
-    /// Address of the partition leader's Kafka listener [default: 127.0.0.1:9092], or of the gateway [default: 127.0.0.1:50051].
-    #[arg(long)]
-    address: Option<SocketAddr>,
+    /// Address of the partition leader's Kafka listener.
+    #[arg(long, default_value = "127.0.0.1:9092")]
+    address: SocketAddr,
     #[arg(long)]
     topic: String,
     /// First partition to use.
@@ -161,22 +150,13 @@ impl Place {
     /// Over one Kafka connection.
     fn first_partition(address: SocketAddr, topic: &str) -> Self {
         Self {
-            protocol: Protocol::Kafka,
-            address: Some(address),
+            address,
             topic: topic.to_owned(),
             partition: 0,
             partitions: 1,
             connections: 1,
             server_pid: None,
         }
-    }
-
-    fn address(&self) -> SocketAddr {
-        let port = match self.protocol {
-            Protocol::Kafka => 9092,
-            Protocol::Grpc => 50051,
-        };
-        self.address.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], port)))
     }
 
     /// The partitions that connection `index` works on, from 0: every partition belongs to some connection, and none has nothing to do.

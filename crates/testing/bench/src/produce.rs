@@ -5,19 +5,11 @@ use std::fs::File;
 use std::io::BufReader;
 use std::time::Instant;
 
-use bytes::Bytes;
-
 use crate::batches::{self, Batch};
 use crate::error::Error;
 use crate::measurement::{Measurement, Tally};
 use crate::pace::Pace;
-use crate::{Produce, Protocol, connections, grpc, kafka};
-
-/// One connection that batches are sent over. Answers come in the order of the batches; one that is a refusal is an error.
-pub(crate) trait Sender {
-    fn send(&mut self, partition: i32, batch: &Bytes) -> Result<(), Error>;
-    fn take_answer(&mut self) -> Result<(), Error>;
-}
+use crate::{Produce, connections, kafka};
 
 /// Sends everything and waits for every answer. A batch that is refused ends the run.
 pub(crate) fn run(arguments: &Produce) -> Result<Measurement, Error> {
@@ -32,10 +24,7 @@ pub(crate) fn run(arguments: &Produce) -> Result<Measurement, Error> {
     };
     connections::run(place.connections, place.server_pid, |index, start| {
         let partitions = place.share(index);
-        let sender: Box<dyn Sender> = match place.protocol {
-            Protocol::Kafka => Box::new(kafka::Producer::open(place, &partitions)?),
-            Protocol::Grpc => Box::new(grpc::Producer::open(place, &partitions)?),
-        };
+        let sender = kafka::Producer::open(place, &partitions)?;
         let mut flow = Flow::new(sender, arguments.in_flight as usize);
         start.go();
         match &generated {
@@ -68,14 +57,14 @@ pub(crate) fn run(arguments: &Produce) -> Result<Measurement, Error> {
 
 /// Keeps a bounded number of batches in flight, and the time each took.
 struct Flow {
-    sender: Box<dyn Sender>,
+    sender: kafka::Producer,
     in_flight_max: usize,
     in_flight: VecDeque<Instant>,
     tally: Tally,
 }
 
 impl Flow {
-    fn new(sender: Box<dyn Sender>, in_flight_max: usize) -> Self {
+    fn new(sender: kafka::Producer, in_flight_max: usize) -> Self {
         Self { sender, in_flight_max, in_flight: VecDeque::new(), tally: Tally::default() }
     }
 

@@ -48,6 +48,11 @@ pub(crate) fn section<T>(
     Ok(())
 }
 
+/// Whether a figure of this name is one for which more is better.
+pub(crate) fn is_rate(name: &str) -> bool {
+    name.ends_with("MB/s") || name.ends_with("records/s")
+}
+
 /// The middle value, or the upper of the two in the middle.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut sorted: Vec<_> = values.collect();

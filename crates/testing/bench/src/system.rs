@@ -3,16 +3,14 @@
 mod apache_kafka;
 mod cluster;
 mod process;
-mod servers;
 mod single;
 mod site;
 mod thalweg;
 
 use std::path::{Path, PathBuf};
 
-pub(crate) use cluster::Cluster;
+pub(crate) use cluster::{BROKER_COUNT, Cluster};
 pub(crate) use process::Process;
-pub(crate) use servers::Servers;
 pub(crate) use single::Running;
 pub(crate) use site::Site;
 

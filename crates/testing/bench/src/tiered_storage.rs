@@ -20,7 +20,7 @@ use crate::compare::turns;
 use crate::error::Error;
 use crate::measurement::Measurement;
 use crate::summary::{Figure, Row, section};
-use crate::{Fetch, Place, Produce, fetch, grpc, produce};
+use crate::{Fetch, Place, Produce, fetch, produce};
 
 const LAG: Trouble = Trouble::Lag(Duration::from_millis(30));
 const TIERED: &str = "--config remote.storage.enable=true";
@@ -84,14 +84,11 @@ pub(crate) fn run(TieredStorage { rounds, moves }: &TieredStorage) -> Result<(),
     }
     print("10 MB/s", LATENCY, &steady);
 
-    let mut writing =
-        ["tiered", "tiered, the bucket hangs", "not tiered"].map(|name| (name, Vec::new()));
-    for turn in (0..rounds).flat_map(|round| turns(round, 3)) {
-        bucket.set(Some(if turn == 1 { Trouble::Hang } else { LAG }));
+    let mut writing = ["tiered", "not tiered"].map(|name| (name, Vec::new()));
+    for turn in (0..rounds).flat_map(|round| turns(round, 2)) {
         writing[turn]
             .1
-            .push(write(&cluster, turn != 2, |place| Produce::at_full_speed(place, RUN_BYTES))?);
-        bucket.set(Some(LAG));
+            .push(write(&cluster, turn == 0, |place| Produce::at_full_speed(place, RUN_BYTES))?);
         // What is under way must not fall into the next turn.
         thread::sleep(Duration::from_secs(3));
     }
@@ -189,7 +186,8 @@ fn download(server: &S3) -> Result<f64, Error> {
         ..BucketOptions::for_tests(format!("s3://{BUCKET}"))
     };
     let bucket = &Bucket::open(options).map_err(|error| failed(&error))?;
-    let rate = grpc::runtime()?.block_on(async {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let rate = runtime.block_on(async {
         let mut objects: Vec<_> = bucket.list("").try_collect().await?;
         objects.retain(|object| object.name.ends_with(".records"));
         let ranges = objects.iter().flat_map(|object| {

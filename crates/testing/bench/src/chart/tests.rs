@@ -24,6 +24,14 @@ fn costs_are_inverted_and_other_tables_are_skipped() {
 }
 
 #[test]
+fn a_row_may_have_a_ratio_to_a_flushing_kafka() {
+    let page = "| load | figure | Thalweg ÷ Kafka | Thalweg ÷ flushing Kafka |\n\
+                | a | MB/s | 2 | 7.5 (7-8) |\n| b | MB/s | 2 | |";
+    let scores: Vec<_> = results::parse(page).unwrap().iter().map(|it| it.flushing_score).collect();
+    assert_eq!(scores, [Some(750), None]);
+}
+
+#[test]
 fn bad_tables_are_refused() {
     let error = |rows: &str| draw(&table(rows)).unwrap_err().to_string();
     for ratio in ["fast", "0.00", "-1", "NaN", "1e9"] {
@@ -33,7 +41,7 @@ fn bad_tables_are_refused() {
     assert_eq!(error("| a |"), "line 3: the row has too few cells");
     assert!(error("| a | joy | 2 |").starts_with("line 3: the figure is neither"));
     assert!(error("| a | MB/s | 2 |\n| | MB/s | 3 |").starts_with("line 4: an earlier row"));
-    assert!(error("").starts_with("no table has \"resident MiB"));
+    assert!(error("").starts_with("no table has \"records/s"));
 }
 
 #[test]

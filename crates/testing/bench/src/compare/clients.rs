@@ -96,18 +96,6 @@ impl Clients {
         })
     }
 
-    /// Runs `ConsumerPerformance`. Returns its seconds of fetching, without those of joining its group.
-    pub(super) fn consume(
-        &self,
-        address: SocketAddr,
-        topic: &str,
-        records: u64,
-    ) -> Result<f64, Error> {
-        let mut command = self.tool(&[], "ConsumerPerformance", address, topic, records)?;
-        command.args(["--group", topic]);
-        self.run(command, "consumer.log", |output| parse_fetch_seconds(output, records))
-    }
-
     /// Runs `ShareConsumerPerformance`, with a consumer in each thread.
     pub(super) fn work_off(
         &self,
@@ -118,23 +106,22 @@ impl Clients {
     ) -> Result<(), Error> {
         let mut command = self.tool(&[], "ShareConsumerPerformance", address, topic, records)?;
         command.args(["--group", group, "--threads", &threads.to_string(), "--timeout", "60000"]);
-        self.run(command, "share-consumer.log", |output| parse_fetch_seconds(output, records))
-            .map(drop)
+        self.run(command, "share-consumer.log", |output| {
+            parse_consumed(output).filter(|consumed| *consumed >= records).map(drop)
+        })
     }
 
-    /// Reads this many records from the beginning of one partition, or of all. `number` names its log.
+    /// Reads this many records from the beginning of all partitions. `number` names its log.
     pub(super) fn start_kcat(
         &self,
         number: usize,
         address: SocketAddr,
         topic: &str,
-        partition: Option<i32>,
         records: u64,
     ) -> Result<Process, Error> {
         let mut command = Command::new("kcat");
         command.args(["-C", "-q", "-b", &address.to_string(), "-t", topic, "-o", "beginning"]);
         command.args(["-c", &records.to_string(), "-f", ""]);
-        command.args(partition.map(|partition| format!("-p{partition}")));
         command.args(KCAT_SETTINGS.iter().flat_map(|setting| ["-X", setting]));
         Process::spawn(command, self.site.new_file(&format!("kcat-{number}.log"))?)
     }
@@ -200,16 +187,11 @@ impl Sent {
     }
 }
 
-/// From a line of column names and a line of values. `None` unless all `records` arrived.
-fn parse_fetch_seconds(output: &str, records: u64) -> Option<f64> {
+/// The number of records, from a line of column names and a line of values.
+fn parse_consumed(output: &str) -> Option<u64> {
     let names = output.lines().find(|line| line.starts_with("start.time"))?;
-    let values = output.lines().last()?;
-    let column = |wanted: &str| -> Option<u64> {
-        let mut columns = names.split(", ").zip(values.split(", "));
-        columns.find(|(name, _)| *name == wanted)?.1.parse().ok()
-    };
-    let fetch_ms = column("fetch.time.ms")?;
-    (column("data.consumed.in.nMsg")? >= records).then_some(fetch_ms as f64 / 1e3)
+    let mut columns = names.split(", ").zip(output.lines().last()?.split(", "));
+    columns.find(|(name, _)| *name == "data.consumed.in.nMsg")?.1.parse().ok()
 }
 
 fn text() -> String {
@@ -256,15 +238,14 @@ mod tests {
     }
 
     #[test]
-    fn the_consumer_is_timed_without_joining_its_group() {
-        assert_eq!(parse_fetch_seconds(CONSUMER, 1000), Some(0.25));
+    fn the_consumer_tells_how_many_records_it_got() {
+        assert_eq!(parse_consumed(CONSUMER), Some(1000));
     }
 
     #[test]
     fn a_run_that_lacks_records_has_no_figures() {
         assert_eq!(Sent::parse(PRODUCER, 1001), None);
         assert_eq!(Sent::parse("Exception in thread \"main\"", 1000), None);
-        assert_eq!(parse_fetch_seconds(CONSUMER, 1001), None);
     }
 
     #[test]

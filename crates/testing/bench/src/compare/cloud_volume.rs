@@ -5,8 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::cases::{
-    BACKLOG_RECORDS, DISK_READS, DISK_WRITES, LARGE_BATCHES, PARTITIONS, WRITE_RATE, beside,
-    bytes_of,
+    BACKLOG_RECORDS, DISK_READS, DISK_WRITES, PARTITIONS, WRITE_RATE, beside, bytes_of,
 };
 use super::clients::{Payload, RECORD_BYTES, Sending, Sent};
 use super::disk::{SLOW_BYTES_PER_SECOND, Traffic};
@@ -16,15 +15,11 @@ use crate::error::Error;
 use crate::{Place, Produce, produce};
 
 pub(super) fn one_producer(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    java_producers(turn, 1, PARTITIONS, &[])
+    java_producers(turn, 1)
 }
 
 pub(super) fn three_producers(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    java_producers(turn, 3, PARTITIONS, &[])
-}
-
-pub(super) fn large_batches(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    java_producers(turn, 1, 3, LARGE_BATCHES)
+    java_producers(turn, 3)
 }
 
 /// Our load generator has the batches in flight that three default producers may have. They would use up a small machine, and it does not.
@@ -64,15 +59,11 @@ pub(super) fn steady(
 }
 
 /// The topic becomes the turn's backlog, if it has none.
-fn java_producers(
-    turn: &mut Turn<'_>,
-    producers: u32,
-    partitions: i32,
-    settings: &[&str],
-) -> Result<Readings, Error> {
-    let topic = turn.new_topic(partitions)?;
+fn java_producers(turn: &mut Turn<'_>, producers: u32) -> Result<Readings, Error> {
+    let topic = turn.new_topic(PARTITIONS)?;
     let records = turn.scaled(BACKLOG_RECORDS).div_ceil(producers.into());
-    let sending = Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings };
+    let sending =
+        Sending { topic: &topic, records, rate: None, payload: Payload::Text, settings: &[] };
     let (clients, address) = (turn.clients, turn.address());
     let readings = sustained(turn, bytes_of(records * u64::from(producers)), || {
         let sent: Vec<Sent> = thread::scope(|scope| {
@@ -140,7 +131,7 @@ pub(super) fn returning_consumer(turn: &mut Turn<'_>) -> Result<Readings, Error>
     let read = |_: &AtomicBool| {
         thread::sleep(Duration::from_secs_f64(half as f64 / RATE as f64));
         let started = Instant::now();
-        clients.start_kcat(0, address, &topic, None, missed)?.finish()?;
+        clients.start_kcat(0, address, &topic, missed)?.finish()?;
         seconds = started.elapsed().as_secs_f64();
         Ok(())
     };

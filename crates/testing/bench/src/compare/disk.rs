@@ -1,25 +1,20 @@
-//! The disk under the servers: its traffic, its page cache, and a slow one made for the occasion.
+//! The disk under the servers: its traffic, and a slow one made for the occasion.
 
-use std::fs::{self, File};
-use std::io::{self, BufRead as _, BufReader};
+use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use rustix::fs::{Advice, fadvise, major, minor};
+use rustix::fs::{major, minor};
 
 use super::Stage;
 use crate::error::Error;
-use crate::system::Site;
 
 /// What a cloud's usual network disk gives without a surcharge.
 pub(super) const SLOW_BYTES_PER_SECOND: u64 = 125_000_000;
 const SLOW_REQUESTS_PER_SECOND: u64 = 3_000;
-
-/// Holds one turn's topics and every system's journal.
-const SLOW_DISK_BYTES: f64 = 12e9;
-const MODEL_VOLUME_BYTES: f64 = 6e9;
 
 /// The kernel counts in these, whatever the device's own sector is.
 const SECTOR_BYTES: f64 = 512.0;
@@ -56,17 +51,6 @@ impl Traffic {
     }
 }
 
-/// For all files in these directories, as far as they are flushed.
-pub(super) fn drop_from_page_cache(directories: &[PathBuf]) -> io::Result<()> {
-    for directory in directories {
-        // A server may rename or delete a file at any moment.
-        for file in fs::read_dir(directory)?.flatten().flat_map(|entry| File::open(entry.path())) {
-            fadvise(file, 0, None, Advice::DontNeed)?;
-        }
-    }
-    Ok(())
-}
-
 /// A file system on a throttled loop device. A shell keeps it until its input closes, so it goes away even if this process is killed.
 pub(super) struct SlowDisk {
     keeper: Child,
@@ -75,18 +59,13 @@ pub(super) struct SlowDisk {
 
 impl SlowDisk {
     pub(super) fn make(
-        site: &Site,
+        path: PathBuf,
         stage: Stage,
-        scale: f64,
+        bytes: f64,
         file_system: &str,
     ) -> Result<Self, Error> {
-        let path = site.new_file("slow-disk")?;
-        let (bytes, model) = match stage {
-            Stage::ModelVolume(_) => {
-                (MODEL_VOLUME_BYTES * scale.max(0.7), Some(std::env::current_exe()?))
-            }
-            _ => (SLOW_DISK_BYTES * scale.max(0.4), None),
-        };
+        let is_model = matches!(stage, Stage::ModelVolume(_));
+        let model = is_model.then(std::env::current_exe).transpose()?;
         let bytes = (bytes as u64).next_multiple_of(1 << 20);
         let mut command = Command::new("sh");
         command.args(["-c", include_str!("slow-disk.sh"), "slow-disk"]).arg(&path);

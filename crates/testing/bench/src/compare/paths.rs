@@ -9,15 +9,23 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::table::{self, Table};
-use super::{Contest, turns};
+use super::disk::{SLOW_BYTES_PER_SECOND, SlowDisk};
+use super::table::{self, Readings, Table};
+use super::warm_up::WarmUp;
+use super::{Contest, Stage, turns};
 use crate::error::Error;
-use crate::system::{Cluster, Site, System};
+use crate::system::{BROKER_COUNT, Cluster, Site, System};
 use column::Column;
 use rows::{Load, Path, Row};
 
 /// The first records in a new directory cost more, because journal files are preallocated.
 const FIRST_WRITES_SECONDS: f64 = 8.0;
+
+/// One pass of Kafka's warm-up, which its loads share.
+const PASS_SECONDS: f64 = 30.0;
+
+/// Holds one broker's topics of every system, and Thalweg's journal.
+const VOLUME_BYTES: f64 = 4e9;
 
 /// Before a row's rounds, each system carries its load for this share of a round.
 const REHEARSAL_SHARE: f64 = 0.2;
@@ -26,15 +34,12 @@ const REHEARSAL_SHARE: f64 = 0.2;
 pub(crate) struct Paths {
     #[command(flatten)]
     contest: Contest,
-    /// Also measure writes to Apache Kafka with flush.messages=1.
-    #[arg(long, requires = "kafka_jars", conflicts_with = "without_kafka")]
-    flushing_kafka: bool,
+    /// Give each broker a model of a cloud volume of 125 MB/s. It needs root, FUSE and 12 GB of memory.
+    #[arg(long)]
+    volumes: bool,
     /// Duration of each run.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=240))]
     seconds: u32,
-    /// Duration of Apache Kafka's warm-up.
-    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..=600))]
-    warm_up_seconds: u32,
     /// The client, from `scripts/install-test-clients --only bench_load`.
     #[arg(long, value_name = "PROGRAM", default_value = "target/clients/bench-load")]
     client: PathBuf,
@@ -44,7 +49,15 @@ pub(crate) struct Paths {
 pub(crate) fn run(arguments: &Paths) -> Result<(), Error> {
     let contest = &arguments.contest;
     let (rows, systems) = (rows::select(&contest.only)?, contest.systems());
-    let sites: Vec<_> = (0..systems.len()).map(|index| contest.site.part(index)).collect();
+    let mut volumes = Vec::new();
+    for number in (1..=BROKER_COUNT).filter(|_| arguments.volumes) {
+        let path = contest.site.new_file(&format!("volume-{number}"))?;
+        let stage = Stage::ModelVolume(SLOW_BYTES_PER_SECOND);
+        volumes.push(SlowDisk::make(path, stage, VOLUME_BYTES, "ext4")?);
+    }
+    let site =
+        contest.site.with_broker_volumes(volumes.iter().map(|it| it.path().into()).collect());
+    let sites: Vec<_> = (0..systems.len()).map(|index| site.part(index)).collect();
     sites.iter().try_for_each(Site::clear)?;
     let outcome = arguments.compare(&systems, &sites, &rows);
     let cleared = sites.iter().try_for_each(Site::clear);
@@ -56,16 +69,17 @@ impl Paths {
         let (mut clusters, mut columns) = (Vec::new(), Vec::new());
         for (index, (system, site)) in systems.iter().zip(sites).enumerate() {
             let during = |error: Error| error.during(&system.name);
-            clusters.push(Cluster::start_with_edge(site, system).map_err(during)?);
+            clusters.push(Cluster::start(site, system).map_err(during)?);
             let new_column = || Column::new(system, index, site, &self.client);
             let mut column = new_column();
             eprintln!("{} warms up", system.name);
-            for (row, seconds) in self.warm_up(system, rows) {
-                column.run(&mut clusters, row, seconds).map_err(during)?;
-            }
-            columns.push(column);
-            if self.flushing_kafka && !system.is_ours() {
-                columns.push(new_column().flushing());
+            if system.is_ours() {
+                let row = Row(Path::Brokers, Load::Bulk);
+                column.run(&mut clusters, row, FIRST_WRITES_SECONDS).map_err(during)?;
+                columns.push(column);
+            } else {
+                warm_up_kafka(&mut clusters, &mut column, rows).map_err(during)?;
+                columns.extend([column, new_column().flushing()]);
             }
         }
         let processes = clusters[0].roles().map(|(role, pid)| format!(" {role}={pid}"));
@@ -88,18 +102,6 @@ impl Paths {
         if failure_count == 0 { Ok(()) } else { Err(Error::Incomplete(failure_count)) }
     }
 
-    /// Loads with their seconds. A JIT compiler counts calls, so most of Kafka's time goes to small requests.
-    fn warm_up(&self, system: &System, rows: &[Row]) -> Vec<(Row, f64)> {
-        if system.is_ours() {
-            return vec![(Row(Path::Brokers, Load::Bulk), FIRST_WRITES_SECONDS)];
-        }
-        let seconds = f64::from(self.warm_up_seconds);
-        let chosen = rows.iter().map(|&row| (row, 0.4 * seconds / rows.len() as f64));
-        let small =
-            [Load::Callers, Load::One].map(|load| (Row(Path::Brokers, load), 0.3 * seconds));
-        chosen.chain(small).collect()
-    }
-
     fn measure(
         &self,
         clusters: &mut [Cluster],
@@ -112,7 +114,8 @@ impl Paths {
             let rehearsed = column.run(clusters, row, seconds * REHEARSAL_SHARE);
             rehearsed.map_err(|error| error.during(&column.name))?;
         }
-        eprintln!("measuring {row}");
+        let name = format!("{}{row}", if self.volumes { "volumes, " } else { "" });
+        eprintln!("measuring {name}");
         for round in 0..rounds {
             for index in turns(round, columns.len()) {
                 let column = &mut columns[index];
@@ -124,10 +127,34 @@ impl Paths {
                     column.run(clusters, row, seconds).map_err(|error| error.during(&step))?;
                 eprintln!("{step}: {}", table::line(&readings.concat()));
                 for (table, readings) in tables.iter_mut().zip(&readings) {
-                    table.add(&row.to_string(), index, round, readings);
+                    table.add(&name, index, round, readings);
                 }
             }
         }
         Ok(())
     }
+}
+
+fn warm_up_kafka(
+    clusters: &mut [Cluster],
+    column: &mut Column<'_>,
+    rows: &[Row],
+) -> Result<(), Error> {
+    let mut loads = Vec::new();
+    for row in rows.iter().map(|row| row.on_kafka()) {
+        if !loads.contains(&row) {
+            loads.push(row);
+        }
+    }
+    let mut warm_up = WarmUp::begin();
+    while !warm_up.is_over() {
+        let mut readings = Readings::new();
+        for &row in &loads {
+            readings.extend(column.run(clusters, row, PASS_SECONDS / loads.len() as f64)?.concat());
+        }
+        warm_up.add_pass(&readings);
+        eprintln!("{warm_up}");
+    }
+    println!("{warm_up}\n");
+    Ok(())
 }

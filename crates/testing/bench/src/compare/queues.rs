@@ -22,6 +22,8 @@ use super::turn::Turn;
 use crate::error::Error;
 use crate::kafka::{self, Connection, Resource};
 
+const PARTITIONS: i32 = 16;
+const WORKERS: u32 = 8;
 const RECORDS: u64 = 600_000;
 /// Of the backlog. Before it the client compiles itself, and after it some partitions are done.
 const MEASURED_PERCENT: Range<u64> = 20..95;
@@ -30,30 +32,21 @@ const LOOK_PAUSE: Duration = Duration::from_millis(50);
 const RATE: Figure = Figure::new("thousand records/s", 0);
 const CPU: Figure = Figure::new("CPU s per million", 2);
 
-pub(super) fn work_off(
-    turn: &mut Turn<'_>,
-    partitions: i32,
-    workers: u32,
-) -> Result<Readings, Error> {
-    let topic = fill(turn, partitions)?;
-    Ok([RATE, CPU].into_iter().zip(measure(turn, &topic, workers, false)?).collect())
-}
-
 pub(super) fn with_and_without_order(turn: &mut Turn<'_>) -> Result<Readings, Error> {
-    let topic = fill(turn, 16)?;
-    let [rate, cpu] = measure(turn, &topic, 8, false)?;
+    let topic = fill(turn)?;
+    let [rate, cpu] = measure(turn, &topic, false)?;
     let mut readings = vec![(RATE, rate), (CPU, cpu)];
     if turn.contender.is_ours {
         readings.push((
             Figure::new("rate with order by key ÷ without", 2),
-            measure(turn, &topic, 8, true)?[0] / rate,
+            measure(turn, &topic, true)?[0] / rate,
         ));
     }
     Ok(readings)
 }
 
-fn fill(turn: &mut Turn<'_>, partitions: i32) -> Result<String, Error> {
-    let (topic, records) = (turn.new_topic(partitions)?, turn.scaled(RECORDS));
+fn fill(turn: &mut Turn<'_>) -> Result<String, Error> {
+    let (topic, records) = (turn.new_topic(PARTITIONS)?, turn.scaled(RECORDS));
     let settings = &["batch.size=65536", "linger.ms=20"];
     let sending =
         Sending { topic: &topic, records, rate: None, payload: Payload::KeyedText, settings };
@@ -62,12 +55,7 @@ fn fill(turn: &mut Turn<'_>, partitions: i32) -> Result<String, Error> {
 }
 
 /// Returns the figures [`RATE`] and [`CPU`]. The rate is not a number if the run was too short for two looks.
-fn measure(
-    turn: &Turn<'_>,
-    topic: &str,
-    workers: u32,
-    is_ordered: bool,
-) -> Result<[f64; 2], Error> {
+fn measure(turn: &Turn<'_>, topic: &str, is_ordered: bool) -> Result<[f64; 2], Error> {
     let (address, records) = (turn.address(), turn.scaled(RECORDS));
     let group = format!("{topic}-{is_ordered}");
     kafka::set_config(address, Resource::Group(&group), "share.auto.offset.reset", "earliest")?;
@@ -84,7 +72,7 @@ fn measure(
         Ok(())
     };
     let ((), spent) = turn.reading(|| {
-        beside(watch, || turn.clients.work_off(address, (&group, topic), records, workers))
+        beside(watch, || turn.clients.work_off(address, (&group, topic), records, WORKERS))
     })?;
     let reached = |percent| looks.iter().find(|(finished, _)| *finished >= records * percent / 100);
     let rate = reached(MEASURED_PERCENT.start).zip(reached(MEASURED_PERCENT.end));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ceilings::{Ceiling, Ceilings};
-use crate::summary::{Spread, median};
+use crate::summary::{Spread, is_rate, median};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Figure {
@@ -35,6 +35,10 @@ impl Figure {
 
     pub(super) const fn under(self, ceiling: Ceiling) -> Self {
         Self { ceiling: Some(ceiling), ..self }
+    }
+
+    pub(super) fn is_rate(&self) -> bool {
+        is_rate(self.name)
     }
 
     fn show(&self, value: f64) -> String {

@@ -8,7 +8,7 @@ use super::Compare;
 use super::clients::Clients;
 use super::disk::Traffic;
 use crate::error::Error;
-use crate::system::{Servers, Site, System};
+use crate::system::{Running, Site, System};
 use crate::usage::{self, Sample};
 use crate::{Place, kafka};
 
@@ -26,9 +26,7 @@ pub(super) struct Contender {
     pub(super) name: &'static str,
     pub(super) is_ours: bool,
     pub(super) site: Site,
-    pub(super) servers: Servers,
-    /// The records of the one topic that outlasts its turn, once it is written.
-    pub(super) many_partitions_records: Option<u64>,
+    pub(super) server: Running,
     /// No name is used twice.
     topic_count: u32,
 }
@@ -60,33 +58,26 @@ pub(super) struct Spent {
 }
 
 impl Contender {
-    pub(super) fn start(site: &Site, system: &System, has_replicas: bool) -> Result<Self, Error> {
+    pub(super) fn start(site: &Site, system: &System) -> Result<Self, Error> {
         site.clear()?;
-        let mut servers = Servers::start(site, system, has_replicas)?;
-        // Only this waits for a single node's start.
-        servers.make_topic("first", 3)?;
+        let server = Running::start(site, system)?;
+        // Only this waits for the server's start.
+        server.make_topic("first", 3)?;
         let (name, is_ours) = (system.name, system.is_ours());
-        Ok(Self {
-            name,
-            is_ours,
-            site: site.clone(),
-            servers,
-            many_partitions_records: None,
-            topic_count: 0,
-        })
+        Ok(Self { name, is_ours, site: site.clone(), server, topic_count: 0 })
     }
 
-    pub(super) fn cpu(&self) -> Cpu {
-        Cpu::of(self.servers.pids())
+    fn cpu(&self) -> Cpu {
+        Cpu::of([self.server.pid()])
     }
 
     pub(super) fn resident_bytes(&self) -> u64 {
-        self.servers.pids().into_iter().filter_map(usage::resident_bytes).sum()
+        usage::resident_bytes(self.server.pid()).unwrap_or(0)
     }
 
     fn await_writes(&self) {
-        let written = || self.servers.pids().into_iter().filter_map(usage::written_bytes).sum();
-        let (mut quiet_since, mut before): (_, u64) = (Instant::now(), written());
+        let written = || usage::written_bytes(self.server.pid()).unwrap_or(0);
+        let (mut quiet_since, mut before) = (Instant::now(), written());
         wait_until("the end of the servers' writes", || {
             if written() > before + QUIET_BYTES {
                 (quiet_since, before) = (Instant::now(), written());
@@ -129,10 +120,10 @@ impl<'a> Turn<'a> {
     }
 
     pub(super) fn address(&self) -> SocketAddr {
-        self.contender.servers.address()
+        self.contender.server.address()
     }
 
-    /// For our own load generator, over one connection to a single node.
+    /// For our own load generator, over one connection.
     pub(super) fn place(&self, topic: &str, partitions: i32) -> Place {
         Place { partitions, ..Place::first_partition(self.address(), topic) }
     }
@@ -140,7 +131,7 @@ impl<'a> Turn<'a> {
     pub(super) fn new_topic(&mut self, partitions: i32) -> Result<String, Error> {
         self.contender.topic_count += 1;
         let topic = format!("load{}", self.contender.topic_count);
-        self.contender.servers.make_topic(&topic, partitions)?;
+        self.contender.server.make_topic(&topic, partitions)?;
         self.topics.push(topic.clone());
         Ok(topic)
     }

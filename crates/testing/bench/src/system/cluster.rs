@@ -1,7 +1,7 @@
 //! A system that runs with three brokers on this machine.
 //!
-//! Thalweg has seven processes: three controllers, three brokers and a coordinator. Kafka has three, each both broker and controller.
-//! With an [`Edge`], Thalweg also has two gateways behind an edge, and a third behind an edge of its own for TLS.
+//! Thalweg has three controllers, three brokers, a coordinator, two gateways behind an edge, and a third behind an edge of its own for TLS.
+//! Kafka has three processes, each both broker and controller.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::kafka::{self, Connection, Leaders};
 
 /// Also the number of controllers, and the replication factor.
-const BROKER_COUNT: usize = 3;
+pub(crate) const BROKER_COUNT: usize = 3;
 
 /// Three gateways and two edges.
 const EDGE_PROCESS_COUNT: usize = 5;
@@ -29,7 +29,7 @@ pub(crate) struct Cluster {
     processes: Vec<(String, Process)>,
     brokers: Vec<SocketAddr>,
     gateways: Vec<SocketAddr>,
-    edge: Option<Edge>,
+    edge: Edge,
 }
 
 /// Where clients connect. Apache Kafka has no edge, so there these are a broker's Kafka listeners.
@@ -55,24 +55,14 @@ impl Cluster {
     /// Starts on empty directories, and waits until every broker lists all three.
     pub(crate) fn start(site: &Site, system: &System) -> Result<Self, Error> {
         site.renew_data()?;
-        Self::launch(site, system, false)
-    }
-
-    pub(crate) fn start_with_edge(site: &Site, system: &System) -> Result<Self, Error> {
-        site.renew_data()?;
         let mut init = Command::new(&site.thalweg);
         init.args(["security", "init", "--host=127.0.0.1"]).arg(site.secret(""));
         Process::spawn(init, site.file("certificates.log"))?.finish()?;
-        Self::launch(site, system, true)
-    }
-
-    fn launch(site: &Site, system: &System, has_edge: bool) -> Result<Self, Error> {
         let Plan { nodes, brokers, gateways, edge } = match &system.server {
-            Server::Thalweg { program, settings } => {
-                Plan::thalweg(site, program, settings, has_edge)?
-            }
-            Server::Kafka { jars } => Plan::kafka(site, jars, has_edge)?,
+            Server::Thalweg { program, settings } => Plan::thalweg(site, program, settings)?,
+            Server::Kafka { jars } => Plan::kafka(site, jars)?,
         };
+        let edge = edge.expect("both plans have one");
         let mut cluster = Self { processes: Vec::new(), brokers, gateways, edge };
         for (name, command) in nodes {
             let process = Process::spawn(command, site.file(&format!("{name}.log")))?;
@@ -129,7 +119,7 @@ impl Cluster {
             .map(|(name, process)| (name.split('-').next().unwrap_or(name), process.pid()))
     }
 
-    pub(crate) fn edge(&self) -> Option<Edge> {
+    pub(crate) fn edge(&self) -> Edge {
         self.edge
     }
 
@@ -156,12 +146,7 @@ impl Cluster {
 }
 
 impl Plan {
-    fn thalweg(
-        site: &Site,
-        program: &Path,
-        settings: &[(String, String)],
-        has_edge: bool,
-    ) -> Result<Self, Error> {
+    fn thalweg(site: &Site, program: &Path, settings: &[(String, String)]) -> Result<Self, Error> {
         const PROCESS_COUNT: usize = 2 * BROKER_COUNT + 1 + EDGE_PROCESS_COUNT;
         let addresses = free_addresses::<{ 3 * PROCESS_COUNT }>()?;
         let (listeners, _) = addresses.as_chunks();
@@ -177,15 +162,13 @@ impl Plan {
         }
         for (number, &listeners @ [kafka, ..]) in (1..).zip(brokers) {
             let name = format!("broker-{number}");
-            let command = services.broker(&site.data().join(&name), listeners);
+            let command = services.broker(&site.data_of_broker(number), listeners);
             plan.nodes.push((name, command));
             plan.brokers.push(kafka);
         }
         let command = services.coordinator(coordinator);
         plan.nodes.push(("coordinator".to_owned(), command));
-        if has_edge {
-            plan.add_edge(site, &services, *others.last_chunk().expect("they were counted"));
-        }
+        plan.add_edge(site, &services, *others.last_chunk().expect("they were counted"));
         Ok(plan)
     }
 
@@ -212,16 +195,16 @@ impl Plan {
         self.edge = Some(Edge { kafka, grpc, tls });
     }
 
-    fn kafka(site: &Site, jars: &Path, has_edge: bool) -> Result<Self, Error> {
+    fn kafka(site: &Site, jars: &Path) -> Result<Self, Error> {
         let addresses = free_addresses::<{ 3 * BROKER_COUNT }>()?;
         let (brokers, others) = addresses.split_at(BROKER_COUNT);
         let (voters, secure) = others.split_at(BROKER_COUNT);
-        let edge = has_edge.then_some(Edge { kafka: brokers[0], grpc: brokers[0], tls: secure[0] });
+        let edge = Some(Edge { kafka: brokers[0], grpc: brokers[0], tls: secure[0] });
         let mut plan = Self { edge, ..Self::default() };
         for (id, (&broker, &controller)) in (1..).zip(brokers.iter().zip(voters)) {
             let name = format!("kafka-{id}");
-            let data = site.data().join(&name);
-            let tls = has_edge.then_some(secure[id - 1]);
+            let data = site.data_of_broker(id);
+            let tls = Some(secure[id - 1]);
             let node = apache_kafka::Node { id, broker, controller, tls, voters, data };
             plan.nodes.push((name, node.prepare(jars, site)?));
             plan.brokers.push(broker);

@@ -29,6 +29,9 @@ pub(crate) struct Site {
     /// Takes the data instead of the work directory.
     #[arg(skip)]
     volume: Option<PathBuf>,
+    /// If there are any, each takes the data of one broker of a cluster.
+    #[arg(skip)]
+    broker_volumes: Vec<PathBuf>,
 }
 
 impl Site {
@@ -36,7 +39,8 @@ impl Site {
     pub(crate) fn part(&self, number: usize) -> Self {
         let name = format!("system-{number}");
         let volume = self.volume.as_ref().map(|volume| volume.join(&name));
-        Self { work: self.work.join(name), volume, ..self.clone() }
+        let broker_volumes = self.broker_volumes.iter().map(|volume| volume.join(&name)).collect();
+        Self { work: self.work.join(name), volume, broker_volumes, ..self.clone() }
     }
 
     /// With the data on another file system. The logs stay in the work directory.
@@ -44,9 +48,15 @@ impl Site {
         Self { volume: Some(volume.to_owned()), ..self.clone() }
     }
 
+    /// With a new file system for each broker.
+    pub(crate) fn with_broker_volumes(&self, broker_volumes: Vec<PathBuf>) -> Self {
+        Self { broker_volumes, ..self.clone() }
+    }
+
     /// The running servers' directories of the topic's partitions, also those that Kafka has renamed for deletion.
     pub(crate) fn directories_of(&self, topic: &str) -> Vec<PathBuf> {
-        let (mut found, mut open) = (Vec::new(), vec![self.data()]);
+        let (mut found, mut open) = (Vec::new(), self.broker_volumes.clone());
+        open.push(self.data());
         while let Some(directory) = open.pop() {
             // A server may delete a directory at any moment.
             for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
@@ -82,12 +92,16 @@ impl Site {
         }
         fs::create_dir_all(&data)?;
         fs::create_dir_all(&self.work)?;
+        self.broker_volumes.iter().try_for_each(fs::create_dir_all)?;
         self.flush()
     }
 
-    /// Waits until the file system has written all its dirty pages.
+    /// Waits until the file systems have written all their dirty pages.
     pub(crate) fn flush(&self) -> Result<(), Error> {
-        Ok(rustix::fs::syncfs(File::open(self.volume())?).map_err(io::Error::from)?)
+        for volume in self.broker_volumes.iter().map(PathBuf::as_path).chain([self.volume()]) {
+            rustix::fs::syncfs(File::open(volume)?).map_err(io::Error::from)?;
+        }
+        Ok(())
     }
 
     /// The path of a log or a settings file. It outlasts the data.
@@ -103,6 +117,12 @@ impl Site {
 
     pub(super) fn data(&self) -> PathBuf {
         self.volume().join("data")
+    }
+
+    /// `number` counts from 1.
+    pub(super) fn data_of_broker(&self, number: usize) -> PathBuf {
+        let volume = self.broker_volumes.get(number - 1).cloned();
+        volume.unwrap_or_else(|| self.data()).join(format!("broker-{number}"))
     }
 
     /// A file of `thalweg security init`.

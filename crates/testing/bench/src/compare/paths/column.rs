@@ -125,7 +125,7 @@ impl<'a> Column<'a> {
         // With a replica out of sync, the cluster would have done less work.
         cluster.leaders(topic)?;
         let cost = |before: Cpu, after: Cpu| (after.serving - before.serving) * 1e6 / records;
-        let main = vec![
+        let mut main = vec![
             (Figure::new("records/s", 0), records / seconds),
             (Figure::new("CPU s per million", 2), cost(before, after)),
         ];
@@ -133,7 +133,8 @@ impl<'a> Column<'a> {
             let read_bytes = Traffic::so_far(self.site.volume()).since(disk).read_bytes;
             vec![(Figure::new("disk bytes read per record", 0), read_bytes / records)]
         } else {
-            vec![(Figure::new("median ms", 2), median_ms), (Figure::new("p99 ms", 1), p99_ms)]
+            main.push((Figure::new("p99 ms", 1), p99_ms));
+            vec![(Figure::new("median ms", 2), median_ms)]
         };
         if self.is_ours {
             details.extend(
@@ -157,7 +158,7 @@ impl<'a> Column<'a> {
         seconds: f64,
         records_max: u64,
     ) -> Result<[f64; 4], Error> {
-        let edge = cluster.edge().expect("it was started with one");
+        let edge = cluster.edge();
         let (api, address) = match path {
             Path::Grpc => ("unary", edge.grpc),
             Path::GrpcTls => ("unary", edge.tls),

@@ -26,7 +26,11 @@ pub(super) enum Load {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Row(pub(super) Path, pub(super) Load);
 
-const DEFAULT: [Row; 9] = [
+const DEFAULT: [Row; 13] = [
+    Row(Path::Brokers, Load::One),
+    Row(Path::Brokers, Load::Callers),
+    Row(Path::Brokers, Load::Bulk),
+    Row(Path::Brokers, Load::Backlog),
     Row(Path::Grpc, Load::One),
     Row(Path::Grpc, Load::Callers),
     Row(Path::GrpcTls, Load::Callers),
@@ -47,6 +51,13 @@ pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
     let paths = [Path::Grpc, Path::GrpcTls, Path::KafkaProtocol, Path::Brokers, Path::GrpcStream];
     let loads = [Load::One, Load::Callers, Load::Bulk, Load::Backlog];
     crate::compare::select(loads.map(|load| paths.map(|path| Row(path, load))).concat(), texts)
+}
+
+impl Row {
+    /// The same row for Apache Kafka, on which most paths are one.
+    pub(super) fn on_kafka(self) -> Self {
+        if self.0 == Path::GrpcTls { self } else { Self(Path::Brokers, self.1) }
+    }
 }
 
 impl Load {
