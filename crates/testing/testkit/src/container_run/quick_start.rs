@@ -85,8 +85,14 @@ pub fn quick_start(image: &str) {
 
 /// Start, write and read, scale, test.
 fn four_steps(clone: &Checkout) {
-    let step = |tag| clone.run(&script("README.md", tag));
-    step("up");
+    let step = |tag| {
+        let commands =
+            script("README.md", tag).replace("thalweg-broker", &format!("{PROJECT}-broker"));
+        let printed = clone.run(&commands);
+        assert_prints(&script("README.md", &format!("output-of-{tag}")), &printed);
+        printed
+    };
+    clone.run(&script("README.md", "up"));
     assert_greeted(&step("greetings"), 1);
     assert_doctor_is_content(&clone.run("scripts/thalweg doctor --output json"));
     greet_without_the_leader(&script("README.md", "greetings"), |text| clone.run(text));
@@ -96,11 +102,29 @@ fn four_steps(clone: &Checkout) {
         let described = clone.run(&format!("{CLI} topic describe events --output json"));
         is_spread(&serde_json::from_str(&described).expect("it is JSON"))
     });
+    step("nodes");
 
     let begun = Instant::now();
-    eprintln!("{}", step("test"));
+    clone.run("docker compose run --rm test");
     let took = begun.elapsed();
     assert_in_time!(took < TEST_TIME_MAX, "the cross-service test took {took:?}");
+    eprintln!("{}", step("test"));
+    clone.run(&format!("{CLI} cluster wait"));
+}
+
+/// The shown lines must be printed in their order. `...` stands for more, and a word with a digit for any word, unless it is `0`.
+fn assert_prints(shown: &str, printed: &str) {
+    let varies = |word: &str| word != "0" && word.contains(|it: char| it.is_ascii_digit());
+    let mut lines = printed.lines();
+    for wanted in shown.lines().map(|it| it.trim_end_matches("...")).filter(|it| !it.is_empty()) {
+        let is_like = |line: &str| {
+            let mut words = line.split_whitespace();
+            wanted
+                .split_whitespace()
+                .all(|it| words.next().is_some_and(|word| word == it || varies(it)))
+        };
+        assert!(lines.any(is_like), "README.md shows {wanted:?}, which is not in:\n{printed}");
+    }
 }
 
 /// Whether each of five brokers leads a partition, and has about six of the topic's thirty replicas in sync.
@@ -114,15 +138,10 @@ fn is_spread(described: &Value) -> bool {
     counts.len() == 5 && counts.iter().all(|(id, count)| (5..=7).contains(count) && leads(*id))
 }
 
-/// Each round writes a greeting by HTTP and reads all, and then does the same by gRPC.
+/// Each round writes a greeting, and reads all.
 fn assert_greeted(printed: &str, rounds: usize) {
-    let counts =
-        [r#""value":"hello""#, r#""value": "aGVsbG8=""#].map(|it| printed.matches(it).count());
-    assert_eq!(
-        counts,
-        [2 * rounds - 1, 2 * rounds],
-        "README.md: greetings are missing:\n{printed}"
-    );
+    let count = printed.matches(r#""value": "aGVsbG8=""#).count();
+    assert_eq!(count, rounds, "README.md: greetings are missing:\n{printed}");
 }
 
 fn assert_doctor_is_content(report: &str) {

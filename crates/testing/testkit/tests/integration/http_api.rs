@@ -130,18 +130,14 @@ fn it_is_off_where_the_console_is_unless_it_is_switched_on() {
 }
 
 #[test]
-fn the_readme_and_the_guide_work_with_curl_alone() {
+fn the_guide_works_with_curl_alone() {
     let test = "http_api::curl";
     let (Some(server), Some(shell)) = (Server::start(test), Shell::open(test)) else { return };
-    let run = |page, tag| {
-        let commands = script(page, tag).replace("127.0.0.1:8080", "$HTTP");
-        shell.run(&commands, &[("HTTP", server.http().to_string().as_ref())])
-    };
-    assert!(run("README.md", "curl").contains(r#""value":"hello""#));
-    let over_http2 = "curl -sS --http2-prior-knowledge $HTTP/v1/topics/greetings/records";
-    let printed = shell.run(over_http2, &[("HTTP", server.http().to_string().as_ref())]);
+    let run = |commands: &str| shell.run(commands, &[("HTTP", server.http().to_string().as_ref())]);
+    run(r#"curl -sS "$HTTP/v1/topics/greetings/records?create_topic=true" -d hello"#);
+    let printed = run("curl -sS --http2-prior-knowledge $HTTP/v1/topics/greetings/records");
     assert!(printed.contains(r#""value":"hello""#), "{printed}");
-    let printed = run("docs/guides/http.md", "curl");
+    let printed = run(&script("docs/guides/http.md", "curl").replace("127.0.0.1:8080", "$HTTP"));
     assert!(!printed.contains("\"outcome\""), "{printed}");
     assert_eq!(printed.matches(r#""offset":4}]"#).count(), 2, "{printed}");
     assert!(printed.contains(r#""next":"0:5""#), "{printed}");
