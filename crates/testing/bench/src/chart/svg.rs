@@ -41,7 +41,7 @@ impl fmt::Display for Chart<'_> {
 <text x="20" y="32" font-size="18" font-weight="bold">Thalweg relative to Apache Kafka</text>
 <text x="20" y="52" fill="#59636e">Servers and clients share two cores. Thalweg always flushes before it acknowledges. The scale is logarithmic.</text>
 <rect x="20" y="64" width="14" height="14" fill="{BETTER}"/><text x="40" y="76">beside Kafka with its defaults, which flushes nothing</text>
-<rect x="380" y="64" width="14" height="14" fill="{BETTER}" opacity="{PALE}"/><text x="400" y="76">beside Kafka with flush.messages=1</text>
+<rect x="420" y="64" width="14" height="14" fill="{BETTER}" opacity="{PALE}"/><text x="440" y="76">beside Kafka with flush.messages=1</text>
 <g transform="translate({KAFKA_X} {name_y})" font-weight="bold">
   <text x="-10" text-anchor="end" fill="{WORSE}">Kafka is better</text><text x="10" fill="{BETTER}">Thalweg is better</text>
 </g>"##
