@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_bucket::BucketError;
 use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_record::HEADER_BYTES;
@@ -34,6 +35,9 @@ const MARKS_MAX: usize = 10_000;
 const SAMPLED_BYTES_MIN: u64 = 1 << 20;
 /// How many objects are read between two checks of the deadline.
 const OBJECTS_AT_ONCE: usize = 64;
+
+const LOST_BACKUP_ADVICE: &str =
+    "Put that object back, or wait until the backup expires (`thalweg.backup.keep.ms`)";
 
 /// Which objects are read whole. All others are only looked for.
 #[derive(Debug, Clone, Copy)]
@@ -272,9 +276,12 @@ impl Backups {
             }
             match read {
                 Ok((_, body)) => add(&body.image),
-                Err(error) => verified.problems.push(format!(
-                    "{error}. Put that object back, or wait until the backup expires (`thalweg.backup.keep.ms`)"
-                )),
+                Err(
+                    error @ (Error::Damaged { .. } | Error::Bucket(BucketError::NotFound { .. })),
+                ) => {
+                    verified.problems.push(format!("{error}. {LOST_BACKUP_ADVICE}"));
+                }
+                Err(error) => verified.problems.push(error.to_string()),
             }
             verified.backup_count += 1;
         }
