@@ -1,6 +1,6 @@
 //! What is recorded about the owners between this cluster and one source (N9).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_metadata_core::{Owned, Owner, Ownership};
 use thalweg_types::TopicName;
@@ -11,6 +11,7 @@ use crate::Direction;
 pub struct Owners {
     source: String,
     entries: BTreeMap<Owned, Owner>,
+    moved_ids: BTreeSet<String>,
 }
 
 impl Owners {
@@ -18,7 +19,9 @@ impl Owners {
     pub fn new(source: &str, all: &[Ownership]) -> Self {
         let own = all.iter().filter(|it| it.source == source);
         let entries = own.filter_map(|it| Some((it.owned.clone(), it.owner?))).collect();
-        Self { source: source.to_owned(), entries }
+        let mut owners = Self { source: source.to_owned(), entries, moved_ids: BTreeSet::new() };
+        owners.moved_ids = owners.moved_groups().map(|(id, _)| id.to_owned()).collect();
+        owners
     }
 
     pub fn get(&self, owned: &Owned) -> Option<Owner> {
@@ -43,6 +46,11 @@ impl Owners {
             (Owned::Group { id, topic }, Owner::Here) => Some((id.as_str(), topic)),
             _ => None,
         })
+    }
+
+    /// The groups that belong here in at least one topic.
+    pub fn moved_ids(&self) -> &BTreeSet<String> {
+        &self.moved_ids
     }
 
     /// The names that were promoted, whether or not their topics still exist.

@@ -242,6 +242,12 @@ impl Topic {
         self.all_source_pairs().take(self.partition_counts().1)
     }
 
+    /// The source's partitions that have no counterpart here. A topic that was created again has only such.
+    pub fn unpaired(&self) -> impl Iterator<Item = Pair> {
+        let is_new = self.standing == Standing::Replaced;
+        self.all_source_pairs().skip(if is_new { 0 } else { self.partition_counts().1 })
+    }
+
     fn all_source_pairs(&self) -> impl Iterator<Item = Pair> {
         // The leaders here go by the topic's epoch, whatever its source is.
         let mirror = self.here.as_ref().and_then(|here| here.mirror.as_ref());

@@ -82,7 +82,7 @@ impl Position {
         survey: &Survey,
         is_wanted: impl Fn(&TopicName) -> bool,
     ) -> Vec<&TopicPartition> {
-        let has_moved = survey.owners.moved_groups().any(|it| it.0 == self.group.id);
+        let has_moved = survey.owners.moved_ids().contains(&self.group.id);
         if has_moved || !self.read.offsets.keys().any(|at| survey.topics.contains_key(&at.topic)) {
             return Vec::new();
         }
@@ -191,8 +191,7 @@ impl Clusters {
 
     /// Names the groups that run, or have run, on the side that does not own them.
     pub(crate) async fn misplaced_groups(&self, survey: &Survey) -> Result<Vec<String>, Error> {
-        let (moved, mut found) =
-            (BTreeSet::from_iter(survey.owners.moved_groups().map(|(id, _)| id)), Vec::new());
+        let (moved, mut found) = (survey.owners.moved_ids(), Vec::new());
         for direction in [Direction::Forward, Direction::Back] {
             let is_wanted = |id: &str| {
                 self.selection.has_group(id)

@@ -353,8 +353,7 @@ impl<'a> Demotion<'a> {
         let held = check_unheld(survey, Direction::Back).err().filter(|_| !returning.is_empty());
         found.notes.extend(held.iter().map(|why| format!("no group returns: {why}")));
         let is_wanted = |id: &str| {
-            self.clusters.selection.has_group(id)
-                || survey.owners.moved_groups().any(|it| it.0 == id)
+            self.clusters.selection.has_group(id) || survey.owners.moved_ids().contains(id)
         };
         for position in self.clusters.stable_positions(Direction::Back, &is_wanted).await? {
             let (id, sync) =

@@ -230,13 +230,11 @@ impl Clusters {
         let mut found = Vec::new();
         for topic in promoted {
             let (name, is_new) = (&topic.name, topic.standing == Standing::Replaced);
-            let pairs = Vec::from_iter(topic.source_pairs().skip(if is_new {
-                0
-            } else {
-                topic.partition_counts().1
-            }));
-            let has_records =
-                self.source.bounds(&pairs).await.into_iter().flatten().any(|it| !it.is_empty());
+            let mut has_records = false;
+            for bounds in self.source.bounds(&Vec::from_iter(topic.unpaired())).await {
+                has_records |=
+                    !bounds.map_err(|it| it.of(format_args!("topic {name}")))?.is_empty();
+            }
             if has_records && !self.reverse_mirrors().await?.contains_key(name) {
                 found.push(match is_new {
                     true => format!("topic {name} is promoted, but was created again at the source, and has records there; stop its producers, copy them with `thalweg consume` and `thalweg produce`, and delete it there"),

@@ -177,10 +177,7 @@ impl Rounds<'_> {
             &self.copier.view().survey.cluster_id,
             &clusters.target.describe().await?.owners,
         );
-        let (origin, moved) = (
-            clusters.sides(direction).0,
-            BTreeSet::from_iter(owners.moved_groups().map(|it| it.0)),
-        );
+        let (origin, moved) = (clusters.sides(direction).0, owners.moved_ids());
         let mut listed =
             origin.groups().await.map_err(|error| error.of("cannot list the groups"))?;
         listed.retain(|it| match direction {

@@ -1,6 +1,6 @@
 //! After each survey: creates and grows topics, keeps their configs and the ACLs, and lets demoted topics follow.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -106,8 +106,7 @@ impl Upkeep<'_> {
 
     async fn copy_group_configs(&self, survey: &Survey) -> Result<(), Error> {
         let clusters = &self.copier.clusters;
-        let mut ours =
-            BTreeSet::from_iter(survey.owners.moved_groups().map(|(id, _)| id.to_owned()));
+        let mut ours = survey.owners.moved_ids().clone();
         // A group needs no command once its topics are promoted for good, so a later file leaves alone all that are here.
         if survey.has_own_rights() {
             ours.extend(clusters.target.groups().await?.into_iter().map(|it| it.id));

@@ -11,7 +11,8 @@ use thalweg_types::{TopicName, TransactionResult};
 use tokio::time::{sleep, timeout};
 
 use super::Operator;
-use crate::programs::{NIGHTLY, READER, WORKER};
+use crate::log::Log;
+use crate::programs::{NIGHTLY, READER, WORKER, write_astray};
 use crate::world::{OUTPUT, Side, TABLE, TOMBSTONE_LIFE_MS, TOPICS};
 
 const UNCHANGED: &str = "nothing was changed";
@@ -302,4 +303,25 @@ async fn killed<T>(
         Some(time) => timeout(time, command).await.unwrap_or_else(|_| Err(Error::new("killed"))),
         None => command.await,
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn finish_never_overlooks_a_partition_that_it_cannot_read() {
+    let mut operator = Operator::new(0);
+    operator.start_copier(0);
+    sleep(Duration::from_secs(5)).await;
+    let options = Promote { writes_back: false, producers_stopped: true };
+    operator.clusters.promote(&Chosen::All, options, &run(), pending()).await.unwrap();
+    {
+        let world = &mut *operator.world.lock();
+        write_astray(world, TABLE);
+        world[Side::Source].topics.get_mut(TABLE).unwrap().logs.insert(0, Log::new());
+        world[Side::Source].failure_percent = 30;
+    }
+    let mut refusal_count = 0;
+    for _ in 0..200 {
+        let error = operator.clusters.finish(&Chosen::All, false, &run()).await.unwrap_err();
+        refusal_count += usize::from(error.message.contains("records in further partitions"));
+    }
+    assert!((1..200).contains(&refusal_count), "{refusal_count} refusals");
 }
