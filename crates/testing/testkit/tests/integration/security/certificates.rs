@@ -14,7 +14,7 @@ const RECIPES: &str = r#"
     self() { openssl req -x509 -key "$1.pem" -subj "/CN=$1" "${@:2}" | tee -a "$1.pem" >> trusted.pem; }
     sign() { openssl req -new -key "$1.pem" -subj "/CN=$1" | openssl x509 -req -CA "$2.pem" "${@:3}" >> "$1.pem"; }
     leaf() { sign "$@" -extfile <(echo subjectAltName=IP:127.0.0.1); }
-    cp ca.pem trusted.pem
+    cat ca.pem > trusted.pem
     key p256; self p256; key p384 P-384; self p384; key p521 P-521; self p521
 
     # OpenSSL 3.2 and later make version 1 only on request.
