@@ -2,6 +2,8 @@
 //!
 //! Machines differ twofold, and a shared one does so from one minute to the next. So a program's CPU time is divided by what the piece of
 //! work took while the program ran. The result is its cost, in seconds of the reference machine.
+//!
+//! A faster machine is charged its own time. New processors do the piece of work twice as fast, but not tests that start processes.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -45,7 +47,7 @@ impl Speed {
         if self.cpu.is_zero() {
             return cpu;
         }
-        cpu.mul_f64((REFERENCE * self.count).div_duration_f64(self.cpu))
+        cpu.mul_f64((REFERENCE * self.count).div_duration_f64(self.cpu).min(1.0))
     }
 }
 
@@ -70,10 +72,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_of_half_the_speed_is_charged_half_its_time() {
+    fn only_a_slow_machine_is_charged_less_than_its_time_and_none_more() {
         let mut speed = Speed::default();
-        speed.add(REFERENCE);
-        speed.add(3 * REFERENCE);
+        speed.add(REFERENCE / 2);
+        assert_eq!(speed.cost(Duration::from_secs(60)), Duration::from_secs(60));
+        speed.add(REFERENCE * 7 / 2);
         assert_eq!(speed.cost(Duration::from_secs(60)), Duration::from_secs(30));
     }
 }
