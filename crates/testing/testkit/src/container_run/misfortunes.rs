@@ -232,9 +232,16 @@ fn full_disk(containers: &Containers) {
     for variable in [&controllers, SMALL_RESERVE, SMALL_FILES, SMALL_JOURNAL] {
         options.extend(["-e", variable]);
     }
+    let grpcurl = Grpcurl::find(containers.grpc(), "full disk").expect("install-test-clients");
+    // Otherwise the controller would relieve the disk, and move the topic to one of them.
+    for other in nodes(&grpcurl).iter().filter(|it| it["role"] == "broker") {
+        let id = other["nodeId"].to_string();
+        containers
+            .thalweg(&["config", "set", "broker", &id, "cordoned.log.dirs=*"])
+            .expect_success();
+    }
     let broker = Extra::run(containers, "small", &options, &["broker"]);
     wait_health(&broker.name, true);
-    let grpcurl = Grpcurl::find(containers.grpc(), "full disk").expect("install-test-clients");
     let node =
         node_of(&grpcurl, &docker(&["inspect", "--format", "{{.Config.Hostname}}", &broker.name]));
     create_on(&grpcurl, "filling", &node);
@@ -256,18 +263,20 @@ fn full_disk(containers: &Containers) {
     grpcurl.call("thalweg.admin.v1.Admin/DeleteTopics", &json!({ "names": ["after"] }));
 }
 
-fn node_of(grpcurl: &Grpcurl, host: &str) -> Value {
+fn nodes(grpcurl: &Grpcurl) -> Vec<Value> {
     let cluster = grpcurl.call("thalweg.admin.v1.Admin/DescribeCluster", &json!({}));
-    let nodes = cluster["nodes"].as_array().expect("a list of nodes");
+    cluster["nodes"].as_array().expect("a list of nodes").clone()
+}
+
+fn node_of(grpcurl: &Grpcurl, host: &str) -> Value {
+    let nodes = nodes(grpcurl);
     let node = nodes.iter().find(|node| node.to_string().contains(host.trim()));
-    node.unwrap_or_else(|| panic!("{host} is not in {cluster}"))["nodeId"].clone()
+    node.unwrap_or_else(|| panic!("{host} is not in {nodes:?}"))["nodeId"].clone()
 }
 
 fn create_on(grpcurl: &Grpcurl, topic: &str, node: &Value) {
     let assignments = json!([{ "partition": 0, "replicas": [node] }]);
-    let configs = json!({ "thalweg.balance": "false" });
-    let topic = json!({ "name": topic, "assignments": assignments, "configs": configs });
-    let wanted = json!({ "topics": [topic] });
+    let wanted = json!({ "topics": [{ "name": topic, "assignments": assignments }] });
     let created = grpcurl.call("thalweg.admin.v1.Admin/CreateTopics", &wanted);
     assert!(created["topics"][0]["error"].is_null(), "{created}");
 }
