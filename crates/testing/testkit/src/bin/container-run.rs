@@ -44,22 +44,24 @@ fn main() -> ExitCode {
     let image = env::var("THALWEG_IMAGE").unwrap_or_else(|_| "thalweg:latest".to_owned());
     let parts: Vec<String> = env::args().skip(1).collect();
     let is_well = if parts.is_empty() {
-        run_lanes() && run("scaling", &image) && run("failover", &image)
+        run_lanes() & run_each(&["scaling", "failover"])
     } else {
         parts.iter().all(|part| run(part, &image))
     };
     if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Every part in a process of its own, so that one that fails leaves the others their clusters.
 fn run_lanes() -> bool {
     thread::scope(|scope| {
-        let lane =
-            |parts: &'static [&str]| scope.spawn(|| parts.iter().all(|part| in_process(part)));
-        let lanes = LANES.map(lane);
+        let lanes = LANES.map(|parts| scope.spawn(|| run_each(parts)));
         // All of them, also when one has failed.
         lanes.map(|lane| lane.join().is_ok_and(|is_well| is_well)) == [true; LANES.len()]
     })
+}
+
+/// Each part has a process of its own, so that one which fails does not stop the others.
+fn run_each(parts: &[&str]) -> bool {
+    parts.iter().filter(|part| !in_process(part)).count() == 0
 }
 
 /// Runs one part; each of its lines says whose it is.

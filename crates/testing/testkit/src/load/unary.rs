@@ -32,7 +32,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(20);
 pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
     let channel = super::channel(grpc);
     let mut client = ProducerClient::new(channel);
-    let mut next = 0;
+    let (mut next, mut was_acknowledged) = (0, true);
     while !run.is_stopped() {
         let begun = run.clock.now();
         let mut request = stream::request(producer, next, COUNT);
@@ -42,18 +42,27 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
             records.records[0].key = Some(vec![0; KEY_BYTES].into());
         }
         let call = call(&mut client, request);
+        let failed = |error: Error| {
+            // A run that allows no failed call must be able to name the cause of one. Of a series, the first is enough.
+            if !is_oversize(next) && was_acknowledged {
+                eprintln!("a gRPC call has failed, {:?}: {error}", error.outcome);
+            }
+            outcome_of(&error)
+        };
         let outcome = match timeout(ANSWER_TIME_MAX, call).await {
             Err(_) => Outcome::Unknown,
             Ok(Ok(answer)) => match answer.into_inner().partitions.pop() {
                 Some(partition) => match partition.error {
                     None => Outcome::Acknowledged(partition.base_offset),
-                    Some(error) => outcome_of(&Error::from_detail(error)),
+                    Some(error) => failed(Error::from_detail(error)),
                 },
                 None => Outcome::Unknown,
             },
-            Ok(Err(status)) => outcome_of(&Error::from(status)),
+            Ok(Err(status)) => failed(Error::from(status)),
         };
         run.sent(producer, (next, COUNT), begun, outcome);
+        was_acknowledged =
+            matches!(outcome, Outcome::Acknowledged(_)) || (is_oversize(next) && was_acknowledged);
         next += COUNT;
         match outcome {
             Outcome::Acknowledged(_) => sleep(run.pace / 4).await,
