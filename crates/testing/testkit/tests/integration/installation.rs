@@ -50,6 +50,22 @@ fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
 }
 
 #[test]
+fn the_archive_has_nothing_that_a_sample_has_left_in_the_clone() {
+    let Some(shell) = Shell::open("the archive of a used clone") else { return };
+    let trial = r#"
+        (cd "$CLONE" && cp -RL --parents scripts docs proto deploy/{*.yaml,mirror,observability,systemd} LICENSE compose.yaml README.md "$OLDPWD")
+        echo 'echo thalweg 0.0.1' >program && chmod +x program
+        pack() { tar -tf "$(scripts/lib/archive program any ./program "$1")"; }
+        pack clean >before
+        grep docs/samples/compose/secure.yaml before
+        for file in compose/secrets/app.password compose/.env python/__pycache__/a.pyc typescript/node_modules/a/b.js; do
+            install -D program "docs/samples/$file"
+        done
+        pack used | diff before - >&2"#;
+    shell.run(trial, &[("CLONE", repository().as_os_str())]);
+}
+
+#[test]
 fn a_release_is_refused_for_a_wrong_program_tag_or_folder() {
     let Some(shell) = Shell::open("the refusals of make release") else { return };
     let trial = repository().join("scripts/test-release");
