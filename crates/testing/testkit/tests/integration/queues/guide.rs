@@ -107,16 +107,17 @@ fn the_tools_of_apache_kafka_work_at_brokers_and_through_a_gateway() {
             Some(30),
             "the start offsets"
         );
-        assert!(
-            groups("--list --state").contains(group)
-                && groups("--describe --group GROUP --state").contains("Empty")
-        );
+        // The tool prints a failure on its standard output, and succeeds.
+        let says = |line, word| {
+            let said = groups(line);
+            assert!(said.contains(word), "{line} for {group}: {said}");
+        };
+        says("--list --state", group);
+        says("--describe --group GROUP --state", "Empty");
         groups("--delete-offsets --group GROUP --topic jobs");
         assert_eq!(column(groups("--describe --group GROUP --offsets"), 3), Some(0));
-        assert!(
-            groups("--delete --group GROUP").contains("successful")
-                && !groups("--list").contains(group)
-        );
+        says("--delete --group GROUP", "successful");
+        assert_eq!(groups("--list").trim(), "");
     }
 }
 
