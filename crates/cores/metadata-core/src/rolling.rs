@@ -11,6 +11,10 @@ use crate::image::{Image, Partition};
 /// A broker's turn to stop expires after this time. By then it has begun its shutdown, unless it hangs.
 const TURN_MS_MAX: u64 = 60_000;
 
+/// A new active controller does not know whose turn it is. Within this time, that broker has left the in-sync replicas: it has told the
+/// controller so, or its session has ended.
+const TAKE_OVER_MS: u64 = 10_000;
+
 /// Brokers that a supervisor stops together all ask within this time. Only then is it known which ones stay.
 const GATHER_MS: u64 = 2_000;
 
@@ -32,6 +36,8 @@ pub struct Stops {
 pub enum NotYet {
     #[error("broker {0} is stopping")]
     Stopping(NodeId),
+    #[error("the active controller has just changed, so another broker may be stopping")]
+    NewController,
     #[error("broker {broker} is not in sync on {partition}")]
     Behind { broker: NodeId, partition: String },
     #[error("{0} would take no writes until it has more replicas in sync on brokers that stay")]
@@ -52,6 +58,7 @@ impl Turns {
         image: &Image,
         broker: NodeId,
         epoch: BrokerEpoch,
+        active_since: Moment,
         now: Moment,
     ) -> Result<(), NotYet> {
         let mut is_counted_on = false;
@@ -76,6 +83,7 @@ impl Turns {
         match self.0.filter(is_going) {
             _ if !is_counted_on => {}
             Some((other, ..)) => return Err(NotYet::Stopping(other)),
+            None if now.ms_since(active_since) < TAKE_OVER_MS => return Err(NotYet::NewController),
             None => self.0 = Some((broker, epoch, now)),
         }
         Ok(())

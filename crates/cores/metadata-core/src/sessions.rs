@@ -34,6 +34,7 @@ use crate::record::{Degradation, NodeRole, Record};
 #[derive(Debug, Clone)]
 pub struct Sessions {
     timing: SessionTiming,
+    active_since: Moment,
     by_node: BTreeMap<NodeId, Session>,
     /// The newest stream that holds each node's session, including nodes that were fenced.
     holds: BTreeMap<NodeId, HoldId>,
@@ -84,7 +85,18 @@ impl Sessions {
         let held = image.nodes().filter(|node| has_session(node));
         let granted = held.map(|node| (node.id, Session::granted(node.broker_epoch, image, now)));
         let health = Health::new(timing.timeout_ms);
-        Self { timing, by_node: granted.collect(), holds: BTreeMap::new(), health }
+        Self {
+            timing,
+            active_since: now,
+            by_node: granted.collect(),
+            holds: BTreeMap::new(),
+            health,
+        }
+    }
+
+    /// When this controller took over.
+    pub fn active_since(&self) -> Moment {
+        self.active_since
     }
 
     /// Like [`Self::take_over`], for a controller that was active before. Open streams are kept, because nodes do not reopen them.

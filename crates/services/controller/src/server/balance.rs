@@ -123,11 +123,11 @@ pub(super) async fn ask_turn(
 ) -> Result<proto::AskTurnResponse, Status> {
     let (node_id, epoch) = (NodeId(request.node_id), BrokerEpoch(request.broker_epoch));
     let (turns, balance) = (Arc::clone(&server.turns), Arc::clone(&server.balance));
-    let decided = server.calls.decide_in_session(move |image, _, now| {
+    let decided = server.calls.decide_in_session(move |image, sessions, now| {
         image.check_certificate(node_id, sender)?;
         image.check_session(node_id, epoch)?;
-        let (turn, mut stops) =
-            (|| turns.lock().ask(image, node_id, epoch, now), balance.stops.lock());
+        let turn = || turns.lock().ask(image, node_id, epoch, sessions.active_since(), now);
+        let mut stops = balance.stops.lock();
         let response = match (request.skips_turn, balance.settings.is_automatic(image)) {
             (true, true) => stops.ask(image, node_id, epoch, now),
             (true, false) => Ok(()),

@@ -103,21 +103,19 @@ fn brokers_stop_in_turn_and_are_ready_when_they_have_caught_up() {
     let mut turns = crate::Turns::default();
     let mut ask = |cluster: &Cluster, id, ms| {
         let epoch = cluster.image.node(NodeId(id)).unwrap().broker_epoch;
-        turns
-            .ask(&cluster.image, NodeId(id), epoch, thalweg_types::Moment(ms))
-            .map_err(|it| it.to_string())
+        let [active_since, now] = [0, ms].map(thalweg_types::Moment);
+        turns.ask(&cluster.image, NodeId(id), epoch, active_since, now).map_err(|it| it.to_string())
     };
-    assert_eq!(
-        [ask(&cluster, 1, 0), ask(&cluster, 4, 0), ask(&cluster, 1, 0)],
-        [Ok(()), Ok(()), Ok(())]
-    );
-    assert_eq!(ask(&cluster, 2, 0).unwrap_err(), "broker 1 is stopping");
-    assert_eq!(ask(&cluster, 3, 60_000), Ok(()), "broker 1 has hung");
+    assert!(ask(&cluster, 1, 9_999).unwrap_err().contains("controller has just changed"));
+    assert_eq!(ask(&cluster, 4, 9_999), Ok(()), "it has no replica");
+    assert_eq!([1, 4, 1].map(|id| ask(&cluster, id, 10_000)), [Ok(()), Ok(()), Ok(())]);
+    assert_eq!(ask(&cluster, 2, 69_999).unwrap_err(), "broker 1 is stopping");
+    assert_eq!(ask(&cluster, 3, 70_000), Ok(()), "broker 1 has hung");
 
     let in_sync = cluster.image.clone();
     cluster.fence(NodeId(3));
-    assert_eq!(ask(&cluster, 2, 60_000).unwrap_err(), "broker 3 is not in sync on t-0");
-    assert_eq!(ask(&cluster, 3, 60_000), Ok(()), "nothing counts on it");
+    assert_eq!(ask(&cluster, 2, 70_000).unwrap_err(), "broker 3 is not in sync on t-0");
+    assert_eq!(ask(&cluster, 3, 70_000), Ok(()), "nothing counts on it");
     let mut catching_up = crate::CatchingUp::new(&cluster.image, NodeId(3));
     let behind = [&cluster.image, &in_sync, &cluster.image].map(|image| catching_up.behind(image));
     assert_eq!(behind, [1, 0, 0]);

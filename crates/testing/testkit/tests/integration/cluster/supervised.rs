@@ -74,6 +74,27 @@ fn a_broker_stops_in_its_turn_and_is_ready_when_it_has_caught_up() {
     assert!(cluster.terminate(gateway).success(), "a second signal ends the wait");
 }
 
+/// A supervisor restarts controllers and brokers at once, and the old controller may have given another broker its turn.
+#[test]
+fn a_new_controller_gives_no_turn_at_once() {
+    let _alone = alone();
+    let shape = Shape::new(1, 2, 1).with("broker.turn_wait_ms", "300000");
+    let Some(mut cluster) = Cluster::start("turns after an election", &shape) else { return };
+    let (controller, broker) = (Party::Controller(1), Party::Broker(1));
+    run(&cluster, "topic create t --partitions 1 --replication-factor 2").expect_success();
+
+    cluster.kill(controller);
+    signal(&cluster, broker, "TERM");
+    cluster.restart(controller);
+
+    assert!(cluster.wait_end(broker).success());
+    let log = cluster.log(broker);
+    assert!(
+        log.contains("controller has just changed") && !log.contains("without its turn"),
+        "{log}"
+    );
+}
+
 #[test]
 fn after_a_hangup_a_node_stops_in_its_turn_and_asks_for_a_restart() {
     let _alone = alone();
