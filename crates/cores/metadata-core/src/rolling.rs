@@ -12,7 +12,7 @@ use crate::image::{Image, Partition};
 const TURN_MS_MAX: u64 = 60_000;
 
 /// A new active controller does not know whose turn it is. Within this time, that broker has left the in-sync replicas: it has told the
-/// controller so, or its session has ended.
+/// controller so, or its session of the default length has ended.
 const TAKE_OVER_MS: u64 = 10_000;
 
 /// Brokers that a supervisor stops together all ask within this time. Only then is it known which ones stay.

@@ -94,7 +94,7 @@ impl Sessions {
         }
     }
 
-    /// When this controller took over.
+    /// When this controller took over, or last went on after a pause.
     pub fn active_since(&self) -> Moment {
         self.active_since
     }
