@@ -1,9 +1,9 @@
 //! Channels: the calling side, with the same tuning as the server's.
 
-use futures_util::TryFutureExt as _;
 use http::uri::Authority;
 use hyper_util::rt::TokioIo;
 use thalweg_tls::Connector;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, service_fn};
 
@@ -28,7 +28,7 @@ pub struct InvalidEndpoint {
 pub fn channel(endpoint: &str) -> Result<Channel, InvalidEndpoint> {
     let endpoint = tuned(Endpoint::from(uri(endpoint, "http")?));
     match simulation::dial() {
-        None => Ok(endpoint.connect_lazy()),
+        None => Ok(endpoint.connect_timeout(CONNECT_TIMEOUT).connect_lazy()),
         Some(_) => {
             Ok(connected_by(&endpoint, |uri| async move { Ok(plain(address_of(&uri)).await?) }))
         }
@@ -50,12 +50,11 @@ pub fn channel_tls(endpoint: &str, tls: Connector) -> Result<Channel, InvalidEnd
 
 /// A channel to a server in this process. Must be called within a tokio runtime.
 pub fn channel_in_memory(connector: MemoryConnector) -> Channel {
-    let connect = service_fn(move |_: Uri| {
-        let connector = connector.clone();
-        async move { connector.connect().await.map(TokioIo::new) }
-    });
     // The address is never resolved; requests only need some authority.
-    tuned(Endpoint::from_static("http://memory")).connect_with_connector_lazy(connect)
+    connected_by(&tuned(Endpoint::from_static("http://memory")), move |_| {
+        let connector = connector.clone();
+        async move { Ok(Box::new(connector.connect().await?) as _) }
+    })
 }
 
 /// A channel whose connections `connect` opens.
@@ -63,7 +62,15 @@ pub(crate) fn connected_by<F: Future<Output = Result<Box<dyn Io>, BoxError>> + S
     endpoint: &Endpoint,
     connect: impl Fn(Uri) -> F + Send + 'static,
 ) -> Channel {
-    let connect = service_fn(move |uri| Box::pin(connect(uri)).map_ok(TokioIo::new));
+    // With tonic's own timeout, the error would not say that the call was never sent.
+    let connect = service_fn(move |uri: Uri| {
+        let connecting = timeout(CONNECT_TIMEOUT, Box::pin(connect(uri.clone())));
+        async move {
+            let late =
+                |_| format!("no connection to {} within {CONNECT_TIMEOUT:?}", address_of(&uri));
+            connecting.await.map_err(late)?.map(TokioIo::new)
+        }
+    });
     endpoint.connect_with_connector_lazy(connect)
 }
 
@@ -91,7 +98,6 @@ pub(crate) fn uri(endpoint: &str, scheme: &str) -> Result<Uri, InvalidEndpoint> 
 pub(crate) fn tuned(endpoint: Endpoint) -> Endpoint {
     endpoint
         .tcp_nodelay(true)
-        .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX)
@@ -99,4 +105,26 @@ pub(crate) fn tuned(endpoint: Endpoint) -> Endpoint {
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use thalweg_tls::Role;
+    use thalweg_types::Outcome;
+    use tower::ServiceExt as _;
+
+    use crate::simulation::Network;
+    use crate::{Dialer, Error};
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_gets_no_connection_in_time_was_not_applied() {
+        let _silent = Network::begin(Arc::new(|_| Box::pin(std::future::pending())));
+        let channel = Dialer::default().channel("gone:9190", Role::Broker).unwrap();
+        let error = channel.oneshot(http::Request::default()).await.unwrap_err();
+        let error = Error::from(tonic::Status::from_error(Box::new(error)));
+        assert_eq!(error.outcome, Outcome::NotApplied);
+        assert_eq!(error.message, "no connection to gone:9190 within 5s");
+    }
 }

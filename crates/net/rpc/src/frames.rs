@@ -110,7 +110,7 @@ pub async fn connect_for(
         Ok(is_accepted.then(|| Connection { io, caller: None }))
     };
     let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
-    connected.map_err(|_| Error::timed_out(CONNECT_TIMEOUT))?
+    connected.map_err(|_| Error::timed_out(CONNECT_TIMEOUT).not_applied())?
 }
 
 impl Connection {
