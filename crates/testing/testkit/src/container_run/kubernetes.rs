@@ -133,7 +133,7 @@ const STEPS: [Step; 11] = [
 pub fn kubernetes(client: Client) -> Report {
     prepare();
     // The step `lost-volume` takes this broker's disk.
-    let _watch = Watch::start(&["thalweg-broker-1"]);
+    let _watch = Watch::crashes(&["thalweg-broker-1"]);
     let begun = Instant::now();
     run(&script(GUIDE, "install"));
     let up = begun.elapsed();
@@ -149,6 +149,7 @@ pub fn kubernetes(client: Client) -> Report {
 }
 
 fn take_under_load(client: Client, up: Duration, steps: &[Step]) -> Report {
+    let _watch = Watch::turns();
     run(&format!("{OPEN_TO_THE_CHECKER}thalweg topic create {TOPIC} --partitions 3"));
     let grpc = format!("{NODE}:30051").parse().expect("an address");
     let target = Target { client, kafka: format!("{NODE}:30092"), grpc };

@@ -28,7 +28,7 @@ echo "  largest controller volume $(du -sm ~/volumes/*/controller | sort -n | ta
 /// When a command fails.
 pub fn kubernetes_figures() {
     prepare();
-    let _watch = Watch::start(&[]);
+    let _watch = Watch::crashes(&[]);
     run(INSTALL);
     let at = |grpc: &str, commands: &str| {
         run(&format!(

@@ -52,7 +52,7 @@ const STEPS: [Step; 3] = [
 pub fn kubernetes_racks(client: Client) -> Report {
     prepare();
     // The step `roll-back` gives the brokers a setting with which they cannot start.
-    let _watch = Watch::start(&["thalweg-broker-"]);
+    let _watch = Watch::crashes(&["thalweg-broker-"]);
     let begun = Instant::now();
     run(AS_ARGO_CD);
     let up = begun.elapsed();
