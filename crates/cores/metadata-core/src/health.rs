@@ -97,7 +97,8 @@ impl Health {
         // A broker on probation keeps what it has. After a stall of all disks, the first to recover would otherwise get everything.
         if verdict.is_some() && symptom.is_some() {
             let others = image.live_brokers().map(|node| node.id).filter(|id| *id != broker);
-            let well: BTreeSet<_> = others.filter(|id| self.is_well(image, *id, now)).collect();
+            let well: BTreeSet<_> =
+                others.filter(|id| self.is_well(image, *id, lasted_ms, now)).collect();
             records.extend(image.relieve(broker, |id| well.contains(&id)));
         }
         records
@@ -183,14 +184,20 @@ impl Health {
         }
     }
 
-    /// Whether a broker can take over. One whose own disk has stalled lately may be about to hang as well.
-    fn is_well(&self, image: &Image, broker: NodeId, now: Moment) -> bool {
-        let observed = self.nodes.get(&broker).filter(|it| self.is_fresh(it, now));
-        let (stall_ms, lately) =
-            (self.timeout_ms / 9 * 2, Moment(now.0.saturating_sub(self.timeout_ms)));
+    /// Whether a broker can take over from one whose symptom has lasted `ill_ms`. If its own disk has stalled lately, it may be about to
+    /// hang as well. After a session timeout only a present stall counts, because a disk that stalls at times still serves.
+    fn is_well(&self, image: &Image, broker: NodeId, ill_ms: u64, now: Moment) -> bool {
+        let Some(observed) = self.nodes.get(&broker).filter(|it| self.is_fresh(it, now)) else {
+            return false;
+        };
+        let since = if ill_ms < self.timeout_ms {
+            Moment(now.0.saturating_sub(self.timeout_ms))
+        } else {
+            observed.reported_at
+        };
         image.is_healthy(broker)
-            && observed
-                .is_some_and(|it| it.symptom.is_none() && !it.disk.has_waited(stall_ms, lately))
+            && observed.symptom.is_none()
+            && !observed.disk.has_waited(self.timeout_ms / 9 * 2, since)
     }
 
     /// A few brokers without which all others reach each other. Empty if that takes more than half of them.

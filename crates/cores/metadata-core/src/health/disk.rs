@@ -79,14 +79,14 @@ impl DiskWaits {
         self.waits.iter().any(|wait| wait.seen_at >= since && wait.ms >= ms)
     }
 
-    /// Compares with the upper median of the others, so at most half of the brokers ever have a bad disk.
+    /// Compares with the upper median of the others, so each of the two comparisons blames at most half of the brokers.
     pub(super) fn symptom(
         &self,
         others: &[&Self],
         timeout_ms: u64,
         now: Moment,
     ) -> Option<Degradation> {
-        let longest_ms = self.waits.iter().map(|wait| wait.ms).max()?;
+        let longest_ms = self.longest_ms()?;
         let flushes = sorted(others.iter().filter_map(|it| it.usual_flush_ms));
         let usual = flushes.get(flushes.len().saturating_sub(1) / 2);
         // Idle disks may be as slow as this one, so beside them only a long wait counts.
@@ -94,18 +94,30 @@ impl DiskWaits {
         let window_ms = timeout_ms.saturating_mul(WINDOW_TIMEOUTS);
         let delay_ms = |disk: &Self| disk.delay_ms(allowed_ms, window_ms, now);
         let of_others = *sorted(others.iter().map(|it| delay_ms(it))).get(others.len() / 2)?;
+        // Many short stalls of other disks must not excuse one that has stopped.
+        let has_stopped = {
+            let longest = sorted(others.iter().map(|it| it.longest_ms().unwrap_or(0)));
+            let far_longer_ms = longest[others.len() / 2].saturating_mul(SHARE_FACTOR);
+            self.has_waited(far_longer_ms.max(timeout_ms / 2), now)
+        };
         let worst_ms = sorted(others.iter().map(|it| it.worst.0))[(others.len() - 1) / 2];
         let by_chance_ms =
             worst_ms.saturating_mul(SHARE_FACTOR).max(CHANCE_MS).min(window_ms / CHANCE_DIVISOR);
-        let bad_ms = (window_ms / SHARE_DIVISOR)
-            .max(by_chance_ms)
-            .max(of_others.saturating_mul(SHARE_FACTOR));
+        let bad_ms = (window_ms / SHARE_DIVISOR).max(by_chance_ms).max(if has_stopped {
+            0
+        } else {
+            of_others.saturating_mul(SHARE_FACTOR)
+        });
         let hangs = longest_ms >= timeout_ms / 2;
         (delay_ms(self) >= bad_ms).then_some(if hangs {
             Degradation::DiskHangs
         } else {
             Degradation::DiskSlow
         })
+    }
+
+    fn longest_ms(&self) -> Option<u64> {
+        self.waits.iter().map(|wait| wait.ms).max()
     }
 
     fn delay_ms(&self, allowed_ms: u64, window_ms: u64, now: Moment) -> u64 {

@@ -205,12 +205,30 @@ fn disks_that_have_their_bad_spells_in_turn_move_no_leader() {
 }
 
 #[test]
-fn a_broker_whose_disk_stalls_now_and_then_takes_nothing_over() {
+fn a_broker_whose_disk_stalls_now_and_then_takes_over_late() {
     let (mut it, hangs) = (Watched::of_brokers(3), Disk::steady(1 << 40));
     let stalls = Disk { period_ms: 9_000, ..Disk::steady(2_300) };
-    assert_eq!(it.flush_on(60_000, &[hangs, stalls, stalls]), None);
+    let took_ms = it.flush_on(60_000, &[hangs, stalls, stalls]);
+    assert!(took_ms.is_some_and(|ms| (TIMEOUT_MS..=2 * TIMEOUT_MS).contains(&ms)), "{took_ms:?}");
+    assert_eq!((it.degraded(), it.roles("t")), (vec![(1, DiskHangs)], (2, vec![2, 3])));
+}
+
+#[test]
+fn a_disk_that_hangs_hands_over_although_another_stalls_half_of_the_time() {
+    let (mut it, fast) = (Watched::of_brokers(3), Disk::steady(2));
+    let stalls = Disk { period_ms: 3_000, ..Disk::steady(1_500) };
+    assert_eq!(it.flush_on(30_000, &[stalls; 3]), None);
+    assert!(it.flush_on(12_000, &[Disk::steady(1 << 40), stalls, fast]).is_some());
     assert_eq!(it.degraded(), [(1, DiskHangs)]);
-    assert!(it.flush_on(10_000, &[hangs]).is_some());
+}
+
+#[test]
+fn a_broker_takes_nothing_over_during_a_stall_of_its_disk() {
+    let mut it = Watched::of_brokers(3);
+    it.report(60_000, &[full(), waiting(3_000), waiting(3_000)]);
+    assert_eq!((it.degraded(), it.roles("t").0), (vec![(1, DiskFull)], 1));
+    it.report(2 * BEAT_MS, &[full()]);
+    assert_eq!(it.roles("t"), (2, vec![2, 3]));
 }
 
 #[test]
