@@ -40,6 +40,8 @@ pub(super) struct DiskWaits {
     /// The wait in the last heartbeat.
     reported_ms: u64,
     usual_flush_ms: Option<u64>,
+    /// Since when every heartbeat has shown a usual flush that is long enough for a delay.
+    slow_since: Option<Moment>,
     /// The most that its waits have added up to, and when.
     worst: (u64, Moment),
 }
@@ -63,8 +65,10 @@ impl DiskWaits {
         self.waits.pop_back_if(|it| {
             has_grown && report.disk_wait_ms > now.ms_since(it.seen_at) + it.ms / 2
         });
-        let bytes = report.flush.map_or(0, |flush| flush.bytes);
-        let ms = report.disk_wait_ms.saturating_sub(bytes / BYTES_PER_MS_MIN);
+        let for_bytes_ms = report.flush.map_or(0, |flush| flush.bytes / BYTES_PER_MS_MIN);
+        let is_slow = self.usual_flush_ms.is_some_and(|ms| ms >= for_bytes_ms + DELAY_MS_MIN);
+        self.slow_since = is_slow.then(|| self.slow_since.unwrap_or(now));
+        let ms = report.disk_wait_ms.saturating_sub(for_bytes_ms);
         if ms >= DELAY_MS_MIN {
             self.waits.push_back(Wait { ms, seen_at: now });
         }
@@ -79,7 +83,7 @@ impl DiskWaits {
         self.waits.iter().any(|wait| wait.seen_at >= since && wait.ms >= ms)
     }
 
-    /// Compares with the upper median of the others, so each of the two comparisons blames at most half of the brokers.
+    /// Compares with the upper median of the others, so each comparison blames at most half of the brokers.
     pub(super) fn symptom(
         &self,
         others: &[&Self],
@@ -103,17 +107,28 @@ impl DiskWaits {
         let worst_ms = sorted(others.iter().map(|it| it.worst.0))[(others.len() - 1) / 2];
         let by_chance_ms =
             worst_ms.saturating_mul(SHARE_FACTOR).max(CHANCE_MS).min(window_ms / CHANCE_DIVISOR);
-        let bad_ms = (window_ms / SHARE_DIVISOR).max(by_chance_ms).max(if has_stopped {
+        let beyond_others_ms = if self.is_always_slow(others, timeout_ms, now) {
             0
+        } else if has_stopped {
+            by_chance_ms
         } else {
-            of_others.saturating_mul(SHARE_FACTOR)
-        });
+            by_chance_ms.max(of_others.saturating_mul(SHARE_FACTOR))
+        };
+        let bad_ms = beyond_others_ms.max(window_ms / SHARE_DIVISOR);
         let hangs = longest_ms >= timeout_ms / 2;
         (delay_ms(self) >= bad_ms).then_some(if hangs {
             Degradation::DiskHangs
         } else {
             Degradation::DiskSlow
         })
+    }
+
+    /// Whether its usual flush has been slow for a session timeout, unlike the others'. That is no chance, so their stalls do not excuse it.
+    /// Half a timeout counts for them, because disks that slow down together do not report it at the same moment.
+    fn is_always_slow(&self, others: &[&Self], timeout_ms: u64, now: Moment) -> bool {
+        let slow_ms = |disk: &Self| disk.slow_since.map_or(0, |since| now.ms_since(since));
+        let of_others = sorted(others.iter().map(|it| slow_ms(it)))[others.len() / 2];
+        slow_ms(self) >= timeout_ms && of_others < timeout_ms / 2
     }
 
     fn longest_ms(&self) -> Option<u64> {

@@ -223,6 +223,25 @@ fn a_disk_that_hangs_hands_over_although_another_stalls_half_of_the_time() {
 }
 
 #[test]
+fn a_disk_whose_every_flush_is_slow_hands_over_although_the_others_stall() {
+    let stalls = Disk { period_ms: 3_000, ..Disk::steady(1_500) };
+    for flush_ms in [400, 700, 1_300, 3_100] {
+        let mut it = Watched::of_brokers(3);
+        assert_eq!(it.flush_on(30_000, &[stalls; 3]), None);
+        let took_ms = it.flush_on(60_000, &[Disk::steady(flush_ms), stalls, stalls]);
+        assert!(took_ms.is_some_and(|ms| ms <= 15_000), "{flush_ms}: {took_ms:?}");
+        assert_eq!(it.degraded(), [(1, DiskSlow)]);
+    }
+}
+
+#[test]
+fn slow_disks_in_most_brokers_move_no_leader() {
+    let (mut it, slow) = (Watched::of_brokers(3), Disk::steady(900));
+    let disks = [slow, Disk { from_ms: 1_500, ..slow }];
+    assert_eq!((it.flush_on(90_000, &disks), it.degraded()), (None, vec![]));
+}
+
+#[test]
 fn a_broker_takes_nothing_over_during_a_stall_of_its_disk() {
     let mut it = Watched::of_brokers(3);
     it.report(60_000, &[full(), waiting(3_000), waiting(3_000)]);
