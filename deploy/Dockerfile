@@ -2,17 +2,16 @@
 #
 #   docker build -f deploy/Dockerfile -t thalweg .
 #
-# Three stages build the binary, so that third-party crates are compiled again only when a manifest changes, not with every line of our own.
-# scripts/test-dockerfile runs all stages without the compiler.
-# What runs it is a stage of its own, and the first one: scripts/lib/image puts a finished binary on it, by cutting out the
-# three stages and running the last one.
+# The build keeps its work in BuildKit's cache, so an edit compiles only the crates that depend on it. scripts/test-dockerfile checks that
+# without the compiler. What runs the binary is a stage of its own, and the first one: scripts/lib/image puts a finished binary on it, by
+# cutting out the stage that compiles.
 
 ARG RUST_IMAGE=rust:1.95-slim-bookworm
 ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian13:nonroot
 
 # ---- What runs, but for the binary -------------------------------------------------------------------------------------------------
 FROM ${RUNTIME_IMAGE} AS runtime
-ARG VERSION=0.5.0
+ARG VERSION=0.6.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Thalweg" \
       org.opencontainers.image.description="A durable, replicated, partitioned commit log that speaks Kafka's protocol and gRPC" \
@@ -41,37 +40,30 @@ HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 CMD ["/usr
 ENTRYPOINT ["/usr/local/bin/thalweg"]
 CMD ["standalone"]
 
-# ---- What decides about third-party crates: the manifests, which targets there are, and the crate that openraft needs whole ----------
-FROM ${RUST_IMAGE} AS manifests
-WORKDIR /src
-COPY Cargo.toml Cargo.lock ./
-COPY crates crates
-# Cargo names the targets, so no manifest can name a file that is missing here.
-RUN cargo metadata --no-deps --offline --format-version 1 > /metadata.json \
-    && mkdir /skeleton \
-    && cp --parents Cargo.toml Cargo.lock $(find crates -name Cargo.toml) /skeleton \
-    && for file in $(grep -o '"src_path":"/src/[^"]*' /metadata.json | cut -d / -f 3-); do \
-        mkdir -p "/skeleton/${file%/*}" && echo 'pub fn main() {}' > "/skeleton/$file"; \
-    done \
-    && cp --parents --recursive "$(find crates -type d -name base2histogram)" /skeleton
-
-# ---- Third-party crates ------------------------------------------------------------------------------------------------------------
-FROM ${RUST_IMAGE} AS dependencies
-WORKDIR /src
-RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make && rm -rf /var/lib/apt/lists/*
-COPY --from=manifests /skeleton .
-COPY .cargo .cargo
-RUN cargo build --release --locked --package thalweg
-
 # ---- The binary --------------------------------------------------------------------------------------------------------------------
-FROM dependencies AS build
-COPY Cargo.toml Cargo.lock ./
-COPY crates crates
-COPY proto proto
-# Cargo goes by times of change, and the sources may be older than the stand-ins just built.
-RUN rm -rf target/release/.fingerprint/thalweg-* \
-    && cargo build --release --locked --package thalweg \
-    && mkdir -p /out/data && strip -o /out/thalweg target/release/thalweg
+FROM ${RUST_IMAGE} AS build
+# Only BuildKit sets this argument. For the classic builder, scripts/cluster leaves out this check and the mounts.
+ARG TARGETARCH
+RUN [ -n "$TARGETARCH" ] || { echo "This build needs BuildKit. Install Docker's buildx plugin and leave DOCKER_BUILDKIT unset, or run: make up"; exit 1; }
+RUN apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev make rsync && rm -rf /var/lib/apt/lists/*
+COPY . /context
+# All clones share the cache, and their builds take turns. Each architecture has a folder in it.
+#
+# Cargo goes by times of change, and those of a clone say nothing about what the cache was built from. So the sources are kept too, and rsync
+# rewrites just the files whose content differs, which gives them the present time. The folder is dropped if the clock has gone back
+# since the last build, or for other compilers, because cargo notices no new C compiler and deletes nothing of an old Rust.
+RUN --mount=type=cache,id=thalweg-registry,sharing=locked,target=/usr/local/cargo/registry \
+    --mount=type=cache,id=thalweg-build,sharing=locked,target=/kept \
+    set -e; \
+    kept="/kept/$(uname -m)"; \
+    { rustc -vV; cc --version; } >/tmp/compilers; \
+    cmp -s /tmp/compilers "$kept/compilers" && [ -z "$(find "$kept" -newer /tmp/compilers -print -quit)" ] || rm -rf "$kept"; \
+    mkdir -p "$kept" /out/data; \
+    cp /tmp/compilers "$kept"; \
+    rsync --recursive --links --checksum --delete --exclude=/target /context/ "$kept/source"; \
+    cd "$kept/source"; \
+    cargo build --release --locked --package thalweg; \
+    strip -o /out/thalweg target/release/thalweg
 
 # ---- The image ---------------------------------------------------------------------------------------------------------------------
 FROM runtime

@@ -40,12 +40,16 @@ install_docker() {
 }
 
 # Debian 12 has only the first generation of Compose, which is no command of `docker`. The second one goes into a configuration
-# folder of the tests' own, so that the user's Docker stays as it is.
+# folder of the tests' own, so that the user's Docker stays as it is. It also takes the place of a later Compose without buildx, which
+# cannot build the image.
 require_compose() {
     local home="$root/target/clients/compose-$compose_version"
-    if docker compose version >/dev/null 2>&1; then return; fi
+    case "$(docker compose version --short 2>/dev/null)" in
+        2.* | v2.*) return ;;
+        ?*) ! docker buildx version >/dev/null 2>&1 || return 0 ;;
+    esac
     if [ ! -e "$home/cli-plugins/docker-compose" ]; then
-        command -v micromamba >/dev/null || skip "'docker compose' is missing, and so is micromamba, which would install it"
+        command -v micromamba >/dev/null || skip "'docker compose' or its buildx is missing, and so is micromamba, which would install it"
         rm -rf "$home"
         micromamba create -y -q -p "$home" -c conda-forge "docker-compose=$compose_version" >target/docker-install.log 2>&1 ||
             skip "Compose cannot be installed" target/docker-install.log
@@ -84,6 +88,8 @@ start_docker() {
         try_daemon --iptables=false --ip6tables=false --storage-driver=vfs ||
         skip "dockerd does not start" target/dockerd.log
     remove_leftovers
+    # Debian's daemon never trims what its builds keep.
+    docker builder prune --force --keep-storage 5GB >/dev/null 2>&1 || true
 }
 
 # A run that was killed leaves its clusters, and the daemon starts them again, on the ports that this run needs.
