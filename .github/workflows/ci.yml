@@ -24,38 +24,38 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
       - name: Make room for the build
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-      - id: last-release
-        uses: actions/cache/restore@v4
+      - id: old-releases
+        uses: actions/cache/restore@v6
         with:
           path: ~/thalweg-cache/releases
-          key: last-release-${{ hashFiles('scripts/build-old-releases', '.github/gate.Dockerfile') }}
+          key: old-releases-${{ hashFiles('scripts/build-old-releases', '.github/gate.Dockerfile') }}
       # The whole checkout is kept, because cargo goes by its files' times.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: |
             ~/thalweg-cache/registry
             ~/thalweg-cache/thalweg-ci
           key: gate-${{ hashFiles('.github/gate.Dockerfile') }}-${{ hashFiles('Cargo.*', 'scripts/install-test-clients', 'scripts/lib/rustc-with-lints') }}
           restore-keys: gate-${{ hashFiles('.github/gate.Dockerfile') }}-
-      - name: Build the first and the last release, for the tests of upgrades
-        run: scripts/lib/in-debian scripts/build-old-releases 0.1.0 last
+      - name: Build the earlier releases, for the tests of upgrades
+        run: scripts/lib/in-debian scripts/build-old-releases gate
       # It is saved now, so that a gate that fails does not lose it.
-      - if: steps.last-release.outputs.cache-hit != 'true'
-        uses: actions/cache/save@v4
+      - if: steps.old-releases.outputs.cache-hit != 'true'
+        uses: actions/cache/save@v6
         with:
           path: ~/thalweg-cache/releases
-          key: ${{ steps.last-release.outputs.cache-primary-key }}
+          key: ${{ steps.old-releases.outputs.cache-primary-key }}
       - name: Run the gate
         run: scripts/lib/in-debian .ci/run
       - name: Keep the logs
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: gate-logs-${{ github.run_attempt }}
           path: |
@@ -69,7 +69,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Make room for the build
@@ -77,7 +77,7 @@ jobs:
       - run: scripts/lib/in-debian make soak PARTS=simulators
       - name: Keep the logs
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: seeds-logs-${{ github.run_attempt }}
           path: |
@@ -90,10 +90,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/cache@v4
+      - uses: actions/cache@v6
         with:
           path: target/tools
           key: audit-${{ hashFiles('scripts/audit', '.github/gate.Dockerfile') }}
@@ -105,7 +105,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Make room for the build
@@ -114,13 +114,13 @@ jobs:
         run: scripts/lib/in-debian env THALWEG_TAG="$GITHUB_REF_NAME" make test-release
       - name: Keep the logs
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: release-logs-${{ github.run_attempt }}
           path: |
             target/*.log
           retention-days: 14
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-files
           path: target/release-files
@@ -136,10 +136,10 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: release-files
           path: target/release-files

@@ -8,7 +8,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - name: Install Thalweg
         env:
           THALWEG_ARCHIVE: ${{ vars.THALWEG_ARCHIVE }}
