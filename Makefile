@@ -3,11 +3,13 @@
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
 .DEFAULT_GOAL := help
-.PHONY: help build dist release run test check lint audit fix fuzz bench doc soak image up down test-cluster test-containers test-release
+.PHONY: help build dist release run test check lint audit format fix fuzz bench doc soak image up down test-cluster test-containers test-release
 
 # Hands a variable of make's command line to a script. The environment does not count, because many CI systems set names such as IMAGE.
 given = $(if $(filter command line,$(origin $(1))),$(2)='$(subst ','\'',$(or $($(1)),$(error $(1) is empty)))' )
 ready = $(call given,IMAGE,THALWEG_READY_IMAGE)$(call given,ARCHIVE,THALWEG_ARCHIVE)
+# With the wrapper of scripts/test, so that both run the same build of it.
+xtask = RUSTC_WORKSPACE_WRAPPER="$$PWD/scripts/lib/rustc-with-lints" cargo xtask
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
@@ -30,8 +32,8 @@ test: ## Run all tests, including those with real Kafka clients.
 
 check: ## Check formatting, layers, lints and docs.
 	cargo fmt --all -- --check
-	cargo xtask layers
-	cargo xtask tidy
+	$(xtask) layers
+	$(xtask) tidy
 	scripts/build-all --deny-warnings
 
 lint: ## Check what is not Rust: protobuf files, scripts, samples.
@@ -40,7 +42,10 @@ lint: ## Check what is not Rust: protobuf files, scripts, samples.
 audit: ## Check third-party crates for vulnerabilities and licences.
 	scripts/audit
 
-fix: ## Format the code and apply clippy's suggestions.
+format: ## Format the code.
+	cargo fmt --all
+
+fix: ## Also apply clippy's suggestions, which takes a build of its own.
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
