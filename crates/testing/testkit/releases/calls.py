@@ -96,6 +96,14 @@ class Server(Connection):
         expect(error, f"ListOffsets of {topic} {partition}")
         return int(offset)
 
+    def local_start(self, topic: str, partition: int) -> int:
+        """The first offset that is still on the leader's disk. ListOffsets has that question only from version 8."""
+        wanted = only(compact(topic) + only(struct.pack(">iiq", partition, -1, EARLIEST_LOCAL) + NO_TAGS) + NO_TAGS)
+        answer = self.ask(2, 8, struct.pack(">ib", -1, 0) + wanted, True)
+        _, error, _, offset, _ = answer.structs(lambda r: (r.compact(), r.structs(lambda r: r.nums("ihqqi"))))[0][1][0]
+        expect(error, f"ListOffsets of {topic} {partition}")
+        return int(offset)
+
     def fetch(self, topic: str, partition: int) -> None:
         """Fetches from offset 0, and drops the records."""
         without_session = struct.pack(">iiiibii", -1, 0, 0, 1, 0, 0, -1)

@@ -28,7 +28,8 @@ def read(archive: Path, folder: Path, program: Path, port: int, expected: list[s
         return [trials.question_of(line) for line in expected if trials.is_trial(line) and line.split()[0] in kinds]
 
     with Nodes(program, folder, archive.name, port) as nodes:
-        found = [question + trials.ANSWERED + trials.without_key(nodes, question.split()[1]) for question in questions("without-key")]
+        found = [question + trials.ANSWERED + trials.cut_short(nodes, question.split()[1]) for question in questions("cut-short")]
+        found += [question + trials.ANSWERED + trials.without_key(nodes, question.split()[1]) for question in questions("without-key")]
         nodes.start()
         clients = Clients(nodes)
         state.settle(clients, expected)

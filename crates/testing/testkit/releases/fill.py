@@ -179,6 +179,14 @@ def groups(filler: Filler) -> None:
         filler.commit("by-hand", "payments", 1, offset)
 
 
+def past_a_journal_file(filler: Filler) -> None:
+    """Makes a server that has just started write its segments. A kill then leaves their ends in a change of the checkpoint."""
+    filler.clients.produce("orders", ["after the restart"])
+    # The first checkpoint after a start is a whole one. It follows within a second.
+    time.sleep(2)
+    large(filler, "past a journal file", 1100)
+
+
 def more(filler: Filler) -> None:
     """Changes to all of the above, and members that stay in their groups."""
     codecs(filler, "second", 12)

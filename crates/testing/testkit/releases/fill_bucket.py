@@ -3,7 +3,7 @@
 import base64
 from pathlib import Path
 
-from calls import EARLIEST_LOCAL, LATEST
+from calls import LATEST
 from clients import until
 from fill import Filler
 from fill_compaction import THOUSAND_YEARS_MS
@@ -39,7 +39,7 @@ def archives(filler: Filler) -> None:
 
 def await_dropped(filler: Filler, topic: str) -> None:
     end = filler.clients.offset(topic, 0, LATEST)
-    until(f"only the bucket has {topic}", lambda: filler.clients.offset(topic, 0, EARLIEST_LOCAL) == end)
+    until(f"only the bucket has {topic}", lambda: filler.clients.at_leader(topic, 0, lambda at: at.local_start(topic, 0)) == end)
 
 
 def deleted(filler: Filler) -> None:

@@ -1,4 +1,4 @@
-"""Fills a server with a mirror topic in each state, and one that has halted for each cause."""
+"""Fills a server with a mirror topic in each state, one that has halted for each cause, and a mirror with owners of each kind."""
 
 from typing import Any, NamedTuple
 
@@ -12,6 +12,7 @@ from wire import batch, marker
 
 SOURCE = {"clusterId": "east", "topicId": "AQIDBAUGBwgJCgsMDQ4PEA"}
 SOURCE_WITHOUT_IDS = {"clusterId": "west"}
+SOURCE_WITH_OWNERS = {"clusterId": "north"}
 DRAIN, PROMOTE, FORCE = {"step": "STEP_DRAIN"}, {"step": "STEP_PROMOTE"}, {"step": "STEP_FORCE"}
 WITH_WAY_BACK = {"step": "STEP_PROMOTE_WITH_WAY_BACK"}
 HALTS = {"DIVERGED": [1, 4], "STALE": [2], "UNREADABLE": [3]}
@@ -41,9 +42,9 @@ STATES = {
 }
 
 
-def create(filler: Filler, name: str, partitions: int) -> MirrorTopic:
+def create(filler: Filler, name: str, partitions: int, source: dict[str, str] = SOURCE) -> MirrorTopic:
     """A mirror topic with a committed and an aborted transaction, a gap and an idempotent producer. Four records are committed."""
-    wanted = {"name": name, "partitionCount": partitions, "configs": {"retention.ms": "-1"}, "source": SOURCE}
+    wanted = {"name": name, "partitionCount": partitions, "configs": {"retention.ms": "-1"}, "source": source}
     filler.clients.call("Mirror", "CreateMirrors", topics=[wanted])
     until(f"{name} exists", lambda: filler.partitions(name) == partitions)
     topic = MirrorTopic(filler.clients, name)
@@ -88,3 +89,40 @@ def halted(filler: Filler) -> None:
     filler.trial(f"link {topic.name}", trials.link(filler.clients, topic.name))
     filler.trial(f"copy {topic.name}", COPIED)
     filler.trial(f"step {topic.name} STEP_DRAIN", "error POLICY_VIOLATION")
+
+
+def owners(filler: Filler) -> None:
+    """A mirror in the middle of its migration. One topic still follows, one is promoted, and one was promoted and then deleted."""
+    clients, source = filler.clients, SOURCE_WITH_OWNERS["clusterId"]
+    changes: dict[str, list[dict[str, Any]]] = {
+        "owned.there": [{"followedConfigs": {"values": {"retention.ms": "-1"}}}, {"keepsHistory": True}],
+        "owned.here": [{"followedConfigs": {}}, DRAIN, PROMOTE, {"sourceEnds": {"offsets": [12, -1, 0]}}],
+        "owned.deleted": [FORCE],
+    }
+    for name, steps in changes.items():
+        create(filler, name, 3, SOURCE_WITH_OWNERS)
+        for change in steps:
+            MirrorTopic(clients, name).alter(**change)
+    filler.delete("owned.deleted")
+
+    def own(kind: str, owner: str, **names: str) -> str:
+        entry = {"kind": f"OWNED_KIND_{kind}", **names, "owner": f"OWNER_{owner}"}
+        clients.call("Mirror", "AlterMirrors", owners=[{"sourceClusterId": source, **entry}])
+        return " ".join(entry.values())
+
+    entries = [
+        # A promotion records these by itself.
+        "OWNED_KIND_TOPIC owned.here OWNER_HERE",
+        "OWNED_KIND_TOPIC owned.deleted OWNER_HERE",
+        own("GROUP", "HERE", topic="owned.here", groupId="moved"),
+        own("GROUP", "HERE", topic="owned.there", groupId="moved"),
+        own("GROUP", "SOURCE", topic="owned.here", groupId="returned"),
+        own("OTHER_GROUPS", "SOURCE"),
+        own("RIGHTS", "HERE"),
+        own("REGISTRY", "SOURCE"),
+    ]
+    for owner in ("HERE", "UNSPECIFIED"):
+        own("GROUP", owner, topic="owned.here", groupId="forgotten")
+    filler.trial(f"owners {source}", ", ".join(sorted(entries)))
+    filler.trial("link-details owned.there", "source ends [] followed configs [('retention.ms', '-1')] keeps history True")
+    filler.trial("link-details owned.here", "source ends [12, -1, 0] followed configs [] keeps history False")

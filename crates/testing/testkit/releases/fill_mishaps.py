@@ -1,5 +1,6 @@
-"""Gives the nodes a past: a restore from a backup, or a broker with a full disk."""
+"""Gives the nodes a past: a restore from a backup, or a broker with a full disk and one with a wrong clock."""
 
+import re
 import shutil
 
 import files
@@ -11,6 +12,7 @@ from fill import Filler
 from nodes import Nodes
 
 FULL_DISK = {"THALWEG__BROKER__DISK_RESERVE_BYTES": str(2**58)}
+WRONG_CLOCK_S = 600
 # The clients begin at another broker.
 SICK = "broker-3"
 
@@ -35,15 +37,16 @@ def degraded(filler: Filler) -> None:
     clients, nodes = filler.clients, filler.clients.nodes
     metadata = nodes.folder / "controller-1/metadata"
 
-    def degrade() -> None:
-        before = files.degradations(metadata)
+    def degrade(variables: dict[str, str], fact: re.Pattern[bytes]) -> None:
+        before = files.degradations(metadata, fact)
         nodes.stop([SICK])
-        nodes.launch(SICK, variables=FULL_DISK)
-        until(f"{SICK} is degraded", lambda: files.degradations(metadata) > before)
+        nodes.launch(SICK, variables=variables)
+        until(f"{SICK} is degraded", lambda: files.degradations(metadata, fact) > before)
 
-    degrade()
+    degrade(FULL_DISK, files.DEGRADED)
     fill_security.snapshot(filler)
-    degrade()
+    degrade(FULL_DISK, files.DEGRADED)
+    degrade({"FAKETIME": f"+{int(nodes.variables['FAKETIME']) + WRONG_CLOCK_S}"}, files.CLOCK_WRONG)
     nodes.stop([SICK])
     nodes.start([SICK])
     clients.connections.clear()

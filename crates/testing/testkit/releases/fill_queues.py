@@ -10,6 +10,7 @@ HANDLED = {0: "discard", 2: "redrive", 4: "discard", 9: "discard", 10: "redrive"
 
 
 def jobs(filler: Filler) -> None:
+    filler.clients.thalweg("config", "set", "cluster", "group.share.delivery.count.limit=7")
     filler.create("jobs", 1, retention_ms=-1)
     filler.alter("group", "workers", share_auto_offset_reset="earliest", thalweg_share_order="key", thalweg_share_schedule="true")
     produce = filler.clients.produce

@@ -20,6 +20,7 @@ import fill_bucket
 import fill_compaction
 import fill_mirrors
 import fill_mishaps
+import fill_moves
 import fill_queues
 import fill_schemas
 import fill_security
@@ -50,6 +51,7 @@ STEPS = (
     fill_schemas.ids,
     fill_mirrors.states,
     fill_mirrors.halted,
+    fill_mirrors.owners,
     fill_bucket.archives,
     fill_bucket.merged,
     fill_bucket.deleted,
@@ -178,13 +180,14 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
         fill_mishaps.restored(nodes)
     filler = start()
     filler.trial("defaults", f"replicas {filler.replicas} leaders return true")
+    filler.trial("clock-jump", f"from {YEAR}")
     if nodes.is_cluster:
         filler.trial("without-key broker-2", "refused")
     steps = list(STEPS)
     if nodes.is_cluster:
         # A full disk erases the deleted topics.
         steps.remove(fill_bucket.deleted)
-        steps += [fill_mishaps.degraded, fill_bucket.deleted]
+        steps += [fill_mishaps.degraded, fill_moves.stray, fill_bucket.deleted, fill_moves.moving]
     elif has_snapshot:
         steps.append(fill_security.snapshot)
     for step in steps:
@@ -192,10 +195,13 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
     if is_killed:
         nodes.stop()
         filler = start()
+        fill.past_a_journal_file(filler)
         fill.more(filler)
         filler.create(state.UNDER_LOAD, 1, retention_ms=-1)
     fill_security.audit(filler)
     fill_transactions.left_open(filler)
+    if nodes.is_cluster:
+        filler.trial("sweep-strays", "deleted 1")
     state.settle(filler.clients, [])
     facts = list(state.facts(filler.clients))
     if is_killed:
@@ -203,6 +209,18 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
     else:
         nodes.stop_in_order()
     return facts, planned
+
+
+def checkpoint_trial(nodes: Nodes) -> str:
+    """Finds a partition whose end only a change in the checkpoint knows. A program that skips the changes or the file fails this trial."""
+    logs = min(nodes.folder.glob("*/logs"))
+    whole, _ = files.checkpoint(logs)
+    for partition in sorted(str(file.parent.relative_to(nodes.folder)) for file in logs.glob("*/partition.metadata")):
+        if any((nodes.folder / partition).glob("*.log")):
+            answers = [trials.cut_short(nodes, partition, checkpoint) for checkpoint in (None, whole, b"unreadable")]
+            if answers == ["noticed", "unnoticed", "unnoticed"]:
+                return f"cut-short {partition}{trials.ANSWERED}noticed"
+    raise Failure(f"no change in the checkpoint of {logs} has a partition's end")
 
 
 def make(program: Path, archive: Path, release: str, folder: Path, copy: Path) -> None:
@@ -215,6 +233,7 @@ def make(program: Path, archive: Path, release: str, folder: Path, copy: Path) -
     make_secrets(program, folder / "secrets", is_cluster)
     with Nodes(program, folder, name, DEFAULT_PORT, future_clock() | FIRST_USER) as nodes:
         facts, planned = live(nodes, has_snapshot, is_killed)
+    planned.append(checkpoint_trial(nodes))
     confirmed = list(files.confirm(folder, has_snapshot, is_killed))
     content = sorted(entry.name for entry in folder.iterdir() if entry.suffix != ".log")
     pack = ["tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-I", "zstd -19 --long=25", "-C", str(folder), "-cf"]

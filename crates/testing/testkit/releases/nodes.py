@@ -39,6 +39,8 @@ class Nodes:
         self.is_cluster, self.is_secured = name.startswith("cluster"), (folder / "secrets").exists()
         self.variables = {**environment(), **LEADERS_STAY, **(variables or {})}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
+        # Only while an archive is made.
+        self.has_spare_broker = False
         # A cluster and a standalone server have no port in common, so they can run at the same time.
         self.kafka, self.coordinator, self.grpc, self.http = map(self.address, (0, 12, 16, 17) if self.is_cluster else (18, 18, 19, 20))
         for address in [value for flags in self.plan().values() for flag, value in flags.items() if flag.endswith("-address")]:
@@ -68,6 +70,8 @@ class Nodes:
         for n, kafka in ((1, self.kafka), (2, at(4)), (3, at(5))):
             name = f"broker-{n}"
             plan[name] = {"data-dir": name, "kafka-address": kafka, "internal-address": at(5 + n), "http-address": at(8 + n)}
+        if self.has_spare_broker:
+            plan["broker-4"] = {"data-dir": "broker-4", "kafka-address": at(21), "internal-address": at(22), "http-address": at(23)}
         plan["coordinator"] = {"kafka-address": self.coordinator, "internal-address": at(13), "http-address": at(14)}
         if self.is_secured:
             # The command line needs it, for roles and the audit log.

@@ -12,6 +12,8 @@ from wire import Failure
 UNDER_LOAD = "under-load"
 # The records of this topic are lost in the bucket. A `losses` trial checks that the server knows it.
 DAMAGED = "damaged"
+# This topic is moving off a broker that is down, and a throttle keeps its new replica out of sync. A `finish-move` trial waits for it.
+MOVING = "moving"
 READERS = 4
 
 MECHANISMS = {1: "SCRAM-SHA-256", 2: "SCRAM-SHA-512"}
@@ -27,7 +29,12 @@ def settle(clients: Clients, expected: list[str]) -> None:
 
     def unsettled() -> list[str]:
         brokers, _, topics = clients.metadata()
-        return [f"{t.name} {p.number}" for t in topics for p in t.partitions if p.leader not in brokers or p.in_sync != p.replicas]
+        return [
+            f"{t.name} {p.number}"
+            for t in topics
+            for p in t.partitions
+            if p.leader not in brokers or (p.in_sync != p.replicas and t.name != MOVING)
+        ]
 
     try:
         until("every partition has a leader and all replicas in sync", lambda: not unsettled())
@@ -56,7 +63,7 @@ def logs(clients: Clients) -> Iterator[str]:
     of_all = server.configs(4, "")
     for key, value in of_all:
         yield f"config of all brokers: {key}={value}"
-    for node in sorted({node for topic in topics for partition in topic.partitions for node in partition.replicas}):
+    for node in sorted({node for topic in topics if topic.name != MOVING for partition in topic.partitions for node in partition.replicas}):
         for key, value in clients.server(brokers[node]).configs(4, str(node)):
             if (key, value) not in of_all:
                 yield f"config of broker {node}: {key}={value}"

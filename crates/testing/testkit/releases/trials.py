@@ -3,18 +3,23 @@
 import hashlib
 import json
 import shutil
+import subprocess
+import tempfile
+import time
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 
 from calls import LATEST, Producer, Refused, Server
 from clients import CallRefused, Clients, summary, until
 from copier import MirrorTopic
-from nodes import FIRST_USER, Nodes
+from nodes import FIRST_USER, PATIENCE_S, Nodes, environment
 from wire import Failure, Login, LoginRefused, batch
 
 ANSWERED = " answered "
 AUDIT = "__audit"
+THROTTLE = "leader.replication.throttled.rate"
 TIMESTAMP = 1_700_000_000_000
 
 
@@ -137,6 +142,20 @@ def link(clients: Clients, topic: str) -> str:
     return " ".join(words + [f"{halt['cause']}={halt['partitions']} {halt['reason']!r}" for halt in found.get("halts", [])])
 
 
+def link_details(clients: Clients, topic: str) -> str:
+    """Gives what release 0.5.0 has added to that."""
+    found = MirrorTopic(clients, topic).link
+    ends, configs = found.get("sourceEnds", {}).get("offsets", []), found.get("followedConfigs")
+    followed = None if configs is None else sorted(configs.get("values", {}).items())
+    return f"source ends {[int(end) for end in ends]} followed configs {followed} keeps history {found.get('keepsHistory', False)}"
+
+
+def owners(clients: Clients, source: str) -> str:
+    """Gives which side owns what, for the mirrors of that source."""
+    found = [it for it in clients.call("Mirror", "DescribeMirrors").get("owners", []) if it["sourceClusterId"] == source]
+    return ", ".join(sorted(" ".join(it[field] for field in ("kind", "topic", "groupId", "owner") if it.get(field)) for it in found))
+
+
 def copy(clients: Clients, topic: str) -> str:
     """Appends a record as the copier."""
     return f"end {MirrorTopic(clients, topic).append(batch(-1, -1, -1, [b'copied by a later release'], TIMESTAMP))}"
@@ -180,6 +199,65 @@ def defaults(clients: Clients) -> str:
     return f"replicas {replicas()} leaders return {configs['auto.leader.rebalance.enable']}"
 
 
+def balance(clients: Clients) -> str:
+    """Asks whether the controller moves replicas by itself, and which brokers it is emptying."""
+    found = clients.call("Admin", "DescribeBalance")
+    leaving = [broker["nodeId"] for broker in found["brokers"] if broker.get("decommissioning")]
+    return f"automatic {found.get('automatic', False)} decommissioning {leaving}"
+
+
+def await_removal(clients: Clients, broker: str) -> str:
+    """Waits until the controller has ended the decommission of a broker."""
+    until(f"broker {broker} is gone", lambda: all(it["nodeId"] != int(broker) for it in clients.call("Admin", "DescribeCluster")["nodes"]))
+    return "unregistered"
+
+
+def moves(clients: Clients) -> str:
+    """Lists the reassignments in progress."""
+    found = clients.call("Admin", "ListReassignments").get("reassignments", [])
+    words = (
+        f"{it['partition']['topic']} {it['partition'].get('partition', 0)} adding {it['adding']} removing {sorted(it['removing'])}"
+        for it in found
+    )
+    return ", ".join(words) or "none"
+
+
+def finish_move(clients: Clients, topic: str) -> str:
+    """Lifts the throttle and waits for the end of all moves. Gives the topic's replicas and records then."""
+
+    def replicas() -> list[int]:
+        return next(it.partitions[0].replicas for it in clients.metadata().topics if it.name == topic)
+
+    before = replicas()
+    clients.thalweg("config", "unset", "cluster", THROTTLE)
+    until("the moves have ended", lambda: moves(clients) == "none" and replicas() != before)
+    clients.offset(topic, 0, LATEST)
+    return f"replicas {replicas()} {summary(clients.records(topic, 0))}"
+
+
+def clock_jump(clients: Clients) -> str:
+    """Gives the year from which the clocks have jumped to the present. Only the time that the controllers have stored can tell it."""
+
+    def jump_ms() -> int:
+        return int(clients.call("Admin", "DescribeQuorum").get("clocks", {}).get("jumpMs", 0))
+
+    until("the active controller knows of a jump", lambda: jump_ms() != 0)
+    # The stored time may be in the first second of its year, so a day is added.
+    return f"from {time.gmtime(time.time() - jump_ms() / 1000 + 86_400).tm_year}"
+
+
+def sweep_strays(clients: Clients) -> str:
+    """Ends both grace periods, and waits until the stray replicas are deleted. It erases the deleted topics too, so it comes last."""
+
+    def count() -> int:
+        return sum(broker.get("strayCount", 0) for broker in clients.call("Admin", "DescribeStorage")["brokers"])
+
+    before = count()
+    clients.thalweg("config", "set", "cluster", "thalweg.clock.jump.grace.ms=0", "thalweg.delete.grace.ms=0")
+    until("the strays are deleted", lambda: count() == 0)
+    return f"deleted {before}"
+
+
 def restore_topic(clients: Clients, topic: str, group: str) -> str:
     """Restores a deleted topic. Gives the group's offset, and the records."""
     clients.thalweg("topic", "restore", topic)
@@ -218,6 +296,22 @@ def without_key(nodes: Nodes, name: str) -> str:
     return "refused"
 
 
+def cut_short(nodes: Nodes, partition: str, checkpoint: bytes | None = None) -> str:
+    """Empties the newest segment in a copy of that folder, and has `thalweg log verify` judge it, before any node has started.
+
+    A server that cannot read a checkpoint scans its logs and serves the same records. But only the checkpoint can tell of this loss.
+    """
+    folder = nodes.folder / partition
+    with tempfile.TemporaryDirectory() as logs:
+        copied = Path(shutil.copytree(folder, Path(logs, folder.name)))
+        shutil.copy(folder.with_name("storage.meta"), logs)
+        Path(logs, "checkpoint").write_bytes(folder.with_name("checkpoint").read_bytes() if checkpoint is None else checkpoint)
+        max(copied.glob("*.log")).write_bytes(b"")
+        command = [str(nodes.program), "log", "verify", str(copied)]
+        status = subprocess.run(command, capture_output=True, timeout=PATIENCE_S, env=environment(), check=False).returncode
+    return {0: "unnoticed", 1: "noticed"}.get(status, f"exit code {status}")
+
+
 TRIALS: dict[str, Callable[..., str]] = {
     "duplicate": duplicate,
     "login": login,
@@ -233,11 +327,19 @@ TRIALS: dict[str, Callable[..., str]] = {
     "register": register,
     "write": write,
     "link": link,
+    "link-details": link_details,
+    "owners": owners,
     "copy": copy,
     "write-back": write_back,
     "step": step,
     "redrive": redrive,
     "losses": losses,
     "defaults": defaults,
+    "balance": balance,
+    "await-removal": await_removal,
+    "moves": moves,
+    "finish-move": finish_move,
+    "clock-jump": clock_jump,
+    "sweep-strays": sweep_strays,
     "restore-topic": restore_topic,
 }
