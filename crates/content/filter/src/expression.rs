@@ -129,9 +129,8 @@ impl Expression {
             timestamp_ms: record.timestamp.0.into(),
             budget: LoopBudget::default(),
         };
-        let parent = &self.functions;
-        let scope =
-            Context::Child { parent, variables: Default::default(), resolver: Some(&variables) };
+        let mut scope = self.functions.new_inner_scope();
+        scope.set_variable_resolver(&variables);
         self.patterns.begin_record();
         let result = Value::resolve_val(&self.tree, &scope);
         if variables.budget.spent.get().is_some() || self.patterns.is_spent() {

@@ -17,8 +17,8 @@ use openraft::errors::{
 };
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use thalweg_proto::internal::raft::v1 as proto;
@@ -156,24 +156,21 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Connection<T> {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let mut request = request;
-        let rest_count = cut_to_size(&mut request.entries);
+        cut_to_size(&mut request.entries);
         // The library's own deadline is only long enough for a heartbeat.
         let deadline = option.soft_ttl() + transfer_time(&request.entries);
-        let last = request.entries.last().map(|entry| entry.log_id);
+        let previous = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         let request = convert::append_entries_request(self.envelope(), request);
         let response = self
             .transport
             .append_entries(&self.target, request, deadline)
             .await
             .map_err(|error| self.failed(RPCTypes::AppendEntries, deadline, error))?;
-        match convert::append_entries_response(response).map_err(|error| unreadable(&error))? {
-            AppendEntriesResponse::Success if rest_count > 0 => {
-                Ok(AppendEntriesResponse::PartialSuccess(last))
-            }
-            answer => Ok(answer),
-        }
+        convert::append_entries_response(response, previous, last)
+            .map_err(|error| unreadable(&error))
     }
 
     async fn vote(
@@ -242,15 +239,15 @@ impl<T: Transport> RaftNetworkV2<TypeConfig> for Connection<T> {
     }
 }
 
-/// Leaves what goes into one message: at least one entry, which alone fits, since proposals are bounded. Returns how many did not go.
-fn cut_to_size(entries: &mut Vec<Entry>) -> usize {
+/// Leaves what goes into one message: at least one entry, which alone fits, since proposals are bounded. The library sends the rest again.
+fn cut_to_size(entries: &mut Vec<Entry>) {
     let mut size_bytes = 0;
     let fitting = entries.iter().take_while(|entry| {
         size_bytes += facts_bytes(entry);
         size_bytes <= ENTRIES_BYTES_MAX
     });
-    let count = fitting.count().max(1).min(entries.len());
-    entries.drain(count..).count()
+    let count = fitting.count().max(1);
+    entries.truncate(count);
 }
 
 fn transfer_time(entries: &[Entry]) -> Duration {

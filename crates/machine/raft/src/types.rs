@@ -22,11 +22,11 @@ pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type Membership = openraft::Membership<u64, Peer>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Peer>;
-pub(crate) type Payload = openraft::EntryPayload<Facts, u64, Peer>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type Payload = openraft::EntryPayload<Facts, Membership>;
 pub(crate) type Entry = openraft::Entry<LeaderId, Payload>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Peer>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, Peer, crate::snapshot::SnapshotFile>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, crate::snapshot::SnapshotFile>;
 
 /// Facts that commit and apply together.
 #[derive(Clone, PartialEq, Eq)]

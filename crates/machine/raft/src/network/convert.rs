@@ -4,7 +4,7 @@
 //! Incoming requests are checked for that first.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use thalweg_proto::internal::raft::v1 as proto;
@@ -56,13 +56,16 @@ pub(super) fn vote_request(
         envelope: Some(envelope),
         vote: Some(vote_to_proto(&request.vote)),
         last_log_id: optional_log_id_to_proto(request.last_log_id.as_ref()),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transferred_from: request.leadership_transfer_from.as_ref().map(vote_to_proto),
     }
 }
 
-/// A candidate's vote: nobody has granted it yet.
+/// A candidate's vote: nobody has granted it yet. A candidate of release 0.5.0 does not say which leader has handed over to it, so that is
+/// taken to be the one that this member follows with `own_vote`.
 pub(crate) fn read_vote_request(
     request: &proto::VoteRequest,
+    own_vote: Vote,
 ) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let candidate = vote(request.vote.as_ref())?;
     if candidate.committed {
@@ -72,8 +75,10 @@ pub(crate) fn read_vote_request(
         ));
     }
     let last_log_id = optional_log_id_from_proto(request.last_log_id.as_ref());
-    let leadership_transfer = request.leadership_transfer;
-    Ok(VoteRequest { vote: candidate, last_log_id, leadership_transfer })
+    let named = request.transferred_from.as_ref().map(vote_from_proto);
+    let leadership_transfer_from =
+        named.or_else(|| request.leadership_transfer.then_some(own_vote));
+    Ok(VoteRequest { vote: candidate, last_log_id, leadership_transfer_from })
 }
 
 pub(crate) fn write_vote_response(response: &VoteResponse<TypeConfig>) -> proto::VoteResponse {
@@ -140,18 +145,17 @@ pub(crate) fn read_append_entries(
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
+/// The library takes all entries of a request or none, so success need not say how many.
 pub(crate) fn write_append_response(
-    response: AppendEntriesResponse<TypeConfig>,
+    result: AppendResult<TypeConfig>,
 ) -> proto::AppendEntriesResponse {
     use proto::append_entries_response as answer;
-    let result = match response {
-        AppendEntriesResponse::Success => answer::Result::Success(answer::Success {}),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            let last = optional_log_id_to_proto(last.as_ref());
-            answer::Result::PartialSuccess(answer::PartialSuccess { last })
+    let result = match result {
+        Ok(_) => answer::Result::Success(answer::Success {}),
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => {
+            answer::Result::Conflict(answer::Conflict {})
         }
-        AppendEntriesResponse::Conflict => answer::Result::Conflict(answer::Conflict {}),
-        AppendEntriesResponse::HigherVote(vote) => {
+        Err(AppendError::HigherVote(vote)) => {
             let vote = Some(vote_to_proto(&vote));
             answer::Result::HigherVote(answer::HigherVote { vote })
         }
@@ -159,19 +163,20 @@ pub(crate) fn write_append_response(
     proto::AppendEntriesResponse { result: Some(result), clock_ms: None }
 }
 
+/// The answer to a request whose entries follow `previous` and end with `last`.
 pub(super) fn append_entries_response(
     response: proto::AppendEntriesResponse,
-) -> Result<AppendEntriesResponse<TypeConfig>, CodecError> {
+    previous: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<TypeConfig>, CodecError> {
     use proto::append_entries_response::Result as Answer;
     Ok(match required("result of an append", response.result)? {
-        Answer::Success(_) => AppendEntriesResponse::Success,
-        Answer::PartialSuccess(partial) => {
-            AppendEntriesResponse::PartialSuccess(optional_log_id_from_proto(partial.last.as_ref()))
+        Answer::Success(_) => Ok(last),
+        Answer::Conflict(_) => {
+            let log_id = required("entry before a conflicting append", previous)?;
+            Err(AppendError::Conflict { log_id, hint: None })
         }
-        Answer::Conflict(_) => AppendEntriesResponse::Conflict,
-        Answer::HigherVote(higher) => {
-            AppendEntriesResponse::HigherVote(vote(higher.vote.as_ref())?)
-        }
+        Answer::HigherVote(higher) => Err(AppendError::HigherVote(vote(higher.vote.as_ref())?)),
     })
 }
 
@@ -275,4 +280,23 @@ pub(super) fn snapshot_response(
     response: &proto::InstallSnapshotResponse,
 ) -> Result<SnapshotResponse<TypeConfig>, CodecError> {
     Ok(SnapshotResponse::new(vote(response.vote.as_ref())?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hand_over_names_its_leader_unless_it_comes_from_release_0_5_0() {
+        let (former, own) = (Vote::new_committed(1, 1), Vote::new_committed(2, 2));
+        let mut asked = VoteRequest::<TypeConfig>::new(Vote::new(3, 3), None);
+        let read = |sent: &_| read_vote_request(sent, own).unwrap().leadership_transfer_from;
+        assert_eq!(read(&vote_request(proto::Envelope::default(), &asked)), None);
+
+        asked.leadership_transfer_from = Some(former);
+        let sent = vote_request(proto::Envelope::default(), &asked);
+
+        assert_eq!(read(&sent), Some(former));
+        assert_eq!(read(&proto::VoteRequest { transferred_from: None, ..sent }), Some(own));
+    }
 }

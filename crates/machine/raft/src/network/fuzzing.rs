@@ -6,6 +6,7 @@ use thalweg_proto::internal::raft::v1::install_snapshot_request::Start;
 
 use super::convert;
 use crate::codec;
+use crate::types::Vote;
 
 /// Understands, or refuses, the answer to the call of this number, or behind those the call itself.
 pub(crate) fn answer(call: u8, message: Bytes) {
@@ -17,7 +18,7 @@ pub(crate) fn answer(call: u8, message: Bytes) {
         }
         1 => {
             if let Ok(answer) = codec::decode::<proto::AppendEntriesResponse>("answer", message) {
-                let _ = convert::append_entries_response(answer);
+                let _ = convert::append_entries_response(answer, None, None);
             }
         }
         2 => {
@@ -27,7 +28,7 @@ pub(crate) fn answer(call: u8, message: Bytes) {
         }
         4 => {
             if let Ok(request) = codec::decode::<proto::VoteRequest>("request", message) {
-                let _ = convert::read_vote_request(&request);
+                let _ = convert::read_vote_request(&request, Vote::new(1, 1));
             }
         }
         5 => {

@@ -9,9 +9,10 @@ use openraft::errors::{
 };
 use openraft::metrics::WaitError;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use openraft::type_config::alias::ErrorSourceOf;
 use openraft::{ChangeMembers, Instant as _, Raft, RaftMetrics, ReadPolicy};
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_types::{LogIndex, NodeId};
@@ -75,7 +76,7 @@ pub(super) trait Engine: Send + Sync {
     fn append_entries(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> BoxFuture<'_, Result<AppendEntriesResponse<TypeConfig>, PeerError>>;
+    ) -> BoxFuture<'_, Result<AppendResult<TypeConfig>, PeerError>>;
     fn vote(
         &self,
         request: VoteRequest<TypeConfig>,
@@ -297,7 +298,7 @@ impl<M: StateMachine, T: Transport> Engine for Running<M, T> {
     fn append_entries(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> BoxFuture<'_, Result<AppendEntriesResponse<TypeConfig>, PeerError>> {
+    ) -> BoxFuture<'_, Result<AppendResult<TypeConfig>, PeerError>> {
         Box::pin(async move {
             let appended = self.raft.append_entries(request).await;
             self.bound_log().await;
@@ -348,7 +349,9 @@ fn stopped(error: &dyn std::fmt::Display) -> PeerError {
     PeerError::Stopped(error.to_string())
 }
 
-fn refused_change(error: &ChangeMembershipError<crate::types::LeaderId, u64>) -> ChangeError {
+fn refused_change(
+    error: &ChangeMembershipError<crate::types::LeaderId, u64, ErrorSourceOf<TypeConfig>>,
+) -> ChangeError {
     match error {
         ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_) => {
             ChangeError::UnderWay

@@ -100,7 +100,7 @@ impl Quorum {
         request: &proto::VoteRequest,
     ) -> Result<openraft::raft::VoteRequest<crate::types::TypeConfig>, PeerError> {
         let source = self.check(request.envelope.as_ref())?;
-        let request = convert::read_vote_request(request)?;
+        let request = convert::read_vote_request(request, self.metrics.borrow_watched().vote)?;
         let candidate = request.vote.leader_id.node_id;
         if candidate != source.node_id {
             let cause = format!(

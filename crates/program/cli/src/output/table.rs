@@ -40,7 +40,7 @@ fn fitted(heading: &[&str], rows: &[Vec<String>], width: usize) -> String {
 
 fn first_columns(heading: &[&str], rows: &[Vec<String>], count: usize) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+    table.load_style(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
     table.set_header(heading.iter().take(count).map(|name| name.to_uppercase()));
     table.add_rows(rows.iter().map(|row| row.iter().take(count).map(|cell| escaped(cell))));
     for column in table.column_iter_mut() {

@@ -80,7 +80,7 @@ pub(super) fn snapshot_file_seeds() -> Seeds {
 pub(super) fn answer_seeds() -> Seeds {
     let vote = proto::Vote { term: 2, node_id: 1, committed: true };
     let log_id = proto::LogId { term: 2, node_id: 1, index: 9 };
-    use proto::append_entries_response::{HigherVote, PartialSuccess, Result as Appended};
+    use proto::append_entries_response::{Conflict, HigherVote, Result as Appended};
     use proto::transfer_leader_response::{LogNotFlushed, Result as Transferred, VoteChanged};
     let voted = proto::VoteResponse { vote: Some(vote), granted: true, last_log_id: Some(log_id) };
     let appended = |result| {
@@ -91,7 +91,7 @@ pub(super) fn answer_seeds() -> Seeds {
     let installed = proto::InstallSnapshotResponse { vote: Some(vote) };
     let answers: [(u8, Vec<u8>); 6] = [
         (0, voted.encode_to_vec()),
-        (1, appended(Appended::PartialSuccess(PartialSuccess { last: Some(log_id) }))),
+        (1, appended(Appended::Conflict(Conflict {}))),
         (1, appended(Appended::HigherVote(HigherVote { vote: Some(vote) }))),
         (
             2,

@@ -125,7 +125,6 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ("kafka-codec", &[Crate("proto"), External(WIRES)]),
     ("schema", &[AnyWorkspaceCrate]),
     ("invariants", &[Anything]),
-    ("base2histogram", &[Anything]),
     ("client-core", &[Any(Floor::Cores)]),
     ("env", &[Any(Floor::Cores), Crate("proto")]),
     (

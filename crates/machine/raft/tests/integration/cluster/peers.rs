@@ -46,6 +46,7 @@ async fn messages_for_or_from_another_disk_are_refused() {
         vote: vote(1, false),
         last_log_id: Some(proto::LogId { term: 1 << 40, node_id: 1, index: 1 << 40 }),
         leadership_transfer: true,
+        transferred_from: None,
     };
 
     let refused = two.serve_vote(request(envelope(&source, &wiped(&target)))).await.unwrap_err();
