@@ -1,6 +1,8 @@
 //! Every way to install and start the program in docs/guides/install.md, run outside the checkout.
 //! scripts/test-release runs those that need the files of `make release`.
 
+mod gate;
+
 use std::fs;
 use std::time::Duration;
 
@@ -9,10 +11,24 @@ use thalweg_testkit::documents::{Shell, read, repository, script};
 const PAGE: &str = "docs/guides/install.md";
 
 /// Puts the archive of `make dist` into the shell's directory.
+///
+/// A shell's time limit is for scripts that wait, but compressing the program is seconds of pure computing, which a busy machine stretches
+/// without bound. So this gzip only stores. The test of a used clone, whose program is tiny, runs the real one.
 fn pack(shell: &Shell) {
     let dist = repository().join("scripts/dist");
     let variables = [("DIST", dist.as_os_str()), ("THALWEG_BINARY", shell.program().as_os_str())];
-    shell.run(r#"umask 077; "$DIST" "$PWD""#, &variables);
+    let commands = r#"
+        umask 077
+        mkdir storing
+        install /dev/stdin storing/gzip <<'END'
+#!/usr/bin/env python3
+import gzip, shutil, sys
+with gzip.open(sys.stdout.buffer, "wb", compresslevel=0) as stored:
+    shutil.copyfileobj(sys.stdin.buffer, stored)
+END
+        command -v python3 || rm storing/gzip
+        PATH="$PWD/storing:$PATH" "$DIST" "$PWD""#;
+    shell.run(commands, &variables);
 }
 
 #[test]
@@ -50,18 +66,30 @@ fn the_archive_installs_a_program_that_serves_with_completions_and_licence() {
 }
 
 #[test]
-fn the_archive_has_nothing_that_a_sample_has_left_in_the_clone() {
+fn the_archive_has_nothing_that_a_user_has_left_in_the_clone() {
     let Some(shell) = Shell::open("the archive of a used clone") else { return };
+    // The first copy has only what the archive takes from this checkout, which may be a used one itself.
     let trial = r#"
-        (cd "$CLONE" && cp -RL --parents scripts docs proto deploy/{*.yaml,mirror,observability,systemd} LICENSE compose.yaml README.md "$OLDPWD")
         echo 'echo thalweg 0.0.1' >program && chmod +x program
-        pack() { tar -tf "$(scripts/lib/archive program any ./program "$1")"; }
-        pack clean >before
-        grep docs/samples/compose/secure.yaml before
-        for file in compose/secrets/app.password compose/.env python/__pycache__/a.pyc typescript/node_modules/a/b.js; do
-            install -D program "docs/samples/$file"
-        done
-        pack used | diff before - >&2"#;
+        tar -xf "$("$CLONE/scripts/lib/archive" "$PWD/program" any "$PWD/program" "$PWD/first")" --strip-components=4
+        install -D -t scripts/lib "$CLONE/scripts/lib/archive"
+        install -D -t deploy/systemd "$CLONE"/deploy/systemd/{standalone.toml,sysusers.conf,thalweg{@,-mirror}.service}
+        tar -tf first/*.tar.gz >expected
+        grep docs/samples/compose/secure.yaml expected
+        is_as_expected() { tar -tf "$(scripts/lib/archive program any ./program "$1")" | diff expected - >&2; }
+        leave() { for file; do install -D program "$file"; done; }
+        git init --quiet
+        git add --force .
+
+        leave docs/samples/{compose/{secrets/app.password,.env,app.env},python/{__pycache__/a.pyc,.venv/a.py,venv/a.py,key.pem}} \
+            docs/samples/{typescript/{node_modules/a/b.js,credentials.json},go/produce/produce,testing/testcontainers-java/target/a.md} \
+            docs/{.README.md.swp,README.md.orig} deploy/{mine.yaml,mirror/mirror.toml,observability/admin.password}
+        mv .git aside
+        is_as_expected without-git
+
+        mv aside .git
+        leave NOTES.md docs/draft.md docs/samples/python/mine.py proto/mine.proto deploy/systemd/mine.service
+        is_as_expected with-git"#;
     shell.run(trial, &[("CLONE", repository().as_os_str())]);
 }
 
@@ -199,7 +227,7 @@ fn the_command_of_the_copiers_unit_copies_and_exits_as_the_unit_expects() {
     assert!(printed.contains("hangup: 129 thalweg: stopped by SIGHUP"), "{printed}");
 }
 
-/// It compiles as `make run` does, because optimising is slow and does not depend on where the sources come from.
+/// It compiles without optimisation, because optimising is slow and does not depend on where the sources come from.
 /// `THALWEG_INSTALL_TARGET_DIR` names a target directory that has the third-party crates already.
 #[test]
 #[ignore = "compiles the last commit; part of make soak PARTS=builds"]
@@ -211,7 +239,7 @@ fn cargo_installs_a_program_that_serves() {
         unset RUSTC_WORKSPACE_WRAPPER CARGO_TARGET_DIR
         [ -z "${THALWEG_INSTALL_TARGET_DIR:-}" ] || export CARGO_TARGET_DIR="$THALWEG_INSTALL_TARGET_DIR"
         export CARGO_INSTALL_ROOT="$PWD" PATH="$PWD/bin:$PATH"
-        cargo() { command cargo "$@" --profile demo; }
+        cargo() { command cargo "$@" --profile dev; }
     "#;
 
     let commands = [prepare, &script(PAGE, "cargo"), &script(PAGE, "standalone")].concat();
