@@ -18,6 +18,7 @@ use thalweg_types::LogIndex;
 
 use crate::kv::{AppliedState, KvError, KvHandle, PendingEntries};
 use crate::machine::{KvChange, Position, StateMachine};
+use crate::runtime;
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore};
 use crate::types::{Entry, LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
@@ -205,7 +206,7 @@ async fn on_blocking_thread<T: Send + 'static>(
         let _critical = Critical::enter("a metadata snapshot");
         work()
     };
-    match tokio::task::spawn_blocking(work).await {
+    match runtime::on_blocking_thread(work).await {
         Ok(Err(SnapshotError::Io { source, .. })) if is_out_of_space(&source) => Err(source),
         Ok(result) => result.map_err(io::Error::other),
         Err(error) => Err(io::Error::other(error)),

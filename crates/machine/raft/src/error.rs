@@ -33,13 +33,13 @@ pub enum StartError {
     )]
     StateLost { dir: PathBuf, purged: u64, found: String },
 
-    /// The stored state knows entries that the log does not: the log was replaced or lost.
+    /// The snapshot or the stored state proves that the log once held more: it was replaced or lost.
     #[error(
-        "the stored state has applied log index {applied}, but the log ends at {last}: the log was \
-         lost or replaced, so this node must not vote. Restore {dir} from a copy of this node's \
-         disk, or move it away and let the node join again as a new member with a new node id"
+        "this node has applied log index {applied}, but its log {found}: the log was lost or \
+         replaced, so this node must not vote. Restore {dir} from a copy of this node's disk, or \
+         move it away and let the node join again as a new member with a new node id"
     )]
-    LogLost { dir: PathBuf, applied: u64, last: String },
+    LogLost { dir: PathBuf, applied: u64, found: String },
 
     /// The directory has been a voter's, but its log is gone.
     #[error(

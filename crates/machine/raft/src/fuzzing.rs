@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use thalweg_env::fs::{Fs, OpenMode, SimFs};
+use thalweg_env::fs::{Fs, OpenMode, SimFs, read_whole};
 use thalweg_proto::internal::raft::v1 as proto;
 use thalweg_storage::frame;
 
@@ -54,8 +54,7 @@ pub fn log_file_sample() -> Vec<u8> {
 pub fn snapshot_file(input: &[u8]) {
     let Some((mode, input)) = input.split_first() else { return };
     let bytes = if mode & 1 == 1 { frames(snapshot::GENERATION, input) } else { input.to_vec() };
-    let name = format!("{:020}-{:020}-{:020}.snapshot", 3, 1, 7);
-    let fs = disk(&[(&name, &bytes)]);
+    let fs = disk(&[(&snapshot_name(), &bytes)]);
     let dir = Path::new(DIR);
     let store = SnapshotStore::open(Arc::new(fs.clone()), dir).expect("the disk is sound");
     let Some((meta, file)) = store.current() else { return };
@@ -69,17 +68,21 @@ pub fn snapshot_file(input: &[u8]) {
 /// A sound snapshot of a few entries.
 pub fn snapshot_file_sample() -> Vec<u8> {
     let fs = disk(&[]);
-    let store = SnapshotStore::open(Arc::new(fs), Path::new(DIR)).expect("the disk is sound");
+    let store =
+        SnapshotStore::open(Arc::new(fs.clone()), Path::new(DIR)).expect("the disk is sound");
     let entries: Entries = (0..5_u8)
         .map(|number| (Bytes::from(vec![number; 3]), Bytes::from(vec![number; 20])))
         .collect();
     let last = proto::LogId { term: 3, node_id: 1, index: 7 };
     let applied =
         AppliedState { last: Some(codec::log_id_from_proto(&last)), ..AppliedState::default() };
-    let file = store.write(&applied, &entries).expect("the disk is sound");
-    let mut bytes = vec![0; usize::try_from(file.size_bytes()).expect("small")];
-    file.read_exact_at(&mut bytes, 0).expect("it was just written");
-    bytes
+    store.write(&applied, &entries).expect("the disk is sound");
+    let path = Path::new(DIR).join(snapshot_name());
+    read_whole(&fs, &path, u64::MAX).ok().flatten().expect("it was just written")
+}
+
+fn snapshot_name() -> String {
+    format!("{:020}-{:020}-{:020}.snapshot", 3, 1, 7)
 }
 
 /// What another member answers, or asks: the first byte chooses the call.

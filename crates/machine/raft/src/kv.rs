@@ -7,21 +7,26 @@
 mod guarded;
 mod memory;
 mod mirrored;
+mod simulated;
 mod sled_store;
 mod thread;
 
 #[cfg(test)]
 mod conformance;
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use thalweg_env::fs::{EntryKind, Fs, is_out_of_space, remove_dir_all};
 
 pub(crate) use guarded::{AppliedState, Digest, Entries, GuardedKv};
 pub use memory::MemoryKv;
 pub use sled_store::SledKv;
 pub(crate) use thread::{KvHandle, KvThread, PendingEntries, start};
 
+use self::mirrored::MirroredKv;
+use self::simulated::SimulatedKv;
 use crate::machine::KvChange;
 
 /// An ordered, rebuildable key-value store with a mark that records the log position of its contents.
@@ -52,7 +57,9 @@ pub enum KvKind {
     /// On disk, beside the log.
     #[default]
     Sled,
-    /// In memory: rebuilt from snapshot and log at every start. For simulation and tests.
+    /// On a simulated disk, where it outlives a crash as sled would.
+    Simulated,
+    /// In memory: rebuilt from snapshot and log at every start.
     Memory,
 }
 
@@ -71,28 +78,34 @@ pub enum KvError {
     Stopped,
 }
 
+impl KvError {
+    fn of_io(path: &Path, error: &io::Error) -> Self {
+        if is_out_of_space(error) {
+            return Self::NoSpace;
+        }
+        Self::Io { path: path.to_owned(), cause: error.to_string() }
+    }
+}
+
 /// Opens the store of that kind, in `dir` if it needs one.
-pub(crate) fn open(kind: KvKind, dir: &std::path::Path) -> Result<Box<dyn MetaKv>, KvError> {
+pub(crate) fn open(kind: KvKind, fs: &dyn Fs, dir: &Path) -> Result<Box<dyn MetaKv>, KvError> {
     Ok(match kind {
-        KvKind::Sled => Box::new(mirrored::MirroredKv::over(SledKv::open(dir))?),
+        KvKind::Sled => Box::new(MirroredKv::over(SledKv::open(dir))?),
+        KvKind::Simulated => Box::new(MirroredKv::over(SimulatedKv::open(fs, dir))?),
         KvKind::Memory => Box::new(MemoryKv::default()),
     })
 }
 
-/// Moves damaged state aside for an operator to inspect, replacing any state that was moved aside earlier.
-pub(crate) fn set_aside(kind: KvKind, dir: &std::path::Path) -> Result<(), KvError> {
-    if kind == KvKind::Memory {
-        return Ok(());
-    }
+/// Moves unusable state aside for an operator to inspect, replacing any state that was moved aside earlier.
+pub(crate) fn set_aside(fs: &dyn Fs, dir: &Path) -> Result<(), KvError> {
     let target = dir.with_extension("damaged");
-    let io_error =
-        |error: std::io::Error| KvError::Io { path: target.clone(), cause: error.to_string() };
-    match std::fs::remove_dir_all(&target) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(io_error(error)),
-        _ => {}
-    }
-    match std::fs::rename(dir, &target) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(io_error(error)),
-        _ => Ok(()),
-    }
+    let moved = || {
+        match fs.kind(&target)? {
+            Some(EntryKind::File) => fs.remove_file(&target)?,
+            Some(_) => remove_dir_all(fs, &target)?,
+            None => {}
+        }
+        fs.kind(dir)?.map_or(Ok(()), |_| fs.rename(dir, &target))
+    };
+    moved().map_err(|error| KvError::of_io(&target, &error))
 }

@@ -10,7 +10,7 @@
 //! | topic | modules |
 //! |---|---|
 //! | forming a quorum | `quorum::form` |
-//! | conditions for voting | `quorum::serve`, `quorum::open` |
+//! | conditions for voting | `quorum::serve`, `quorum::open`, `quorum::state` |
 //! | restored disks | `quorum::contradiction` |
 
 mod apply;
@@ -33,7 +33,7 @@ mod types;
 pub use error::{Contradicted, PeerError, ProposeError, ReadError, StartError};
 pub use identity::{Identity, read as identity_at};
 pub use kv::{KvError, KvKind, MemoryKv, MetaKv, SledKv};
-pub use log::LogCounters;
+pub use log::{LogCounters, SimulatedDisk};
 pub use machine::{CorruptState, KvChange, Position, StateMachine};
 pub use network::{Member, NoPeers, Transport, TransportError};
 pub use quorum::{

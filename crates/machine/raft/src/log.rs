@@ -30,9 +30,9 @@ use tokio::sync::oneshot;
 use self::contents::Contents;
 pub(crate) use self::contents::Relief;
 use self::files::{Files, Recovered};
-pub use self::flusher::LogCounters;
 pub(crate) use self::flusher::LogWriter;
 use self::flusher::{Done, Flusher, Job, Jobs};
+pub use self::flusher::{LogCounters, SimulatedDisk};
 use self::record::{Record, Summary};
 use crate::codec::entry_to_proto;
 use crate::error::StartError;
@@ -62,21 +62,21 @@ pub(crate) struct LogExtent {
 
 impl LogStore {
     /// Opens the log in `dir`, which exists, and recovers it. `file_bytes_max` is where a file is closed and another begun; the lock
-    /// is held until the last byte is written. Inline, everything is written in the caller's thread, for simulations.
+    /// is held until the last byte is written. With a simulated disk, a task writes in place of a thread.
     pub(crate) fn open(
         fs: Arc<dyn Fs>,
         dir: &Path,
         file_bytes_max: u64,
         ballast: Ballast,
         lock: Box<dyn DirLock>,
-        is_inline: bool,
+        simulated_disk: Option<Arc<dyn SimulatedDisk>>,
     ) -> Result<OpenedLog, StartError> {
         let Recovered { files, contents } = Files::open(fs, dir)?;
         let counters = Arc::new(LogCounters::default());
         let summary = Summary::of(&contents);
         let flusher = Flusher::new(files, summary, file_bytes_max, ballast, counters.clone());
-        let (jobs, writer) = if is_inline {
-            flusher.inline(lock)
+        let (jobs, writer) = if let Some(disk) = simulated_disk {
+            flusher.simulate(lock, disk)
         } else {
             flusher.start(lock).map_err(StartError::io("start the writer thread for", dir))?
         };

@@ -10,6 +10,7 @@ mod engine;
 mod form;
 mod open;
 mod serve;
+mod state;
 
 pub use change::{ChangeError, MemberState, QuorumState};
 pub use form::Voter;
@@ -36,9 +37,10 @@ use self::engine::{Engine, Metrics};
 use crate::apply::Progress;
 use crate::error::{Contradicted, ProposeError, ReadError, StartError};
 use crate::kv::{KvHandle, KvKind, KvThread};
-use crate::log::{LogCounters, LogWriter};
+use crate::log::{LogCounters, LogWriter, SimulatedDisk};
 use crate::machine::StateMachine;
 use crate::network::{Member, Network, NoPeers, Transport};
+use crate::runtime::on_blocking_thread;
 use crate::snapshot::SnapshotStore;
 use crate::types::{Facts, Peer, TypeConfig};
 
@@ -75,7 +77,7 @@ const PURGE_BATCH_ENTRIES: u64 = 256;
 pub struct QuorumOptions {
     /// The member's own directory; created if missing.
     pub dir: PathBuf,
-    /// Where log and snapshots live. With a simulated one, choose [`KvKind::Memory`].
+    /// Where log and snapshots live. With a simulated one, choose [`KvKind::Simulated`].
     pub fs: Arc<dyn Fs>,
     pub node_id: NodeId,
     /// Identity that the disk gets if it has none yet; random, and not zero.
@@ -99,9 +101,8 @@ pub struct QuorumOptions {
     pub heartbeat_interval: Duration,
     /// A leader that is not heard of for this long, or up to twice as long, is replaced.
     pub election_timeout: Duration,
-    /// Disks are written in the caller's thread and not in threads of their own: in a simulation, where nothing may happen beside it.
-    /// Needs a simulated disk and [`KvKind::Memory`].
-    pub is_simulated: bool,
+    /// In a simulation, where no other thread may run, a task writes the log and asks this how long each flush takes.
+    pub simulated_disk: Option<Arc<dyn SimulatedDisk>>,
 }
 
 impl QuorumOptions {
@@ -121,7 +122,7 @@ impl QuorumOptions {
             log_bytes_max: LOG_BYTES_MAX,
             heartbeat_interval: HEARTBEAT_INTERVAL,
             election_timeout: ELECTION_TIMEOUT,
-            is_simulated: thalweg_env::simulation::is_on(),
+            simulated_disk: None,
         }
     }
 
@@ -212,13 +213,9 @@ impl Quorum {
         let node_id = options.voter_id()?;
         let config = config(&options)?;
         let opening = options.clone();
-        let opened = if options.is_simulated {
-            self::open::open(&opening, machine)?
-        } else {
-            tokio::task::spawn_blocking(move || self::open::open(&opening, machine))
-                .await
-                .map_err(|error| engine_error(&error))??
-        };
+        let opened = on_blocking_thread(move || self::open::open(&opening, machine))
+            .await
+            .map_err(|error| engine_error(&error))??;
         let (endpoint, fingerprint) = (options.endpoint, options.fingerprint);
         let peer = Peer { dir_id: opened.dir_id, endpoint, fingerprint };
         let own = Member { node_id, peer };

@@ -10,8 +10,16 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use thalweg_env::simulation;
 use thalweg_panics::critical;
+use tokio::task::JoinError;
 
 type Tokio = openraft_rt_tokio::TokioRuntime;
+
+/// Runs work that waits for the disk. A simulation has no other thread, and its disk never blocks.
+pub(crate) async fn on_blocking_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    if simulation::is_on() { Ok(work()) } else { tokio::task::spawn_blocking(work).await }
+}
 
 /// See the module.
 #[derive(Debug)]

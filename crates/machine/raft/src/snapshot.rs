@@ -22,6 +22,7 @@ use thalweg_types::LogIndex;
 
 use crate::codec::{self, CodecError, snapshot_header_from_proto, snapshot_header_to_proto};
 use crate::kv::{AppliedState, Digest, Entries};
+use crate::runtime::on_blocking_thread;
 use crate::types::SnapshotMeta;
 
 /// Version of the file's layout. A newer one is refused.
@@ -272,9 +273,12 @@ impl SnapshotFile {
         self.size_bytes
     }
 
-    /// Fills the buffer with the file's bytes at `position`, for sending it on.
-    pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
-        self.file.read_exact_at(buffer, position)
+    /// Reads up to `bytes_max` at `position`, for sending the file on. The piece is empty at its end.
+    pub async fn piece(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
+        let left = usize::try_from(self.size_bytes.saturating_sub(position)).unwrap_or(usize::MAX);
+        let (file, mut piece) = (Arc::clone(&self.file), BytesMut::zeroed(left.min(bytes_max)));
+        let read = move || file.read_exact_at(&mut piece, position).map(|()| piece.freeze());
+        on_blocking_thread(read).await?
     }
 
     /// Reads and checks the whole snapshot.

@@ -47,7 +47,7 @@ struct Guard {
 impl StoreBuilder<TypeConfig, LogStore, Applier<Pairs>, Guard> for Builder {
     async fn build(&self) -> Result<(Guard, LogStore, Applier<Pairs>), StorageError<TypeConfig>> {
         let (dir, path, fs): (_, PathBuf, Arc<dyn Fs>) = match self.kv {
-            KvKind::Memory => {
+            KvKind::Memory | KvKind::Simulated => {
                 // Two members of one test must not have the same directory.
                 let number = self.built.fetch_add(1, Ordering::Relaxed);
                 (None, format!("/quorum-{number}").into(), Arc::new(SimFs::new(1)))

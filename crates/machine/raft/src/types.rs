@@ -69,3 +69,8 @@ pub struct Peer {
     /// Of its certificate; `None` while none is known.
     pub fingerprint: Option<[u8; 32]>,
 }
+
+/// The index that follows `last`.
+pub(crate) fn end_of(last: Option<LogId>) -> u64 {
+    last.map_or(0, |last| last.index.saturating_add(1))
+}

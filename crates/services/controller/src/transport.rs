@@ -7,8 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{Stream, StreamExt as _, stream};
 use parking_lot::Mutex;
 use thalweg_metadata_core::ClockOwner;
 use thalweg_metadata_feed::Feed;
@@ -19,7 +18,6 @@ use thalweg_proto::internal::raft::v1::raft_client::RaftClient;
 use thalweg_raft::{Member, SnapshotFile, Transport, TransportError};
 use thalweg_rpc::{Dialer, Error as RpcError, Role};
 use thalweg_types::ErrorCode;
-use tokio::sync::mpsc;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
@@ -30,9 +28,6 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * thalweg_raft::PROPOSAL_BYTES_MAX
 
 /// Bytes of a snapshot in one message.
 const PIECE_BYTES: usize = 256 * 1024;
-
-/// Pieces read ahead of the receiver.
-const PIECES_READY_MAX: usize = 4;
 
 /// Channels to all voters. Cheap to clone; clones share the connections.
 #[derive(Debug, Clone)]
@@ -129,13 +124,10 @@ impl Transport for GrpcTransport {
         deadline: Duration,
     ) -> Result<proto::InstallSnapshotResponse, TransportError> {
         let mut client = self.client(&target.peer.endpoint)?;
-        let (sender, receiver) = mpsc::channel(PIECES_READY_MAX);
-        // This thread ends with the call, which drops the receiver.
-        tokio::task::spawn_blocking(move || send_pieces(start, &file, &sender));
-        let pieces = stream::unfold(receiver, |mut receiver| async {
-            receiver.recv().await.map(|message| (message, receiver))
-        });
-        within(deadline, client.install_snapshot(timed(pieces, deadline))).await
+        let messages = stream::iter([Message::Start(start)]).chain(pieces(file));
+        let requests =
+            messages.map(|message| proto::InstallSnapshotRequest { message: Some(message) });
+        within(deadline, client.install_snapshot(timed(requests, deadline))).await
     }
 
     async fn identify(
@@ -149,40 +141,15 @@ impl Transport for GrpcTransport {
 }
 
 /// A read error ends the stream early, and the receiver refuses the incomplete snapshot.
-fn send_pieces(
-    start: Start,
-    file: &SnapshotFile,
-    sender: &mpsc::Sender<proto::InstallSnapshotRequest>,
-) {
-    let message = |message| proto::InstallSnapshotRequest { message: Some(message) };
-    if sender.blocking_send(message(Message::Start(start))).is_err() {
-        return;
-    }
-    let mut position = 0;
-    while position < file.size_bytes() {
-        match read_piece(file, position) {
-            Ok(piece) => {
-                position += piece.len() as u64;
-                if sender.blocking_send(message(Message::Piece(piece))).is_err() {
-                    return;
-                }
-            }
-            Err(error) => {
-                tracing::error!(
-                    %error,
-                    "cannot read the metadata snapshot to send to another controller"
-                );
-                return;
-            }
-        }
-    }
-}
-
-fn read_piece(file: &SnapshotFile, position: u64) -> std::io::Result<Bytes> {
-    let left = usize::try_from(file.size_bytes() - position).unwrap_or(usize::MAX);
-    let mut piece = BytesMut::zeroed(left.min(PIECE_BYTES));
-    file.read_exact_at(&mut piece, position)?;
-    Ok(piece.freeze())
+fn pieces(file: SnapshotFile) -> impl Stream<Item = Message> {
+    stream::unfold((file, 0), |(file, position)| async move {
+        let read = file.piece(position, PIECE_BYTES).await.inspect_err(|error| {
+            tracing::error!(%error, "cannot read the metadata snapshot to send to another controller");
+        });
+        let piece = read.ok().filter(|piece| !piece.is_empty())?;
+        let next = position + piece.len() as u64;
+        Some((Message::Piece(piece), (file, next)))
+    })
 }
 
 fn timed<T>(message: T, deadline: Duration) -> Request<T> {

@@ -155,8 +155,8 @@ fn add_machines(
         let (disk, seen) = (disk(controllers::name(id), None), seen.clone());
         sim.host(controllers::name(id), move || {
             let (feeds, trace) = (Arc::clone(&seen.feeds), seen.trace.clone());
-            let life =
-                controllers::live(id, disk.clone(), timing, feeds, trace, seen.wrong_clock.clone());
+            let (clock, delays) = (seen.wrong_clock.clone(), Arc::clone(&seen.flush_delays));
+            let life = controllers::live(id, disk.clone(), timing, feeds, trace, clock, delays);
             unless_powerless(disk.clone(), life)
         });
     }

@@ -14,7 +14,9 @@ use thalweg_rpc::{Routes, Server, ServerOptions};
 use thalweg_types::NodeId;
 
 use crate::clock::WrongClock;
+use crate::disk::FlushDelays;
 use crate::network;
+use crate::stalls::ControllerDisk;
 use crate::trace::Trace;
 
 /// How many vote.
@@ -48,6 +50,7 @@ pub(crate) async fn live(
     feeds: Feeds,
     trace: Trace,
     wrong_clock: WrongClock,
+    delays: FlushDelays,
 ) -> turmoil::Result {
     let endpoints = endpoints();
     let voters: Vec<_> = (1..)
@@ -61,7 +64,12 @@ pub(crate) async fn live(
         .one_of(node_id, endpoint, voters);
     options.session_timeout = timing.session.unwrap_or(options.session_timeout);
     options.return_timeout = timing.returning.unwrap_or(options.return_timeout);
-    options.quorum.kv = KvKind::Memory;
+    options.quorum.kv = KvKind::Simulated;
+    options.quorum.simulated_disk = Some(Arc::new(ControllerDisk { host: name(id), delays }));
+    // Small, so that a controller that was away for some seconds gets a snapshot, and crashes meet snapshots and purges.
+    options.quorum.snapshot_after_entries = 25;
+    options.quorum.entries_kept = 5;
+    options.quorum.log_file_bytes_max = 8 << 10;
     options.clock = wrong_clock.clock_of(&name(id));
     let handle = Controller::start(options).await?;
     feeds.lock().insert(name(id), handle.feed());

@@ -154,7 +154,7 @@ async fn scrub_forever(dir: Arc<LogDir>) {
 }
 
 /// How long the disk takes this time.
-fn patience() -> Duration {
+pub(crate) fn patience() -> Duration {
     let drawn = simulation::entropy();
     let (kind, within) = (drawn % 256, drawn >> 32);
     Duration::from_micros(match kind {

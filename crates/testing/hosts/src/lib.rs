@@ -13,7 +13,7 @@
 //! life, so the program below has its own `getrandom` and runs one seed. [`Report::trace`] has every outcome, every fault and how far every
 //! host had got when; a test holds two runs against each other. Real time is still seen by the HTTP/2 library, which forgets reset streams by it.
 //!
-//! Not here: the gateways' listeners, and snapshots of the quorum's log, which are written on other threads.
+//! Not here: the gateways' listeners.
 
 mod brokers;
 mod checks;
@@ -36,6 +36,7 @@ mod report;
 mod restore;
 mod rot;
 mod run;
+mod stalls;
 mod table;
 mod topics;
 mod trace;

@@ -23,7 +23,7 @@ struct Arguments {
     #[arg(long)]
     quorum: bool,
     /// A bug to plant in the services, by its name.
-    #[arg(long, value_parser = bug, conflicts_with = "quorum")]
+    #[arg(long, value_parser = bug)]
     bug: Option<Mutant>,
     /// A broker's disk is copied, and put back later.
     #[arg(long, conflicts_with = "quorum")]
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     let Arguments { seed, quorum, bug, restore, tiered, lasting, trace } = Arguments::parse();
     CHANCE.store(seed, Ordering::Relaxed);
     let variant = Variant { restores: restore, tiered_storage: tiered, lasting };
-    let report = if quorum { run_quorum(seed) } else { run_cluster(seed, bug, variant) };
+    let report = if quorum { run_quorum(seed, bug) } else { run_cluster(seed, bug, variant) };
     if trace {
         report.trace.iter().for_each(|line| println!("{line}"));
     }

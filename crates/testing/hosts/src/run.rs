@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use thalweg_env::fs::SimFs;
 use thalweg_env::simulation::Simulation;
+use thalweg_invariants::{Mutant, Plant};
 use thalweg_metadata_core::Image;
 use thalweg_rpc::simulation::Network;
 use turmoil::{Builder, Sim};
@@ -12,8 +13,11 @@ use turmoil::{Builder, Sim};
 use crate::client::{self, CLIENT, NODE, Shared, WORK_TIME};
 use crate::clock::WrongClock;
 use crate::controllers::{self, CONTROLLERS, Feeds, Timing, name};
+use crate::disk::FlushDelays;
 use crate::nemesis::{Machine, Nemesis};
+use crate::panics::{self, Panics};
 use crate::report::{Ended, Report};
+use crate::stalls::Stalls;
 use crate::trace::Trace;
 use crate::{checks, network};
 
@@ -49,17 +53,19 @@ pub(crate) async fn unless_powerless(
     }
 }
 
-/// Runs a seed of the quorum.
-pub fn run_quorum(seed: u64) -> Report {
+/// Runs a seed of the quorum, with a bug planted or without.
+pub fn run_quorum(seed: u64, bug: Option<Mutant>) -> Report {
+    let _plant = bug.map(Plant::new);
     let _simulation = Simulation::begin(seed);
     let _network = Network::begin(network::dial());
     let (trace, history, feeds) = (Trace::default(), Shared::default(), Feeds::default());
-    let mut machines = Vec::new();
+    let _panics = Panics::heard();
+    let (mut machines, delays) = (Vec::new(), FlushDelays::default());
     let mut sim = simulation(seed);
     for id in 1..=CONTROLLERS {
         let disk = SimFs::new(seed.wrapping_add(id));
         machines.push(Machine { name: name(id), disk: Some(disk.clone()), stop: None });
-        let (feeds, trace) = (Arc::clone(&feeds), trace.clone());
+        let (feeds, trace, delays) = (Arc::clone(&feeds), trace.clone(), Arc::clone(&delays));
         sim.host(name(id), move || {
             let (disk, feeds, trace) = (disk.clone(), Arc::clone(&feeds), trace.clone());
             let life = controllers::live(
@@ -69,6 +75,7 @@ pub fn run_quorum(seed: u64) -> Report {
                 feeds,
                 trace,
                 WrongClock::default(),
+                Arc::clone(&delays),
             );
             unless_powerless(disk, life)
         });
@@ -78,7 +85,9 @@ pub fn run_quorum(seed: u64) -> Report {
     sim.client(CLIENT, client::create_topics(Arc::clone(&history), trace.clone()));
     let clients = vec![NODE.to_owned(), CLIENT.to_owned()];
     let mut nemesis = Nemesis::new(seed, machines, clients, trace.clone());
-    let violation = drive(&mut sim, &mut nemesis, &trace, (&history, &feeds)).err();
+    let violation =
+        drive(&mut sim, (&mut nemesis, Stalls::new(seed, &delays)), &trace, (&history, &feeds))
+            .err();
     let simulated = sim.elapsed();
     drop(sim);
     let history = history.lock();
@@ -91,7 +100,7 @@ pub fn run_quorum(seed: u64) -> Report {
 
 fn drive(
     sim: &mut Sim<'_>,
-    nemesis: &mut Nemesis,
+    (nemesis, mut stalls): (&mut Nemesis, Stalls),
     trace: &Trace,
     (history, feeds): (&Shared, &Feeds),
 ) -> Result<(), String> {
@@ -100,11 +109,16 @@ fn drive(
     loop {
         let is_over = sim.step().map_err(|error| format!("a host ended: {error}"))?;
         let now = sim.elapsed();
+        if let Some(panic) = panics::first() {
+            return Err(panic);
+        }
         if now < WORK_TIME {
             nemesis.act(sim);
+            stalls.act(now, trace);
         } else if !has_healed {
             has_healed = true;
             nemesis.heal(sim);
+            stalls.heal();
         }
         if now >= noted + NOTE_EVERY {
             noted = now;

@@ -50,9 +50,9 @@ macro_rules! catalogue {
                 (Self::M101..=Self::M102).contains(&self)
             }
 
-            /// Whether it is a bug of the log dir, which only simulations with real log dirs find.
+            /// Whether it is a bug of a broker's or a controller's files, which only simulations with the real ones find.
             pub fn is_of_storage(self) -> bool {
-                matches!(self, Self::M36 | Self::M44)
+                matches!(self, Self::M36 | Self::M44 | Self::M105)
             }
 
             pub fn name(self) -> &'static str {
@@ -172,6 +172,7 @@ catalogue! {
     M102 "The planner gives replicas to a degraded broker, because its load is low.",
     M103 "A node goes by its own clock.",
     M104 "The active controller takes its own clock for the cluster's time.",
+    M105 "A controller takes a stored state that is ahead of its log for a lost log.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

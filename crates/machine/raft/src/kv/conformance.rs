@@ -1,7 +1,10 @@
 //! What every [`MetaKv`] promises, run over each of them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use proptest::prelude::*;
+use thalweg_env::fs::{RealFs, SimFs};
 
 use super::*;
 
@@ -27,9 +30,9 @@ fn entries(pairs: &[(&str, &str)]) -> Vec<(Bytes, Bytes)> {
 
 /// Runs one test over an empty store of every kind.
 fn over_every_store(test: impl Fn(&dyn MetaKv)) {
-    for kind in [KvKind::Memory, KvKind::Sled] {
+    for kind in [KvKind::Memory, KvKind::Simulated, KvKind::Sled] {
         let dir = tempfile::tempdir().unwrap();
-        let kv = open(kind, &dir.path().join("state")).unwrap();
+        let kv = open(kind, &RealFs, &dir.path().join("state")).unwrap();
         test(kv.as_ref());
     }
 }
@@ -119,6 +122,38 @@ fn the_durable_store_finds_everything_after_a_flush_and_a_restart() {
 
     assert_eq!(kv.scan().unwrap(), entries(&[("a", "1")]));
     assert_eq!(kv.mark().unwrap(), Some(mark("one")));
+}
+
+#[test]
+fn a_crash_leaves_the_simulated_store_after_any_batch_since_its_flush() {
+    let (mut after_kills, mut after_power_cuts) = (BTreeSet::new(), BTreeSet::new());
+    for seed in 0..200 {
+        let disk = SimFs::new(seed);
+        let reopen = || open(KvKind::Simulated, &disk, Path::new("/state")).unwrap();
+        let kv = reopen();
+        for batch in 1..=4 {
+            let changes = [put(&batch.to_string(), &"value".repeat(1000))];
+            kv.write(&changes, &Bytes::from(format!("{batch} of {seed}"))).unwrap();
+            if batch == 1 {
+                kv.flush().unwrap();
+            }
+        }
+        let found = if seed % 2 == 0 {
+            disk.restart_after_kill();
+            &mut after_kills
+        } else {
+            disk.restart_after_power_cut();
+            &mut after_power_cuts
+        };
+
+        let kv = reopen();
+
+        let count = kv.scan().unwrap().len();
+        assert_eq!(kv.mark().unwrap().unwrap(), format!("{count} of {seed}"));
+        found.insert(count);
+    }
+    assert_eq!(after_kills, BTreeSet::from([1, 2, 3, 4]));
+    assert_eq!(after_power_cuts, after_kills);
 }
 
 #[test]

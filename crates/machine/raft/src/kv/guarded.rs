@@ -13,7 +13,7 @@ use thalweg_types::LogIndex;
 use super::{KvError, MetaKv};
 use crate::codec;
 use crate::machine::KvChange;
-use crate::types::{LogId, SnapshotMeta, StoredMembership};
+use crate::types::{LogId, SnapshotMeta, StoredMembership, end_of};
 
 /// The last applied entry, its leader, and the membership at that point.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -51,6 +51,8 @@ pub(crate) struct GuardedKv {
     kv: Box<dyn MetaKv>,
     applied: AppliedState,
     digest: Digest,
+    /// The applied entries below this index are flushed in the log.
+    flushed_end: u64,
 }
 
 /// Keys with their values, in order of key.
@@ -80,10 +82,10 @@ impl GuardedKv {
     /// Reads everything and checks it. The entries are returned because the state machine is loaded from them.
     pub(crate) fn load(kv: Box<dyn MetaKv>) -> Result<(Self, Entries), KvError> {
         let entries = kv.scan()?;
-        let (applied, digest) = match kv.mark()? {
+        let (applied, digest, flushed_end) = match kv.mark()? {
             Some(mark) => decode_mark(mark)?,
             // A replacement that was cut short leaves entries without a mark: the digest tells.
-            None => (AppliedState::default(), Digest::default()),
+            None => (AppliedState::default(), Digest::default(), 0),
         };
         if Digest::of(&entries) != digest {
             let cause = format!(
@@ -93,11 +95,20 @@ impl GuardedKv {
             );
             return Err(KvError::Damaged(cause));
         }
-        Ok((Self { kv, applied, digest }, entries))
+        Ok((Self { kv, applied, digest, flushed_end }, entries))
     }
 
     pub(crate) fn applied(&self) -> &AppliedState {
         &self.applied
+    }
+
+    pub(crate) fn flushed_end(&self) -> u64 {
+        self.flushed_end
+    }
+
+    /// The next batch will record that the log is flushed below this index.
+    pub(crate) fn set_flushed_end(&mut self, flushed_end: u64) {
+        self.flushed_end = flushed_end;
     }
 
     /// Applies the changes in order and remembers that they bring the state to `applied`.
@@ -107,7 +118,7 @@ impl GuardedKv {
         applied: AppliedState,
     ) -> Result<(), KvError> {
         let digest = self.digest_after(changes)?;
-        self.kv.write(changes, &encode_mark(&applied, digest))?;
+        self.kv.write(changes, &encode_mark(&applied, digest, self.flushed_end))?;
         self.applied = applied;
         self.digest = digest;
         Ok(())
@@ -119,7 +130,7 @@ impl GuardedKv {
         applied: AppliedState,
     ) -> Result<(), KvError> {
         let digest = Digest::of(entries);
-        self.kv.replace_all(entries, &encode_mark(&applied, digest))?;
+        self.kv.replace_all(entries, &encode_mark(&applied, digest, self.flushed_end))?;
         self.applied = applied;
         self.digest = digest;
         Ok(())
@@ -182,18 +193,20 @@ fn entry_checksum(key: &[u8], value: &[u8]) -> u64 {
     checksum.finalize()
 }
 
-fn encode_mark(applied: &AppliedState, digest: Digest) -> Bytes {
+fn encode_mark(applied: &AppliedState, digest: Digest, flushed_end: u64) -> Bytes {
     let mark = proto::Applied {
         last: codec::optional_log_id_to_proto(applied.last.as_ref()),
         membership: Some(codec::stored_membership_to_proto(&applied.membership)),
         digest: digest.sum,
         entry_count: digest.entry_count,
         epoch: applied.epoch.0,
+        // Entries that are not applied yet may still be truncated.
+        flushed_end: flushed_end.min(end_of(applied.last)),
     };
     Bytes::from(mark.encode_to_vec())
 }
 
-fn decode_mark(mark: Bytes) -> Result<(AppliedState, Digest), KvError> {
+fn decode_mark(mark: Bytes) -> Result<(AppliedState, Digest, u64), KvError> {
     let damaged = |error: codec::CodecError| KvError::Damaged(error.to_string());
     let mark: proto::Applied = codec::decode("applied-state marker", mark).map_err(damaged)?;
     let applied = AppliedState {
@@ -202,5 +215,5 @@ fn decode_mark(mark: Bytes) -> Result<(AppliedState, Digest), KvError> {
             .map_err(damaged)?,
         epoch: LogIndex(mark.epoch),
     };
-    Ok((applied, Digest { sum: mark.digest, entry_count: mark.entry_count }))
+    Ok((applied, Digest { sum: mark.digest, entry_count: mark.entry_count }, mark.flushed_end))
 }

@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_env::fs::is_out_of_space;
 
 use super::{KvError, MetaKv};
 use crate::machine::KvChange;
@@ -127,7 +126,7 @@ impl MetaKv for SledKv {
         let db_file = self.path.join("db");
         File::open(&db_file)
             .and_then(|file| file.sync_data())
-            .map_err(|error| io_error(&db_file, &error))
+            .map_err(|error| KvError::of_io(&db_file, &error))
     }
 }
 
@@ -152,17 +151,12 @@ fn prefixed(key: &[u8]) -> Vec<u8> {
 fn guard<T>(path: &Path, call: impl FnOnce() -> sled::Result<T>) -> Result<T, KvError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),
-        Ok(Err(sled::Error::Io(error))) if !reports_damage(&error) => Err(io_error(path, &error)),
+        Ok(Err(sled::Error::Io(error))) if !reports_damage(&error) => {
+            Err(KvError::of_io(path, &error))
+        }
         Ok(Err(error)) => Err(KvError::Damaged(error.to_string())),
         Err(_) => Err(KvError::Damaged("the store panicked while reading its files".to_owned())),
     }
-}
-
-fn io_error(path: &Path, error: &std::io::Error) -> KvError {
-    if is_out_of_space(error) {
-        return KvError::NoSpace;
-    }
-    KvError::Io { path: path.to_owned(), cause: error.to_string() }
 }
 
 /// sled reports files it cannot make sense of as I/O errors of these kinds; a database that is open elsewhere is not damaged.

@@ -9,11 +9,13 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use thalweg_env::simulation;
 use thalweg_panics::Critical;
 use tokio::sync::{mpsc, oneshot};
 
 use super::guarded::{AppliedState, Entries};
 use super::{GuardedKv, KvError};
+use crate::log::LogCounters;
 use crate::machine::KvChange;
 
 /// Batches that may wait for the disk before applying waits too. A batch holds what one round of applying changed.
@@ -50,13 +52,13 @@ enum Job {
     Close,
 }
 
-/// Starts the thread, or a task for a store that never blocks. It ends when closed, or when every handle is gone.
-pub(crate) fn start(kv: GuardedKv, is_simulated: bool) -> io::Result<(KvHandle, KvThread)> {
+/// Starts the thread, or in a simulation a task. It ends when closed, or when every handle is gone.
+pub(crate) fn start(kv: GuardedKv, log: Arc<LogCounters>) -> io::Result<(KvHandle, KvThread)> {
     let (jobs, mut waiting) = mpsc::channel(BATCHES_WAITING_MAX);
     let failure = Arc::new(Mutex::new(None));
     let handle = KvHandle { jobs: jobs.clone(), failure: failure.clone() };
-    let mut owner = Owner { kv, failure };
-    let ends = if is_simulated {
+    let mut owner = Owner { kv, failure, log };
+    let ends = if simulation::is_on() {
         Ends::Task(tokio::spawn(async move {
             while waiting.recv().await.is_some_and(|job| owner.carry_out(job)) {}
             owner.close();
@@ -132,13 +134,15 @@ impl KvThread {
 
 struct Owner {
     kv: GuardedKv,
+    log: Arc<LogCounters>,
     failure: Arc<Mutex<Option<KvError>>>,
 }
 
 impl Owner {
     /// Says whether to go on.
     fn carry_out(&mut self, job: Job) -> bool {
-        let Self { kv, failure } = self;
+        let Self { kv, failure, log } = self;
+        kv.set_flushed_end(log.flushed_end());
         let failed = failure.lock().clone();
         match job {
             Job::Write { changes, applied } => {

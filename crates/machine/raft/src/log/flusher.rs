@@ -10,6 +10,7 @@
 //! given back, and a full disk is no damage. The first write or flush that fails otherwise is final. What is on disk is not known after it, and
 //! trying again would prove nothing; every job from then on is refused, until a restart reads the files again.
 
+use std::fmt::Debug;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,12 +18,14 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SendError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use thalweg_env::fs::{Ballast, DirLock, is_out_of_space};
 use thalweg_panics::Critical;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::time::{sleep, timeout};
 
 use super::files::Files;
 use super::record::{Record, Summary};
+use crate::types::end_of;
 
 /// A group is closed at this size, so that a flush stays short and the group's buffer small.
 const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -57,6 +60,7 @@ pub struct LogCounters {
     flush_count: AtomicU64,
     record_count: AtomicU64,
     seal_count: AtomicU64,
+    flushed_end: AtomicU64,
     has_failed: AtomicBool,
 }
 
@@ -69,6 +73,11 @@ impl LogCounters {
     /// Votes, entries, truncations and purges made durable.
     pub fn record_count(&self) -> u64 {
         self.record_count.load(Ordering::Relaxed)
+    }
+
+    /// The index that follows the last entry on disk.
+    pub(crate) fn flushed_end(&self) -> u64 {
+        self.flushed_end.load(Ordering::Acquire)
     }
 
     /// Whether the log takes nothing more until a restart.
@@ -88,14 +97,13 @@ impl LogCounters {
 #[derive(Clone)]
 pub(super) enum Jobs {
     Thread(Sender<Order>),
-    /// `None` once closed.
-    Inline(Arc<Mutex<Option<Inline>>>),
+    Task(UnboundedSender<Order>),
 }
 
-/// A log that is written on the caller's thread, for simulations, where no other thread may run. It is sealed only when it is closed.
-pub(crate) struct Inline {
-    flusher: Flusher,
-    _guard: Box<dyn DirLock>,
+/// A simulation's disk answers at once, so the task that writes the log waits in its place.
+pub trait SimulatedDisk: Debug + Send + Sync {
+    /// How long the next flush takes.
+    fn flush_time(&self) -> Duration;
 }
 
 /// The handle with which the owner waits for the writer to end.
@@ -106,7 +114,10 @@ pub(crate) enum LogWriter {
         closing: Arc<AtomicBool>,
         thread: JoinHandle<()>,
     },
-    Inline(Arc<Mutex<Option<Inline>>>),
+    Task {
+        messages: UnboundedSender<Order>,
+        task: tokio::task::JoinHandle<()>,
+    },
 }
 
 impl Jobs {
@@ -117,12 +128,9 @@ impl Jobs {
                 Err(SendError(Order::Job(job))) => Err(job),
                 _ => Ok(()),
             },
-            Self::Inline(writer) => match &mut *writer.lock() {
-                Some(Inline { flusher, .. }) => {
-                    flusher.commit(vec![job]);
-                    Ok(())
-                }
-                None => Err(job),
+            Self::Task(messages) => match messages.send(Order::Job(job)).map_err(|error| error.0) {
+                Err(Order::Job(job)) => Err(job),
+                _ => Ok(()),
             },
         }
     }
@@ -141,11 +149,10 @@ impl LogWriter {
                     tracing::error!("Raft log writer thread panicked");
                 }
             }
-            Self::Inline(writer) => {
-                if let Some(Inline { mut flusher, .. }) = writer.lock().take()
-                    && !flusher.sealed
-                {
-                    flusher.seal();
+            Self::Task { messages, task } => {
+                let _ = messages.send(Order::Close);
+                if task.await.is_err() {
+                    tracing::error!("Raft log writer task panicked");
                 }
             }
         }
@@ -174,6 +181,7 @@ impl Flusher {
         ballast: Ballast,
         counters: Arc<LogCounters>,
     ) -> Self {
+        counters.flushed_end.store(end_of(summary.last), Ordering::Release);
         let closing = Arc::default();
         Self {
             files,
@@ -200,10 +208,35 @@ impl Flusher {
         Ok((jobs, LogWriter::Thread { messages, closing, thread }))
     }
 
-    /// Without a thread.
-    pub(super) fn inline(self, guard: Box<dyn DirLock>) -> (Jobs, LogWriter) {
-        let writer = Arc::new(Mutex::new(Some(Inline { flusher: self, _guard: guard })));
-        (Jobs::Inline(Arc::clone(&writer)), LogWriter::Inline(writer))
+    /// Starts a task that does what the thread does. A job waits in memory for the flushes before it, so a crash can lose it.
+    pub(super) fn simulate(
+        mut self,
+        guard: Box<dyn DirLock>,
+        disk: Arc<dyn SimulatedDisk>,
+    ) -> (Jobs, LogWriter) {
+        let (messages, mut waiting) = unbounded_channel();
+        let task = tokio::spawn(async move {
+            let mut closing = false;
+            while !closing {
+                let rest = if self.sealed { PRESENCE_INTERVAL } else { SEAL_AFTER };
+                match timeout(rest, waiting.recv()).await {
+                    Ok(Some(Order::Job(first))) => {
+                        let (group, close) = gather(first, || waiting.try_recv().ok());
+                        sleep(disk.flush_time()).await;
+                        self.commit(group);
+                        closing = close;
+                    }
+                    Err(_) if self.sealed => self.check_presence(),
+                    Err(_) => self.seal(),
+                    Ok(Some(Order::Close) | None) => closing = true,
+                }
+            }
+            if !self.sealed {
+                self.seal();
+            }
+            drop(guard);
+        });
+        (Jobs::Task(messages.clone()), LogWriter::Task { messages, task })
     }
 
     fn run(mut self, waiting: &Receiver<Order>) {
@@ -211,7 +244,7 @@ impl Flusher {
         while !closing {
             match waiting.recv_timeout(if self.sealed { PRESENCE_INTERVAL } else { SEAL_AFTER }) {
                 Ok(Order::Job(first)) => {
-                    let (group, close) = gather(first, waiting);
+                    let (group, close) = gather(first, || waiting.try_recv().ok());
                     self.commit(group);
                     closing = close;
                 }
@@ -251,6 +284,7 @@ impl Flusher {
                 purged = Some(*last);
             }
         }
+        self.counters.flushed_end.store(end_of(self.summary.last), Ordering::Release);
         self.counters.flush_count.fetch_add(1, Ordering::Relaxed);
         self.counters.record_count.fetch_add(records().count() as u64, Ordering::Relaxed);
         // The marker is durable: now the files may go.
@@ -331,17 +365,17 @@ impl Flusher {
 }
 
 /// Takes what is waiting, up to the size of a group. Also says whether the thread is to end after it.
-fn gather(first: Job, waiting: &Receiver<Order>) -> (Vec<Job>, bool) {
+fn gather(first: Job, mut next: impl FnMut() -> Option<Order>) -> (Vec<Job>, bool) {
     let mut size_bytes = job_bytes(&first);
     let mut group = vec![first];
     while size_bytes < GROUP_BYTES_MAX {
-        match waiting.try_recv() {
-            Ok(Order::Job(job)) => {
+        match next() {
+            Some(Order::Job(job)) => {
                 size_bytes += job_bytes(&job);
                 group.push(job);
             }
-            Ok(Order::Close) => return (group, true),
-            Err(_) => break,
+            Some(Order::Close) => return (group, true),
+            None => break,
         }
     }
     (group, false)

@@ -300,7 +300,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_flushed() {
 
 fn opened(fs: &Arc<SimFs>) -> OpenedLog {
     let lock = fs.lock_dir(Path::new("/")).unwrap();
-    LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, false).unwrap()
+    LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, None).unwrap()
 }
 
 /// Writes, votes, new files and purges, each flushed before the next; hands on what was acknowledged.
@@ -433,7 +433,7 @@ async fn an_entry_waits_on_a_full_disk_and_is_durable_when_there_is_space() {
     let fs = disk(5);
     let lock = fs.lock_dir(Path::new(DIR)).unwrap();
     let opened =
-        LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, false)
+        LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, None)
             .unwrap();
     let mut store = opened.store;
     store.save_vote(&vote(1)).await.unwrap();
@@ -463,7 +463,7 @@ async fn a_log_that_waits_for_space_can_be_closed() {
     let fs = disk(6);
     let lock = fs.lock_dir(Path::new(DIR)).unwrap();
     let opened =
-        LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, false)
+        LogStore::open(fs.clone(), Path::new(DIR), FILE_BYTES_MAX, no_ballast(), lock, None)
             .unwrap();
     let mut store = opened.store;
     store.save_vote(&vote(1)).await.unwrap();

@@ -7,9 +7,6 @@
 //! <dir>/state/        materialised keys and values: rebuildable from the two above
 //! <dir>/ballast/      space for the log on a full disk; holds nothing
 //! ```
-//!
-//! The library would fill gaps between them by forgetting: it takes a log that ends before the applied state for one that a snapshot has
-//! overtaken, and an absent snapshot for an empty one. Both are refused here.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,15 +14,15 @@ use std::sync::Arc;
 use thalweg_env::fs::{Ballast, DirLock, create_dir_all};
 use thalweg_types::DirId;
 
+use super::state::{self, Truth};
 use super::{QuorumOptions, Threads};
 use crate::apply::Applier;
 use crate::error::StartError;
 use crate::identity::{self, Identity};
-use crate::kv::{self, AppliedState, Entries, GuardedKv, KvError, KvKind};
-use crate::log::{LogCounters, LogExtent, LogStore, OpenedLog};
+use crate::kv;
+use crate::log::{LogCounters, LogStore, OpenedLog};
 use crate::machine::StateMachine;
 use crate::snapshot::{SnapshotError, SnapshotStore};
-use crate::types::LogId;
 
 /// Everything a member runs on.
 pub(crate) struct Opened<M> {
@@ -51,13 +48,12 @@ pub(crate) fn open<M: StateMachine>(
     let (fs, bytes_max) = (options.fs.clone(), options.log_file_bytes_max);
     let ballast = Ballast::new(fs.clone(), options.dir.join("ballast"), options.ballast_bytes);
     let OpenedLog { store, writer, counters } =
-        LogStore::open(fs, &log_dir, bytes_max, ballast, lock, options.is_simulated)?;
+        LogStore::open(fs, &log_dir, bytes_max, ballast, lock, options.simulated_disk.clone())?;
     let snapshots = SnapshotStore::open(options.fs.clone(), &snapshot_dir)?;
 
-    let state_dir = options.dir.join("state");
-    let (kv, applied) = load_state(options.kv, &state_dir, &mut machine)?;
     let snapshot = snapshots.current().and_then(|(applied, _)| applied.last);
-    check_consistent(&options.dir, &store.extent(), applied.last, snapshot)?;
+    let kv =
+        state::load(options, &Truth { dir: &options.dir, log: &store, snapshot }, &mut machine)?;
     let extent = store.extent();
     let is_new = extent.vote.is_none() && extent.last.is_none() && snapshot.is_none();
     let dir_id = match identity {
@@ -66,8 +62,9 @@ pub(crate) fn open<M: StateMachine>(
         None => DirId::ZERO,
     };
 
-    let (kv, kv_thread) = kv::start(kv, options.is_simulated)
-        .map_err(StartError::io("start the writer thread for", &state_dir))?;
+    let applied = kv.applied().clone();
+    let (kv, kv_thread) = kv::start(kv, Arc::clone(&counters))
+        .map_err(StartError::io("start the writer thread for", &options.dir))?;
     let snapshots = Arc::new(snapshots);
     let applier = Applier::new(machine, applied, kv.clone(), Arc::clone(&snapshots));
     Ok(Opened {
@@ -108,39 +105,6 @@ fn lock(options: &QuorumOptions) -> Result<Box<dyn DirLock>, StartError> {
     })
 }
 
-/// Loads the machine from the stored state. State that is damaged, or that its owner cannot read, is set aside: the machine starts
-/// empty and snapshot and log bring it back.
-fn load_state<M: StateMachine>(
-    kind: KvKind,
-    dir: &Path,
-    machine: &mut M,
-) -> Result<(GuardedKv, AppliedState), StartError> {
-    let cause = match open_state(kind, dir) {
-        Ok((kv, entries)) => match machine.load(entries) {
-            Ok(()) => {
-                let applied = kv.applied().clone();
-                return Ok((kv, applied));
-            }
-            Err(error) => error.to_string(),
-        },
-        Err(KvError::Damaged(cause)) => cause,
-        Err(error) => return Err(error.into()),
-    };
-    tracing::error!(
-        %cause, dir = %dir.display(),
-        "metadata state store is unusable; moving it aside and rebuilding it from the snapshot and \
-         the Raft log"
-    );
-    kv::set_aside(kind, dir)?;
-    let (kv, entries) = open_state(kind, dir)?;
-    machine.load(entries)?;
-    Ok((kv, AppliedState::default()))
-}
-
-fn open_state(kind: KvKind, dir: &Path) -> Result<(GuardedKv, Entries), KvError> {
-    GuardedKv::load(kv::open(kind, dir)?)
-}
-
 /// Whose disk this is. An identity is written after the log's first file, so that one without the other means a lost log.
 fn read_identity(options: &QuorumOptions, log: &Path) -> Result<Option<Identity>, StartError> {
     let identity = identity::read(options.fs.as_ref(), &options.dir)?;
@@ -166,46 +130,6 @@ fn give_identity(options: &QuorumOptions) -> Result<DirId, StartError> {
     }
     identity::write(options.fs.as_ref(), &options.dir, identity)?;
     Ok(identity.dir_id)
-}
-
-/// Refuses a combination of log, snapshot and state that this member cannot have produced.
-fn check_consistent(
-    dir: &Path,
-    log: &LogExtent,
-    applied: Option<LogId>,
-    snapshot: Option<LogId>,
-) -> Result<(), StartError> {
-    let reached = applied.max(snapshot);
-    if let Some(purged) = log.purged
-        && reached < Some(purged)
-    {
-        return Err(StartError::StateLost {
-            dir: dir.to_owned(),
-            purged: purged.index,
-            found: format!(
-                "snapshot up to {}, stored state up to {}",
-                shown(snapshot),
-                shown(applied)
-            ),
-        });
-    }
-    // A snapshot may be ahead of the log, when a crash hit between installing it and purging what it covers. But a member that has
-    // either has voted.
-    let accounted_for = log.last.max(snapshot);
-    if let Some(reached) = reached
-        && (applied > accounted_for || log.vote.is_none())
-    {
-        return Err(StartError::LogLost {
-            dir: dir.to_owned(),
-            applied: reached.index,
-            last: shown(log.last),
-        });
-    }
-    Ok(())
-}
-
-fn shown(id: Option<LogId>) -> String {
-    id.map_or_else(|| "nothing".to_owned(), |id| format!("index {}", id.index))
 }
 
 impl From<SnapshotError> for StartError {

@@ -22,6 +22,7 @@ use super::Quorum;
 use crate::codec::{CodecError, membership_to_proto, peer_from_proto, peer_to_proto};
 use crate::error::{PeerError, StartError};
 use crate::network::{Member, convert};
+use crate::runtime;
 use crate::snapshot::{Incoming, SnapshotError};
 use crate::types::{Snapshot, SnapshotMeta, Vote};
 
@@ -262,7 +263,7 @@ impl SnapshotReceiver {
 async fn on_blocking_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, PeerError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = runtime::on_blocking_thread(work).await;
     done.map_err(|error| PeerError::Storage(error.to_string()))
 }
 

@@ -125,7 +125,7 @@ fn a_received_snapshot_stays_until_the_last_who_has_it_lets_go() {
     let (applied, entries) = state(4);
     let sent = write(&open(&disk()).unwrap(), 4).unwrap();
     let mut bytes = vec![0; usize::try_from(sent.size_bytes()).unwrap()];
-    sent.read_exact_at(&mut bytes, 0).unwrap();
+    sent.file.read_exact_at(&mut bytes, 0).unwrap();
     let fs = disk();
     let store = open(&fs).unwrap();
     let receive = |number| {

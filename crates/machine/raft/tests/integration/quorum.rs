@@ -67,6 +67,11 @@ impl Place {
         Self { fs: Arc::new(fs.clone()), dir: "/quorum".into(), kv: KvKind::Memory }
     }
 
+    /// The state outlives a crash too, and its writes count among the disk's operations.
+    fn simulated_with_state(fs: &SimFs) -> Self {
+        Self { kv: KvKind::Simulated, ..Self::simulated(fs) }
+    }
+
     fn real(dir: &tempfile::TempDir) -> Self {
         Self { fs: Arc::new(RealFs), dir: dir.path().join("quorum"), kv: KvKind::Sled }
     }
@@ -264,7 +269,7 @@ async fn a_killed_member_finds_every_acknowledged_proposal() {
 #[tokio::test]
 async fn a_power_cut_at_any_moment_loses_no_acknowledged_proposal() {
     let whole = SimFs::new(0);
-    let (quorum, _) = Place::simulated(&whole).start().await;
+    let (quorum, _) = Place::simulated_with_state(&whole).start().await;
     propose_numbers(&quorum, 0..80).await;
     quorum.shutdown().await;
     let operation_count = whole.operations();
@@ -273,7 +278,7 @@ async fn a_power_cut_at_any_moment_loses_no_acknowledged_proposal() {
     for (seed, operation) in (0..operation_count).step_by(7).enumerate() {
         let disk = SimFs::new(seed as u64);
         disk.inject(operation, Fault::PowerCut);
-        let place = Place::simulated(&disk);
+        let place = Place::simulated_with_state(&disk);
         let mut acknowledged = 0;
         if let Ok(quorum) = Quorum::start(place.options(), Table::default()).await {
             while acknowledged < 80 {

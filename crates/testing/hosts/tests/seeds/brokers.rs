@@ -4,29 +4,10 @@
 
 use std::time::{Duration, Instant};
 
-use crate::running::{self, Ran};
+use crate::running::{self, Ran, expect_found, number, run_soundly};
 
 /// Seeds of a test run.
 const SEEDS: u64 = 2;
-
-/// Seeds within which a planted bug must be found.
-const SEEDS_TO_FIND: u64 = 8;
-
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
-}
-
-/// Runs `count` seeds, unless the variables say otherwise.
-fn run_soundly(count: u64, arguments: &[&str]) -> Vec<Ran> {
-    let first = number("THALWEG_HOSTS_SEED").unwrap_or(1);
-    let (seeds, time) = match number("THALWEG_HOSTS_SECONDS") {
-        Some(seconds) => (first..=u64::MAX, Duration::from_secs(seconds)),
-        None => (first..=first + count - 1, Duration::MAX),
-    };
-    let all = running::run_all(seeds, time, arguments);
-    all.iter().for_each(Ran::expect_sound);
-    all
-}
 
 #[test]
 fn what_all_in_sync_replicas_acknowledged_outlives_crashes_power_cuts_and_partitions() {
@@ -101,39 +82,26 @@ fn the_cluster_gets_on_while_a_fault_lasts() {
     }
 }
 
-/// The first seed that finds a planted bug, in the words of `found`.
-fn expect_found(bug: &str, found: &[&str]) {
-    for seed in 1..=SEEDS_TO_FIND {
-        let ran = running::run(seed, &["--bug", bug]);
-        let line = ran.text.lines().rev().find(|line| found.iter().any(|it| line.starts_with(it)));
-        if let Some(line) = line.filter(|_| !ran.is_sound) {
-            println!("{bug} is found by seed {seed}: {line}");
-            return;
-        }
-    }
-    panic!("{SEEDS_TO_FIND} seeds do not find {bug}");
-}
-
 #[test]
 fn a_log_dir_that_does_not_ask_the_disk_is_found_by_what_power_cuts_take() {
     // Records that are gone, or a journal that knows of durable frames and does not have them.
     let damaged = "a host ended: /logs/journal: the journal is damaged";
-    expect_found("M36", &["Lost:", "InconsistentOffset:", "I2:", damaged]);
+    expect_found(&["--bug", "M36"], &["Lost:", "InconsistentOffset:", "I2:", damaged]);
 }
 
 #[test]
 fn counting_as_durable_what_is_not_flushed_is_found_by_the_invariant() {
-    expect_found("M8", &["a task panicked: invariant I13 broken"]);
+    expect_found(&["--bug", "M8"], &["a task panicked: invariant I13 broken"]);
 }
 
 #[test]
 fn a_coordinator_that_ignores_epochs_is_found_by_a_commit_that_moves_an_offset_back() {
-    expect_found("M21", &["G1:", "G2:"]);
+    expect_found(&["--bug", "M21"], &["G1:", "G2:"]);
 }
 
 #[test]
 fn a_node_that_goes_by_its_own_clock_is_found_by_the_records_that_it_deletes() {
-    expect_found("M103", &["W1:"]);
+    expect_found(&["--bug", "M103"], &["W1:"]);
 }
 
 #[test]

@@ -1,10 +1,8 @@
 //! Seeds of the simulated quorum.
 
-use std::time::Duration;
-
 use crate::running;
 
-/// Seeds of a test run.
+/// Seeds of a test run, unless `THALWEG_HOSTS_SECONDS` and `THALWEG_HOSTS_SEED` say otherwise.
 const SEEDS: u64 = 3;
 
 /// Further ones, run twice.
@@ -13,16 +11,22 @@ const TWICE: u64 = 2;
 #[test]
 fn what_was_created_is_never_lost_and_everybody_learns_it() {
     let (mut created, mut unknown, mut faults, mut seconds) = (0, 0, 0, 0);
-    for ran in running::run_all(1..=SEEDS, Duration::MAX, &["--quorum"]) {
-        ran.expect_sound();
+    let all = running::run_soundly(SEEDS, &["--quorum"]);
+    let count = all.len() as u64;
+    for ran in all {
         created += ran.figure("created");
         unknown += ran.figure("unknown");
         faults += ran.figure("faults");
         seconds += ran.figure("seconds");
     }
-    println!("{SEEDS} seeds, {seconds} s, {faults} faults: {created} created, {unknown} unknown");
-    assert!(created > 30 * SEEDS, "hardly anything was created: {created}");
-    assert!(faults > 3 * SEEDS, "hardly anything went wrong: {faults}");
+    println!("{count} seeds, {seconds} s, {faults} faults: {created} created, {unknown} unknown");
+    assert!(created > 30 * count, "hardly anything was created: {created}");
+    assert!(faults > 3 * count, "hardly anything went wrong: {faults}");
+}
+
+#[test]
+fn taking_a_state_ahead_of_the_log_for_a_lost_log_is_found_by_a_controller_that_does_not_start() {
+    running::expect_found(&["--quorum", "--bug", "M105"], &["a host ended: this node has applied"]);
 }
 
 #[test]

@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 /// Processes at a time.
 const AT_A_TIME: usize = 2;
 
+/// Seeds within which a planted bug must be found.
+const SEEDS_TO_FIND: u64 = 8;
+
 /// One seed and what its process printed.
 pub(super) struct Ran {
     pub(super) seed: u64,
@@ -24,7 +27,7 @@ pub(super) fn run(seed: u64, arguments: &[&str]) -> Ran {
 }
 
 /// Runs these seeds, in their order as far as they run after each other; begins none any more once `time` is over.
-pub(super) fn run_all(
+fn run_all(
     seeds: impl Iterator<Item = u64> + Send,
     time: Duration,
     arguments: &[&str],
@@ -49,6 +52,22 @@ pub(super) fn run_all(
     done
 }
 
+pub(super) fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
+/// Runs `count` seeds, unless the variables say otherwise.
+pub(super) fn run_soundly(count: u64, arguments: &[&str]) -> Vec<Ran> {
+    let first = number("THALWEG_HOSTS_SEED").unwrap_or(1);
+    let (seeds, time) = match number("THALWEG_HOSTS_SECONDS") {
+        Some(seconds) => (first..=u64::MAX, Duration::from_secs(seconds)),
+        None => (first..=first + count - 1, Duration::MAX),
+    };
+    let all = run_all(seeds, time, arguments);
+    all.iter().for_each(Ran::expect_sound);
+    all
+}
+
 impl Ran {
     /// The number before a word of the last line.
     pub(super) fn figure(&self, word: &str) -> u64 {
@@ -63,6 +82,19 @@ impl Ran {
         let end = lines[lines.len().saturating_sub(60)..].join("\n");
         assert!(self.is_sound, "seed {}:\n{end}", self.seed);
     }
+}
+
+/// Runs seeds until one finds the bug that `arguments` plant, in the words of `found`.
+pub(super) fn expect_found(arguments: &[&str], found: &[&str]) {
+    for seed in 1..=SEEDS_TO_FIND {
+        let ran = run(seed, arguments);
+        let line = ran.text.lines().rev().find(|line| found.iter().any(|it| line.starts_with(it)));
+        if let Some(line) = line.filter(|_| !ran.is_sound) {
+            println!("{arguments:?} is found by seed {seed}: {line}");
+            return;
+        }
+    }
+    panic!("{SEEDS_TO_FIND} seeds do not find {arguments:?}");
 }
 
 /// Runs each seed twice: the same trace, and another one for each seed.

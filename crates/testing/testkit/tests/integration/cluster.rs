@@ -15,6 +15,7 @@ mod nearest;
 mod quorum;
 mod scaling;
 mod shared_disk;
+mod slow_controllers;
 mod start;
 mod supervised;
 mod zones;

@@ -149,7 +149,7 @@ impl Cluster {
         let mut options = QuorumOptions::new("/quorum", fs, NodeId(i32::try_from(id).unwrap()));
         options.new_dir_id = place.dir_id;
         options.endpoint = endpoint(id);
-        options.kv = KvKind::Memory;
+        options.kv = KvKind::Simulated;
         options.log_file_bytes_max = 8 * 1024;
         options.snapshot_after_entries = 60;
         options.entries_kept = 10;

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use thalweg_proto::internal::raft::v1 as proto;
@@ -184,14 +183,12 @@ impl Transport for Wire {
             let mut receiver = member.receive_snapshot(&start)?;
             let mut position = 0;
             while position < file.size_bytes() {
-                let left = usize::try_from(file.size_bytes() - position).unwrap();
-                let mut piece = vec![0; left.min(PIECE_BYTES)];
-                file.read_exact_at(&mut piece, position).unwrap();
+                let piece = file.piece(position, PIECE_BYTES).await.unwrap();
                 position += piece.len() as u64;
                 // The wire may be cut in the middle.
                 let carried = wire.wires.carry(wire.own_id, member.own().node_id).await;
                 carried.map_err(|error| PeerError::Unreadable(error.to_string()))?;
-                receiver.append(Bytes::from(piece)).await?;
+                receiver.append(piece).await?;
             }
             member.install_snapshot(receiver).await
         };
