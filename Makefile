@@ -9,7 +9,7 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 given = $(if $(filter command line,$(origin $(1))),$(2)='$(subst ','\'',$(or $($(1)),$(error $(1) is empty)))' )
 ready = $(call given,IMAGE,THALWEG_READY_IMAGE)$(call given,ARCHIVE,THALWEG_ARCHIVE)
 # With the wrapper of scripts/test, so that both run the same build of it.
-xtask = RUSTC_WORKSPACE_WRAPPER="$$PWD/scripts/lib/rustc-with-lints" cargo xtask
+xtask = . scripts/lib/shared-build.sh && cargo xtask
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-15s %s\n", $$1, $$2 }' Makefile
