@@ -7,13 +7,17 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use thalweg_types::coordination::Now;
 use thalweg_types::{AgreedTime, Moment, Timestamp};
 
-/// The machine's two clocks.
+/// The machine's two clocks, and the time that counts for ages.
 pub trait Clock: Debug + Send + Sync + 'static {
     /// Wall-clock time; may jump either way.
     fn now(&self) -> Timestamp;
 
     /// Nanoseconds since an arbitrary start; never goes back. For measuring and for deadlines.
     fn monotonic_ns(&self) -> u64;
+
+    /// The time by which things are deleted or expired. It has no default, because a clock that stands for a `ClusterClock` and fell back on
+    /// its own wall clock would let one machine decide what is deleted (W1).
+    fn agreed(&self) -> AgreedTime;
 
     fn moment(&self) -> Moment {
         Moment(self.monotonic_ns() / 1_000_000)
@@ -25,11 +29,6 @@ pub trait Clock: Debug + Send + Sync + 'static {
     }
 
     // The other methods differ only for a `ClusterClock`, which every node uses.
-
-    /// The time by which things are deleted or expired.
-    fn agreed(&self) -> AgreedTime {
-        AgreedTime::assumed(self.now())
-    }
 
     /// See [`thalweg_types::ClusterTime::agreed_for_disks`].
     fn agreed_for_disks(&self) -> AgreedTime {
@@ -81,6 +80,11 @@ impl Clock for SystemClock {
     fn monotonic_ns(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
+
+    /// A program that belongs to no cluster has only this clock. A node wraps it in a `ClusterClock`.
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::assumed(self.now())
+    }
 }
 
 impl SimClock {
@@ -107,6 +111,10 @@ impl Clock for SimClock {
 
     fn monotonic_ns(&self) -> u64 {
         self.monotonic_ns.load(Ordering::Relaxed)
+    }
+
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::assumed(self.now())
     }
 }
 

@@ -30,7 +30,7 @@ use thalweg_proto::producer::v1::produce_request::Payload;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::stubs::Transport;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
-use thalweg_types::{Offset, Timestamp, TopicId, TopicName, TopicPartition};
+use thalweg_types::{AgreedTime, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 use tokio::sync::OnceCell;
 
 use crate::{Cluster, Commit, Error, Group, GroupOffsets, NewTopic, Report, Target, TopicReport};
@@ -70,6 +70,11 @@ impl Clock for ClusterTime {
 
     fn monotonic_ns(&self) -> u64 {
         self.machine.monotonic_ns()
+    }
+
+    /// A gateway's answer tells one time, and not what a majority of the controllers bears out.
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::UNKNOWN
     }
 }
 

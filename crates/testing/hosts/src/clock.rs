@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_env::{Clock, ClusterClock, Random as _, SeededRandom};
-use thalweg_types::Timestamp;
+use thalweg_types::{AgreedTime, Timestamp};
 use tokio::time::Instant;
 
 use crate::nemesis::Machine;
@@ -60,6 +60,10 @@ impl Clock for HostClock {
 
     fn monotonic_ns(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::assumed(self.now())
     }
 }
 

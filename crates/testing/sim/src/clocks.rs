@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use thalweg_env::{Clock, ClusterClock};
-use thalweg_types::{Moment, Timestamp};
+use thalweg_types::{AgreedTime, Moment, Timestamp};
 
 use crate::network::{MS, Time};
 
@@ -58,5 +58,9 @@ impl Clock for Machine {
 
     fn monotonic_ns(&self) -> u64 {
         self.moment.load(Ordering::Relaxed) * 1_000_000
+    }
+
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::assumed(self.now())
     }
 }

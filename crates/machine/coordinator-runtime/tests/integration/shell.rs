@@ -14,7 +14,7 @@ use thalweg_coordinator_runtime::{
     PortError, Refusal, Shell, ShellOptions, Standing, Token,
 };
 use thalweg_env::{Clock, SimClock, SystemClock};
-use thalweg_types::{CoordinatorEpoch, LeaderEpoch, Moment, NodeId, Offset, Timestamp};
+use thalweg_types::{AgreedTime, CoordinatorEpoch, LeaderEpoch, Moment, NodeId, Offset, Timestamp};
 
 /// Later than any of these tests lasts, and sooner than the task wakes up anyway.
 const NEVER_HERE_MS: u64 = 50_000;
@@ -34,6 +34,10 @@ impl Clock for CountedClock {
     fn monotonic_ns(&self) -> u64 {
         self.looks.fetch_add(1, Ordering::Relaxed);
         self.clock.monotonic_ns()
+    }
+
+    fn agreed(&self) -> AgreedTime {
+        self.clock.agreed()
     }
 }
 

@@ -11,8 +11,8 @@ use thalweg_metadata_core::{
 use thalweg_mirror_core::configs::Configs;
 use thalweg_mirror_core::round::Offsets;
 use thalweg_types::{
-    ClusterId, DirId, IncarnationId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp,
-    TopicId, TopicName, TopicPartition, Uuid,
+    AgreedTime, ClusterId, DirId, IncarnationId, LeaderEpoch, NodeId, PartitionIndex, ProducerId,
+    Timestamp, TopicId, TopicName, TopicPartition, Uuid,
 };
 use tokio::time::Instant;
 
@@ -224,6 +224,10 @@ impl Clock for SimulatedTime {
 
     fn monotonic_ns(&self) -> u64 {
         self.0.elapsed().as_nanos() as u64
+    }
+
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::UNKNOWN
     }
 }
 

@@ -1,6 +1,7 @@
 //! A dir on a volume that is sold by bytes a second: it notices that by itself, and then writes fewer bytes twice.
 
 use thalweg_env::Clock;
+use thalweg_types::AgreedTime;
 
 use super::*;
 
@@ -39,6 +40,10 @@ impl Clock for DiskClock {
             time.now_ns = time.now_ns.max(time.busy_until_ns) + count * OPERATION_NS;
         }
         time.now_ns
+    }
+
+    fn agreed(&self) -> AgreedTime {
+        AgreedTime::assumed(self.now())
     }
 }
 
