@@ -38,9 +38,14 @@ pub struct ClusterTime {
 
 /// Dates each stored time from the future by when it was first met (W4).
 ///
-/// The stored times stay as they are, because it may be the clocks that are behind.
+/// The stored times stay as they are, because it may be the clocks that are behind. The owner passes all of them in rounds, and a time
+/// that a whole round has not met is forgotten. So this holds no more than the owner has stored.
 #[derive(Debug, Clone, Default)]
-pub struct FutureTimes(BTreeMap<Timestamp, Timestamp>);
+pub struct FutureTimes {
+    met: BTreeMap<Timestamp, Timestamp>,
+    /// The times of the last round that this one has not met yet.
+    awaited: BTreeMap<Timestamp, Timestamp>,
+}
 
 impl AgreedTime {
     /// Of a node that has not heard from the controllers: nothing has an age, and nothing is from the future.
@@ -135,15 +140,26 @@ impl ClusterTime {
 impl FutureTimes {
     /// `time`, or if that is from the future, when it was first passed to this method.
     pub fn cap(&mut self, time: Timestamp, now: AgreedTime) -> Timestamp {
-        while let Some(passed) = self.0.first_entry().filter(|it| now.has_reached(*it.key())) {
-            passed.remove();
+        if !now.has_reached(time)
+            && let Some(met_at) = self.awaited.remove(&time)
+        {
+            self.met.insert(time, met_at);
         }
         if !now.is_future(time) {
             return time;
         }
-        let met_at = self.0.entry(time).or_insert(time);
+        let met_at = self.met.entry(time).or_insert(time);
         *met_at = now.cap(*met_at);
         *met_at
+    }
+
+    /// Says that every time that is still stored has been passed to [`cap`](Self::cap) since the last call.
+    pub fn end_round(&mut self) {
+        self.awaited = std::mem::take(&mut self.met);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.met.is_empty() && self.awaited.is_empty()
     }
 }
 
@@ -190,7 +206,31 @@ mod tests {
     fn clocks_that_were_behind_leave_no_trace() {
         let mut times = FutureTimes::default();
         assert_eq!(times.cap(day(400), AgreedTime::assumed(day(10))), day(10));
+        times.end_round();
         assert_eq!(times.cap(day(400), AgreedTime::assumed(day(401))), day(400));
-        assert!(times.0.is_empty());
+        times.end_round();
+        assert!(times.is_empty());
+    }
+
+    #[test]
+    fn only_the_times_that_are_still_stored_are_remembered() {
+        let mut times = FutureTimes::default();
+        for today in 10..100 {
+            let now = AgreedTime::assumed(day(today));
+            assert_eq!(times.cap(day(400), now), day(10));
+            assert_eq!(times.cap(day(400 + today), now), day(today));
+            times.end_round();
+            assert_eq!(times.met.len() + times.awaited.len(), 2);
+        }
+    }
+
+    #[test]
+    fn a_round_without_an_agreed_time_forgets_nothing_that_it_meets() {
+        let mut times = FutureTimes::default();
+        for now in [AgreedTime::assumed(day(10)), AgreedTime::UNKNOWN] {
+            times.cap(day(400), now);
+            times.end_round();
+        }
+        assert_eq!(times.cap(day(400), AgreedTime::assumed(day(18))), day(10));
     }
 }

@@ -52,6 +52,7 @@ impl Groups {
         while looked_at < LOOKED_AT_MAX && tombstones < TOMBSTONES_MAX {
             let Some(id) = self.group_after(self.cleanup.cursor.as_ref()) else {
                 self.cleanup.cursor = None;
+                self.offsets.end_expiry_round();
                 let interval_ms = step.config.offsets_check_interval_ms;
                 self.cleanup.next_at = Some(step.now.moment.saturating_add_ms(interval_ms));
                 return;

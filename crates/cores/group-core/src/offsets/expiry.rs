@@ -27,6 +27,16 @@ pub(crate) struct ExpiryScan {
 }
 
 impl Offsets {
+    /// Every group has been passed to [`expire`](Self::expire) since the last call.
+    pub(crate) fn end_expiry_round(&mut self) {
+        self.future_times.end_round();
+    }
+
+    #[cfg(test)]
+    pub(crate) fn remembers_future_times(&self) -> bool {
+        !self.future_times.is_empty()
+    }
+
     /// Removes up to `expired_max` expired offsets of one group.
     pub(crate) fn expire(
         &mut self,

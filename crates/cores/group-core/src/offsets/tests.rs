@@ -193,8 +193,11 @@ fn an_offset_from_the_future_expires_a_retention_after_the_clock_is_corrected() 
     world.reload();
     world.pass(WEEK_MS - 1);
     assert_eq!(world.committed("t").0, 42);
+    assert!(world.groups.offsets.remembers_future_times());
     world.pass(1_200_001);
     assert_eq!(world.committed("t").0, -1);
+    world.pass(1_200_001);
+    assert!(!world.groups.offsets.remembers_future_times());
 }
 
 #[test]

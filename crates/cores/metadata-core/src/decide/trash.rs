@@ -103,6 +103,7 @@ impl Image {
         let grace_ms = delete_grace_ms(self, &policy.settings);
         let mut newest_first: Vec<_> =
             self.trash().map(|(topic, it)| (topic, future_times.cap(it.at, now))).collect();
+        future_times.end_round();
         newest_first.sort_by_key(|(_, at)| Reverse(*at));
         let mut partition_count = 0;
         let kept = newest_first.iter().map_while(|(topic, at)| {

@@ -175,6 +175,10 @@ fn a_topic_that_was_deleted_in_the_future_gets_its_grace_from_now() {
         cluster.image.decide_erase_expired(now, &mut times, &cluster.policy).records.len()
     });
     assert_eq!(counts, [0, 0, 1]);
+
+    let (emptied, now) = (Cluster::serving(), AgreedTime::assumed(Timestamp(DAY_MS + 6)));
+    assert_eq!(emptied.image.decide_erase_expired(now, &mut times, &emptied.policy).records, []);
+    assert!(times.is_empty(), "the time of an erased topic is forgotten");
 }
 
 #[test]
