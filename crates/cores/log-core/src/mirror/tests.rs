@@ -4,8 +4,8 @@ use thalweg_record::BatchBuilder;
 use thalweg_types::{CompressionType, Sequence};
 
 use super::*;
-use crate::LogConfig;
 use crate::test_batch::abort;
+use crate::{LogConfig, ProducerStates};
 
 /// Three records of a transaction of producer 7.
 fn data(base: i64, codec: CompressionType) -> BytesMut {
@@ -61,6 +61,26 @@ fn damage_is_refused_also_under_a_valid_checksum() {
     assert!(matches!(mirrored(&batch), Err(BatchError::Checksum { .. })));
     stamp_producer(&mut batch, ProducerId(7), ProducerEpoch(0), Sequence(0));
     assert!(matches!(mirrored(&batch), Err(BatchError::Record { .. })));
+}
+
+#[test]
+fn a_snapshot_restores_every_producer_that_a_mirror_takes() {
+    for (epoch, sequence) in
+        [-1, 0, i16::MAX].into_iter().flat_map(|it| [-2, -1, 0, i32::MAX].map(|next| (it, next)))
+    {
+        let mut whole = data(0, CompressionType::None);
+        stamp_producer(&mut whole, ProducerId(7), ProducerEpoch(epoch), Sequence(sequence));
+        let emptied = BatchHeader::parse(&whole).unwrap().emptied().to_bytes();
+        for batch in [&whole[..], &emptied[..]] {
+            let taken = mirrored(batch);
+            assert_eq!(taken.is_ok(), epoch >= 0 && sequence >= -1, "{epoch}, {sequence}");
+            let Ok(MirroredBatch { header, .. }) = taken else { continue };
+            let (mut states, end) = (ProducerStates::default(), header.next_offset());
+            states.apply(&header, Timestamp(0));
+            assert!(states.get(header.producer_id).unwrap().next_sequence().0 >= 0);
+            assert_eq!(ProducerStates::restore(&states.snapshot(end)), Ok((states, end)));
+        }
+    }
 }
 
 #[test]

@@ -135,7 +135,9 @@ fn read_state(reader: &mut Reader<'_>, log_end: Offset) -> Result<ProducerState,
         if !follows || batch.base_offset > batch.last_offset || batch.last_offset >= log_end {
             return Err(CorruptSnapshot("batch offsets out of order"));
         }
-        if batch.base_sequence.0 < 0 || batch.last_sequence.0 < 0 {
+        // A mirror stores a batch that has a producer and no sequence, as Kafka does for any writer but a client.
+        let sequences = [batch.base_sequence, batch.last_sequence];
+        if sequences != [Sequence::NONE; 2] && sequences.iter().any(|it| it.0 < 0) {
             return Err(CorruptSnapshot("negative sequence"));
         }
         batches.push_back(batch);
