@@ -7,13 +7,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_types::{BrokerEpoch, Moment, NodeId, TopicIdPartition};
 
 use crate::image::{Image, Partition};
+use crate::sessions::Sessions;
 
 /// A broker's turn to stop expires after this time. By then it has begun its shutdown, unless it hangs.
 const TURN_MS_MAX: u64 = 60_000;
 
-/// A new active controller does not know whose turn it is. Within this time, that broker has left the in-sync replicas: it has told the
-/// controller so, or its session of the default length has ended.
+/// A new active controller does not know whose turn it is. Within this time, that broker has left the in-sync replicas, if it can reach
+/// the controller.
 const TAKE_OVER_MS: u64 = 10_000;
+
+/// This long after a broker got its turn, its heartbeats say that it is stopping. Without such a late heartbeat it may have stopped
+/// unheard, and it stays in the in-sync replicas until its session ends, however long that is.
+const ANNOUNCE_MS: u64 = 5_000;
 
 /// Brokers that a supervisor stops together all ask within this time. Only then is it known which ones stay.
 const GATHER_MS: u64 = 2_000;
@@ -38,6 +43,8 @@ pub enum NotYet {
     Stopping(NodeId),
     #[error("the active controller has just changed, so another broker may be stopping")]
     NewController,
+    #[error("broker {0} has been silent since the active controller changed, and may be stopping")]
+    Silent(NodeId),
     #[error("broker {broker} is not in sync on {partition}")]
     Behind { broker: NodeId, partition: String },
     #[error("{0} would take no writes until it has more replicas in sync on brokers that stay")]
@@ -58,7 +65,7 @@ impl Turns {
         image: &Image,
         broker: NodeId,
         epoch: BrokerEpoch,
-        active_since: Moment,
+        sessions: &Sessions,
         now: Moment,
     ) -> Result<(), NotYet> {
         let mut is_counted_on = false;
@@ -75,16 +82,28 @@ impl Turns {
                 }
             }
         }
+        let is_silent = |other: NodeId, turn_at: Moment| {
+            !sessions.has_heard_since(other, turn_at.saturating_add_ms(ANNOUNCE_MS))
+        };
         let is_going = |(other, epoch, since): &(NodeId, BrokerEpoch, Moment)| {
             let node =
                 image.node(*other).filter(|node| node.broker_epoch == *epoch && !node.fenced);
-            *other != broker && node.is_some() && now.ms_since(*since) < TURN_MS_MAX
+            *other != broker
+                && node.is_some()
+                && (now.ms_since(*since) < TURN_MS_MAX || is_silent(*other, *since))
         };
+        let active_since = sessions.active_since();
         match self.0.filter(is_going) {
             _ if !is_counted_on => {}
             Some((other, ..)) => return Err(NotYet::Stopping(other)),
             None if now.ms_since(active_since) < TAKE_OVER_MS => return Err(NotYet::NewController),
-            None => self.0 = Some((broker, epoch, now)),
+            None => {
+                let mut others = image.live_brokers().map(|it| it.id).filter(|id| *id != broker);
+                if let Some(other) = others.find(|id| is_silent(*id, active_since)) {
+                    return Err(NotYet::Silent(other));
+                }
+                self.0 = Some((broker, epoch, now));
+            }
         }
         Ok(())
     }

@@ -95,8 +95,13 @@ impl Sessions {
     }
 
     /// When this controller took over, or last went on after a pause.
-    pub fn active_since(&self) -> Moment {
+    pub(crate) fn active_since(&self) -> Moment {
         self.active_since
+    }
+
+    /// Whether a heartbeat of the node has arrived at `moment` or later.
+    pub(crate) fn has_heard_since(&self, node: NodeId, moment: Moment) -> bool {
+        self.by_node.get(&node).is_some_and(|it| it.applied.is_some() && it.since >= moment)
     }
 
     /// Like [`Self::take_over`], for a controller that was active before. Open streams are kept, because nodes do not reopen them.

@@ -126,7 +126,7 @@ pub(super) async fn ask_turn(
     let decided = server.calls.decide_in_session(move |image, sessions, now| {
         image.check_certificate(node_id, sender)?;
         image.check_session(node_id, epoch)?;
-        let turn = || turns.lock().ask(image, node_id, epoch, sessions.active_since(), now);
+        let turn = || turns.lock().ask(image, node_id, epoch, sessions, now);
         let mut stops = balance.stops.lock();
         let response = match (request.skips_turn, balance.settings.is_automatic(image)) {
             (true, true) => stops.ask(image, node_id, epoch, now),

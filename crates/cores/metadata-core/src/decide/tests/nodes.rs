@@ -96,6 +96,40 @@ fn an_operators_word_admits_one_new_disk_and_only_the_clients_address_counts() {
     assert!(cluster.register(&at_that_address(5)).is_ok());
 }
 
+/// The sessions of a controller that took over at moment 0, and last heard these brokers at these moments. They last an hour.
+fn long_sessions(cluster: &Cluster, heard: &[(i32, u64)]) -> crate::Sessions {
+    let timing = crate::SessionTiming { timeout_ms: 3_600_000, return_ms: 1_000 };
+    let image = &cluster.image;
+    let mut sessions = crate::Sessions::take_over(image, timing, thalweg_types::Moment(0));
+    for &(id, ms) in heard {
+        let node = (NodeId(id), image.node(NodeId(id)).unwrap().broker_epoch);
+        sessions.heard(image, node, image.position().index, thalweg_types::Moment(ms));
+    }
+    sessions
+}
+
+#[test]
+fn a_broker_that_may_have_stopped_unheard_holds_up_the_turns_for_its_whole_session() {
+    let mut cluster = Cluster::of_brokers(4);
+    cluster.create_on("t", &[1, 2, 3], &[]);
+    let mut turns = crate::Turns::default();
+    let mut ask = |cluster: &Cluster, id, heard: &[(i32, u64)], ms| {
+        let epoch = cluster.image.node(NodeId(id)).unwrap().broker_epoch;
+        let (sessions, now) = (long_sessions(cluster, heard), thalweg_types::Moment(ms));
+        turns.ask(&cluster.image, NodeId(id), epoch, &sessions, now)
+    };
+    let silent = |id| Err(crate::NotYet::Silent(NodeId(id)));
+    assert_eq!(ask(&cluster, 1, &[(3, 9_000), (4, 9_000)], 100_000), silent(2));
+    assert_eq!(ask(&cluster, 1, &[(2, 4_999), (3, 9_000), (4, 9_000)], 100_000), silent(2));
+    assert_eq!(ask(&cluster, 1, &[(2, 5_000), (3, 9_000)], 100_000), silent(4));
+    cluster.fence(NodeId(4));
+    assert_eq!(ask(&cluster, 1, &[(2, 5_000), (3, 9_000)], 100_000), Ok(()));
+
+    let stopping = Err(crate::NotYet::Stopping(NodeId(1)));
+    assert_eq!(ask(&cluster, 2, &[(1, 104_999), (3, 900_000)], 900_000), stopping);
+    assert_eq!(ask(&cluster, 2, &[(1, 105_000), (3, 900_000)], 900_000), Ok(()), "it has hung");
+}
+
 #[test]
 fn brokers_stop_in_turn_and_are_ready_when_they_have_caught_up() {
     let mut cluster = Cluster::of_brokers(4);
@@ -103,8 +137,9 @@ fn brokers_stop_in_turn_and_are_ready_when_they_have_caught_up() {
     let mut turns = crate::Turns::default();
     let mut ask = |cluster: &Cluster, id, ms| {
         let epoch = cluster.image.node(NodeId(id)).unwrap().broker_epoch;
-        let [active_since, now] = [0, ms].map(thalweg_types::Moment);
-        turns.ask(&cluster.image, NodeId(id), epoch, active_since, now).map_err(|it| it.to_string())
+        let sessions = long_sessions(cluster, &[1, 2, 3, 4].map(|id| (id, ms)));
+        let now = thalweg_types::Moment(ms);
+        turns.ask(&cluster.image, NodeId(id), epoch, &sessions, now).map_err(|it| it.to_string())
     };
     assert!(ask(&cluster, 1, 9_999).unwrap_err().contains("controller has just changed"));
     assert_eq!(ask(&cluster, 4, 9_999), Ok(()), "it has no replica");
