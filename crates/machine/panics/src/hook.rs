@@ -56,9 +56,23 @@ fn on_panic(panic: &PanicHookInfo<'_>) {
 /// Ends the process as a crash would. An orderly shutdown would store what the panic has left half changed, and mark it as clean.
 pub(crate) fn exit(reason: fmt::Arguments<'_>) -> ! {
     let latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    exit_saying(format_args!("{reason}; this is a bug in Thalweg: {latest}"))
+}
+
+/// Ends the process at once, for a cause that is no bug and that the operator must remove. `reason` completes "process is exiting because".
+///
+/// # Panics
+///
+/// In a process that has not called [`install`].
+pub fn give_up(reason: fmt::Arguments<'_>) -> ! {
+    assert!(is_installed(), "{reason}");
+    exit_saying(reason)
+}
+
+fn exit_saying(reason: fmt::Arguments<'_>) -> ! {
     // Other threads cannot write behind the last message.
     let _stderr = stderr().lock();
-    log(format_args!("process is exiting because {reason}; this is a bug in Thalweg: {latest}"));
+    log(format_args!("process is exiting because {reason}"));
     std::process::exit(EXIT_STATUS)
 }
 

@@ -45,6 +45,13 @@ fn a_panic_in_critical_work_ends_the_process_even_within_a_request() {
 }
 
 #[test]
+fn giving_up_ends_the_process_and_blames_no_bug() {
+    let work = || poll(critical("the writer", async { give_up(format_args!("it is too old")) }));
+    let (status, last) = in_a_node(|| _ = contain(work));
+    assert_eq!((status, last.as_str()), (70, "thalweg: process is exiting because it is too old"));
+}
+
+#[test]
 fn a_request_that_critical_work_runs_fails_alone_whatever_it_says() {
     let (status, last) = in_a_node(|| {
         let request = pin!(async { panic!("invariant I8 broken\n{}", "ä".repeat(1 << 20)) });

@@ -14,6 +14,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use parking_lot::Mutex;
 use thalweg_metadata_core::{Image, Key, Position, Record, SupportedFeatures};
 use thalweg_metadata_feed::{Feed, Publisher, decode_record, encode_record};
+use thalweg_panics::give_up;
 use thalweg_raft::{CorruptState, KvChange, StateMachine};
 use thalweg_types::{ControllerEpoch, LogIndex};
 
@@ -72,44 +73,48 @@ impl StateMachine for MetadataMachine {
         Ok(())
     }
 
-    /// Panics on a record that this build cannot decode, or on a feature version that it does not support, before anything of the entry is
-    /// stored. The panic ends the node, which must not continue with a misread state.
+    /// Ends the node on a record that this build cannot decode, or on a feature version that it does not support, before anything of the
+    /// entry is stored or published. It must not continue with a misread state.
     fn apply(&mut self, at: thalweg_raft::Position, facts: &[Bytes]) -> Vec<KvChange> {
         let position = Position {
             index: at.index,
             controller_epoch: ControllerEpoch(i64::try_from(at.epoch.0).unwrap_or(i64::MAX)),
         };
+        let index = at.index;
         let records: Vec<Record> = facts
             .iter()
             .map(|fact| {
                 decode_record(fact.clone()).unwrap_or_else(|error| {
-                    panic!("the metadata log at index {} needs a newer release: {error}", at.index)
+                    give_up(format_args!(
+                        "the metadata log at index {index} needs a newer release: {error}"
+                    ))
                 })
             })
             .collect();
-        let keys = changed_keys(&self.publisher.image(), position, &records);
+        let (image, keys) = after(&self.publisher.image(), position, &records);
+        if let Err(error) = image.check_build(&self.features) {
+            give_up(format_args!(
+                "the metadata log at index {index} needs another release: {error}"
+            ));
+        }
         // Update the history first: a watcher woken by the new image reads it.
         let mut history = self.history.lock();
         history.push(position, records.clone(), facts.iter().map(Bytes::len).sum());
         self.publisher.apply(position, records);
         drop(history);
-        let image = self.publisher.image();
-        if let Err(error) = image.check_build(&self.features) {
-            panic!("cannot apply the metadata log at index {}: {error}", at.index);
-        }
-        kv_changes(&image, &keys)
+        kv_changes(&self.publisher.image(), &keys)
     }
 }
 
-/// The keys that the records change. A record may refer to an entity that an earlier one created.
-fn changed_keys(before: &Image, position: Position, records: &[Record]) -> BTreeSet<Key> {
+/// The image after the records, and the keys that they change. A record may refer to an entity that an earlier one created.
+fn after(before: &Image, position: Position, records: &[Record]) -> (Image, BTreeSet<Key>) {
     let mut image = before.clone();
     let mut keys = BTreeSet::new();
     for record in records {
         keys.extend(image.keys_changed_by(record));
         image.apply(position, record);
     }
-    keys
+    (image, keys)
 }
 
 fn kv_changes(image: &Image, keys: &BTreeSet<Key>) -> Vec<KvChange> {

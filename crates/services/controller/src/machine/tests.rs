@@ -120,6 +120,15 @@ fn stored_values_that_nobody_wrote_are_refused() {
 }
 
 #[test]
+#[should_panic(expected = "the metadata log at index 1 needs a newer release")]
+fn a_record_that_this_build_cannot_read_stops_it() {
+    let (mut machine, _) = MetadataMachine::new(SupportedFeatures::known());
+    // Field 1000, which is empty.
+    let unknown = Bytes::from_static(&[0xc2, 0x3e, 0]);
+    machine.apply(thalweg_raft::Position { index: LogIndex(1), epoch: LogIndex(1) }, &[unknown]);
+}
+
+#[test]
 #[should_panic(expected = "feature later.version at level 1")]
 fn a_level_that_this_build_lacks_stops_it() {
     let (mut machine, _) = MetadataMachine::new(SupportedFeatures::known());
