@@ -23,8 +23,8 @@ use thalweg_metadata_feed::Feed;
 use thalweg_proto::internal::coordinator::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    CoordinatorKey, ErrorCode, Marker, NodeId, ProducerEpoch, ProducerId, TRANSACTIONS_TOPIC,
-    TopicIdPartition, TopicPartition,
+    CoordinatorKey, ErrorCode, Marker, NodeId, OFFSETS_TOPIC, ProducerEpoch, ProducerId,
+    TRANSACTIONS_TOPIC, TopicIdPartition, TopicPartition,
 };
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
@@ -237,6 +237,15 @@ impl CoordinatorPort for RoutedCoordinators {
         async move {
             let image = self.feed.image();
             let api = request.api_key();
+            let topic = match api {
+                ApiKey::ListTransactions => TRANSACTIONS_TOPIC,
+                _ => OFFSETS_TOPIC,
+            };
+            if image.live_coordinators().next().is_none() && image.topic(topic).is_some() {
+                let error =
+                    Error::new(ErrorCode::CoordinatorNotAvailable, "no coordinator is live");
+                return vec![(NodeId::NONE, Err(error.not_applied()))];
+            }
             let request = encode(&client, request, version);
             let asked = image.live_coordinators().map(|node| {
                 let (id, request, image) = (node.id, request.clone(), &image);

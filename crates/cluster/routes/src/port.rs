@@ -124,7 +124,8 @@ pub trait CoordinatorPort: Send + Sync + 'static {
         version: i16,
     ) -> BoxFuture<'a, Result<Response, Error>>;
 
-    /// Asks every live coordinator: each answers for the groups or transactional ids it has.
+    /// Asks every live coordinator: each answers for the groups or transactional ids it has. If some may exist and no coordinator is live,
+    /// the one answer is an error of [`NodeId::NONE`], so that nobody takes the list for empty.
     fn call_each(
         &self,
         client: ClientRef,

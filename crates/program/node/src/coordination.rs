@@ -205,7 +205,10 @@ impl CoordinatorPort for LocalCoordinator {
         version: i16,
     ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>> {
         Box::pin(async move {
-            let Ok(coordinator) = self.get() else { return Vec::new() };
+            let coordinator = match self.get() {
+                Ok(coordinator) => coordinator,
+                Err(error) => return vec![(NodeId::NONE, Err(error))],
+            };
             vec![(coordinator.node_id(), answer(&coordinator, client, request, version).await)]
         })
     }

@@ -278,9 +278,25 @@ impl Coordinator {
         join_all(answers).await
     }
 
-    /// The groups of all partitions that are this coordinator's.
+    /// The groups of all partitions that the metadata gives to this node. Fails unless each of them answers, because tools take a group that
+    /// is not listed for one that does not exist.
     pub(crate) async fn list_groups(&self, client: &ClientRef, filter: ListGroups) -> ListedGroups {
-        let asked = self.groups.partitions().into_iter().map(|partition| {
+        self.list_groups_of(self.node_id(), client, filter).await
+    }
+
+    async fn list_groups_of(
+        &self,
+        node: NodeId,
+        client: &ClientRef,
+        filter: ListGroups,
+    ) -> ListedGroups {
+        // Clients retry after this code.
+        let later = ErrorCode::CoordinatorLoadInProgress;
+        if node == NodeId::NONE {
+            // It has lost its session, and the metadata may still show its partitions under its former id.
+            return ListedGroups { error: later, groups: Vec::new() };
+        }
+        let asked = self.groups.assigned(node).into_iter().map(|partition| {
             let ask = self.ask(client, Request::ListGroups(filter.clone()));
             self.groups.ask_partition(partition, ask)
         });
@@ -291,8 +307,8 @@ impl Coordinator {
                     listed.groups.extend(some.groups);
                 }
                 Ok(Response::ListGroups(refused)) => listed.error = refused.error,
-                // It went to another coordinator meanwhile, which lists its groups.
-                Err(ErrorCode::NotCoordinator) | Ok(_) => {}
+                // A partition also says so when this node has only lost its lease. No other coordinator lists its groups then.
+                Err(ErrorCode::NotCoordinator) | Ok(_) => listed.error = later,
                 Err(error) => listed.error = error,
             }
         }
@@ -337,5 +353,24 @@ fn is_first_call(request: &Request) -> bool {
         Request::Share(_, share::Request::Heartbeat(heartbeat)) => heartbeat.member_epoch.0 == 0,
         Request::DeleteOffsets(_) | Request::Share(..) => true,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{NODE, coordinator, image};
+
+    #[tokio::test]
+    async fn groups_that_cannot_be_asked_fail_the_list() {
+        let (coordinator, client) = (coordinator(image()), ClientRef::of_node("c"));
+        // Its partition now answers NOT_COORDINATOR, as it does without a lease.
+        coordinator.groups.clear();
+        for node in [NODE, NodeId::NONE] {
+            let listed = coordinator.list_groups_of(node, &client, ListGroups::default()).await;
+            assert_eq!(listed.error, ErrorCode::CoordinatorLoadInProgress, "{node}");
+        }
+        let other = coordinator.list_groups_of(NodeId(8), &client, ListGroups::default()).await;
+        assert_eq!(other.error, ErrorCode::None, "it has no partition");
     }
 }

@@ -109,6 +109,7 @@ impl<T: Tenant, L: Logs> Shards<T, L> {
         shell.call(request).await.map_err(Unserved::Refused)
     }
 
+    #[cfg(test)]
     pub(crate) fn partitions(&self) -> Vec<PartitionIndex> {
         let mut partitions: Vec<_> = self.hosted.read().keys().copied().collect();
         partitions.sort_unstable();

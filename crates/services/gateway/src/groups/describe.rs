@@ -22,6 +22,7 @@ const DELETE_VERSION: i16 = 2;
 /// The groups of all coordinators, and the coordinators that could not be reached.
 pub(crate) struct Listed {
     pub(crate) groups: Vec<proto::GroupListing>,
+    /// [`NodeId::NONE`] if no coordinator is live.
     pub(crate) unreached: Vec<(NodeId, Error)>,
 }
 

@@ -44,9 +44,8 @@ pub(crate) async fn list(
     context: &CallContext,
 ) -> Result<Listed, Error> {
     let mut listed = Listed::default();
-    let image = shared.feed.image();
     // Coordinators of release 0.1.0 could not be asked.
-    if !image.has_transactions() {
+    if !shared.feed.image().has_transactions() {
         return Ok(listed);
     }
     let name = |state| STATE_NAMES.iter().find(|(it, _)| *it == state).map(|(_, name)| *name);
@@ -56,10 +55,6 @@ pub(crate) async fn list(
         ..Default::default()
     };
     let answers = ask_each(shared, request, LIST_VERSION, context).await?;
-    if answers.is_empty() && image.topic(TRANSACTIONS_TOPIC).is_some() {
-        let error = Error::new(ErrorCode::CoordinatorNotAvailable, "no coordinator is live");
-        listed.unreached.push((NodeId::NONE, error.not_applied()));
-    }
     for (node_id, answer) in answers {
         match answer.and_then(listing) {
             Ok(transactions) => listed.transactions.extend(transactions),

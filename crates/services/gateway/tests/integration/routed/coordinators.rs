@@ -8,7 +8,8 @@ use futures_util::future::{BoxFuture, poll_immediate};
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::messages::{
     EndTxnRequest, EndTxnResponse, HeartbeatRequest, InitProducerIdRequest, InitProducerIdResponse,
-    OffsetCommitRequest, OffsetCommitResponse, offset_commit,
+    ListGroupsRequest, ListTransactionsRequest, OffsetCommitRequest, OffsetCommitResponse,
+    offset_commit,
 };
 use thalweg_kafka::{ApiKey, Reply, Request, Response};
 use thalweg_metadata_core::Record;
@@ -40,6 +41,27 @@ async fn a_coordinator_that_cannot_be_reached_is_not_looked_for_without_end() {
         (error.code, error.outcome),
         (ErrorCode::CoordinatorNotAvailable, Outcome::NotApplied)
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_live_coordinator_lists_fail_unless_there_is_nothing_to_list() {
+    let cluster = Cluster::start(1).await;
+    let controller = ControllerClient::new(cluster.real.nodes.controller.clone());
+    let coordinators = Arc::new(RoutedCoordinators::new(cluster.feed.clone(), controller));
+    let backend = backend_with(&cluster, coordinators);
+    let code = async |request: Request| match ask(&backend, 0, request).await {
+        Reply::Response(Response::ListGroups(answer)) => answer.error_code,
+        Reply::Response(Response::ListTransactions(answer)) => answer.error_code,
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(code(ListGroupsRequest::default().into()).await, ErrorCode::None.code());
+
+    cluster.coordinate(7, 1);
+    cluster.coordinate_transactions(7);
+    cluster.publish(vec![Record::NodeFenced { node_id: NodeId(7) }]);
+    let unavailable = ErrorCode::CoordinatorNotAvailable.code();
+    assert_eq!(code(ListGroupsRequest::default().into()).await, unavailable);
+    assert_eq!(code(ListTransactionsRequest::default().into()).await, unavailable);
 }
 
 /// A coordinator that answers with these codes, the last one first.

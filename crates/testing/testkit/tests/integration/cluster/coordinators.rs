@@ -8,7 +8,9 @@ use thalweg_testkit::members::{
     wait_until_shared,
 };
 use thalweg_testkit::network::{Fault, Party};
-use thalweg_testkit::{Client, Cluster, Library, RecordLine, Shape};
+use thalweg_testkit::{
+    Client, Cluster, Library, Operator as _, RecordLine, Shape, finish, wait_until,
+};
 
 const PARTITIONS: i32 = 4;
 const RECORDS_PER_ROUND: i64 = 50;
@@ -123,4 +125,33 @@ fn a_coordinator_that_is_cut_off_sends_its_clients_on() {
         trial.read_on();
     }
     trial.end();
+}
+
+/// On a busy machine, the coordinator may be the only node that runs for some seconds. It then has neither its lease nor its log.
+#[test]
+fn a_list_of_groups_is_complete_or_fails() {
+    let shape = Shape::new(1, 1, 1).coordinators(1).with("broker.offsets_topic_partitions", "1");
+    let Some(mut cluster) = Cluster::start("lists of groups", &shape) else { return };
+    cluster.ok("topic create jobs --partitions 1");
+    cluster.ok("queue create workers --topic jobs");
+    let is_listed = |cluster: &Cluster| {
+        let listed = finish(&mut cluster.command_of("group list"), b"");
+        let names = String::from_utf8_lossy(&listed.stdout);
+        assert!(names.contains("workers") || !listed.status.success(), "it is left out: {names}");
+        listed.status.success()
+    };
+    wait_until("the group is listed", || is_listed(&cluster));
+
+    let stalled = [Party::Controller(1), Party::Broker(1)];
+    stalled.iter().for_each(|party| cluster.pause(*party));
+    wait_until("the list fails", || !is_listed(&cluster));
+    stalled.iter().for_each(|party| cluster.resume(*party));
+    wait_until("the group is listed again", || is_listed(&cluster));
+
+    assert!(cluster.terminate(Party::Coordinator(1)).success());
+    wait_until("the list fails for want of a coordinator", || {
+        let listed = finish(&mut cluster.command_of("group list"), b"");
+        assert!(!listed.status.success());
+        listed.stderr.contains("no coordinator is live")
+    });
 }
