@@ -166,7 +166,8 @@ impl Composition for Gateway {
         self.operations.stopping();
         // The members of gRPC clients live only as long as the registration, so they finish first.
         let share_sessions = timeout(self.drain_time_max, self.share_sessions.drain());
-        let _ = tokio::join!(self.gateway.drain(self.drain_time_max), share_sessions);
+        // Kafka's share sessions are told first, because the other drain shows the stop to clients.
+        let _ = tokio::join!(share_sessions, self.gateway.drain(self.drain_time_max));
         tracing::debug!("consumers drained");
         // From now on, Kafka clients see only the other gateways.
         if timeout(LEAVE_TIME_MAX, self.session.leave()).await.is_err() {

@@ -33,9 +33,18 @@ impl Drain {
     }
 
     /// Returns when all streams have ended, or their time is over. `has_successor`: another gateway is live.
-    pub(crate) async fn run(&self, wait_max: Duration, has_successor: bool) {
+    ///
+    /// `announce` shows the stop to clients. It runs after the streams have been told, so a client that sees it and then acknowledges its
+    /// work gets no more.
+    pub(crate) async fn run(
+        &self,
+        wait_max: Duration,
+        has_successor: bool,
+        announce: impl Future<Output = ()>,
+    ) {
         let until = Instant::now() + wait_max;
         self.0.send_replace(Some(Terms { until, has_successor }));
+        announce.await;
         if timeout_at(until + LAST_COMMIT_WAIT_MAX, self.0.closed()).await.is_err() {
             let streams = self.0.receiver_count();
             tracing::warn!(streams, "streams did not finish in time, so records may be repeated");
@@ -63,5 +72,22 @@ impl Draining {
         self.begun().await;
         let until = self.0.borrow().map_or_else(Instant::now, |terms| terms.until);
         sleep_until(until).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn streams_know_of_the_stop_before_any_client_can_see_it() {
+        let drain = Drain::default();
+        let (stream, mut seen) = (drain.enter().unwrap(), None);
+        let announce = async {
+            seen = Some((stream.has_begun(), stream.has_successor(), drain.enter().is_some()));
+            drop(stream);
+        };
+        drain.run(Duration::ZERO, true, announce).await;
+        assert_eq!(seen, Some((true, true, false)));
     }
 }

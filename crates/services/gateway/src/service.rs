@@ -196,17 +196,19 @@ impl GatewayHandle {
     /// Lets the streams of groups and queues finish: they wait up to `wait_max` for acknowledgements, commit, and end. Call it before
     /// [`Self::shutdown`], while the gateway is still registered.
     pub async fn drain(&self, wait_max: Duration) {
-        self.report_not_serving().await;
         let has_successor = self.feed.with_image(|image| {
             image.nodes().filter(|node| node.role == NodeRole::Gateway && node.is_live()).count()
                 > 1
         });
-        // A client that has finished must not come back here while others still work. But the last gateway keeps its port open for the
-        // calls that belong to such work.
-        if has_successor {
-            self.server.stop_accepting();
-        }
-        self.drain.run(wait_max, has_successor).await;
+        let announce = async {
+            // A client that has finished must not come back here while others still work. But the last gateway keeps its port open for
+            // the calls that belong to such work.
+            if has_successor {
+                self.server.stop_accepting();
+            }
+            self.report_not_serving().await;
+        };
+        self.drain.run(wait_max, has_successor, announce).await;
     }
 
     /// Reports itself as not serving, ends its streams, stops accepting, lets calls finish for a while, then breaks off the rest.
