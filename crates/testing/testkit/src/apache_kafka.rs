@@ -160,6 +160,11 @@ impl ApacheKafka {
         self.login.expect("a setting is for that listener").to_string()
     }
 
+    /// `None` while it is killed.
+    pub fn process_id(&self) -> Option<u32> {
+        self.process.as_ref().map(|it| it.process.id())
+    }
+
     /// Ends the process without any warning, as a crash does.
     pub fn kill(&mut self) {
         self.process = None;

@@ -87,6 +87,13 @@ impl<const N: usize> Scene<N> {
         copier.signal(signal);
     }
 
+    /// Of both clusters and the copier.
+    pub(super) fn process_ids(&self) -> Vec<u32> {
+        let nodes = self.thalweg.parties().into_iter().map(|it| self.thalweg.process_id(it));
+        let kafka = self.kafka.iter().filter_map(ApacheKafka::process_id);
+        nodes.chain(kafka).chain(self.copier.as_ref().map(|it| it.child.id())).collect()
+    }
+
     /// Runs a command of `thalweg mirror` that takes the file. It must succeed.
     pub(super) fn mirror(&self, verb: &str, arguments: &str) {
         self.try_mirror(verb, arguments).unwrap();
