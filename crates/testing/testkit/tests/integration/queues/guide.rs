@@ -86,7 +86,12 @@ fn the_tools_of_apache_kafka_work_at_brokers_and_through_a_gateway() {
                 .args(line.replace("GROUP", group).split(' '));
             finish(&mut command, b"").expect_success()
         };
-        let groups = |line| run("consumer.group.ShareGroupCommand", line);
+        // The tool prints a failure on its standard output, and succeeds.
+        let groups = |line| {
+            let said = run("consumer.group.ShareGroupCommand", line);
+            assert!(!said.contains("Error"), "{line} for {group}: {said}");
+            said
+        };
         let column = |table: String, place| {
             table
                 .lines()
@@ -107,7 +112,6 @@ fn the_tools_of_apache_kafka_work_at_brokers_and_through_a_gateway() {
             Some(30),
             "the start offsets"
         );
-        // The tool prints a failure on its standard output, and succeeds.
         let says = |line, word| {
             let said = groups(line);
             assert!(said.contains(word), "{line} for {group}: {said}");
