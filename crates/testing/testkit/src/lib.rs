@@ -71,6 +71,6 @@ pub use small_disk::{FileSystem, Frozen, SmallDisk};
 pub use steady::SteadyLoad;
 pub use thalweg_checker::{self as checker, history, incompressible};
 pub use transaction_loop::{Program, TransactionReport, transaction_loop};
-pub use upgrade::{Extent, Release, rolling_upgrade};
+pub use upgrade::{Extent, Release, WayBack, rolling_upgrade};
 pub use wait::{too_slow, wait_repeatable, wait_until};
 pub use watched::Watched;

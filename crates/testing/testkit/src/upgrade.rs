@@ -1,9 +1,12 @@
 //! A cluster of an earlier release under load from both protocols, upgraded node by node as docs/guides/upgrading.md says: first to this build,
 //! then to one that supports one feature level more. The same two rounds of restarts secure it, as docs/guides/security.md says.
+//! Before the levels are raised, nodes go back to the old release and up again.
 
+mod elections;
 mod securing;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -37,6 +40,17 @@ pub enum Extent {
     Secured,
 }
 
+/// Which nodes go back to the old release and up again, before the levels are raised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WayBack {
+    /// A broker, and then a coordinator. None does if the release is the first.
+    TwoNodes,
+    /// Those two, and then all controllers. Whenever the controllers are of both releases, the one that is alone with its release is elected.
+    Controllers,
+    /// The whole cluster, with the same elections. In each of them a controller catches up by a snapshot of the other release.
+    AllNodes,
+}
+
 /// The release that an upgrade starts from.
 #[derive(Debug, Clone, Copy)]
 pub struct Release<'a> {
@@ -45,6 +59,7 @@ pub struct Release<'a> {
     pub lacks_security_2: bool,
     /// Release 0.1.0, which has no level 1 and does not know the settings of security.
     pub is_first: bool,
+    pub way_back: WayBack,
 }
 
 /// Starts a prepared cluster with the release `old` and upgrades it. `between` is called before the first process is replaced and after
@@ -52,7 +67,7 @@ pub struct Release<'a> {
 ///
 /// # Panics
 /// If a process does not stop cleanly or come back, a replica does not catch up, a client gives up, a level rises too early,
-/// transactions work before their level or not after it, or the cluster does not end up secured.
+/// transactions work before their level or not after it, controllers of two releases form no quorum, or the cluster does not end up secured.
 pub fn rolling_upgrade(
     cluster: &mut Cluster,
     client: Client,
@@ -67,6 +82,14 @@ pub fn rolling_upgrade(
     let mut parties = cluster.parties();
     parties.sort_by_key(|party| matches!(party, Party::Gateway(_)));
     parties.iter().for_each(|party| cluster.set_program(*party, old.program.to_owned()));
+    let controllers: Vec<_> = cluster.controllers().into_iter().map(Party::Controller).collect();
+    let (broker, coordinator) = (vec![Party::Broker(1)], vec![Party::Coordinator(1)]);
+    // Each group goes back together. The number is that of the changes which a voter has missed before an election.
+    let (returning, missed) = match old.way_back {
+        WayBack::TwoNodes => (vec![broker, coordinator], None),
+        WayBack::Controllers => (vec![broker, coordinator, controllers], Some(0)),
+        WayBack::AllNodes => (vec![parties.clone()], Some(elections::CHANGES_FOR_A_SNAPSHOT)),
+    };
     cluster.start_all();
     create_topic(cluster, 3);
     let target = Target { client, kafka: cluster.bootstrap(), grpc: cluster.grpc(1) };
@@ -80,13 +103,25 @@ pub fn rolling_upgrade(
             between.borrow_mut()(cluster);
         };
         serve(cluster);
+        let programs = RefCell::new(BTreeMap::from_iter(
+            cluster.controllers().into_iter().map(|number| (number, old.program.to_owned())),
+        ));
+        let replace = |cluster: &mut Cluster, party: Party, program: &Path| {
+            come_back(cluster, party, program);
+            if let (Party::Controller(number), Some(missed)) = (party, missed) {
+                programs.borrow_mut().insert(number, program.to_owned());
+                if let Some(lone) = alone_with_its_program(&programs.borrow()) {
+                    return elections::elect(cluster, lone, missed, serve);
+                }
+            }
+            serve(cluster);
+        };
         let upgrade = |cluster: &mut Cluster, program: &Path, level: Option<i16>, round| {
             for party in &parties {
                 level.inspect(|level| assert_level_waits_for(cluster, *party, *level));
                 assert!(cluster.terminate(*party).success(), "{}", cluster.log(*party));
                 securing.configure(cluster, *party, round);
-                come_back(cluster, *party, program);
-                serve(cluster);
+                replace(cluster, *party, program);
             }
         };
         upgrade(cluster, &new, old.is_first.then_some(1), Round::Migrate);
@@ -97,11 +132,12 @@ pub fn rolling_upgrade(
             let refusal = transact(cluster, client).expect_failure();
             assert!(refusal.contains("transaction.version"), "{refusal}");
         } else {
-            for party in [Party::Broker(1), Party::Coordinator(1)] {
-                for program in [old.program, &new] {
+            for group in &returning {
+                let back = group.iter().rev().map(|party| (*party, old.program));
+                let up = group.iter().map(|party| (*party, new.as_path()));
+                for (party, program) in back.chain(up) {
                     assert!(cluster.terminate(party).success(), "{}", cluster.log(party));
-                    come_back(cluster, party, program);
-                    serve(cluster);
+                    replace(cluster, party, program);
                 }
             }
         }
@@ -110,19 +146,23 @@ pub fn rolling_upgrade(
             let refusal = run(cluster, &needs_security_2).expect_failure();
             assert!(refusal.contains("security.version=2"), "{refusal}");
         }
+        let level_before = level_in(&run(cluster, &["cluster", "features"]).expect_success());
         finish_levels(cluster, LEVEL);
         run(cluster, &needs_security_2).expect_success();
         run(cluster, &needs_level_1).expect_success();
         assert_transactions_work(cluster, client);
         serve(cluster);
-        for party in [Party::Broker(1), Party::Coordinator(1)] {
-            // The old program may not know the settings.
-            cluster.unset(party);
-            assert_fails_to_start(cluster, party, old.program);
-            securing.configure(cluster, party, Round::Migrate);
-            come_back(cluster, party, &new);
+        // A release that has this build's levels is not shut out by them.
+        if level_before != Some(LEVEL) {
+            for party in [Party::Broker(1), Party::Coordinator(1)] {
+                // The old program may not know the settings.
+                cluster.unset(party);
+                assert_fails_to_start(cluster, party, old.program);
+                securing.configure(cluster, party, Round::Migrate);
+                come_back(cluster, party, &new);
+            }
+            serve(cluster);
         }
-        serve(cluster);
         members.take().iter_mut().for_each(Member::leave);
         Securing::wait_until_migrated(cluster);
         if extent == Extent::ThisBuild {
@@ -139,6 +179,12 @@ pub fn rolling_upgrade(
     });
     assert!(complaints.is_empty(), "{}", complaints.join("\n"));
     check(&history)
+}
+
+/// The controller whose program no other one runs.
+fn alone_with_its_program(programs: &BTreeMap<usize, PathBuf>) -> Option<usize> {
+    let is_alone = |program: &PathBuf| programs.values().filter(|it| *it == program).count() == 1;
+    programs.iter().find_map(|(number, program)| is_alone(program).then_some(*number))
 }
 
 /// Waits until the member has committed records that it had not read before the call.
@@ -205,9 +251,13 @@ fn assert_level_waits_for(cluster: &Cluster, party: Party, level: i16) {
 
 fn finish_levels(cluster: &Cluster, level: i16) {
     let table = run(cluster, &["cluster", "features", "--latest"]).expect_success();
-    let row = table.lines().find_map(|line| line.trim().strip_prefix(FEATURE));
-    let shown = row.and_then(|row| row.split_whitespace().next()?.parse().ok());
-    assert_eq!(shown, Some(level), "{table}");
+    assert_eq!(level_in(&table), Some(level), "{table}");
+}
+
+/// In what `thalweg cluster features` prints.
+fn level_in(table: &str) -> Option<i16> {
+    let row = table.lines().find_map(|line| line.trim().strip_prefix(FEATURE))?;
+    row.split_whitespace().next()?.parse().ok()
 }
 
 /// There is no way back to the `older` program.

@@ -10,13 +10,14 @@ use std::process::Command;
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Extent, Folder, Library, Release, Server, Shape, finish, rolling_upgrade, skip,
+    Client, Cluster, Extent, Folder, Library, Release, Server, Shape, WayBack, finish,
+    rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
 use crate::offsets_topic::commits::Commits;
 
-const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0", "0.4.0"];
+const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
 const LAST: &str = RELEASES[RELEASES.len() - 1];
 
 fn kept(name: &str) -> PathBuf {
@@ -24,6 +25,8 @@ fn kept(name: &str) -> PathBuf {
 }
 
 /// Unpacks the program of a release into `folder`. Records a skip if it is missing.
+///
+/// A release that a test of `make test` needs must be in the list `gate` of `scripts/build-old-releases`.
 pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
     let test = format!("an upgrade from {release}");
     let cure = format!("`scripts/build-old-releases {release}` builds the program");
@@ -90,28 +93,40 @@ fn what_earlier_releases_offered_is_still_offered() {
 
 #[test]
 fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
-    upgrade_under_load(LAST, Extent::ThisBuild);
+    upgrade_under_load(LAST, Extent::ThisBuild, WayBack::Controllers);
+}
+
+#[test]
+#[ignore = "three rolling restarts take minutes; part of make soak"]
+fn a_whole_cluster_goes_up_from_the_last_release_back_and_up_again_and_loses_nothing() {
+    upgrade_under_load(LAST, Extent::ThisBuild, WayBack::AllNodes);
+}
+
+#[test]
+#[ignore = "only the last release is upgraded for every change; part of make soak"]
+fn a_cluster_of_the_fourth_release_is_upgraded_under_load_and_loses_nothing() {
+    upgrade_under_load("0.4.0", Extent::ThisBuild, WayBack::TwoNodes);
 }
 
 #[test]
 #[ignore = "only the last release is upgraded for every change; part of make soak"]
 fn a_cluster_of_the_third_release_is_upgraded_under_load_and_loses_nothing() {
-    upgrade_under_load("0.3.0", Extent::ThisBuild);
+    upgrade_under_load("0.3.0", Extent::ThisBuild, WayBack::TwoNodes);
 }
 
 #[test]
 #[ignore = "only the last release is upgraded for every change; part of make soak"]
 fn a_cluster_of_the_second_release_is_upgraded_under_load_and_loses_nothing() {
-    upgrade_under_load("0.2.0", Extent::ThisBuild);
+    upgrade_under_load("0.2.0", Extent::ThisBuild, WayBack::TwoNodes);
 }
 
 #[test]
 #[ignore = "two rolling restarts take minutes; part of make soak"]
 fn a_cluster_of_the_first_release_is_upgraded_and_secured_under_load_and_loses_nothing() {
-    upgrade_under_load("0.1.0", Extent::Secured);
+    upgrade_under_load("0.1.0", Extent::Secured, WayBack::TwoNodes);
 }
 
-fn upgrade_under_load(release: &str, extent: Extent) {
+fn upgrade_under_load(release: &str, extent: Extent, way_back: WayBack) {
     let test = "a rolling upgrade";
     let place = tempfile::tempdir().expect("a folder");
     let Some(program) = unpack_program(release, place.path()) else { return };
@@ -120,14 +135,18 @@ fn upgrade_under_load(release: &str, extent: Extent) {
         program: &program,
         lacks_security_2: is_before("0.3.0"),
         is_first: is_before("0.2.0"),
+        way_back,
     };
     let Some(client) = Client::find(Library::Librdkafka, test) else { return };
     let Some(grpc) = Client::find(Library::PythonGrpc, test) else { return };
-    let shape = Shape::new(3, 3, 2)
+    let mut shape = Shape::new(3, 3, 2)
         .coordinators(1)
         .with("coordinator.groups.initial_rebalance_delay_ms", "0")
         .with("broker.offsets_topic_partitions", "2")
         .with("broker.default_replication_factor", "3");
+    if way_back == WayBack::AllNodes {
+        shape = shape.with("controller.snapshot_after_entries", "100");
+    }
     let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
 
     // Beside the load, a group of each door reads one more record at every stage.
