@@ -9,7 +9,7 @@
 //!   quick-start   the README's four steps, and the commands of docs/guides/quickstart.md
 //!   compose       Compose's own commands and the scripts mean one cluster
 //!   application   the sample that includes the cluster, plain and secured
-//!   last-release  a cluster that 0.4.0 has made, under today's files
+//!   last-release  clusters that 0.4.0 and the last release have made, under today's files
 //!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart
 //!   scaling       Compose's `--scale` from three brokers to six and back, under load
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work

@@ -1,4 +1,4 @@
-//! A cluster that the scripts and the program of release 0.4.0 have made keeps its data and its commands when the clone is updated.
+//! A cluster that the scripts and the program of an earlier release have made keeps its data and its commands when the clone is updated.
 
 use std::env;
 use std::path::Path;
@@ -8,26 +8,61 @@ use crate::containers::{Checkout, docker};
 use crate::documents::{repository, script};
 
 const PROJECT: &str = "thalweg-test-last-release";
-const COMMIT: &str = "c758b108";
-const OLD_IMAGE: &str = "thalweg-test-last-release:0.4.0";
+
+struct Release {
+    version: &'static str,
+    commit: &'static str,
+    /// What its clone has for Compose.
+    files: &'static str,
+}
+
+/// The last release whose scripts kept no choices in `.env`.
+const WITHOUT_ENV: Release =
+    Release { version: "0.4.0", commit: "c758b108", files: "Makefile deploy scripts" };
+const LAST: Release = Release {
+    version: "0.5.0",
+    commit: "16635611",
+    files: "Makefile Cargo.toml compose.yaml deploy scripts",
+};
 
 /// # Panics
-/// When that release's program or commit is missing, a command fails, or the cluster loses a choice or a record.
+/// When a release's program or commit is missing, a command fails, or a cluster loses a choice or a record.
 pub fn last_release(image: &str) {
-    let releases = env::var("THALWEG_RELEASES").expect("THALWEG_RELEASES names the old programs");
-    let packed = Path::new(&releases).join(format!("0.4.0/thalweg-{}.zst", env::consts::ARCH));
-    let clone = Checkout::empty(PROJECT, image);
-    clone.run(&format!(
-        "zstd --quiet -d '{}' -o old && '{source}/scripts/lib/image' \"$PWD/old\" {OLD_IMAGE}
-         git -C '{source}' archive {COMMIT} Makefile deploy scripts | tar -x",
-        packed.display(),
-        source = repository().display(),
-    ));
+    choices_are_adopted(image);
+    choices_are_kept(image);
+}
+
+impl Release {
+    fn image(&self) -> String {
+        format!("{PROJECT}:{}", self.version)
+    }
+
+    /// Makes its image, and a clone with its files. `image` is this build's.
+    fn check_out(&self, image: &str) -> Checkout {
+        let Self { version, commit, files } = self;
+        let releases =
+            env::var("THALWEG_RELEASES").expect("THALWEG_RELEASES names the old programs");
+        let packed =
+            Path::new(&releases).join(format!("{version}/thalweg-{}.zst", env::consts::ARCH));
+        let clone = Checkout::empty(PROJECT, image);
+        clone.run(&format!(
+            "zstd --quiet -d '{}' -o old && '{source}/scripts/lib/image' \"$PWD/old\" {}
+             git -C '{source}' archive {commit} {files} | tar -x",
+            packed.display(),
+            self.image(),
+            source = repository().display(),
+        ));
+        clone
+    }
+}
+
+fn choices_are_adopted(image: &str) {
+    let (clone, old_image) = (WITHOUT_ENV.check_out(image), WITHOUT_ENV.image());
     let ports: String =
         Checkout::other_ports().iter().map(|(name, port)| format!(" {name}={port}")).collect();
     let as_always = |commands: &str| {
         clone.run(&format!(
-            "export THALWEG_PROJECT={PROJECT} THALWEG_IMAGE={OLD_IMAGE}{ports}\n{commands}"
+            "export THALWEG_PROJECT={PROJECT} THALWEG_IMAGE={old_image}{ports}\n{commands}"
         ))
     };
     let name = "docker compose -f deploy/compose.yaml config | sed -n 's/^name: //p'";
@@ -43,6 +78,24 @@ pub fn last_release(image: &str) {
         &script("docs/guides/upgrading.md", "certificate")
             .replace("secrets/thalweg", &format!("secrets/{PROJECT}")),
     );
+    serves_and_is_upgraded(&clone, &WITHOUT_ENV, image);
+}
+
+fn choices_are_kept(image: &str) {
+    let clone = LAST.check_out(image);
+    clone.choose("COMPOSE_PROJECT_NAME", PROJECT);
+    clone.choose("THALWEG_IMAGE", &LAST.image());
+    Checkout::other_ports().iter().for_each(|(name, port)| clone.choose(name, port));
+    clone.run("make up SECURE=1 BUCKET=1; scripts/scale-brokers 4");
+    clone.run("echo old | scripts/thalweg produce orders --create-topic");
+
+    clone.update();
+    clone.run("make up");
+    serves_and_is_upgraded(&clone, &LAST, image);
+}
+
+/// The cluster is secured, and has a bucket, four brokers and one record. Its clone is updated, and it still runs the old program.
+fn serves_and_is_upgraded(clone: &Checkout, old: &Release, image: &str) {
     let adopted = clone.containers();
     clone.run("docker compose up --detach --wait");
     assert_eq!(clone.containers(), adopted, "plain Compose has other choices");
@@ -52,13 +105,13 @@ pub fn last_release(image: &str) {
         assert_eq!(clone.run("docker compose ps --quiet broker").lines().count(), brokers);
         assert!(clone.run(&format!("{CLI} whoami; {CLI} bucket check")).contains("admin"));
     };
-    assert_is_whole("0.4.0", 4);
+    assert_is_whole(old.version, 4);
     clone.run("scripts/scale-brokers 3");
-    eprintln!("the old program runs under the new files, with its brokers, secrets and bucket");
+    eprintln!("{} runs under the new files, with its brokers, secrets and bucket", old.version);
 
     clone.run(&format!("THALWEG_IMAGE={image} make up; docker compose run --rm test"));
     assert_is_whole(env!("CARGO_PKG_VERSION"), 3);
     clone.run("scripts/cluster destroy");
     clone.assert_nothing_is_left();
-    docker(&["rmi", OLD_IMAGE]);
+    docker(&["rmi", &old.image()]);
 }
