@@ -22,6 +22,10 @@ use table::{CORE_FENCE, EXCLUSIVE, Floor, NEVER_NAMED, NEVER_REACHED, Never, ONL
 /// Prefix of the workspace's package names; the binary and this tool have none.
 const PREFIX: &str = "thalweg-";
 
+/// Those that Thalweg is built for. On WebAssembly, even the source of randomness reaches a runtime.
+const PLATFORMS: [&str; 3] =
+    ["x86_64-unknown-linux-gnu", "aarch64-unknown-linux-gnu", "aarch64-apple-darwin"];
+
 /// What depends on what, by package name; versions of one package are one.
 struct Graph {
     /// `None` for a crate in a folder that is no floor.
@@ -33,6 +37,7 @@ struct Graph {
 pub(crate) fn run(root: &Path) -> Result<String, Vec<String>> {
     let metadata = MetadataCommand::new()
         .manifest_path(root.join("Cargo.toml"))
+        .other_options(PLATFORMS.map(|platform| format!("--filter-platform={platform}")))
         .exec()
         .map_err(|error| vec![format!("cargo metadata: {error}")])?;
     let graph = Graph::of(&metadata);
