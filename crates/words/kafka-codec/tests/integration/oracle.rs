@@ -36,38 +36,38 @@ fn decode<M: Message>(bytes: BytesMut, version: i16) -> M {
     message
 }
 
-/// The other side keeps a field of ShareFetch's version 0, which was withdrawn.
+/// The other side also has fields of versions that we lack: ShareFetch's 0, which was withdrawn, TxnOffsetCommit's 6 and WriteTxnMarkers' 2.
 fn is_on_the_wire(parent: &str, field: &str) -> bool {
-    let is_withdrawn = parent.starts_with("ShareFetchRequest") && field == "partition_max_bytes";
-    field != "unknown_tagged_fields" && !is_withdrawn
+    let of_other_versions = [
+        ("ShareFetchRequest", "partition_max_bytes"),
+        ("TxnOffsetCommit", "topic_id"),
+        ("WriteTxnMarkersRequest", "transaction_version"),
+    ];
+    field != "unknown_tagged_fields"
+        && !of_other_versions
+            .iter()
+            .any(|(message, name)| parent.starts_with(message) && field == *name)
 }
 
-/// Fields of Kafka 4.4, whose versions the other side lacks.
-fn is_too_new(parent: &str, field: &str) -> bool {
-    let new = [
-        ("ApiVersionsRequest", "cluster_id"),
-        ("ApiVersionsRequest", "node_id"),
-        ("DeleteGroupsResponse", "error_message"),
-        ("DescribeLogDirsResponse", "is_cordoned"),
-        ("DescribeShareGroupOffsetsResponse", "lag"),
-        ("ShareAcknowledgeRequest", "is_renew_ack"),
-        ("ShareAcknowledgeResponse", "acquisition_lock_timeout_ms"),
-        ("ShareFetchRequest", "is_renew_ack"),
-        ("ShareFetchRequest", "share_acquire_mode"),
-    ];
-    new.iter().any(|(message, name)| parent.starts_with(message) && field == *name)
+/// Kafka 4.4 has renamed one field.
+fn their_name<'a>(parent: &str, field: &'a str) -> &'a str {
+    let is_renamed = parent.starts_with("TxnOffsetCommitRequest") && field == "generation_id";
+    if is_renamed { "generation_id_or_member_epoch" } else { field }
 }
 
 fn compare(name: &str, ours: &Tree, other: &Tree) {
     match (ours, other) {
         (Tree::Fields(ours), Tree::Fields(other)) => {
-            for (field, value) in ours.iter().filter(|(field, _)| !is_too_new(name, field)) {
-                let found = other.iter().find(|(known, _)| known == field);
+            for (field, value) in ours {
+                let found = other.iter().find(|(known, _)| known == their_name(name, field));
                 let (_, other) = found.unwrap_or_else(|| panic!("they lack {name}.{field}"));
                 compare(&format!("{name}.{field}"), value, other);
             }
             for (field, _) in other.iter().filter(|(field, _)| is_on_the_wire(name, field)) {
-                assert!(ours.iter().any(|(known, _)| known == field), "we lack {name}.{field}");
+                assert!(
+                    ours.iter().any(|(known, _)| their_name(name, known) == field),
+                    "we lack {name}.{field}"
+                );
             }
         }
         (Tree::List(ours), other) if name.ends_with(".records") => {
