@@ -9,6 +9,9 @@ use crate::kv::KvError;
 use crate::machine::CorruptState;
 use crate::network::Member;
 
+const REPLACE_VOTER: &str = "replace the voter: run `thalweg cluster remove-voter`, start a controller with \
+     a new node id, and run `thalweg cluster add-voter`";
+
 /// The member did not start. Nothing was changed that a later start would miss.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -19,8 +22,7 @@ pub enum StartError {
     #[error(
         "the Raft log is damaged: {file} at byte {position}: {cause}. Flushed entries or votes are \
          affected, so this node must not vote. Do not edit the file. Restore the directory from a \
-         copy of this node's own disk, or move {dir} away and let the node join again as a new \
-         member with a new node id"
+         copy of this node's own disk, or move {dir} away and {REPLACE_VOTER}"
     )]
     LogCorrupt { dir: PathBuf, file: PathBuf, position: u64, cause: String },
 
@@ -28,8 +30,7 @@ pub enum StartError {
     #[error(
         "the metadata up to log index {purged} is lost: it was purged from the Raft log, and \
          neither a readable snapshot nor the stored state covers it ({found}). Restore {dir} from \
-         a copy of this node's disk, or move it away and let the node join again as a new member \
-         with a new node id"
+         a copy of this node's disk, or move it away and {REPLACE_VOTER}"
     )]
     StateLost { dir: PathBuf, purged: u64, found: String },
 
@@ -37,15 +38,14 @@ pub enum StartError {
     #[error(
         "this node has applied log index {applied}, but its log {found}: the log was lost or \
          replaced, so this node must not vote. Restore {dir} from a copy of this node's disk, or \
-         move it away and let the node join again as a new member with a new node id"
+         move it away and {REPLACE_VOTER}"
     )]
     LogLost { dir: PathBuf, applied: u64, found: String },
 
     /// The directory has been a voter's, but its log is gone.
     #[error(
         "{dir} belongs to a voter, but the Raft log files that hold its votes are missing. Restore \
-         it from a copy of this node's own disk, or move the whole directory away and let the node \
-         join again as a new member with a new node id"
+         it from a copy of this node's own disk, or move the whole directory away and {REPLACE_VOTER}"
     )]
     VoteLost { dir: PathBuf },
 
@@ -55,16 +55,14 @@ pub enum StartError {
 
     #[error(
         "{path} is damaged, so the voter that owns this disk is unknown. Restore it from a copy of \
-         this node's own disk, or move the whole directory away and let the node join again as a \
-         new member with a new node id"
+         this node's own disk, or move the whole directory away and {REPLACE_VOTER}"
     )]
     IdentityDamaged { path: PathBuf },
 
     /// A log without the file that says whose it is.
     #[error(
         "{dir} holds a Raft log, but quorum.meta is missing, so the voter that owns it is unknown. \
-         Restore the directory from a copy of this node's own disk, or move it away and let the \
-         node join again as a new member with a new node id"
+         Restore the directory from a copy of this node's own disk, or move it away and {REPLACE_VOTER}"
     )]
     IdentityLost { dir: PathBuf },
 
