@@ -143,6 +143,15 @@ impl Nemesis {
         self.down.push((machine, now + self.between(200, 5_000)));
     }
 
+    /// Ends this machine three times in four, by a kill or a power cut.
+    pub(crate) fn perhaps_crash(&mut self, sim: &mut Sim<'_>, name: &str) {
+        let machine = self.machines.iter().position(|it| it.name == name).expect("a machine");
+        if self.random.below(4) > 0 {
+            self.faults += 1;
+            self.crash(sim, machine, sim.elapsed(), self.coin());
+        }
+    }
+
     /// Ends a machine with a disk for `time` from now on, also if it is down already. Returns the disk, which works meanwhile.
     pub(crate) fn cut_power_for(&mut self, sim: &mut Sim<'_>, name: &str, time: Duration) -> SimFs {
         let machine = self.machines.iter().position(|it| it.name == name).expect("a machine");

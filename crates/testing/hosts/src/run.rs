@@ -114,7 +114,10 @@ fn drive(
         }
         if now < WORK_TIME {
             nemesis.act(sim);
-            stalls.act(now, trace);
+            // Its last slow flush is still under way.
+            if let Some(slow) = stalls.act(now, trace) {
+                nemesis.perhaps_crash(sim, &slow);
+            }
         } else if !has_healed {
             has_healed = true;
             nemesis.heal(sim);
