@@ -48,12 +48,14 @@ use crate::maintenance::MaintenanceCall;
 use crate::port::BrokerPort;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 use appends::Appends;
+use fetch::Counted;
 pub use fetch::Origin;
 pub use log::LeaderLog;
 use markers::Markers;
 use nodes::Nodes;
 pub(crate) use nodes::internal_endpoint;
 use reads::Reads;
+pub use share::Impatient;
 
 /// Longest wait for brokers to apply new metadata.
 const SERVED_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -66,6 +68,8 @@ pub struct RoutedOptions {
     pub rack: Option<String>,
     /// Limit on the unanswered batches of all producers. One broker's batches may use half of what the other brokers leave free.
     pub append_bytes_max: usize,
+    /// Limit on the records that calls of [`BrokerPort::fetch`] have gathered and not returned yet.
+    pub gathered_bytes_max: Option<usize>,
     /// How long to wait for a former leader's responses to the batches in flight. After that their outcome is unknown, or they are resent
     /// to the new leader if they are idempotent.
     pub drain_time_max: Duration,
@@ -79,6 +83,7 @@ impl Default for RoutedOptions {
             dialer: Dialer::default(),
             rack: None,
             append_bytes_max: 256 * 1024 * 1024,
+            gathered_bytes_max: None,
             drain_time_max: Duration::from_secs(1),
             leader_wait_max: Duration::from_secs(10),
         }
@@ -92,6 +97,7 @@ pub struct RoutedBrokers {
     appends: Appends,
     markers: Markers,
     reads: Reads,
+    gathered: Option<FetchMemory>,
     rack: Option<String>,
 }
 
@@ -110,7 +116,9 @@ impl RoutedBrokers {
         let nodes = Arc::new(nodes);
         let appends = Appends::start(feed.clone(), Arc::clone(&nodes), options);
         let reads = Reads::new(feed.clone(), nodes, options.leader_wait_max);
-        Self { feed, appends, markers: Markers::default(), reads, rack: options.rack.clone() }
+        let (markers, gathered) =
+            (Markers::default(), options.gathered_bytes_max.map(FetchMemory::new));
+        Self { feed, appends, markers, reads, gathered, rack: options.rack.clone() }
     }
 
     /// Like [`BrokerPort::produce`]. With a topic id, it never appends to another topic of the same name.
@@ -130,7 +138,7 @@ impl RoutedBrokers {
         topic_ids: Vec<Option<TopicId>>,
         memory: &FetchMemory,
     ) -> Vec<FetchedPartition> {
-        fetch::fetch(&self.reads, call, topic_ids, Some(memory)).await
+        fetch::fetch(&self.reads, call, topic_ids, Counted::UntilSent(memory)).await
     }
 
     /// Finds an offset for a reader that expects the leader epoch `reader_epoch`.
@@ -179,7 +187,14 @@ impl BrokerPort for RoutedBrokers {
 
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error> {
         let topic_ids = vec![None; call.partitions.len()];
-        Ok(fetch::fetch(&self.reads, call, topic_ids, None).await)
+        let counted = self.gathered.as_ref().map_or(Counted::Nowhere, Counted::WhileGathered);
+        Ok(fetch::fetch(&self.reads, call, topic_ids, counted).await)
+    }
+
+    fn has_room(&self, topic: &TopicName, partition: PartitionIndex, bytes: usize) -> bool {
+        let leader =
+            self.feed.with_image(|image| image.partition(topic.as_str(), partition)?.leader);
+        self.appends.has_room(leader.unwrap_or(NodeId::NONE), bytes)
     }
 
     fn give_back(&self, fetched: FetchedPartition, next: Offset) {

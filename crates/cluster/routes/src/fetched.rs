@@ -38,7 +38,7 @@ impl Fetched {
         self.batches.iter().map(Bytes::len).sum()
     }
 
-    pub(crate) fn readable_end(&self, isolation: IsolationLevel) -> Offset {
+    pub fn readable_end(&self, isolation: IsolationLevel) -> Offset {
         match isolation {
             IsolationLevel::ReadUncommitted => self.high_watermark,
             IsolationLevel::ReadCommitted => self.last_stable_offset,
@@ -65,7 +65,7 @@ impl Fetched {
 
     /// Removes and returns the batches that fit into `max_bytes`, for a reader at `offset`. The first may take up to `first_bytes_max`. If
     /// batches remain, `offset` moves to where they are asked for.
-    pub(crate) fn split_to(
+    pub fn split_to(
         &mut self,
         offset: &mut Offset,
         max_bytes: usize,

@@ -36,6 +36,11 @@ pub trait BrokerPort: Send + Sync + 'static {
     /// `INVALID_PRODUCER_EPOCH` or `INVALID_PRODUCER_ID_MAPPING` if its producer is fenced.
     async fn produce(&self, call: ProduceCall) -> Result<Produced, Error>;
 
+    /// Whether a writer that is able to wait should hand over so many bytes now. Otherwise `produce` might refuse them, or those of others.
+    fn has_room(&self, _topic: &TopicName, _partition: PartitionIndex, _bytes: usize) -> bool {
+        true
+    }
+
     /// Reads from several partitions, waiting for `min_bytes` at most `max_wait`. An error of one partition is in its place in the
     /// answer (and ends the wait); answers come in the order of the call.
     async fn fetch(&self, call: FetchCall) -> Result<Vec<FetchedPartition>, Error>;

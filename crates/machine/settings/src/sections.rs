@@ -262,6 +262,7 @@ pub struct Grpc {
     pub calls_max: usize,
     pub streams_max: usize,
     pub request_bytes_max: usize,
+    pub unsent_bytes_max: usize,
 }
 
 /// One address in front of several gateways.

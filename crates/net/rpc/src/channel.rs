@@ -9,8 +9,8 @@ use tower::{BoxError, service_fn};
 
 use crate::dialer::plain;
 use crate::limits::{
-    CONNECT_TIMEOUT, CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_BYTES_MAX,
-    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
+    CONNECT_TIMEOUT, ENDED_STREAM_REMEMBERED, ENDLESS_WINDOW_BYTES, FRAME_BYTES_MAX,
+    HEADER_LIST_BYTES_MAX, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 use crate::memory::MemoryConnector;
 use crate::simulation::{self, Io};
@@ -99,7 +99,10 @@ pub(crate) fn tuned(endpoint: Endpoint) -> Endpoint {
     endpoint
         .tcp_nodelay(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        // The streams' windows bound the memory, and a stalled stream must stop no other. h2 also derives from this window how many small
+        // messages may be unread before it closes the connection.
+        .initial_connection_window_size(ENDLESS_WINDOW_BYTES)
+        .http2_reset_stream_duration(ENDED_STREAM_REMEMBERED)
         .max_frame_size(FRAME_BYTES_MAX)
         .http2_max_header_list_size(HEADER_LIST_BYTES_MAX)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

@@ -9,6 +9,8 @@
 //! * [`LeaderChannel`]: a channel to several nodes of which one decides;
 //! * [`slices`]: answers whose payload is not copied on its way;
 //! * [`frames`]: a stream of messages in both directions without HTTP/2, on a server's port;
+//! * [`unsent`]: a budget for responses that clients have not taken yet, and how much each call may send now;
+//! * [`Requests`]: the messages of a stream that waits for memory;
 //! * [`Error`]: what went wrong by Kafka's code, whether it may have been applied, and where to go instead; both ways to and from a
 //!   [`tonic::Status`];
 //! * [`CallContext`]: who calls, through which listener;
@@ -27,9 +29,11 @@ mod error;
 pub mod frames;
 mod leader;
 mod limits;
+mod link;
 mod memory;
 pub mod nodes;
 mod proxied;
+mod rate;
 mod routes;
 mod server;
 pub mod simulation;
@@ -37,6 +41,7 @@ pub mod slices;
 mod socket;
 pub mod stack;
 mod traffic;
+pub mod unsent;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
 pub use context::{CLIENT_ID_HEADER, CallContext, ClientId, REGISTRY_CODE_HEADER, context_of};
@@ -51,6 +56,7 @@ pub use memory::{MemoryConnector, MemoryIncoming, memory_listener};
 pub use routes::{GrpcService, Routes};
 pub use server::{Server, ServerHandle, ServerOptions};
 pub use stack::admission::StreamLimit;
+pub use stack::intake::Requests;
 pub use stack::observe::{CallObserver, NoObserver, UNKNOWN_METHOD};
 pub use thalweg_tls::{NodeIdentity, Role};
 pub use traffic::{Purpose, RackTraffic, Traffic};

@@ -5,11 +5,14 @@ use std::time::Duration;
 use thalweg_types::BATCH_BYTES_MAX;
 
 /// Bytes a sender may have on its way in one stream before the receiver has taken them. With the usual 64 KiB, a stream of large
-/// messages stops for every window update and costs twice the processor time.
+/// messages stops for every window update and costs twice the processor time. A server grants this much only to a fast sender.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 
-/// The same for all streams of one connection together: two full streams.
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
+/// The window with which HTTP/2 begins every stream and connection.
+pub(crate) const FIRST_WINDOW_BYTES: u32 = 65_535;
+
+/// The largest window. A receiver that grants it has turned flow control off (RFC 9113, 5.2.2).
+pub(crate) const ENDLESS_WINDOW_BYTES: u32 = i32::MAX as u32;
 
 /// Largest HTTP/2 frame. At 16 KiB, the protocol's default, the per-frame work dominates bulk streams.
 pub(crate) const FRAME_BYTES_MAX: u32 = 256 * 1024;
@@ -32,9 +35,11 @@ pub(crate) const PENDING_RESETS_MAX: usize = 4 * STREAMS_PER_CONNECTION_MAX as u
 pub(crate) const UNSEEN_RESETS_MAX: u32 = 8 * STREAMS_PER_CONNECTION_MAX;
 pub(crate) const UNSEEN_RESETS_PER_SECOND: u32 = 256;
 
-/// Resets that the server may owe to a client's mistakes in the whole life of a connection (CVE-2025-8671). Honest clients cause them too:
-/// when many streams end together, each message that crosses the end of its stream counts.
+/// Resets that the server may owe to a client's mistakes in the whole life of a connection (CVE-2025-8671).
 pub(crate) const PROVOKED_RESETS_MAX: usize = 16 * STREAMS_PER_CONNECTION_MAX as usize;
+
+/// For this long, frames that have crossed the end of their stream count as no mistake. A live connection delivers them sooner.
+pub(crate) const ENDED_STREAM_REMEMBERED: Duration = Duration::from_secs(60);
 
 /// How often a silent connection is asked whether the other end still lives, and how long the answer may take. A frozen peer is
 /// noticed within 15 seconds.
@@ -52,8 +57,3 @@ pub const REQUEST_BYTES_MAX: usize = BATCH_BYTES_MAX + 1024 * 1024;
 
 /// Largest message a client of ours decodes: an answer at its limit (32 MiB) whose last batch or record went over it.
 pub const MESSAGE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
-
-const _: () = assert!(
-    CONNECTION_WINDOW_BYTES >= 2 * STREAM_WINDOW_BYTES,
-    "one stalled stream must not stop the connection"
-);

@@ -1,6 +1,10 @@
 //! A tuned server around the stack, on TCP or in memory.
 
 mod connections;
+mod pings;
+mod request;
+mod response;
+mod windows;
 
 use std::io;
 use std::net::SocketAddr;
@@ -48,6 +52,7 @@ pub struct ServerOptions {
     /// `None`: streams count as calls.
     pub streams: Option<StreamLimit>,
     /// Memory for request messages of more than a few kilobytes, of all calls together. One message may have half of what is left.
+    /// [`Requests`](crate::Requests) have half as much again, and bytes that no service has read yet a quarter.
     pub request_bytes_max: usize,
     /// Longest time until an answer must have begun.
     pub call_time_max: Duration,
@@ -171,6 +176,7 @@ impl Server {
             request_bytes_max: self.options.request_bytes_max,
         };
         let frames = routes.frames.take();
+        let unread = windows::Unread::new(self.options.request_bytes_max / 4);
         let service = stack::around(routes, &stack_options, self.observer);
         let kept = GrpcService::new(service.clone());
         let (stop, mut stopped) = watch::channel(false);
@@ -183,7 +189,7 @@ impl Server {
                 // A dropped handle is a signal, too.
                 let _ = stopped.wait_for(|stop| *stop).await;
             };
-            connections::serve(incoming, service, local_addr.is_some(), signal).await;
+            connections::serve(incoming, service, unread, local_addr.is_some(), signal).await;
         }));
         let drain_time_max = self.options.drain_time_max;
         ServerHandle { local_addr, service: kept, drain_time_max, close, stop, task }
@@ -225,5 +231,9 @@ impl Drop for ServerHandle {
     }
 }
 
+#[cfg(test)]
+mod pace_tests;
+#[cfg(test)]
+pub(crate) mod rig;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -20,9 +20,8 @@ use prost::Message;
 use thalweg_proto::stubs::slices::put_prefix;
 use thalweg_proto::stubs::{self, Decode};
 use tonic::body::Body;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
-use tower::{Service as _, ServiceExt as _};
+use tower::{BoxError, Service, ServiceExt as _};
 
 use crate::limits::{MESSAGE_BYTES_MAX, REQUEST_BYTES_MAX};
 
@@ -51,7 +50,7 @@ where
 
 /// Calls `path`, such as `/package.Service/Method`, with one message; the answer's are read where they lie.
 pub async fn call<M: Message + Default>(
-    mut channel: Channel,
+    channel: impl Service<Request<Body>, Response = Response<Body>, Error: Into<BoxError>>,
     path: &'static str,
     message: &impl Message,
 ) -> Result<Messages<M>, Status> {
@@ -66,9 +65,7 @@ pub async fn call<M: Message + Default>(
     *request.uri_mut() = Uri::from_static(path);
     request.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
     request.headers_mut().insert(CONTENT_TYPE, GRPC);
-    let channel = channel.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
-    let response =
-        channel.call(request).await.map_err(|error| Status::from_error(Box::new(error)))?;
+    let response = channel.oneshot(request).await.map_err(|it| Status::from_error(it.into()))?;
     match Status::from_header_map(response.headers()) {
         Some(status) if status.code() != Code::Ok => Err(status),
         Some(_) => {

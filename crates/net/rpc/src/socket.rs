@@ -1,27 +1,33 @@
 //! An admitted connection as the HTTP/2 library reads and writes it.
 
+mod heads;
 mod outbox;
 mod resets;
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::link::Link;
+use heads::{Head, Heads};
 use outbox::Outbox;
 use resets::Resets;
 
 pub(crate) struct Socket<IO> {
     io: IO,
+    link: Arc<Link>,
+    heads: Heads,
     resets: Resets,
     outbox: Outbox,
 }
 
 impl<IO> Socket<IO> {
     /// Only a connection of the operating system gains from `gathers`, because there each write is a system call.
-    pub(crate) fn new(io: IO, gathers: bool) -> Self {
-        Self { io, resets: Resets::new(), outbox: Outbox::new(gathers) }
+    pub(crate) fn new(io: IO, link: Arc<Link>, gathers: bool) -> Self {
+        Self { io, link, heads: Heads::new(), resets: Resets::new(), outbox: Outbox::new(gathers) }
     }
 }
 
@@ -31,12 +37,27 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<IO> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { io, resets, outbox } = self.get_mut();
+        let Self { io, link, heads, resets, outbox } = self.get_mut();
         // Each turn of the connection's task begins with a read, and ends with a flush.
         outbox.begin_turn();
+        // The library would go on reading for as long as there are bytes, and keep each frame by itself.
+        if link.has_many_frames() {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
         ready!(Pin::new(io).poll_read(context, buffer))?;
-        Poll::Ready(resets.check(&buffer.filled()[before..]))
+        let (mut bytes, mut data_frames) = (&buffer.filled()[before..], 0);
+        while let Some(head) = heads.next(&mut bytes) {
+            match head {
+                Head::Data => data_frames += 1,
+                Head::Headers(stream) => resets.opened(stream),
+                Head::Reset(stream) => resets.cancelled(stream),
+                Head::Window(bytes) => link.set_peer_window(bytes),
+            }
+        }
+        link.note_read(buffer.filled().len() - before, data_frames);
+        Poll::Ready(resets.end_read())
     }
 }
 

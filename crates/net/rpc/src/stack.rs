@@ -97,7 +97,7 @@ pub(crate) fn around(
         .layer(IdentifyLayer)
         .layer(AdmissionLayer::new(options.calls_max, routes.apart()).with_streams(options.streams))
         .layer(DeadlineLayer::new(options.call_time_max))
-        .layer(IntakeLayer::new(options.request_bytes_max))
+        .layer(IntakeLayer::new(options.request_bytes_max).with_streams(options.streams))
         .layer(MirrorLayer)
         .service(routes)
 }

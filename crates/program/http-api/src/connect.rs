@@ -88,6 +88,7 @@ pub(crate) async fn post(
     let read = move || from_json(method.input(), &content_type.decode(&json)?);
     let message = limits.convert(body.len(), read).await?;
     let answer = ask(call.gateway, call.head.uri.path(), &message, timeout_ms).await?;
+    call.place.outlet.hold(answer.len());
     let json = limits.convert(answer.len(), move || to_json(method.output(), answer)).await?;
     Ok(call.place.respond(media::JSON, json))
 }

@@ -12,6 +12,7 @@ use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_rpc::stack::identify::refused;
+use thalweg_rpc::unsent::Outlet;
 use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX};
 use thalweg_telemetry::ops::Client;
 use thalweg_types::access::Operation;
@@ -30,6 +31,8 @@ pub(crate) struct Gateway {
     session: Option<Arc<HttpSession>>,
     passed_on: HeaderMap,
     close_flag: Option<CloseFlag>,
+    /// The services count their responses here, and the request's own response continues the count.
+    pub(crate) outlet: Outlet,
 }
 
 impl Gateway {
@@ -57,6 +60,7 @@ impl Gateway {
             connected: Arc::clone(&client.connected),
             session,
             close_flag,
+            outlet: Outlet::default(),
             passed_on: names
                 .filter_map(|name| Some((name.clone(), headers.get(name)?.clone())))
                 .collect(),
@@ -110,6 +114,7 @@ impl Service<Request<Body>> for Gateway {
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         request.headers_mut().extend(self.passed_on.clone());
         request.extensions_mut().insert(Arc::clone(&self.connected));
+        request.extensions_mut().insert(self.outlet.clone());
         if let Some(session) = &self.session {
             request.extensions_mut().insert(Arc::clone(session));
         }

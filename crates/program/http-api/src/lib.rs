@@ -21,6 +21,7 @@ mod problem;
 mod query;
 mod records;
 mod registry;
+mod sending;
 mod server;
 
 use std::sync::{Arc, OnceLock};

@@ -12,11 +12,13 @@ use http::request::Parts as Head;
 use http::{StatusCode, header};
 use http_body_util::BodyExt as _;
 use thalweg_rpc::Error;
+use thalweg_rpc::unsent::Outlet;
 use thalweg_types::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use crate::problem::Problem;
+use crate::sending;
 
 /// The budget for the bodies of all requests together. Each body is in memory about four times on its way to the brokers.
 const BODY_BYTES_TOTAL: usize = 64 << 20;
@@ -50,6 +52,7 @@ pub(crate) struct Limits {
 /// A permit that is held until the response is sent, so a client that stops reading cannot tie up more and more memory.
 pub(crate) struct Place {
     _permit: OwnedSemaphorePermit,
+    pub(crate) outlet: Outlet,
 }
 
 /// A body that grows within its own limit and the budget of all.
@@ -63,9 +66,9 @@ struct Buffer {
 }
 
 /// Bytes that keep another value alive until their last slice is dropped.
-struct Holding<T> {
-    bytes: Vec<u8>,
-    _held: T,
+pub(crate) struct Holding<T> {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) _held: T,
 }
 
 impl Limits {
@@ -80,13 +83,13 @@ impl Limits {
         }
     }
 
-    pub(crate) fn admit(&self, is_stream: bool) -> Result<Place, Problem> {
+    pub(crate) fn admit(&self, is_stream: bool, outlet: Outlet) -> Result<Place, Problem> {
         let (places, what) =
             if is_stream { (&self.streams, "event streams") } else { (&self.requests, "requests") };
         let permit = Arc::clone(places).try_acquire_owned().map_err(|_| {
             busy(&format!("it has {} {what} (gateway.http.requests_max)", self.places_max))
         })?;
-        Ok(Place { _permit: permit })
+        Ok(Place { _permit: permit, outlet })
     }
 
     /// The whole body, unpacked. It counts against the budget as long as any of it is kept.
@@ -222,8 +225,8 @@ fn busy(cause: &str) -> Problem {
 
 impl Place {
     pub(crate) fn respond(self, media_type: &'static str, bytes: Vec<u8>) -> Response {
-        let body = Bytes::from_owner(Holding { bytes, _held: self });
-        ([(header::CONTENT_TYPE, media_type)], body).into_response()
+        let length = [(header::CONTENT_LENGTH, bytes.len())];
+        ([(header::CONTENT_TYPE, media_type)], length, sending::whole(self, bytes)).into_response()
     }
 }
 

@@ -98,7 +98,8 @@ async fn respond(
     let headers =
         if is_stream(head) { follow::with_login(head)? } else { Cow::Borrowed(&head.headers) };
     let gateway = Gateway::log_in(parts, client, &headers, needs_identity, close_flag).await?;
-    let call = Call { shared, head, heed, gateway, place: shared.limits.admit(is_stream(head))? };
+    let place = shared.limits.admit(is_stream(head), gateway.outlet.clone())?;
+    let call = Call { shared, head, heed, gateway, place };
     let segments: Vec<_> = head.uri.path().split('/').skip(1).collect();
     match (&segments[..], &head.method) {
         (["dev", "faults"], _) if let Some(faults) = &shared.options.faults => {

@@ -95,6 +95,7 @@ impl Composition for Gateway {
         let routed = RoutedOptions {
             dialer: controllers.dialer(),
             rack: rack(settings),
+            gathered_bytes_max: Some(settings.gateway.grpc.unsent_bytes_max / 2),
             ..RoutedOptions::default()
         };
         let brokers = Arc::new(RoutedBrokers::new(feed.clone(), routed));
@@ -294,6 +295,7 @@ pub(super) async fn serve(
     };
     let options = GatewayOptions {
         server,
+        unsent_bytes_max: grpc.unsent_bytes_max,
         lag_interval: Duration::from_millis(settings.gateway.group_lag_interval_ms),
         faults: machine.faults.clone(),
         ..GatewayOptions::default()

@@ -6,6 +6,7 @@ mod fetch;
 mod fetched;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
+mod hands;
 mod offsets;
 mod reading;
 mod search;
@@ -23,6 +24,7 @@ use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::registry::Registry;
+use crate::room::Room;
 use crate::shared::Shared;
 
 pub(crate) use commit::check_commit;
@@ -38,8 +40,8 @@ impl proto::consumer_server::Consumer for ConsumerService {
         &self,
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<Encoded<proto::FetchResponse>>, Status> {
-        let context = context_of(&request);
-        Ok(Response::new(fetch::fetch(&self.0, request.into_inner(), &context).await?))
+        let (context, room) = (context_of(&request), Room::of(&request));
+        Ok(Response::new(fetch::fetch(&self.0, request.into_inner(), &context, room).await?))
     }
 
     type FetchStreamStream =
@@ -49,17 +51,18 @@ impl proto::consumer_server::Consumer for ConsumerService {
         &self,
         request: Request<Streaming<proto::FetchStreamRequest>>,
     ) -> Result<Response<Self::FetchStreamStream>, Status> {
-        let context = context_of(&request);
-        let records = stream::records(Arc::clone(&self.0), request.into_inner(), context);
+        let (context, room) = (context_of(&request), Room::of(&request));
+        let records = stream::records(Arc::clone(&self.0), request.into_inner(), context, room);
         Ok(Response::new(records))
     }
 
     async fn search(
         &self,
         request: Request<proto::SearchRequest>,
-    ) -> Result<Response<proto::SearchResponse>, Status> {
-        let context = context_of(&request);
-        Ok(Response::new(search::search(&self.0, &self.1, request.into_inner(), &context).await?))
+    ) -> Result<Response<Encoded<proto::SearchResponse>>, Status> {
+        let (context, outlet) = (context_of(&request), Room::of(&request).outlet);
+        let found = search::search(&self.0, &self.1, request.into_inner(), &context, &outlet);
+        Ok(Response::new(Encoded::of(&found.await?)))
     }
 
     async fn list_offsets(
@@ -92,8 +95,8 @@ impl proto::consumer_server::Consumer for ConsumerService {
         &self,
         request: Request<Streaming<proto::SubscribeRequest>>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
-        let context = context_of(&request);
-        let records = subscribe::records(Arc::clone(&self.0), request.into_inner(), context);
+        let (context, room) = (context_of(&request), Room::of(&request));
+        let records = subscribe::records(Arc::clone(&self.0), request.into_inner(), context, room);
         Ok(Response::new(records))
     }
 }

@@ -26,6 +26,7 @@
 //! | what streams do when the gateway stops | `drain` |
 //! | faults that a test has ordered | `faults` |
 //! | quotas | `throttle` |
+//! | when a call may fetch and send records, and how many | `room`, `consumer::hands` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
 
@@ -49,6 +50,7 @@ mod producer;
 mod queue;
 mod registry;
 mod rights;
+mod room;
 mod security;
 mod service;
 mod shared;

@@ -1,6 +1,7 @@
 //! The gateway's metrics.
 
 pub(crate) mod group_lag;
+mod memory;
 mod mirrors;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use tonic::Code;
 
 use crate::rights::is_guarded_method;
 use group_lag::LagMetrics;
+use memory::MemoryMetrics;
 use mirrors::MirrorMetrics;
 
 const HEALTH_METHODS: [&str; 2] = ["/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/Watch"];
@@ -47,6 +49,7 @@ pub struct Metrics {
     pub(crate) fetched_bytes: Counter,
     pub(crate) searched_bytes: Counter,
     pub(crate) lag: LagMetrics,
+    pub(crate) memory: MemoryMetrics,
     pub(crate) mirrors: MirrorMetrics,
 }
 
@@ -96,6 +99,7 @@ impl Metrics {
                 metrics.searched_bytes.clone(),
             );
             metrics.lag.register(registry);
+            registry.register_collector(Box::new(metrics.memory.clone()));
         });
         registry.register(|registry| metrics.mirrors.register(registry));
         metrics
@@ -118,6 +122,7 @@ impl Default for Metrics {
             fetched_bytes: Counter::default(),
             searched_bytes: Counter::default(),
             lag: LagMetrics::default(),
+            memory: MemoryMetrics::default(),
             mirrors: MirrorMetrics::default(),
         }
     }

@@ -24,9 +24,11 @@ use std::sync::atomic::AtomicBool;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_rpc::context_of;
-use tonic::{Request, Response, Status, Streaming};
+use thalweg_rpc::{Requests, context_of};
+use tonic::body::Body;
+use tonic::{Request, Response, Status};
 
+use crate::room::Room;
 use crate::shared::Shared;
 use delivery::Sharer;
 use request::Unread;
@@ -63,12 +65,13 @@ impl proto::producer_server::Producer for ProducerService {
 
     async fn produce_stream(
         &self,
-        request: Request<Streaming<Unread>>,
+        request: Request<Body>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
         let context = context_of(&request);
         let (shared, sharing) = (Arc::clone(&self.shared), Arc::clone(&self.sharing));
-        let injector = request.extensions().get().cloned();
-        let answers = stream::answers(shared, sharing, request.into_inner(), context, injector);
+        let (injector, room) = (request.extensions().get().cloned(), Room::of(&request));
+        let answers =
+            stream::answers(shared, sharing, Requests::new(request), context, room, injector);
         Ok(Response::new(answers))
     }
 

@@ -4,6 +4,7 @@ mod in_flight;
 mod member;
 mod pending_acks;
 mod receive;
+mod results;
 mod token;
 mod worker;
 
@@ -13,6 +14,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::queue::v1 as proto;
+use thalweg_proto::stubs::Encoded;
 use thalweg_rpc::{CallContext, Error, context_of};
 use thalweg_share_core::{Leaders as _, ShareCall, ShareError};
 use thalweg_types::access::Operation::Read;
@@ -22,6 +24,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::convert;
 use crate::groups::group_id;
+use crate::room::Room;
 use crate::shared::Shared;
 use pending_acks::PendingAcks;
 use worker::Worker;
@@ -42,9 +45,9 @@ impl proto::queue_server::Queue for QueueService {
     async fn take(
         &self,
         request: Request<proto::TakeRequest>,
-    ) -> Result<Response<proto::TakeResponse>, Status> {
-        let context = context_of(&request);
-        Ok(Response::new(take(&self.0, request.into_inner(), &context).await?))
+    ) -> Result<Response<Encoded<proto::TakeResponse>>, Status> {
+        let (context, room) = (context_of(&request), Room::of(&request));
+        Ok(Response::new(Encoded::of(&take(&self.0, request.into_inner(), &context, &room).await?)))
     }
 
     async fn settle(
@@ -55,14 +58,15 @@ impl proto::queue_server::Queue for QueueService {
         Ok(Response::new(settle(&self.0, request.into_inner(), &context).await?))
     }
 
-    type ReceiveStream = BoxStream<'static, Result<proto::ReceiveResponse, Status>>;
+    type ReceiveStream = BoxStream<'static, Result<Encoded<proto::ReceiveResponse>, Status>>;
 
     async fn receive(
         &self,
         request: Request<Streaming<proto::ReceiveRequest>>,
     ) -> Result<Response<Self::ReceiveStream>, Status> {
-        let context = context_of(&request);
-        Ok(Response::new(receive::deliveries(Arc::clone(&self.0), request.into_inner(), context)))
+        let (context, room) = (context_of(&request), Room::of(&request));
+        let shared = Arc::clone(&self.0);
+        Ok(Response::new(receive::deliveries(shared, request.into_inner(), context, room)))
     }
 }
 
@@ -70,6 +74,7 @@ async fn take(
     shared: &Shared,
     request: proto::TakeRequest,
     context: &CallContext,
+    room: &Room,
 ) -> Result<proto::TakeResponse, Error> {
     let records_max = convert::at_most("max_records", request.max_records, RECORDS_MAX)?.max(1);
     let bytes_max = match convert::at_most("max_bytes", request.max_bytes, BYTES_MAX)? {
@@ -81,9 +86,13 @@ async fn take(
     );
     let until =
         Instant::now() + wait.min(context.deadline.remaining().saturating_sub(DEADLINE_MARGIN));
-    let mut worker = Worker::new(shared, context, &request.group_id, &request.topics)?;
+    let mut worker = Worker::new(shared, context, room, &request.group_id, &request.topics)?;
     loop {
-        let taken = worker.exchange(PendingAcks::default(), records_max, bytes_max).await?;
+        let (taken, _) = worker.exchange(PendingAcks::default(), records_max, bytes_max).await?;
+        if taken.deliveries.is_empty() && worker.lacks_memory() {
+            worker.wait_for_memory().await;
+            continue;
+        }
         let left = until.saturating_duration_since(Instant::now());
         if !taken.deliveries.is_empty() || left.is_zero() {
             return match worker.transient_error() {

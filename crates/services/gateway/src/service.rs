@@ -41,6 +41,7 @@ use crate::queue::QueueService;
 use crate::registry::Registry;
 use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
+use crate::room::Budgets;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
 use crate::streams::STREAM_PATHS;
@@ -52,7 +53,7 @@ const REFLECTION_NAMES: [&str; 2] =
 
 /// Counts the streams of the public services apart from their calls.
 pub fn stream_limit(count_max: usize) -> StreamLimit {
-    StreamLimit { paths: STREAM_PATHS, count_max }
+    StreamLimit { paths: STREAM_PATHS, count_max, name: "open streams (gateway.grpc.streams_max)" }
 }
 
 /// What a gateway allows.
@@ -61,6 +62,8 @@ pub struct GatewayOptions {
     pub server: ServerOptions,
     /// How long a stream of records waits for a partition's next leader before it reports the error and follows the partition no longer.
     pub leader_wait_max: Duration,
+    /// Memory for responses that clients have not read yet. Records that were read ahead have half as much again.
+    pub unsent_bytes_max: usize,
     /// How often the lag of groups is looked up for the metrics; zero: never.
     pub lag_interval: Duration,
     /// Clients' calls pass these, but those through [`GatewayHandle::services`] do not.
@@ -72,6 +75,7 @@ impl Default for GatewayOptions {
         Self {
             server: ServerOptions { name: Endpoint::PUBLIC.to_owned(), ..ServerOptions::default() },
             leader_wait_max: Duration::from_secs(60),
+            unsent_bytes_max: 256 << 20,
             lag_interval: Duration::from_secs(30),
             faults: None,
         }
@@ -131,7 +135,9 @@ impl Gateway {
         let (stopping, stopped) = watch::channel(false);
         let metrics = Arc::clone(&parts.metrics);
         let controller = ControllerClient::new(parts.controller.clone());
-        let shared = Arc::new(Shared::new(parts, options.leader_wait_max, stopped));
+        let budgets = Budgets::new(options.unsent_bytes_max);
+        metrics.memory.show(&budgets);
+        let shared = Arc::new(Shared::new(parts, options.leader_wait_max, budgets, stopped));
         let registry = Arc::new(Registry::new(Arc::clone(&shared), controller));
         tokio::spawn(essential(
             "the task that follows the schema registry",
@@ -275,14 +281,13 @@ fn services(
         .send_compressed(Zstd)
         .send_compressed(Gzip);
     // The Security service is not throttled, so that a quota can always be lifted.
-    let meters = shared.authorizer.meters();
     Routes::new()
-        .with(guarded(throttled(producer, meters), &shared.authorizer))
-        .with(guarded(throttled(consumer, meters), &shared.authorizer))
-        .with(guarded(throttled(queue, meters), &shared.authorizer))
-        .with(guarded(throttled(registry, meters), &shared.authorizer))
-        .with(guarded(throttled(admin, meters), &shared.authorizer))
-        .with(guarded(throttled(mirror, meters), &shared.authorizer))
+        .with(guarded(throttled(producer, shared), &shared.authorizer))
+        .with(guarded(throttled(consumer, shared), &shared.authorizer))
+        .with(guarded(throttled(queue, shared), &shared.authorizer))
+        .with(guarded(throttled(registry, shared), &shared.authorizer))
+        .with(guarded(throttled(admin, shared), &shared.authorizer))
+        .with(guarded(throttled(mirror, shared), &shared.authorizer))
         .with(guarded(security, &shared.authorizer))
 }
 

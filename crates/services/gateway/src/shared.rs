@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
+use crate::room::Budgets;
 use crate::ticks::Ticks;
 use crate::turns::Turns;
 
@@ -59,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) rotation: Rotation,
     /// A user's filters run on at most half of the processors, so that producers keep the others.
     pub(crate) search_threads: Turns,
+    pub(crate) budgets: Budgets,
     pub(crate) idle_workers: IdleWorkers,
     pub(crate) ticks: Ticks,
     pub(crate) drain: Arc<Drain>,
@@ -70,6 +72,7 @@ impl Shared {
     pub(crate) fn new(
         parts: Parts,
         leader_wait_max: Duration,
+        budgets: Budgets,
         stopping: watch::Receiver<bool>,
     ) -> Self {
         Self {
@@ -85,6 +88,7 @@ impl Shared {
             leader_wait_max,
             rotation: Rotation::default(),
             search_threads: Turns::with_spare((processors() / 2).max(1)),
+            budgets,
             idle_workers: IdleWorkers::default(),
             ticks: Ticks::new(),
             drain: Arc::default(),

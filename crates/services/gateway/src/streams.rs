@@ -1,9 +1,10 @@
 //! The responses of a streaming call whose work is done by a task of its own.
 
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use thalweg_panics::Panicked;
 use thalweg_rpc::Error;
+use thalweg_rpc::unsent::Lease;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,16 +20,19 @@ pub(crate) const STREAM_PATHS: &[&str] = &[
     "/thalweg.queue.v1.Queue/Receive",
 ];
 
+/// A response, and its memory until the connection takes it over.
+pub(crate) type Leased<T> = (T, Option<Lease>);
+
 /// Yields what `task` sends. If the task panics, the stream ends with an error, because a plain end would tell the client that all went well.
 pub(crate) fn responses_of<T: Send + 'static>(
     task: JoinHandle<()>,
-    sent: mpsc::Receiver<Result<T, Status>>,
+    sent: mpsc::Receiver<Result<Leased<T>, Status>>,
 ) -> BoxStream<'static, Result<T, Status>> {
     let failure = task.into_stream().filter_map(|ended| {
         let has_panicked = ended.is_err_and(|error| error.is_panic());
         std::future::ready(has_panicked.then(|| Err(Error::from(Panicked).into())))
     });
-    ReceiverStream::new(sent).chain(failure).boxed()
+    ReceiverStream::new(sent).map_ok(|(response, _)| response).chain(failure).boxed()
 }
 
 #[cfg(test)]
@@ -42,7 +46,7 @@ mod tests {
         for (panics, expected) in [(false, &[Ok(7)][..]), (true, &[Ok(7), Err(Code::Internal)])] {
             let (sender, sent) = mpsc::channel(1);
             let task = tokio::spawn(async move {
-                sender.send(Ok(7)).await.unwrap();
+                sender.send(Ok((7, None))).await.unwrap();
                 assert!(!panics, "on purpose");
             });
             let responses = responses_of(task, sent).map(|it| it.map_err(|status| status.code()));

@@ -1,7 +1,8 @@
-//! Holds gRPC clients to their quotas. Their client id is in the metadata `thalweg-client-id`.
+//! Holds gRPC clients to their quotas, and charges their unsent responses to their user. A client's id is in the metadata
+//! `thalweg-client-id`.
 //!
-//! A stream flows more slowly: its bytes are counted as they pass, and while the client owes time, HTTP/2's flow control holds the rest
-//! back. A single call waits before it begins, or is refused if that would take longer than [`PAUSE_MAX`].
+//! A stream flows more slowly: its bytes are counted as they pass, and while the client owes time, the service neither reads nor makes
+//! another message ([`turn`]). A single call waits before it begins, or is refused if that would take longer than [`PAUSE_MAX`].
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -16,13 +17,15 @@ use http_body::{Frame, SizeHint};
 use thalweg_access::{Account, Meters, Mutation, NamedTopic, PAUSE_MAX};
 use thalweg_metadata_core::access::QuotaKind;
 use thalweg_rpc::stack::CallService;
+use thalweg_rpc::unsent::{Budget, Outlet};
 use thalweg_rpc::{CallContext, ClientId, Error};
 use thalweg_types::{Caller, ErrorCode};
-use tokio::time::Sleep;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
+
+use crate::shared::Shared;
 
 /// A search charges the bytes that it reads, and so its response is not charged again.
 const SEARCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Search";
@@ -32,6 +35,7 @@ const SEARCH_PATH: &str = "/thalweg.consumer.v1.Consumer/Search";
 pub(crate) struct Throttled<S> {
     inner: S,
     meters: Meters,
+    unsent: Budget,
 }
 
 /// A change of topics that is charged when it is done.
@@ -48,12 +52,12 @@ struct Flow {
 struct Charged {
     inner: Body,
     account: Arc<Account>,
-    flow: Flow,
-    pause: Option<Pin<Box<Sleep>>>,
+    kind: QuotaKind,
 }
 
-pub(crate) fn throttled<S>(inner: S, meters: &Meters) -> Throttled<S> {
-    Throttled { inner, meters: meters.clone() }
+pub(crate) fn throttled<S>(inner: S, shared: &Shared) -> Throttled<S> {
+    let (meters, unsent) = (shared.authorizer.meters().clone(), shared.budgets.unsent.clone());
+    Throttled { inner, meters, unsent }
 }
 
 impl<S: NamedService> NamedService for Throttled<S> {
@@ -69,31 +73,52 @@ impl<S: CallService> Service<Request<Body>> for Throttled<S> {
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let flow = Flow::of(request.uri().path());
-        // A stream may outlive the time without quotas.
-        let is_metered = flow.is_some_and(|flow| flow.is_stream) || self.meters.is_any();
-        let Some(caller) = request.extensions().get::<Arc<Caller>>().filter(|_| is_metered) else {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let Some(caller) = request.extensions().get::<Arc<Caller>>().cloned() else {
             return Either::Left(self.inner.call(request));
         };
+        let flow = Flow::of(request.uri().path());
+        let charged_flow = flow.filter(|_| request.uri().path() != SEARCH_PATH);
+        let outlet = request.extensions_mut().get_or_insert_default::<Outlet>();
+        outlet.charge_to(&self.unsent, &caller.identity.principal);
+        // The calls that move records look after their memory themselves.
+        let outlet = charged_flow.is_none().then(|| outlet.clone());
+        // A stream may outlive the time without quotas.
+        let is_metered = flow.is_some_and(|flow| flow.is_stream) || self.meters.is_any();
+        if !is_metered && outlet.is_none() {
+            return Either::Left(self.inner.call(request));
+        }
+        let client_id = ClientId::of(request.headers());
         let account =
-            Arc::new(self.meters.account(caller, ClientId::of(request.headers()).as_str()));
+            is_metered.then(|| Arc::new(self.meters.account(&caller, client_id.as_str())));
         let mut inner = self.inner.clone();
         Either::Right(Box::pin(async move {
+            if let Some(outlet) = outlet {
+                outlet.wait_while_full().await;
+            }
+            let Some(account) = account else { return inner.call(request).await };
             if let Err(refusal) = wait_for_turn(&account, flow).await {
                 return Ok(Status::from(refusal).into_http());
             }
-            let flow = flow.filter(|_| request.uri().path() != SEARCH_PATH);
-            let charged = |kind, inner| match flow.filter(|flow| flow.kind == kind) {
-                Some(flow) => {
-                    Body::new(Charged { inner, account: Arc::clone(&account), flow, pause: None })
-                }
+            let charged = |kind, inner| match charged_flow.filter(|flow| flow.kind == kind) {
+                Some(_) => Body::new(Charged { inner, account: Arc::clone(&account), kind }),
                 None => inner,
             };
+            request.extensions_mut().insert(Arc::clone(&account));
             let request = request.map(|body| charged(QuotaKind::ProducerBytes, body));
             let response = account.timing(Box::pin(inner.call(request))).await?;
             Ok(response.map(|body| charged(QuotaKind::ConsumerBytes, body)))
         }))
+    }
+}
+
+/// Waits until a stream owes no time. The steps are short, so that a raised quota takes effect soon.
+pub(crate) async fn turn(account: &Account, kind: QuotaKind) {
+    loop {
+        match account.owed(kind) {
+            Duration::ZERO => return,
+            owed => tokio::time::sleep(owed.min(PAUSE_MAX)).await,
+        }
     }
 }
 
@@ -156,22 +181,6 @@ impl Flow {
     }
 }
 
-impl Charged {
-    /// Waits in short steps, so that a raised quota takes effect soon.
-    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        loop {
-            if let Some(pause) = &mut self.pause {
-                ready!(pause.as_mut().poll(context));
-                self.pause = None;
-            }
-            match self.account.owed(self.flow.kind) {
-                Duration::ZERO => return Poll::Ready(()),
-                owed => self.pause = Some(Box::pin(tokio::time::sleep(owed.min(PAUSE_MAX)))),
-            }
-        }
-    }
-}
-
 impl http_body::Body for Charged {
     type Data = Bytes;
     type Error = Status;
@@ -180,12 +189,9 @@ impl http_body::Body for Charged {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if self.flow.is_stream {
-            ready!(self.poll_turn(context));
-        }
         let frame = ready!(Pin::new(&mut self.inner).poll_frame(context));
         if let Some(Ok(frame)) = &frame {
-            self.account.charge(self.flow.kind, frame.data_ref().map_or(0, Bytes::len));
+            self.account.charge(self.kind, frame.data_ref().map_or(0, Bytes::len));
         }
         Poll::Ready(frame)
     }

@@ -18,7 +18,10 @@ const UNDECODED: &[&str] = &[".thalweg.producer.v1.ProduceRequest"];
 const ENCODED: &[&str] = &[
     ".thalweg.consumer.v1.FetchResponse",
     ".thalweg.consumer.v1.FetchStreamResponse",
+    ".thalweg.consumer.v1.SearchResponse",
     ".thalweg.consumer.v1.SubscribeResponse",
+    ".thalweg.queue.v1.ReceiveResponse",
+    ".thalweg.queue.v1.TakeResponse",
 ];
 
 /// The generator. Services share messages, and each message may get its codec only once.
@@ -124,11 +127,11 @@ fn trait_method(method: &Method) -> String {
     let Method { name, proto_name, input_type, output_type, .. } = method;
     let (mut request, mut output) =
         (format!("super::{input_type}"), format!("super::{output_type}"));
-    if UNDECODED.contains(&&*method.input_proto_type) {
-        request = format!("crate::stubs::Undecoded<{request}>");
-    }
-    if method.client_streaming {
-        request = format!("tonic::Streaming<{request}>");
+    match (is_undecoded(method), method.client_streaming) {
+        (true, true) => "tonic::body::Body".clone_into(&mut request),
+        (true, false) => request = format!("crate::stubs::Undecoded<{request}>"),
+        (false, true) => request = format!("tonic::Streaming<{request}>"),
+        (false, false) => {}
     }
     if is_encoded(method) {
         output = format!("crate::stubs::Encoded<{output}>");
@@ -156,8 +159,18 @@ fn arm(service: &Service, method: &Method) -> String {
     } else {
         format!("|service, request| crate::stubs::decode_and_call(service, request, {typed})")
     };
-    let suffix = if is_encoded(method) { "_encoded" } else { "" };
+    let suffix = if is_encoded(method) {
+        "_encoded"
+    } else if is_undecoded(method) && method.client_streaming {
+        "_unread"
+    } else {
+        ""
+    };
     format!("    {:?} => call.{}{suffix}({handler}),\n", path(service, method), kind(method))
+}
+
+fn is_undecoded(method: &Method) -> bool {
+    UNDECODED.contains(&&*method.input_proto_type)
 }
 
 fn is_encoded(method: &Method) -> bool {

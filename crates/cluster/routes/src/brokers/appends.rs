@@ -108,6 +108,10 @@ impl Appends {
         }
     }
 
+    pub(super) fn has_room(&self, node: NodeId, bytes: usize) -> bool {
+        self.shared.lanes.lock().budget().has_room(node, bytes)
+    }
+
     /// Queues a request on the stream to `node`, behind those queued before. It joins no lane, so it is never held back or resent. If the
     /// stream ends first, the receiver is closed without an answer.
     pub(super) fn send_once(

@@ -33,13 +33,28 @@ pub use kept::Origin;
 pub(super) use link::{Link, Way};
 pub(super) use session::Session;
 
-/// With `memory`, the records are counted there until they have been sent. `topic_ids` belong to the partitions of the call.
+/// Where the records of a fetch are counted.
+#[derive(Clone, Copy)]
+pub(super) enum Counted<'a> {
+    Nowhere,
+    /// Until the fetch returns.
+    WhileGathered(&'a FetchMemory),
+    /// Until their last slices are dropped.
+    UntilSent(&'a FetchMemory),
+}
+
+/// `topic_ids` belong to the partitions of the call.
 pub(super) async fn fetch(
     reads: &Reads,
     mut call: FetchCall,
     topic_ids: Vec<Option<TopicId>>,
-    memory: Option<&FetchMemory>,
+    counted: Counted<'_>,
 ) -> Vec<FetchedPartition> {
+    let (memory, is_tied) = match counted {
+        Counted::Nowhere => (None, false),
+        Counted::WhileGathered(memory) => (Some(memory), false),
+        Counted::UntilSent(memory) => (Some(memory), true),
+    };
     let until = Instant::now() + call.bounds.max_wait;
     let mut bytes_max = memory.map_or(usize::MAX, FetchMemory::allowance);
     let mut leased = (Lease::default(), 0);
@@ -48,7 +63,7 @@ pub(super) async fn fetch(
         call.bounds.min_bytes = call.bounds.min_bytes.min(call.bounds.max_bytes);
         let mut gathering =
             Gathering::new(reads, &call, &topic_ids, memory, std::mem::take(&mut leased));
-        let Err(restart) = gathering.run(until).await else { return gathering.finish() };
+        let Err(restart) = gathering.run(until).await else { return gathering.finish(is_tied) };
         // Its records are kept, and the next attempt finds them.
         drop(gathering);
         match restart {

@@ -27,9 +27,11 @@ use crate::wire::share as wire;
 
 /// A leader answers within 15 s, also when its coordinator does not.
 const SHARE_TIME_MAX: Duration = Duration::from_secs(20);
-/// How long acknowledgements wait for a new leader. With order by key, the new leader knows the acquired records and can apply them.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The same leaders, for a caller that itself repeats an acknowledgement which gets `LEADER_NOT_AVAILABLE`. The records of other leaders
+/// then do not wait for it.
+#[derive(Debug, Clone, Copy)]
+pub struct Impatient<'a>(pub &'a RoutedBrokers);
 
 /// A leader, and one of the partitions that it leads.
 type Route = (NodeId, TopicPartition);
@@ -42,9 +44,68 @@ struct Part<T> {
 
 #[async_trait]
 impl Leaders for RoutedBrokers {
-    async fn share(
+    async fn share(&self, call: ShareCall) -> ShareAnswer {
+        self.share_within(call, Impatient::LEADER_WAIT_MAX).await
+    }
+
+    async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration) {
+        let (image, mut is_any_leaderless) = (self.feed.image(), false);
+        let parts = split(
+            &image,
+            partitions.iter().map(|at| (*at, wire::encode_partition(*at))),
+            |_, _| is_any_leaderless = true,
+        );
+        let wait = if is_any_leaderless { wait.min(Impatient::RETRY_PAUSE) } else { wait };
+        let max_wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        let waits = parts.into_iter().map(|Part { route: (node, at), items }| {
+            let session = self.reads.nodes.session(&self.feed, &image, node);
+            let request = proto::AwaitShareRequest {
+                group: group.to_string(),
+                partitions: items,
+                max_wait_ms,
+            };
+            async move {
+                let waiting = async {
+                    let declined = session.ok()?.await_share(request).await.err()?;
+                    Box::pin(self.client(node).ok()?.await_share(declined)).await.ok()
+                };
+                tokio::select! {
+                    biased;
+                    _ = waiting => {}
+                    () = self.reads.moved(&at, node) => {}
+                }
+            }
+        });
+        let mut waits: FuturesUnordered<_> = waits.collect();
+        if waits.is_empty() {
+            return sleep(wait).await;
+        }
+        let _ = timeout(wait, waits.next()).await;
+    }
+}
+
+impl Impatient<'_> {
+    /// How long acknowledgements wait for a new leader. With order by key, the new leader knows the acquired records and can apply them.
+    pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+    pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
+}
+
+#[async_trait]
+impl Leaders for Impatient<'_> {
+    async fn share(&self, call: ShareCall) -> ShareAnswer {
+        self.0.share_within(call, Duration::ZERO).await
+    }
+
+    async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration) {
+        self.0.await_share(group, partitions, wait).await;
+    }
+}
+
+impl RoutedBrokers {
+    async fn share_within(
         &self,
         ShareCall { group, acknowledgements, acquire }: ShareCall,
+        leader_wait_max: Duration,
     ) -> ShareAnswer {
         let mut answer = ShareAnswer {
             ack_results: vec![Ok(()); acknowledgements.len()],
@@ -76,7 +137,7 @@ impl Leaders for RoutedBrokers {
 
         // If all acknowledgements go to one leader, they travel in the call that acquires records there, so that both share one store.
         let (mut pending, until) =
-            ((0..acknowledgements.len()).collect::<Vec<_>>(), Instant::now() + LEADER_WAIT_MAX);
+            ((0..acknowledgements.len()).collect::<Vec<_>>(), Instant::now() + leader_wait_max);
         while !pending.is_empty() {
             self.acknowledge(&group, &acknowledgements, &pending, &mut acquires, &mut answer).await;
             pending.retain(|index| {
@@ -88,7 +149,7 @@ impl Leaders for RoutedBrokers {
                 !acknowledgements[*index].acks.is_empty() && Instant::now() < until
             });
             if !pending.is_empty() {
-                sleep(RETRY_PAUSE).await;
+                sleep(Impatient::RETRY_PAUSE).await;
             }
         }
         while let Some((route, acquire)) = acquires.pop().filter(|_| !answer.has_records()) {
@@ -102,43 +163,6 @@ impl Leaders for RoutedBrokers {
         answer
     }
 
-    async fn await_share(&self, group: &GroupId, partitions: &[TopicIdPartition], wait: Duration) {
-        let (image, mut is_any_leaderless) = (self.feed.image(), false);
-        let parts = split(
-            &image,
-            partitions.iter().map(|at| (*at, wire::encode_partition(*at))),
-            |_, _| is_any_leaderless = true,
-        );
-        let wait = if is_any_leaderless { wait.min(RETRY_PAUSE) } else { wait };
-        let max_wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
-        let waits = parts.into_iter().map(|Part { route: (node, at), items }| {
-            let session = self.reads.nodes.session(&self.feed, &image, node);
-            let request = proto::AwaitShareRequest {
-                group: group.to_string(),
-                partitions: items,
-                max_wait_ms,
-            };
-            async move {
-                let waiting = async {
-                    let declined = session.ok()?.await_share(request).await.err()?;
-                    Box::pin(self.client(node).ok()?.await_share(declined)).await.ok()
-                };
-                tokio::select! {
-                    biased;
-                    _ = waiting => {}
-                    () = self.reads.moved(&at, node) => {}
-                }
-            }
-        });
-        let mut waits: FuturesUnordered<_> = waits.collect();
-        if waits.is_empty() {
-            return sleep(wait).await;
-        }
-        let _ = timeout(wait, waits.next()).await;
-    }
-}
-
-impl RoutedBrokers {
     /// Describes those of these share-partitions that are loaded. The partitions of a leader that does not answer are left out.
     pub async fn describe_windows(
         &self,

@@ -1109,7 +1109,18 @@ pub const KEYS: &[Key] = &[
         72 * MIB,
         4 * GIB - 1,
         "Memory for the request messages of all gRPC calls. A call is rejected with \
-         RESOURCE_EXHAUSTED if its message needs more than half of the remaining memory.",
+         RESOURCE_EXHAUSTED if its message needs more than half of the remaining memory. The \
+         requests of ProduceStream have half as much again, and wait for it.",
+    )
+    .within_memory(8),
+    Key::integer(
+        "gateway.grpc.unsent_bytes_max",
+        256 * MIB,
+        4 * MIB,
+        4 * GIB - 1,
+        "Memory for gRPC and HTTP responses that clients have not read yet. One user may have \
+         half. As it fills, responses shrink to what their client can take at once. Records that \
+         are being fetched or were read ahead may take as much again.",
     )
     .within_memory(8),
     Key::new(

@@ -1,33 +1,53 @@
-//! Speaks HTTP/2 on admitted connections, and hands their calls to the stack (ADR 52).
+//! Speaks HTTP/2 on admitted connections, and hands their calls to the stack (ADR 52, ADR 57).
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use h2::server::{Builder, SendResponse};
+use h2::{Reason, RecvStream};
 use http::Request;
-use hyper::body::Incoming;
-use hyper::server::conn::http2::Builder;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tonic::body::Body;
 
+use super::pings::Pings;
+use super::request::RequestBody;
+use super::response::respond;
+use super::windows::{Unread, Windows};
 use crate::accept::{Arrival, Connection};
 use crate::limits::{
-    CONNECTION_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX, KEEP_ALIVE_INTERVAL,
-    KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, PROVOKED_RESETS_MAX, STREAM_WINDOW_BYTES,
+    ENDED_STREAM_REMEMBERED, FIRST_WINDOW_BYTES, FRAME_BYTES_MAX, HEADER_LIST_READ_BYTES_MAX,
+    KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, PENDING_RESETS_MAX, PROVOKED_RESETS_MAX,
     STREAMS_PER_CONNECTION_MAX,
 };
+use crate::link::Link;
 use crate::simulation::Io;
 use crate::socket::Socket;
 use crate::stack::CallService;
+use crate::unsent::{Chunk, Outlet};
+
+/// The bytes of one response that may wait for the socket. It is also the most room that a stream can be seen to have.
+const QUEUED_BYTES_MAX: usize = 1 << 20;
+
+struct Serving<IO, S> {
+    connection: h2::server::Connection<Socket<Connection<IO>>, Chunk>,
+    arrival: Arrival,
+    stack: S,
+    link: Arc<Link>,
+    windows: Windows,
+    pings: Pings,
+}
 
 /// Serves each connection by a task of its own. After `stopped` it accepts no more, sends GOAWAY on the open ones, and waits for their ends.
 /// See [`Socket::new`] for `gathers`.
 pub(super) async fn serve<IO: Io>(
     incoming: impl Stream<Item = io::Result<Connection<IO>>>,
     stack: impl CallService,
+    unread: Arc<Unread>,
     gathers: bool,
     stopped: impl Future<Output = ()>,
 ) {
@@ -35,8 +55,11 @@ pub(super) async fn serve<IO: Io>(
     let (going_away, _) = watch::channel(());
     let accepting = incoming.take_until(stopped).for_each(|connection| {
         if let Ok(connection) = connection {
-            let (arrival, socket) = (connection.arrival(), Socket::new(connection, gathers));
-            tokio::spawn(serve_one(socket, arrival, stack.clone(), going_away.subscribe()));
+            let (stack, unread) = (stack.clone(), Arc::clone(&unread));
+            let serving = serve_one(connection, stack, unread, gathers, going_away.subscribe());
+            tokio::spawn(serving.map(|ended| {
+                ended.unwrap_or_else(|error| tracing::debug!(%error, "gRPC connection failed"));
+            }));
         }
         std::future::ready(())
     });
@@ -47,44 +70,75 @@ pub(super) async fn serve<IO: Io>(
 }
 
 async fn serve_one(
-    socket: Socket<impl Io>,
-    arrival: Arrival,
+    connection: Connection<impl Io>,
     stack: impl CallService,
+    unread: Arc<Unread>,
+    gathers: bool,
     mut going_away: watch::Receiver<()>,
-) {
-    // Only this task takes the lock. It spares each call a clone of the stack.
-    let stack = Mutex::new(stack);
-    let call =
-        move |request: Request<Incoming>| stack.lock().call(arrival.attach(request.map(Body::new)));
-    let mut connection = pin!(builder().serve_connection(TokioIo::new(socket), service_fn(call)));
-    let ended = tokio::select! {
-        biased;
-        _ = going_away.changed() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+) -> io::Result<()> {
+    let (arrival, link) = (connection.arrival(), Arc::<Link>::default());
+    let handshake = builder().handshake(Socket::new(connection, Arc::clone(&link), gathers));
+    let connection = timeout(KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT, handshake).await?;
+    let mut connection = connection.map_err(io::Error::other)?;
+    let pings = connection.ping_pong().expect("they are taken only here");
+    let (pings, windows) =
+        (Pings::new(pings, Arc::clone(&link)), Windows::new(Arc::clone(&link), unread));
+    let mut serving = Serving { connection, arrival, stack, link, windows, pings };
+    let mut stopped = pin!(going_away.changed().fuse());
+    poll_fn(|context| {
+        if stopped.as_mut().poll(context).is_ready() {
+            serving.connection.graceful_shutdown();
         }
-        ended = &mut connection => ended,
-    };
-    if let Err(error) = ended {
-        tracing::debug!(%error, "gRPC connection failed");
+        serving.poll(context)
+    })
+    .await
+}
+
+impl<IO: Io, S: CallService> Serving<IO, S> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while let Poll::Ready(accepted) = self.connection.poll_accept(context) {
+            match accepted.transpose().map_err(io::Error::other)? {
+                Some((request, reply)) => self.call(request, reply),
+                None => return Poll::Ready(Ok(())),
+            }
+        }
+        if self.windows.review(&mut self.connection) {
+            context.waker().wake_by_ref();
+        }
+        self.pings.poll_dead(context).map(|()| {
+            // A client that only was frozen learns why, if its socket has room for that.
+            self.connection.abrupt_shutdown(Reason::NO_ERROR);
+            let _ = self.connection.poll_closed(context);
+            Err(io::Error::new(io::ErrorKind::TimedOut, "the client has not answered a ping"))
+        })
+    }
+
+    fn call(&mut self, request: Request<RecvStream>, reply: SendResponse<Chunk>) {
+        let mut request = self.arrival.attach(request.map(|stream| {
+            let body = RequestBody::new(stream, Arc::clone(&self.link));
+            self.windows.add(&body);
+            Body::new(body)
+        }));
+        let (link, outlet) = (Arc::clone(&self.link), Outlet::on(Arc::clone(&self.link)));
+        request.extensions_mut().insert(outlet.clone());
+        let answer = self.stack.call(request);
+        tokio::spawn(async move { respond(answer, reply, outlet, &link).await });
     }
 }
 
-/// The HTTP/2 settings that our dependencies and limits require.
-fn builder() -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
+/// The HTTP/2 settings that our dependencies and limits require. ADR 57 lists the library's guards.
+fn builder() -> Builder {
+    let mut builder = Builder::new();
     builder
-        .timer(TokioTimer::new())
-        // No gRPC client reads it, and its length on the wire would make simulations differ.
-        .auto_date_header(false)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_connection_window_size(2 * FIRST_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES_MAX)
+        .max_send_buffer_size(QUEUED_BYTES_MAX)
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .max_header_list_size(HEADER_LIST_READ_BYTES_MAX)
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
-        .max_local_error_reset_streams(PROVOKED_RESETS_MAX)
-        .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
+        .max_local_error_reset_streams(Some(PROVOKED_RESETS_MAX))
+        .reset_stream_duration(ENDED_STREAM_REMEMBERED)
+        // This guard closes a connection whose window is full of small messages. `Windows` joins such frames instead.
+        .data_frame_budget(usize::MAX);
     builder
 }

@@ -21,7 +21,7 @@ const ENHANCE_YOUR_CALM: u64 = 11;
 /// `POST`, `http` and `/` from the static table.
 const POST: [u8; 3] = [0x83, 0x86, 0x84];
 
-fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u8::try_from(payload.len()).unwrap();
     [&[0, 0, length, kind, flags][..], &stream.to_be_bytes(), payload].concat()
 }

@@ -91,7 +91,7 @@ fn sizes(socket: &Socket<Peer>) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn a_lone_response_goes_at_once_and_those_close_behind_share_a_write_in_the_next_turn() {
-    let mut socket = Socket::new(Peer::default(), true);
+    let mut socket = Socket::new(Peer::default(), Arc::default(), true);
     for _ in 0..2 {
         advance(BUSY_TIME).await;
         assert!(!turn(&mut socket, &[b"a"]));
@@ -103,7 +103,7 @@ async fn a_lone_response_goes_at_once_and_those_close_behind_share_a_write_in_th
 
 #[tokio::test(start_paused = true)]
 async fn frames_share_writes_up_to_a_bound_and_a_large_one_is_not_copied() {
-    let mut socket = Socket::new(Peer::default(), true);
+    let mut socket = Socket::new(Peer::default(), Arc::default(), true);
     let (frame, large) = (vec![1; BYTES_MAX / 16], vec![2; COPIED_BYTES_MAX + 1]);
     turn(&mut socket, &[&frame[..]; 20]);
     turn(&mut socket, &[]);
@@ -113,7 +113,8 @@ async fn frames_share_writes_up_to_a_bound_and_a_large_one_is_not_copied() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_socket_loses_nothing_and_does_not_make_the_task_spin() {
-    let mut socket = Socket::new(Peer { room_bytes: Some(3), ..Peer::default() }, true);
+    let mut socket =
+        Socket::new(Peer { room_bytes: Some(3), ..Peer::default() }, Arc::default(), true);
     assert!(turn(&mut socket, &[b"a", b"bcde"]));
     assert!(!turn(&mut socket, &[]) && !turn(&mut socket, &[b"f"]));
     assert!(socket.write(&[0; COPIED_BYTES_MAX + 1]).now_or_never().is_none());
@@ -137,7 +138,7 @@ async fn read(socket: &mut Socket<Peer>, pieces: impl Iterator<Item = Vec<u8>>) 
 
 #[tokio::test(start_paused = true)]
 async fn only_calls_that_one_read_opens_and_cancels_count_and_time_forgives_them() {
-    let mut socket = Socket::new(Peer::default(), true);
+    let mut socket = Socket::new(Peer::default(), Arc::default(), true);
     let mut streams = (1..).step_by(2);
     let limit = UNSEEN_RESETS_MAX as usize;
     // These come in pieces of five bytes, so that heads are cut at every place.

@@ -27,6 +27,8 @@ pub struct StreamLimit {
     /// Each as `/package.Service/Method`.
     pub paths: &'static [&'static str],
     pub count_max: usize,
+    /// What is limited, as a refusal names it after the number.
+    pub name: &'static str,
 }
 
 /// Shared by all connections of a server.
@@ -67,7 +69,7 @@ impl AdmissionLayer {
     fn admit(&self, path: &str) -> Result<OwnedSemaphorePermit, Error> {
         let (places, count_max, what) = match &self.streams {
             Some((limit, places)) if limit.paths.contains(&path) => {
-                (places, limit.count_max, "open streams")
+                (places, limit.count_max, limit.name)
             }
             _ => {
                 let places = self.apart.get(service_name(path)).unwrap_or(&self.places);

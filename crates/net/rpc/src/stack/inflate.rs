@@ -1,4 +1,4 @@
-//! Measures a compressed request message by decompressing it and discarding the output. The size that it declares cannot be trusted.
+//! Decompresses a request message. The size that it declares cannot be trusted, so it is measured by decompressing it.
 
 use std::io::{self, Read as _};
 
@@ -22,14 +22,23 @@ impl Encoding {
         }
     }
 
+    /// Writes at most `bytes_max` of the decompressed message, and returns how many bytes that were.
+    pub(super) fn inflate(
+        self,
+        message: &[u8],
+        bytes_max: usize,
+        out: &mut impl io::Write,
+    ) -> io::Result<usize> {
+        let limit = bytes_max as u64;
+        let bytes = match self {
+            Self::Gzip => io::copy(&mut GzDecoder::new(message).take(limit), out),
+            Self::Zstd => io::copy(&mut zstd::Decoder::with_buffer(message)?.take(limit), out),
+        };
+        Ok(usize::try_from(bytes?).unwrap_or(bytes_max))
+    }
+
     /// The decompressed size, capped at `bytes_max`. A message that cannot be read to its end also counts as `bytes_max`.
     pub(super) fn inflated_bytes(self, message: &[u8], bytes_max: usize) -> usize {
-        let limit = bytes_max as u64;
-        let inflated = match self {
-            Self::Gzip => io::copy(&mut GzDecoder::new(message).take(limit), &mut io::sink()),
-            Self::Zstd => zstd::Decoder::with_buffer(message)
-                .and_then(|decoder| io::copy(&mut decoder.take(limit), &mut io::sink())),
-        };
-        inflated.ok().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(bytes_max)
+        self.inflate(message, bytes_max, &mut io::sink()).unwrap_or(bytes_max)
     }
 }

@@ -7,6 +7,10 @@
 //!
 //! A compressed message counts with its decompressed size, until the call ends: the decoder keeps that buffer for the next message. The
 //! memory of a decoded message's lists counts too, and is reserved before decoding.
+//!
+//! A stream that is read as [`Requests`] has a budget of its own, and waits for it.
+
+mod requests;
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -24,10 +28,13 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service};
 
+use super::admission::StreamLimit;
 use super::inflate::Encoding;
 use super::{Answer, CallService, body};
 use crate::error::Error;
 use crate::limits::REQUEST_BYTES_MAX;
+pub use requests::Requests;
+use requests::StreamMemory;
 
 /// Messages up to here are not counted: nearly all but large produce requests.
 const UNCOUNTED_BYTES_MAX: usize = 16 * 1024;
@@ -39,6 +46,8 @@ const PREFIX_BYTES: usize = 5;
 #[derive(Debug, Clone)]
 pub struct IntakeLayer {
     bytes: Arc<Semaphore>,
+    /// The methods that may read their messages as [`Requests`].
+    stream_paths: &'static [&'static str],
 }
 
 /// Counts the messages that come to the service below.
@@ -46,6 +55,7 @@ pub struct IntakeLayer {
 pub struct Intake<S> {
     inner: S,
     layer: IntakeLayer,
+    streams: StreamMemory,
 }
 
 /// The share of the budget that the call's current message holds. The request and the response own it together, because a single message is
@@ -56,6 +66,8 @@ type Held = Arc<Mutex<Permits>>;
 struct Permits {
     received: Option<OwnedSemaphorePermit>,
     decoded: Option<OwnedSemaphorePermit>,
+    /// The call's [`Requests`] count its messages.
+    is_counted_apart: bool,
 }
 
 /// A request's body whose messages are counted.
@@ -90,7 +102,12 @@ impl IntakeLayer {
     /// `bytes_max` is at most 4 GiB; values outside are brought inside.
     pub fn new(bytes_max: usize) -> Self {
         let bytes_max = bytes_max.clamp(4 * UNCOUNTED_BYTES_MAX, u32::MAX as usize);
-        Self { bytes: Arc::new(Semaphore::new(bytes_max)) }
+        Self { bytes: Arc::new(Semaphore::new(bytes_max)), stream_paths: &[] }
+    }
+
+    #[must_use]
+    pub fn with_streams(self, streams: Option<StreamLimit>) -> Self {
+        Self { stream_paths: streams.map_or(&[], |streams| streams.paths), ..self }
     }
 
     /// Adjusts `held` to the share that a message of this size needs, if there is room for it.
@@ -179,7 +196,8 @@ impl<S> Layer<S> for IntakeLayer {
     type Service = Intake<S>;
 
     fn layer(&self, inner: S) -> Intake<S> {
-        Intake { inner, layer: self.clone() }
+        let streams = StreamMemory::new(self.bytes.available_permits() / 2);
+        Intake { inner, layer: self.clone(), streams }
     }
 }
 
@@ -200,6 +218,9 @@ impl<S: CallService> Service<Request<Body>> for Intake<S> {
             let is_held = layer.hold(&mut charged.lock().decoded, bytes);
             if is_held { Ok(()) } else { Err(refusal(bytes)) }
         })));
+        if self.layer.stream_paths.contains(&request.uri().path()) {
+            request.extensions_mut().insert((self.streams.clone(), Arc::clone(&held)));
+        }
         let request = request.map(|inner| {
             Body::new(Counted {
                 inner,
@@ -230,6 +251,7 @@ impl http_body::Body for Counted {
         let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
+            && !self.held.lock().is_counted_apart
         {
             let bytes = self.messages.came(data);
             let is_held = self.layer.hold(&mut self.held.lock().received, bytes);

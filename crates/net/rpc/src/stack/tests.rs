@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use bytes::Bytes;
 use thalweg_proto::producer::v1 as producer;
 use thalweg_proto::stubs::{Decode as _, Undecoded};
 use thalweg_types::{Caller, ErrorCode, Outcome};
@@ -10,12 +11,13 @@ use tokio::sync::Notify;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::codec::CompressionEncoding;
 use tonic::transport::Channel;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
 use super::*;
 use crate::{
-    Server, ServerHandle, ServerOptions, channel, channel_in_memory, context_of, deadline_of,
+    Requests, Server, ServerHandle, ServerOptions, channel, channel_in_memory, context_of,
+    deadline_of,
 };
 use producer::producer_client::ProducerClient;
 use producer::producer_server::{Producer, ProducerServer};
@@ -57,13 +59,14 @@ impl Producer for Probe {
 
     async fn produce_stream(
         &self,
-        request: tonic::Request<Streaming<Undecoded<producer::ProduceRequest>>>,
+        request: tonic::Request<Body>,
     ) -> Result<tonic::Response<Self::ProduceStreamStream>, Status> {
         let (answers, stream) = tokio::sync::mpsc::channel(1);
         tokio::spawn(async move {
-            let mut requests = request.into_inner();
-            while let Ok(Some(_)) = requests.message().await {}
-            drop(answers);
+            let mut requests = Requests::new(request);
+            while let Ok(Some(_)) = requests.next::<Bytes>().await {
+                let _ = answers.send(Ok(producer::ProduceStreamResponse::default())).await;
+            }
         });
         Ok(tonic::Response::new(ReceiverStream::new(stream)))
     }
@@ -289,18 +292,12 @@ async fn large_messages_share_memory_until_they_are_worked_on_and_small_ones_nee
         ..Default::default()
     };
     let (requests, outgoing) = tokio::sync::mpsc::channel(1);
-    let stream = live.client().produce_stream(ReceiverStream::new(outgoing)).await.unwrap();
+    let stream = live.client().produce_stream(ReceiverStream::new(outgoing)).await;
+    let mut stream = stream.unwrap().into_inner();
     requests.send(request(400 << 10)).await.unwrap();
-    let mut refused = None;
-    for _ in 0..400 {
-        // The stream's message may still be on its way.
-        refused = live.client().produce(request(400 << 10)).await.err();
-        if refused.is_some() {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    let error = Error::from(refused.expect("half of what is left is less"));
+    stream.message().await.unwrap().unwrap();
+    let refused = live.client().produce(request(400 << 10)).await;
+    let error = Error::from(refused.expect_err("half of what is left is less"));
     assert_eq!(error.code, ErrorCode::ThrottlingQuotaExceeded);
     assert_eq!((error.outcome, error.retriable), (Outcome::NotApplied, true));
     live.client().produce(request(100 << 10)).await.unwrap();
@@ -308,15 +305,10 @@ async fn large_messages_share_memory_until_they_are_worked_on_and_small_ones_nee
 
     // The stream goes on, and what it had is free again.
     requests.send(request(10)).await.unwrap();
-    for attempt in 0.. {
-        match live.client().produce(request(400 << 10)).await {
-            Ok(_) => break,
-            Err(status) => assert!(attempt < 400, "{status}"),
-        }
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    stream.message().await.unwrap().unwrap();
+    live.client().produce(request(400 << 10)).await.unwrap();
     drop(requests);
-    assert!(stream.into_inner().message().await.unwrap().is_none());
+    assert!(stream.message().await.unwrap().is_none());
 }
 
 #[tokio::test]

@@ -168,6 +168,9 @@ impl Listener for Connections {
                 (socket, peer) = Listener::accept(&mut self.socket) => {
                     // An event must not wait for the acknowledgement of the one before. A socket that refuses is closed already.
                     let _ = socket.set_nodelay(true);
+                    // Otherwise the kernel would keep megabytes for each slow reader, which no budget counts.
+                    #[cfg(target_os = "linux")]
+                    let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(128 << 10);
                     match self.security.clone() {
                         Some(security) => drop(self.opening.spawn(security.open(socket, peer))),
                         None => return (Box::new(socket), Client::plain(peer)),

@@ -1,32 +1,36 @@
 //! Serves GET as server-sent events. Each record is one event, whose id is the cursor after that record.
 //!
-//! The next records are asked for only when the connection has taken the last ones. So a reader that stops reading holds a few messages.
+//! The next records are asked for only when the connection has taken the last ones. So a reader that stops reading holds at most two messages.
 
 use std::borrow::Cow;
-use std::convert::Infallible;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::Duration;
 
-use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt as _, stream};
 use http::request::Parts as Head;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use thalweg_notation::StartAt;
 use thalweg_proto::consumer::v1::fetch_stream_request::Message;
 use thalweg_proto::consumer::v1::{
     FetchStreamRequest, FetchStreamResponse, FetchStreamStart, FetchedPartition,
 };
 use thalweg_rpc::Error;
-use tokio::time::{Instant, timeout_at};
-use tonic::Streaming;
+use thalweg_rpc::slices::{self, Messages};
+use thalweg_types::ErrorCode;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
 
 use super::cursor::Cursor;
 use super::reading::{self, Reading, Start};
-use crate::limits::Place;
 use crate::media;
 use crate::problem::{self, Problem};
 use crate::query::Query;
+use crate::sending;
 use crate::server::Call;
+
+const FETCH_STREAM_PATH: &str = "/thalweg.consumer.v1.Consumer/FetchStream";
 
 const LAST_ID_HEADER: &str = "last-event-id";
 
@@ -57,9 +61,10 @@ const PARTITIONS_IN_EVERY_ID_MAX: usize = 64;
 struct Follower {
     reading: Reading,
     /// `None` with a filter, which needs searches instead.
-    messages: Option<Streaming<FetchStreamResponse>>,
+    messages: Option<Messages<FetchStreamResponse>>,
     look_at: Instant,
-    _place: Place,
+    /// Finds where new partitions begin. Their leaders may take a while, and the others' records do not wait for that.
+    looking: JoinSet<Result<BTreeMap<i32, i64>, Error>>,
 }
 
 /// The request's headers, with the token from its URL as the authorization header.
@@ -94,7 +99,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
     let greeting = format!("{RETRY}id: {}\n\n", reading.cursor).into_bytes();
     let (messages, look_at) = (subscribe(&reading).await?, Instant::now() + LOOK_PAUSE);
-    let follower = Follower { reading, messages, look_at, _place: call.place };
+    let follower = Follower { reading, messages, look_at, looking: JoinSet::new() };
     let events = stream::unfold(Some(Box::new(follower)), async |follower| {
         let (mut follower, mut out) = (follower?, Vec::new());
         match follower.next(&mut out).await {
@@ -103,8 +108,8 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
             Err(error) => Some(([out, failure(&error).into_bytes()].concat(), None)),
         }
     });
-    let events = stream::iter([greeting]).chain(events).map(Ok::<_, Infallible>);
-    Ok((HEADERS, Body::from_stream(events)).into_response())
+    let events = stream::iter([greeting]).chain(events);
+    Ok((HEADERS, sending::pieces(call.place, events)).into_response())
 }
 
 /// A browser abandons a stream if the status is not 200. So a reconnection gets a transient error as an event.
@@ -123,7 +128,7 @@ fn failure(error: &Error) -> String {
     format!("event: failure\ndata: {}\n\n", problem::summary(error))
 }
 
-async fn subscribe(reading: &Reading) -> Result<Option<Streaming<FetchStreamResponse>>, Error> {
+async fn subscribe(reading: &Reading) -> Result<Option<Messages<FetchStreamResponse>>, Error> {
     if reading.filter.is_some() {
         return Ok(None);
     }
@@ -134,8 +139,9 @@ async fn subscribe(reading: &Reading) -> Result<Option<Streaming<FetchStreamResp
         isolation_level: reading.isolation.into(),
         ..FetchStreamStart::default()
     };
-    let requests = stream::iter([FetchStreamRequest { message: Some(Message::Start(start)) }]);
-    Ok(Some(reading.gateway.consumer().fetch_stream(requests).await?.into_inner()))
+    // The generated client would keep a buffer of the largest message's size.
+    let request = FetchStreamRequest { message: Some(Message::Start(start)) };
+    Ok(Some(slices::call(reading.gateway.clone(), FETCH_STREAM_PATH, &request).await?))
 }
 
 impl Follower {
@@ -143,19 +149,33 @@ impl Follower {
     async fn next(&mut self, out: &mut Vec<u8>) -> Result<bool, Error> {
         if Instant::now() >= self.look_at {
             self.look_at = Instant::now() + LOOK_PAUSE;
-            if self.reading.add_new_partitions().await? {
-                self.messages = subscribe(&self.reading).await?;
+            let new = self.reading.new_partitions()?;
+            if !new.is_empty() && self.looking.is_empty() {
+                let reading = self.reading.clone();
+                self.looking.spawn(async move { reading.find(&new, StartAt::Earliest).await });
             }
         }
-        let partitions = match &mut self.messages {
-            Some(messages) => match timeout_at(self.look_at, messages.message()).await {
-                Err(_) => Vec::new(),
-                Ok(message) => match message? {
-                    Some(message) => message.partitions,
-                    None => return Ok(false),
+        let records = async {
+            match &mut self.messages {
+                Some(messages) => tokio::select! {
+                    biased;
+                    message = messages.next() => Ok(message?.map(|message| message.partitions)),
+                    () = sleep_until(self.look_at) => Ok(Some(Vec::new())),
                 },
+                None => self.reading.search(MATCHES_MAX, LOOK_PAUSE).await.map(Some),
+            }
+        };
+        let partitions = tokio::select! {
+            biased;
+            Some(starts) = self.looking.join_next() => {
+                self.reading.cursor.0.extend(starts.or(Err(ErrorCode::UnknownServerError))??);
+                self.messages = subscribe(&self.reading).await?;
+                Vec::new()
+            }
+            partitions = records => match partitions? {
+                Some(partitions) => partitions,
+                None => return Ok(false),
             },
-            None => self.reading.search(MATCHES_MAX, LOOK_PAUSE).await?,
         };
         self.write(&partitions, out).await?;
         if out.is_empty() {

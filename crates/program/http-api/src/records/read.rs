@@ -63,7 +63,10 @@ pub(crate) async fn page(call: Call<'_>, topic: &str) -> Result<Response, Proble
         let wait = until.saturating_duration_since(Instant::now());
         page.fill(if is_empty { wait } else { Duration::ZERO }).await?;
         let is_waiting = page.room == limit && Instant::now() < until;
-        if page.is_full() || (page.is_at_end && !is_waiting) {
+        call.place.outlet.hold(page.out.len());
+        // A page must not wait for memory while it holds some.
+        let is_cut = page.room < limit && !call.place.outlet.is_plentiful();
+        if page.is_full() || is_cut || (page.is_at_end && !is_waiting) {
             break;
         }
     }

@@ -43,6 +43,7 @@ pub(super) enum Start {
     Cursor(Cursor),
 }
 
+#[derive(Clone)]
 pub(super) struct Reading {
     pub(super) gateway: Gateway,
     pub(super) topic: String,
@@ -104,7 +105,8 @@ impl Reading {
                 let named = &reading.partitions;
                 cursor.0.retain(|partition, _| named.is_empty() || named.contains(partition));
                 reading.cursor = cursor;
-                reading.add_new_partitions().await?;
+                let starts = reading.find(&reading.new_partitions()?, StartAt::Earliest).await?;
+                reading.cursor.0.extend(starts);
             }
             Start::Everywhere(start) => {
                 let found = timeout(SEARCH_TIME_MAX, reading.find(&reading.wanted()?, start)).await;
@@ -114,15 +116,11 @@ impl Reading {
         Ok(reading)
     }
 
-    /// A partition that the cursor lacks was added after it, so all its records are new. Returns whether there was one.
-    pub(super) async fn add_new_partitions(&mut self) -> Result<bool, Error> {
+    /// A partition that the cursor lacks was added after it, so all its records are new.
+    pub(super) fn new_partitions(&self) -> Result<Vec<i32>, Error> {
         let mut new = self.wanted()?;
         new.retain(|partition| !self.cursor.0.contains_key(partition));
-        if !new.is_empty() {
-            let starts = self.find(&new, StartAt::Earliest).await?;
-            self.cursor.0.extend(starts);
-        }
-        Ok(!new.is_empty())
+        Ok(new)
     }
 
     fn wanted(&self) -> Result<Vec<i32>, Error> {
@@ -137,7 +135,14 @@ impl Reading {
         }
     }
 
-    async fn find(&self, partitions: &[i32], start: StartAt) -> Result<BTreeMap<i32, i64>, Error> {
+    pub(super) async fn find(
+        &self,
+        partitions: &[i32],
+        start: StartAt,
+    ) -> Result<BTreeMap<i32, i64>, Error> {
+        if partitions.is_empty() {
+            return Ok(BTreeMap::new());
+        }
         let list = |spec, time_ms| self.list(partitions, spec, time_ms);
         match start {
             StartAt::Offset(offset) => Ok(partitions.iter().map(|it| (*it, offset.0)).collect()),

@@ -1,6 +1,7 @@
 //! The Fetch call: validates the request, fetches from the brokers, and returns records or batches as requested.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
@@ -10,10 +11,11 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{LeaderEpoch, Offset};
 
 use super::fetched::{InHand, Piece, with_pieces};
-use super::reading::read;
+use super::hands::Hands;
 use super::starts::{self, Start};
 use crate::convert;
 use crate::decode::Form;
+use crate::room::Room;
 use crate::shared::Shared;
 
 pub(super) const PARTITIONS_MAX: usize = 10_000;
@@ -29,9 +31,10 @@ const ANSWER_MARGIN_MIN: Duration = Duration::from_millis(20);
 const ANSWER_MARGIN_MAX: Duration = Duration::from_millis(500);
 
 pub(super) async fn fetch(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     request: proto::FetchRequest,
     context: &CallContext,
+    room: Room,
 ) -> Result<Encoded<proto::FetchResponse>, Error> {
     let form = Form::from_wire(request.format)?;
     let isolation = convert::isolation_level(request.isolation_level)?;
@@ -47,7 +50,6 @@ pub(super) async fn fetch(
             Err(error) => failed.push((place, partition, error)),
         }
     }
-    let wanted: Vec<Wanted> = partitions.iter().map(|partition| partition.wanted).collect();
 
     let remaining = context.deadline.remaining();
     let margin = (remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX);
@@ -64,30 +66,30 @@ pub(super) async fn fetch(
         },
         rack,
     };
-    let fetched = if call.partitions.is_empty() {
-        Vec::new()
-    } else {
-        read(shared, &context.caller, call).await?
-    };
+    let mut hands = Hands::new(Arc::clone(shared), Arc::clone(&context.caller), room);
+    let mut lease = None;
+    while lease.is_none() && !call.partitions.is_empty() {
+        hands.shed(false);
+        let brought = hands.fetch(call.clone(), false).await;
+        let fetched = call.partitions.iter().zip(hands.accept(brought)?);
+        hands.list = fetched.map(|(asked, it)| InHand::new(asked.clone(), it, form)).collect();
+        lease = hands.lease(max_bytes as usize).await;
+    }
 
-    let mut budget = Budget { left_bytes: max_bytes as usize, is_used: false };
-    let mut pieces = Vec::with_capacity(fetched.len());
-    for (fetched, wanted) in fetched.into_iter().zip(wanted) {
-        let bytes = size_bytes(&fetched);
-        shared.metrics.fetched_bytes.inc_by(bytes as u64);
-        let whole = (bytes > 0).then(|| fetched.clone());
-        let FetchedPartition { topic, partition, result, .. } = fetched;
-        let hand = InHand::new(FetchPartition { topic, partition, wanted }, result, form);
-        let piece = budget.take(hand).await;
+    let left_bytes = lease.as_ref().map_or(0, |lease| lease.bytes().min(max_bytes as usize));
+    let mut budget = Budget { left_bytes, is_used: false };
+    let mut pieces = Vec::with_capacity(hands.list.len());
+    while let Some(mut hand) = hands.list.pop_front() {
+        let piece = budget.take(&mut hand).await;
         // Decoded records take more room than their batches, so the response may end before the batches do.
-        if let Some(whole) = whole.filter(|_| piece.answer.error.is_none()) {
-            shared.broker.give_back(whole, Offset(piece.answer.next_offset));
+        if piece.answer.error.is_none() {
+            hand.give_back(&*shared.broker, Offset(piece.answer.next_offset));
         }
         pieces.push(piece);
     }
     for (place, mut partition, error) in failed {
         partition.wanted.offset = Offset::NONE;
-        pieces.insert(place, InHand::new(partition, Err(error), form).blank());
+        pieces.insert(place, InHand::failed(partition, error).blank());
     }
     Ok(with_pieces(&proto::FetchResponse::default(), pieces))
 }
@@ -100,7 +102,7 @@ struct Budget {
 }
 
 impl Budget {
-    async fn take(&mut self, mut hand: InHand) -> Piece {
+    async fn take(&mut self, hand: &mut InHand) -> Piece {
         let mut blank = hand.blank();
         if hand.is_empty() || (self.is_used && self.left_bytes == 0) {
             return blank;

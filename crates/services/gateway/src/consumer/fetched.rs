@@ -4,9 +4,12 @@ use bytes::Bytes;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
 use thalweg_proto::stubs::slices::Slices;
-use thalweg_routes::{FetchPartition, Fetched};
+use thalweg_record::Batches;
+use thalweg_routes::{BrokerPort, FetchPartition, Fetched, FetchedPartition};
 use thalweg_rpc::Error;
+use thalweg_types::Offset;
 
+use super::fetch::size_bytes;
 use crate::decode::{self, Form, Hidden, Transcoded, Transcoder};
 
 /// The number of `partitions` in `FetchResponse`, `FetchStreamResponse` and `SubscribeRecords`.
@@ -21,11 +24,13 @@ pub(super) struct InHand {
     /// What every piece says about the partition.
     head: proto::FetchedPartition,
     left: Left,
+    /// The fetch's result as it came, if it has records.
+    whole: Option<FetchedPartition>,
 }
 
 enum Left {
     Records(Transcoder),
-    Batches(Form, Vec<Bytes>, Hidden),
+    Batches(Form, Fetched, Hidden),
     Nothing,
 }
 
@@ -45,33 +50,69 @@ pub(super) struct Piece {
 }
 
 impl InHand {
-    pub(super) fn new(
-        partition: FetchPartition,
-        result: Result<Fetched, Error>,
-        form: Form,
-    ) -> Self {
+    pub(super) fn new(partition: FetchPartition, fetched: FetchedPartition, form: Form) -> Self {
+        let whole = (size_bytes(&fetched) > 0).then(|| fetched.clone());
+        Self { whole, ..Self::of(partition, fetched.result, form) }
+    }
+
+    pub(super) fn failed(partition: FetchPartition, error: Error) -> Self {
+        Self::of(partition, Err(error), Form::Records)
+    }
+
+    fn of(partition: FetchPartition, result: Result<Fetched, Error>, form: Form) -> Self {
         let mut head = proto::FetchedPartition {
             topic: partition.topic.to_string(),
             partition: partition.partition.0,
             ..Default::default()
         };
-        let fetched = match result {
+        let mut fetched = match result {
             Ok(fetched) => fetched,
             Err(error) => {
                 head.error = Some(error.to_detail());
-                return Self { partition, head, left: Left::Nothing };
+                return Self { partition, head, left: Left::Nothing, whole: None };
             }
         };
         head.high_watermark = fetched.high_watermark.0;
         head.last_stable_offset = fetched.last_stable_offset.0;
         head.log_start_offset = fetched.log_start_offset.0;
-        let (hidden, from) = (Hidden::new(fetched.aborted), partition.wanted.offset);
+        let hidden = Hidden::new(std::mem::take(&mut fetched.aborted));
+        let from = partition.wanted.offset;
         let left = match form {
             _ if fetched.batches.is_empty() => Left::Nothing,
             Form::Records => Left::Records(Transcoder::new(fetched.batches, hidden, from)),
-            Form::Batches | Form::BatchesAndMarkers => Left::Batches(form, fetched.batches, hidden),
+            Form::Batches | Form::BatchesAndMarkers => Left::Batches(form, fetched, hidden),
         };
-        Self { partition, head, left }
+        Self { partition, head, left, whole: None }
+    }
+
+    /// The memory that it keeps alive.
+    pub(super) fn held_bytes(&self) -> usize {
+        let inflated = if let Left::Records(it) = &self.left { it.inflated_bytes() } else { 0 };
+        self.whole.as_ref().map_or(0, size_bytes) + inflated
+    }
+
+    /// Whether making a piece waits for a thread.
+    pub(super) fn is_heavy(&self) -> bool {
+        matches!(&self.left, Left::Records(transcoder) if transcoder.is_heavy())
+    }
+
+    /// The size of the smallest piece that it can make.
+    pub(super) async fn next_bytes(&mut self) -> usize {
+        match &mut self.left {
+            Left::Records(transcoder) => transcoder.next_bytes().await,
+            Left::Batches(_, fetched, _) => {
+                let first = fetched.batches.iter().find_map(|run| Batches::new(run).next()?.ok());
+                first.map_or(0, |(_, batch)| batch.len())
+            }
+            Left::Nothing => 0,
+        }
+    }
+
+    /// Leaves the records from `next` on to whoever fetches there within the next seconds.
+    pub(super) fn give_back(&mut self, broker: &dyn BrokerPort, next: Offset) {
+        if let Some(whole) = self.whole.take() {
+            broker.give_back(whole, next);
+        }
     }
 
     /// Everything has been taken out.
@@ -100,12 +141,19 @@ impl InHand {
                 let records_end = offsets.last().map(|last| last.saturating_add(1));
                 Piece { bytes, offsets, records_end, records: encoded.into(), ..self.blank() }
             }
-            Left::Batches(form, batches, hidden) => self.batches(form, batches, &hidden).await,
+            Left::Batches(form, mut fetched, hidden) => {
+                let mut from = self.partition.wanted.offset;
+                let batches = fetched.split_to(&mut from, budget_bytes, usize::MAX).batches;
+                let piece = self.batches(form, batches, &hidden).await;
+                if !fetched.batches.is_empty() && piece.answer.error.is_none() {
+                    self.left = Left::Batches(form, fetched, hidden);
+                }
+                piece
+            }
             Left::Nothing => self.blank(),
         }
     }
 
-    /// All of them: the brokers were asked for as many as fit.
     async fn batches(&mut self, form: Form, batches: Vec<Bytes>, hidden: &Hidden) -> Piece {
         let from = self.partition.wanted.offset;
         let decoded = decode::decode(form, batches, hidden, from, usize::MAX).await;

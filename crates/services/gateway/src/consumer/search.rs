@@ -21,6 +21,7 @@ use thalweg_access::Account;
 use thalweg_metadata_core::access::QuotaKind::ConsumerBytes;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{Bounds, FetchCall, OffsetQuery};
+use thalweg_rpc::unsent::Outlet;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, IsolationLevel};
 use tokio::time::{Instant, timeout_at};
@@ -45,6 +46,7 @@ const BOUNDS_TIME_MAX: Duration = Duration::from_secs(2);
 struct Search<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
+    outlet: &'a Outlet,
     options: Options,
     account: Account,
     read_bytes: usize,
@@ -55,6 +57,7 @@ pub(super) async fn search(
     registry: &Arc<Registry>,
     request: proto::SearchRequest,
     context: &CallContext,
+    outlet: &Outlet,
 ) -> Result<proto::SearchResponse, Error> {
     let decodes = request.decode || request.filter.is_some();
     let (options, page) = request::check(shared, registry, request, context)?;
@@ -62,7 +65,7 @@ pub(super) async fn search(
         registry.prepare_to_decode().await;
     }
     let account = shared.authorizer.meters().account(&context.caller, context.client_id.as_str());
-    Search { shared, context, options, account, read_bytes: 0 }.run(page).await
+    Search { shared, context, outlet, options, account, read_bytes: 0 }.run(page).await
 }
 
 impl Search<'_> {
@@ -71,7 +74,9 @@ impl Search<'_> {
         let patience = self.context.deadline.remaining() / 2;
         let mut wait = self.options.wait_max.min(patience);
         let mut until = Instant::now() + self.options.time_max.min(patience);
+        let mut lease = self.outlet.lease(0);
         let out_of_budget = loop {
+            page.limit(|bytes_max| self.outlet.size(bytes_max));
             self.find_bounds(&mut page).await?;
             let (is_ready, due) = (page.has_ready(), page.due(self.round_bytes()));
             // Every call makes some progress, however little time it has.
@@ -82,6 +87,7 @@ impl Search<'_> {
                     break false;
                 }
                 let began = Instant::now();
+                lease.resize(page.found_bytes());
                 self.fetch(&mut page, waiting, std::mem::take(&mut wait)).await?;
                 until += began.elapsed();
             } else if has_progress && (Instant::now() >= until || !is_ready && self.is_in_debt()) {
@@ -89,6 +95,7 @@ impl Search<'_> {
             } else if is_ready {
                 page = self.scan(page).await?;
             } else {
+                lease.resize(page.found_bytes() + self.round_bytes());
                 self.fetch(&mut page, due, Duration::ZERO).await?;
             }
         };
@@ -96,11 +103,10 @@ impl Search<'_> {
         Ok(proto::SearchResponse { out_of_budget, read_bytes, ..page.into_response() })
     }
 
-    /// At most a second of the client's quota.
+    /// At most a second of the client's quota, and less while memory is short.
     fn round_bytes(&self) -> usize {
-        self.account
-            .rate(ConsumerBytes)
-            .map_or(ROUND_BYTES_MAX, |rate| (rate as usize).clamp(1, ROUND_BYTES_MAX))
+        let rate = self.account.rate(ConsumerBytes).map_or(usize::MAX, |rate| rate as usize);
+        self.outlet.size(rate.clamp(1, ROUND_BYTES_MAX))
     }
 
     fn is_in_debt(&self) -> bool {

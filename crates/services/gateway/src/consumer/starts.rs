@@ -1,5 +1,6 @@
 //! Finds the offset of a fetch that starts at the log's beginning, at its end, or at a timestamp.
 
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, stream};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
@@ -17,6 +18,9 @@ pub(super) struct Start {
     pub(super) query: Option<OffsetQuery>,
 }
 
+/// A partition at its offset, or with the reason why that was not found.
+pub(super) type Resolved = (FetchPartition, Result<(), Error>);
+
 pub(super) fn query(given: &proto::FetchPartition) -> Result<Option<OffsetQuery>, Error> {
     let problem = match (given.start, given.offset, given.timestamp_ms) {
         (0, _, 0) => return Ok(None),
@@ -27,25 +31,37 @@ pub(super) fn query(given: &proto::FetchPartition) -> Result<Option<OffsetQuery>
     Err(Error::invalid_request(problem))
 }
 
-/// The partitions in their order, each at its offset, or with the reason why that was not found.
+/// The partitions in their order.
 pub(super) async fn resolve(
     shared: &Shared,
     caller: &Caller,
     starts: Vec<Start>,
     isolation: IsolationLevel,
-) -> Result<Vec<(FetchPartition, Result<(), Error>)>, Error> {
+) -> Result<Vec<Resolved>, Error> {
     if starts.iter().all(|start| start.query.is_none()) {
         return Ok(starts.into_iter().map(|start| (start.partition, Ok(()))).collect());
     }
+    let mut resolved: Vec<_> = resolving(shared, caller, starts, isolation)?.collect().await;
+    resolved.sort_by_key(|(place, _)| *place);
+    Ok(resolved.into_iter().map(|(_, resolved)| resolved).collect())
+}
+
+/// The partitions as their offsets are found, each with its place in `starts`.
+pub(super) fn resolving<'a>(
+    shared: &'a Shared,
+    caller: &'a Caller,
+    starts: Vec<Start>,
+    isolation: IsolationLevel,
+) -> Result<BoxStream<'a, (usize, Resolved)>, Error> {
     let rights = shared.authorizer.admit(caller)?;
-    let resolved = starts.into_iter().map(|Start { mut partition, query }| async move {
-        let Some(query) = query else { return (partition, Ok(())) };
+    let resolve = move |(place, Start { mut partition, query })| async move {
+        let Some(query) = query else { return (place, (partition, Ok(()))) };
         let found = find(shared, rights, &partition, query, isolation).await;
         let result = found.map(|offset| partition.wanted.offset = offset);
-        (partition, result)
-    });
-    let resolved: Vec<_> = resolved.collect();
-    Ok(stream::iter(resolved).buffered(QUERIES_IN_FLIGHT_MAX).collect().await)
+        (place, (partition, result))
+    };
+    let resolving = stream::iter(starts.into_iter().enumerate()).map(resolve);
+    Ok(resolving.buffer_unordered(QUERIES_IN_FLIGHT_MAX).boxed())
 }
 
 async fn find(

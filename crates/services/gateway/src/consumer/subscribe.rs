@@ -7,8 +7,9 @@
 //!  brokers ─────────── records ───────────────────────►  └────── records, notices ────────────►
 //! ```
 //!
-//! The session is one task: it handles client messages and membership changes, fetches, sends and commits. Like FetchStream, it buffers at
-//! most one fetch and the decoded records of one batch, plus a few notices.
+//! The session is one task: it handles client messages and membership changes, fetches, sends and commits. It waits for all of them
+//! at once, so records never wait for a commit or a look-up. Like FetchStream, it buffers at most one fetch and the decoded records of one
+//! batch, plus a few notices.
 
 mod commits;
 mod driver;
@@ -34,10 +35,12 @@ use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use super::credit::Credit;
+use super::hands::Hands;
 use super::stream::unreadable;
 use crate::drain::LAST_COMMIT_WAIT_MAX;
+use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::responses_of;
+use crate::streams::{Leased, responses_of};
 use holding::Holding;
 use membership::Membership;
 use options::Options;
@@ -47,17 +50,18 @@ use session::Session;
 /// Messages made but not yet taken by the connection: one on its way, one ready.
 const MESSAGES_WAITING_MAX: usize = 2;
 
-type Messages = mpsc::Sender<Result<Encoded<proto::SubscribeResponse>, Status>>;
+type Messages = mpsc::Sender<Result<Leased<Encoded<proto::SubscribeResponse>>, Status>>;
 
 /// The messages of one stream. The member leaves when the stream ends, however it ends.
 pub(super) fn records(
     shared: Arc<Shared>,
     requests: Streaming<proto::SubscribeRequest>,
     context: CallContext,
+    room: Room,
 ) -> BoxStream<'static, Result<Encoded<proto::SubscribeResponse>, Status>> {
     let (messages, stream) = mpsc::channel(MESSAGES_WAITING_MAX);
     let task = tokio::spawn(async move {
-        if let Err(error) = subscribe(shared, requests, context, &messages).await {
+        if let Err(error) = subscribe(shared, requests, context, room, &messages).await {
             // The send fails only if the client has disconnected.
             let _ = messages.send(Err(error.into())).await;
         }
@@ -69,6 +73,7 @@ async fn subscribe(
     shared: Arc<Shared>,
     mut requests: impl Stream<Item = Result<proto::SubscribeRequest, Status>> + Unpin,
     context: CallContext,
+    room: Room,
     messages: &Messages,
 ) -> Result<(), Error> {
     let first = tokio::select! {
@@ -91,8 +96,9 @@ async fn subscribe(
     let holding = Holding::begin(shared.session.as_ref())?;
     let membership = Membership::start(Arc::clone(&shared), options.joining(&holding));
     let group = options.group.clone();
+    let hands = Hands::new(Arc::clone(&shared), Arc::clone(&context.caller), room);
     let mut session =
-        Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding), credit);
+        Session::new(Arc::clone(&shared), options, membership, Arc::clone(&holding), credit, hands);
     let result = tokio::select! {
         () = messages.closed() => Ok(()),
         () = shared.stopped() => Err(stopping_error()),

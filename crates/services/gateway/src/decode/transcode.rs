@@ -3,15 +3,18 @@
 //! The bytes are exactly those of the generated encoder, which the tests and the fuzzer check.
 
 use std::collections::VecDeque;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encoded_len_varint};
-use thalweg_record::{BatchError, Batches, DecompressLimits, Record, RecordsCursor};
+use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, RecordsCursor};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, Offset};
+use thalweg_types::{CompressionType, ErrorCode, Offset};
+use tokio::sync::Semaphore;
 
 use super::{Hidden, RECORD_OVERHEAD_BYTES, is_heavy, undecodable};
 use crate::convert;
+use crate::shared::processors;
 
 // Field numbers of `FetchedPartition`, `Record` and `Header`. All are below 16, so each tag takes one byte.
 const RECORDS: u8 = 8;
@@ -25,6 +28,9 @@ const LEADER_EPOCH: u8 = 7;
 const HEADER_KEY: u8 = 1;
 const HEADER_VALUE: u8 = 2;
 
+/// More threads would not be faster, and each holds a decompressed batch that no budget has counted yet.
+static HEAVY_WORK: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(2 * processors()));
+
 /// The batches of one fetch of one partition. It holds at most one of them decompressed.
 pub(crate) struct Transcoder {
     /// Each is one or more whole batches.
@@ -32,6 +38,8 @@ pub(crate) struct Transcoder {
     open: Option<RecordsCursor>,
     hidden: Hidden,
     is_heavy: bool,
+    /// Was found by a look at the next record, and is reported when that is taken.
+    failure: Option<BatchError>,
     /// Everything before it has been taken, or is hidden.
     pub(crate) next_offset: Offset,
 }
@@ -50,7 +58,8 @@ pub(crate) struct Transcoded {
 impl Transcoder {
     pub(crate) fn new(mut runs: Vec<Bytes>, hidden: Hidden, from: Offset) -> Self {
         runs.retain(|run| !run.is_empty());
-        Self { is_heavy: is_heavy(&runs), runs: runs.into(), open: None, hidden, next_offset: from }
+        let (is_heavy, runs) = (is_heavy(&runs), runs.into());
+        Self { is_heavy, runs, open: None, hidden, failure: None, next_offset: from }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -59,18 +68,61 @@ impl Transcoder {
 
     /// The next records within both limits, but at least one if there is one.
     pub(crate) async fn take(&mut self, budget_bytes: usize, count_max: usize) -> Transcoded {
+        let taken = self.work(move |it| it.take_here(budget_bytes, count_max)).await;
+        taken.unwrap_or_else(|| Transcoded {
+            error: Some(ErrorCode::UnknownServerError.into()),
+            ..Transcoded::default()
+        })
+    }
+
+    /// The size of the next record, as budgets count it. 0 if there is none, or if taking it will fail.
+    pub(crate) async fn next_bytes(&mut self) -> usize {
+        // The record is nearly always in a batch that is open already, and then this is little work.
+        let bytes = match self.open {
+            Some(_) => Some(self.next_bytes_here()),
+            None => self.work(Self::next_bytes_here).await,
+        };
+        bytes.unwrap_or(0)
+    }
+
+    /// The size of the batch that it holds decompressed.
+    pub(crate) fn inflated_bytes(&self) -> usize {
+        let is_compressed = |open: &&RecordsCursor| {
+            open.header().attributes.compression() != Some(CompressionType::None)
+        };
+        self.open.as_ref().filter(is_compressed).map_or(0, RecordsCursor::size_bytes)
+    }
+
+    /// Whether its work waits for a thread.
+    pub(crate) fn is_heavy(&self) -> bool {
+        self.is_heavy
+    }
+
+    /// `None` after a panic.
+    async fn work<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut Self) -> T + Send + 'static,
+    ) -> Option<T> {
         if !self.is_heavy {
-            return self.take_here(budget_bytes, count_max);
+            return Some(work(self));
         }
+        let turn = HEAVY_WORK.acquire().await;
         let empty = Self::new(Vec::new(), Hidden::default(), self.next_offset);
         let mut moved = std::mem::replace(self, empty);
-        let work = move || (moved.take_here(budget_bytes, count_max), moved);
-        let Ok((taken, moved)) = tokio::task::spawn_blocking(work).await else {
-            let error = Some(ErrorCode::UnknownServerError.into());
-            return Transcoded { error, ..Transcoded::default() };
-        };
+        let done = tokio::task::spawn_blocking(move || (work(&mut moved), moved, turn));
+        let (result, moved, _) = done.await.ok()?;
         *self = moved;
-        taken
+        Some(result)
+    }
+
+    fn next_bytes_here(&mut self) -> usize {
+        let mut bytes = 0;
+        let found = self.read_while(|record, _| {
+            bytes = charged_bytes(record);
+            false
+        });
+        self.failure = found.err();
+        bytes
     }
 
     /// Like [`take`](Self::take), on this thread.
@@ -80,7 +132,8 @@ impl Transcoder {
         // Whole offsets and timestamps take more room than the deltas in a batch.
         let capacity = budget_bytes.min(stored_bytes + stored_bytes / 4);
         let mut taken = Transcoded { encoded: Vec::with_capacity(capacity), ..Default::default() };
-        if let Err(error) = self.fill(&mut taken, budget_bytes, count_max) {
+        let filled = self.failure.take().map_or(Ok(()), Err);
+        if let Err(error) = filled.and_then(|()| self.fill(&mut taken, budget_bytes, count_max)) {
             taken.error = Some(undecodable(self.next_offset, &error));
             self.runs.clear();
         }
@@ -93,23 +146,37 @@ impl Transcoder {
         budget_bytes: usize,
         count_max: usize,
     ) -> Result<(), BatchError> {
+        self.read_while(|record, header| {
+            let bytes = taken.bytes + charged_bytes(record);
+            if taken.bytes > 0 && (bytes > budget_bytes || taken.offsets.len() >= count_max) {
+                return false;
+            }
+            let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()) as i64;
+            let leader_epoch = header.leader_epoch.0.into();
+            taken.encoded.message(RECORDS, &Fields { record, timestamp_type, leader_epoch });
+            taken.offsets.push(record.offset.0);
+            taken.bytes = bytes;
+            true
+        })
+    }
+
+    /// Offers the reader's next records to `take`, and stops before the first that it declines.
+    #[inline]
+    fn read_while(
+        &mut self,
+        mut take: impl FnMut(&Record<'_>, &BatchHeader) -> bool,
+    ) -> Result<(), BatchError> {
         while let Some(mut cursor) = self.next_visible()? {
             let header = *cursor.header();
-            let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()) as i64;
             cursor.read_while(|record| {
                 if record.offset < self.next_offset {
                     return true;
                 }
-                let bytes = taken.bytes + charged_bytes(record);
-                if taken.bytes > 0 && (bytes > budget_bytes || taken.offsets.len() >= count_max) {
-                    return false;
+                let is_taken = take(record, &header);
+                if is_taken {
+                    self.next_offset = Offset(record.offset.0.saturating_add(1));
                 }
-                let leader_epoch = header.leader_epoch.0.into();
-                taken.encoded.message(RECORDS, &Fields { record, timestamp_type, leader_epoch });
-                taken.offsets.push(record.offset.0);
-                taken.bytes = bytes;
-                self.next_offset = Offset(record.offset.0.saturating_add(1));
-                true
+                is_taken
             })?;
             if !cursor.is_at_end() {
                 self.open = Some(cursor);

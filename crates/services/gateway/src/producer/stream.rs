@@ -2,7 +2,7 @@
 //! answered in that order.
 //!
 //! What the stream holds is bounded: beyond so many unanswered requests, or so many bytes of them, it does not read on, and HTTP/2's
-//! flow control makes the client wait.
+//! flow control makes the client wait. The same happens under a quota, and while the gateway's buffer for a leader is full.
 //!
 //! A client that waits for each response shares batches with others, as unary calls do. Once it pipelines, its requests keep their own
 //! batches: waiting would slow it down, and sending the parts of a refused batch again would reorder them.
@@ -11,25 +11,31 @@ use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, poll_immediate};
-use futures_util::stream::{BoxStream, FuturesOrdered};
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::stream::{BoxStream, FuturesOrdered, try_unfold};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
+use prost::Message as _;
 use thalweg_kafka::faults::Fault;
+use thalweg_metadata_core::access::QuotaKind::ProducerBytes;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_rpc::{CallContext, Error};
+use thalweg_rpc::{CallContext, Error, Requests};
 use thalweg_types::ErrorCode;
 use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
 
 use super::delivery::{self, Sharer};
-use super::plan::plan;
+use super::plan::{Plan, plan};
 use super::request::{self, Unread};
 use super::sharing::Sharing;
 use super::token::{Ahead, Token};
 use crate::faults::{self, Failure, Injector};
+use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::responses_of;
+use crate::streams::{Leased, responses_of};
+use crate::throttle;
 use proto::produce_stream_response::Result as Answer;
 
 /// Requests without an answer. Deep enough to keep a connection of 10 ms and 1 GB/s busy with 64 KiB batches.
@@ -41,16 +47,20 @@ const BYTES_IN_FLIGHT_MAX: usize = 32 * 1024 * 1024;
 /// Answers made but not yet taken by the connection.
 const ANSWERS_WAITING_MAX: usize = 64;
 
+/// How often a stream without unanswered requests looks whether other streams have left room in a leader's buffer.
+const ROOM_PAUSE: Duration = Duration::from_millis(20);
+
 type Delivering<'a> = BoxFuture<'a, Result<proto::ProduceResponse, Error>>;
-type Answers = mpsc::Sender<Result<proto::ProduceStreamResponse, Status>>;
+type Answers = mpsc::Sender<Result<Leased<proto::ProduceStreamResponse>, Status>>;
 
 /// The answers to a stream of requests. The work goes on in a task of its own until the client is gone, the deadline has passed, or
 /// everything has been answered.
 pub(super) fn answers(
     shared: Arc<Shared>,
     sharing: Arc<Sharing>,
-    requests: Streaming<Unread>,
+    requests: Requests,
     context: CallContext,
+    room: Room,
     injector: Option<Arc<Injector>>,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
     let (answers, stream) = mpsc::channel(ANSWERS_WAITING_MAX);
@@ -59,6 +69,7 @@ pub(super) fn answers(
         let pipeline = Pipeline {
             shared: &shared,
             context: &context,
+            room: &room,
             injector: injector.as_deref(),
             sharer: Some(Sharer { sharing: &sharing, has_waited: &has_waited }),
             delivering: FuturesOrdered::new(),
@@ -72,7 +83,7 @@ pub(super) fn answers(
         tokio::select! {
             biased;
             () = answers.closed() => {}
-            result = pipeline.run(requests, &answers) => {
+            result = pipeline.run(in_turn(requests, &room), &answers) => {
                 if let Err(error) = result {
                     // The send fails only if the client has disconnected.
                     let _ = answers.send(Err(error.into())).await;
@@ -83,9 +94,20 @@ pub(super) fn answers(
     responses_of(task, stream)
 }
 
+/// The requests, each read only once the client owes no time. So a throttled stream holds no memory for half a request.
+fn in_turn(requests: Requests, room: &Room) -> impl Stream<Item = Result<Unread, Error>> {
+    try_unfold(requests, move |mut requests| async move {
+        if let Some(account) = &room.account {
+            throttle::turn(account, ProducerBytes).await;
+        }
+        Ok(requests.next().await?.map(|request| (request, requests)))
+    })
+}
+
 struct Pipeline<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
+    room: &'a Room,
     injector: Option<&'a Injector>,
     /// `None` once the client has sent a request before it had all responses.
     sharer: Option<Sharer<'a>>,
@@ -117,9 +139,10 @@ impl<'a> Pipeline<'a> {
     /// Ends well when the client has closed its side and has all its answers.
     async fn run(
         mut self,
-        mut requests: Streaming<Unread>,
+        requests: impl Stream<Item = Result<Unread, Error>>,
         answers: &Answers,
     ) -> Result<(), Error> {
+        let mut requests = pin!(requests);
         let mut stopped = pin!(self.shared.stopped());
         let mut expired = pin!(self.context.deadline.passed());
         let mut ending: Option<Result<(), Error>> = None;
@@ -145,13 +168,13 @@ impl<'a> Pipeline<'a> {
                     // It follows the responses to all requests that were read.
                     ending = Some(Err(stopping_error().not_applied()));
                 }
-                request = requests.message(), if reads_on => match request {
+                request = requests.try_next(), if reads_on => match request {
                     Ok(Some(request)) => {
                         self.keep_order(answers).await;
-                        ending = self.begin(request).await.err().map(Err);
+                        ending = self.begin(request, answers).await.err().map(Err);
                     }
                     Ok(None) => ending = Some(Ok(())),
-                    Err(status) => ending = Some(Err(unreadable(status))),
+                    Err(error) => ending = Some(Err(error)),
                 }
             }
         }
@@ -178,8 +201,9 @@ impl<'a> Pipeline<'a> {
 
     /// Starts a request. On return, its batches are queued ahead of any later request's, or later requests wait for its response. Fails if
     /// the message cannot be read, which ends the stream.
-    async fn begin(&mut self, message: Unread) -> Result<(), Error> {
-        let size_bytes = message.bytes.len();
+    async fn begin(&mut self, message: Unread, answers: &Answers) -> Result<(), Error> {
+        // The message's memory stands for its batches until they are handed over.
+        let (size_bytes, _counted) = (message.bytes.len(), message.bytes.clone());
         let request = request::read(message)?;
         let number = request.options.request_number;
         let is_numbered = number > 0;
@@ -196,6 +220,7 @@ impl<'a> Pipeline<'a> {
         };
         let delivering: Delivering<'a> = match planned {
             Ok(plan) => {
+                self.wait_for_leaders(&plan, answers).await;
                 if let Some(turn) = &plan.turn {
                     self.ahead = Some(turn.token().clone());
                     begun.builds_on_earlier = !turn.is_oldest;
@@ -214,6 +239,24 @@ impl<'a> Pipeline<'a> {
         self.begun.push_back(begun);
         self.bytes_in_flight += size_bytes;
         Ok(())
+    }
+
+    /// Waits until the buffers for the plan's leaders have room, and answers earlier requests meanwhile. After the request's own timeout,
+    /// it goes on and takes its chance.
+    async fn wait_for_leaders(&mut self, plan: &Plan, answers: &Answers) {
+        let (broker, topic) = (&self.shared.broker, &plan.order.topic);
+        let bytes = plan.parts.iter().map(|part| part.batch.len()).sum();
+        let mut until = None;
+        while !plan.parts.iter().all(|part| broker.has_room(topic, part.partition, bytes)) {
+            let timeout = plan.order.timeout.min(self.context.deadline.remaining());
+            if Instant::now() >= *until.get_or_insert_with(|| Instant::now() + timeout) {
+                return;
+            }
+            match self.delivering.next().await {
+                Some(result) => self.answer(result, answers).await,
+                None => sleep(ROOM_PAUSE).await,
+            }
+        }
     }
 
     /// Answers the oldest request.
@@ -254,15 +297,8 @@ impl<'a> Pipeline<'a> {
             }),
         };
         self.answered_count += 1;
+        let lease = self.room.outlet.lease(answer.encoded_len());
         // Fails only when the client is gone; that ends the pipeline from outside.
-        let _ = answers.send(Ok(answer)).await;
-    }
-}
-
-/// The stream broke in the middle of a request, which therefore was not begun.
-fn unreadable(status: Status) -> Error {
-    match Error::refused_by_library(&status) {
-        Some(error) => error,
-        None => Error::from(status).not_applied(),
+        let _ = answers.send(Ok((answer, Some(lease)))).await;
     }
 }

@@ -9,31 +9,36 @@ use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
+use thalweg_proto::stubs::Encoded;
+use thalweg_routes::Impatient;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share_core::SessionEnd;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Status, Streaming};
 
 use super::in_flight::{InFlight, renew_locks};
 use super::member::Member;
 use super::pending_acks::PendingAcks;
+use super::results::Results;
 use super::worker::Worker;
 use super::{BYTES_DEFAULT, RECORDS_MAX};
 use crate::consumer::{too_late, unreadable};
 use crate::convert;
 use crate::drain::Draining;
 use crate::groups::share::config;
+use crate::room::Room;
 use crate::shared::{Shared, stopping_error};
-use crate::streams::responses_of;
+use crate::streams::{Leased, responses_of};
 use proto::receive_request::Message;
 
-type Responses = mpsc::Sender<Result<proto::ReceiveResponse, Status>>;
+type Responses = mpsc::Sender<Result<Leased<Encoded<proto::ReceiveResponse>>, Status>>;
 
 /// What the client has sent since the last exchange.
 struct Inbox {
     requests: Streaming<proto::ReceiveRequest>,
     acknowledgements: Vec<proto::Settlement>,
+    results: Results,
     is_closed: bool,
     is_draining: bool,
 }
@@ -42,11 +47,13 @@ pub(super) fn deliveries(
     shared: Arc<Shared>,
     requests: Streaming<proto::ReceiveRequest>,
     context: CallContext,
-) -> BoxStream<'static, Result<proto::ReceiveResponse, Status>> {
+    room: Room,
+) -> BoxStream<'static, Result<Encoded<proto::ReceiveResponse>, Status>> {
     // The channel is small because acquisition locks keep running while a response waits in it.
     let (responses, stream) = mpsc::channel(1);
     let task = tokio::spawn(async move {
-        if let Err(error) = Box::pin(receive(&shared, requests, &context, &responses)).await {
+        if let Err(error) = Box::pin(receive(&shared, requests, &context, &room, &responses)).await
+        {
             // Only fails when the client is gone.
             let _ = responses.send(Err(error.into())).await;
         }
@@ -58,6 +65,7 @@ async fn receive(
     shared: &Shared,
     mut requests: Streaming<proto::ReceiveRequest>,
     context: &CallContext,
+    room: &Room,
     responses: &Responses,
 ) -> Result<(), Error> {
     let interrupted = || async {
@@ -76,7 +84,7 @@ async fn receive(
         return Err(Error::invalid_request("the first message must be start"));
     };
     let in_flight = Mutex::new(InFlight::new(&start)?);
-    let mut worker = Worker::new(shared, context, &start.group_id, &start.topics)?;
+    let mut worker = Worker::new(shared, context, room, &start.group_id, &start.topics)?;
     let draining = shared.drain.enter().ok_or_else(stopping_error)?;
     let mut member = Member::new(shared, context, &worker);
     tokio::select! {
@@ -84,8 +92,13 @@ async fn receive(
         joined = member.join() => joined?,
         () = draining.overdue() => return Err(stopping_error()),
     }
-    let inbox =
-        Inbox { requests, acknowledgements: Vec::new(), is_closed: false, is_draining: false };
+    let inbox = Inbox {
+        requests,
+        acknowledgements: Vec::new(),
+        results: Results::default(),
+        is_closed: false,
+        is_draining: false,
+    };
     let group = worker.group.clone();
     let (session_end, result) = tokio::select! {
         biased;
@@ -93,8 +106,9 @@ async fn receive(
         () = draining.overdue() => (SessionEnd::Broken, Err(stopping_error())),
         error = member.stay() => (SessionEnd::Broken, Err(error)),
         () = renew_locks(shared, &group, &in_flight) => (SessionEnd::Broken, Ok(())),
-        result = work((shared, context), &mut worker, inbox, &in_flight, responses, &draining) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
+        result = work((shared, context, room), &mut worker, inbox, &in_flight, responses, &draining) => (if result.is_ok() { SessionEnd::Closed } else { SessionEnd::Broken }, result),
     };
+    worker.stop_waiting_for_memory();
     // A worker that outlasts its gateway keeps its records, and can acknowledge them through another one.
     if result != Err(stopping_error()) {
         worker.end_session(in_flight.into_inner().acquisitions(), session_end).await;
@@ -105,7 +119,7 @@ async fn receive(
 
 /// Returns when the client has all its results, after it has closed its side or the stream is drained.
 async fn work(
-    (shared, context): (&Shared, &CallContext),
+    (shared, context, room): (&Shared, &CallContext, &Room),
     worker: &mut Worker<'_>,
     mut inbox: Inbox,
     in_flight: &Mutex<InFlight>,
@@ -114,6 +128,9 @@ async fn work(
 ) -> Result<(), Error> {
     let mut is_first = true;
     loop {
+        if responses.capacity() == 0 {
+            worker.stop_waiting_for_memory();
+        }
         // Reserve space for the response first, so that no records are acquired for a client that does not read.
         let place =
             responses.reserve().await.map_err(|_| Error::invalid_request("the client has gone"))?;
@@ -122,34 +139,57 @@ async fn work(
         in_flight.lock().acknowledge(&acknowledgements, lock);
         let is_stopping = draining.has_begun();
         let is_taking = !inbox.is_closed && !inbox.is_draining && !is_stopping;
-        let records_max = in_flight.lock().credit() * u32::from(is_taking);
+        let has_room = worker.has_memory_reserved() || !worker.lacks_memory() && room.is_ready();
+        let records_max = in_flight.lock().credit() * u32::from(is_taking && has_room);
+        let acknowledgements = inbox.results.add(acknowledgements);
         let pending_acks = PendingAcks::new(shared, shared.rights(context)?, acknowledgements);
-        let response = worker.exchange(pending_acks, records_max, BYTES_DEFAULT).await?;
+        let (mut response, mut lease) =
+            worker.exchange(pending_acks, records_max, BYTES_DEFAULT).await?;
+        response.results = inbox.results.answer(response.results);
         in_flight.lock().add(&response);
         let has_records = !response.deliveries.is_empty();
         if has_records
             || !response.results.is_empty()
-            || is_first && worker.transient_error().is_none()
+            || is_first && has_room && worker.transient_error().is_none()
         {
             is_first = false;
-            place.send(Ok(response));
+            let message = Encoded::of(&response);
+            lease.resize(message.0.len());
+            place.send(Ok((message, Some(lease))));
+        } else {
+            drop(lease);
         }
+        // Its records keep their whole batches alive.
+        drop(response);
         let has_credit = in_flight.lock().credit() > 0 && is_taking;
         let lock_end = in_flight.lock().first_lock_end();
-        if inbox.is_closed || inbox.is_draining && lock_end.is_none() {
+        let is_settled = inbox.results.len() == 0;
+        if is_settled && (inbox.is_closed || inbox.is_draining && lock_end.is_none()) {
             return Ok(());
         }
-        if is_stopping && lock_end.is_none() {
+        if is_settled && is_stopping && lock_end.is_none() {
             return Err(stopping_error());
         }
-        if !has_records || !has_credit {
-            tokio::select! {
-                biased;
-                request = inbox.requests.try_next() => inbox.add(request)?,
-                () = draining.begun(), if !is_stopping => {}
-                () = worker.wait(Duration::MAX), if has_credit => {}
-                () = sleep_until(lock_end.unwrap_or_else(Instant::now)), if !has_credit && lock_end.is_some() => {}
+        if !has_credit {
+            worker.stop_waiting_for_memory();
+        }
+        let more = async {
+            if worker.lacks_memory() {
+                worker.wait_for_memory().await;
+            } else if has_records || !has_room {
+                room.ready().await;
+            } else {
+                worker.wait(Duration::MAX).await;
             }
+        };
+        let is_listening = !inbox.is_closed && inbox.results.len() < RECORDS_MAX as usize;
+        tokio::select! {
+            biased;
+            request = inbox.requests.try_next(), if is_listening => inbox.add(request)?,
+            () = draining.begun(), if !is_stopping => {}
+            () = more, if has_credit => {}
+            () = sleep(Impatient::RETRY_PAUSE), if !is_settled => {}
+            () = sleep_until(lock_end.unwrap_or_else(Instant::now)), if !has_credit && lock_end.is_some() => {}
         }
     }
 }
@@ -177,7 +217,7 @@ impl Inbox {
 
     fn take_acknowledgements(&mut self) -> Result<Vec<proto::Settlement>, Error> {
         while !self.is_closed
-            && self.acknowledgements.len() < RECORDS_MAX as usize
+            && self.acknowledgements.len() + self.results.len() < RECORDS_MAX as usize
             && let Some(request) = self.requests.try_next().now_or_never()
         {
             self.add(request)?;

@@ -2,9 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use thalweg_proto::queue::v1 as proto;
+use thalweg_routes::Impatient;
+use thalweg_rpc::unsent::{Lease, Outlet};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_share::ShareFetcher;
 use thalweg_share_core::{
@@ -13,19 +18,22 @@ use thalweg_share_core::{
 };
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{GroupId, Offset, TopicIdPartition, TopicName};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::pending_acks::PendingAcks;
 use super::token::Token;
 use super::{allowed_group, error_of};
 use crate::convert;
-use crate::decode::{Form, Hidden, decode};
+use crate::decode::{Decoded, Form, Hidden, decode};
 use crate::idle_workers::Line;
+use crate::room::{ACQUISITION_BYTES_MAX, Room};
 use crate::shared::{Shared, unknown_topic};
 
 const TOPICS_MAX: usize = 100;
 /// The longest wait at the leaders, and how often a waiting worker looks for new partitions and revoked permissions.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// After this time, an exchange no longer keeps others waiting. Otherwise a frozen leader would stop the workers of all queues.
+const TURN_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(super) struct Worker<'a> {
     shared: &'a Shared,
@@ -36,12 +44,30 @@ pub(super) struct Worker<'a> {
     pub(super) member_id: ShareMemberId,
     fetcher: ShareFetcher,
     line: Line<'a>,
+    outlet: &'a Outlet,
+    memory: Memory,
+    /// The size of the batches that its last records came in.
+    acquired_bytes: usize,
+}
+
+/// The memory for a record that was withdrawn because there was none.
+#[derive(Default)]
+enum Memory {
+    #[default]
+    Enough,
+    /// The future keeps its place in line while the worker acknowledges. The lock only makes it `Sync`.
+    Awaited(Mutex<BoxFuture<'static, Lease>>),
+    Granted(Lease),
 }
 
 /// The records of one response.
 struct Deliveries {
     deliveries: Vec<proto::Delivery>,
+    lease: Lease,
+    used_bytes: usize,
     bytes_left: usize,
+    /// The size of a first record for which there is no memory.
+    lacking_bytes: Option<usize>,
     /// Withdrawals of records that were acquired by their stored size, but do not fit once they are decompressed.
     left_out: Vec<Acknowledgements>,
 }
@@ -50,6 +76,7 @@ impl<'a> Worker<'a> {
     pub(super) fn new(
         shared: &'a Shared,
         context: &'a CallContext,
+        room: &'a Room,
         group: &str,
         topics: &[String],
     ) -> Result<Self, Error> {
@@ -66,32 +93,60 @@ impl<'a> Worker<'a> {
             group,
             topics,
             member_id,
+            outlet: &room.outlet,
+            memory: Memory::Enough,
+            acquired_bytes: ACQUISITION_BYTES_MAX,
         };
         worker.follow_topics()?;
         Ok(worker)
     }
 
     /// Sends the acknowledgements, and acquires the records that are available now. It fails only if there are no records or results to
-    /// return.
+    /// return. An acknowledgement that finds no leader fails at once.
     pub(super) async fn exchange(
         &mut self,
         mut pending_acks: PendingAcks,
         records_max: u32,
         bytes_max: usize,
-    ) -> Result<proto::ReceiveResponse, Error> {
+    ) -> Result<(proto::ReceiveResponse, Lease), Error> {
+        // The permissions are checked after this wait.
+        let expected_bytes = if records_max > 0 { self.acquired_bytes } else { 0 };
+        let mut turn =
+            self.shared.budgets.acquisitions.acquire_many(expected_bytes as u32).await.ok();
         self.follow_topics()?;
+        let lease = self.lease(if records_max > 0 { bytes_max } else { 0 });
+        let bytes_max = bytes_max.min(lease.bytes()).max(1);
         self.member_id.0 = self.member_id.0.wrapping_add(1);
         let leaders = self.shared.broker.routed();
         let budget =
             FetchBudget { records_max, bytes_max, is_exact: true, ..FetchBudget::default() };
-        let answer = self
-            .fetcher
-            .exchange(leaders, pending_acks.take_valid(), (self.member_id, budget), |_| Ok(()))
-            .await;
+        let answer = {
+            let (leaders, acknowledgements) = (Impatient(leaders), pending_acks.take_valid());
+            let asked = (self.member_id, budget);
+            let mut answer =
+                pin!(self.fetcher.exchange(&leaders, acknowledgements, asked, |_| Ok(())));
+            match timeout(TURN_TIME_MAX, &mut answer).await {
+                Ok(answer) => answer,
+                Err(_) => {
+                    turn.take();
+                    answer.await
+                }
+            }
+        };
+        let batches = answer.acquisitions.iter().flat_map(|(_, it)| it).flat_map(|it| &it.batches);
+        if let bytes @ 1.. = batches.map(|batch| batch.len()).sum::<usize>() {
+            self.acquired_bytes = bytes.min(ACQUISITION_BYTES_MAX);
+        }
         let locks_end =
             Instant::now() + Duration::from_millis(answer.lock_ms.saturating_sub(answer.used_ms));
-        let mut out =
-            Deliveries { deliveries: Vec::new(), bytes_left: bytes_max, left_out: Vec::new() };
+        let mut out = Deliveries {
+            deliveries: Vec::new(),
+            lease,
+            used_bytes: 0,
+            bytes_left: bytes_max,
+            lacking_bytes: None,
+            left_out: Vec::new(),
+        };
         let mut failure = None;
         for (at, result) in answer.acquisitions {
             let added = match result {
@@ -99,6 +154,11 @@ impl<'a> Worker<'a> {
                 Err(error) => Err(error_of(error)),
             };
             failure = failure.or_else(|| added.err());
+        }
+        if let Some(bytes) = out.lacking_bytes.filter(|_| out.deliveries.is_empty()) {
+            let outlet = self.outlet.clone();
+            let granted = Box::pin(async move { outlet.wait_for_lease(bytes, bytes).await });
+            self.memory = Memory::Awaited(Mutex::new(granted));
         }
         if !out.left_out.is_empty() {
             leaders
@@ -113,12 +173,44 @@ impl<'a> Worker<'a> {
         let lock = locks_end.saturating_duration_since(Instant::now());
         match failure {
             Some(error) if out.deliveries.is_empty() && results.is_empty() => Err(error),
-            _ => Ok(proto::ReceiveResponse {
-                deliveries: out.deliveries,
-                lock_ms: u32::try_from(lock.as_millis()).unwrap_or(u32::MAX),
-                results,
-            }),
+            _ => {
+                let lock_ms = u32::try_from(lock.as_millis()).unwrap_or(u32::MAX);
+                Ok((
+                    proto::ReceiveResponse { deliveries: out.deliveries, lock_ms, results },
+                    out.lease,
+                ))
+            }
         }
+    }
+
+    /// Whether the last records were withdrawn for lack of memory. If so, acquire none before [`Self::wait_for_memory`] has returned.
+    pub(super) fn lacks_memory(&self) -> bool {
+        matches!(self.memory, Memory::Awaited(_))
+    }
+
+    /// Whether the next exchange has the memory that the last one lacked.
+    pub(super) fn has_memory_reserved(&self) -> bool {
+        matches!(self.memory, Memory::Granted(_))
+    }
+
+    /// The future may be dropped.
+    pub(super) async fn wait_for_memory(&mut self) {
+        if let Memory::Awaited(granted) = &mut self.memory {
+            self.memory = Memory::Granted(granted.get_mut().await);
+        }
+    }
+
+    /// Gives up the place in line, which others may be waiting behind.
+    pub(super) fn stop_waiting_for_memory(&mut self) {
+        self.memory = Memory::Enough;
+    }
+
+    fn lease(&mut self, bytes: usize) -> Lease {
+        match std::mem::take(&mut self.memory) {
+            Memory::Granted(lease) => return lease,
+            other => self.memory = other,
+        }
+        self.outlet.try_lease(0, bytes).unwrap_or_else(|| self.outlet.lease(0))
     }
 
     /// Returns when another exchange may find records, or after `time_max`.
@@ -216,9 +308,11 @@ impl<'a> Worker<'a> {
             .inc_by(batches.iter().map(|batch| batch.len() as u64).sum());
         let mut next = first.first;
         if out.bytes_left > 0 {
-            let decoded =
+            let mut decoded =
                 decode(Form::Records, batches, &Hidden::default(), next, out.bytes_left).await?;
-            out.bytes_left = out.bytes_left.saturating_sub(decoded.bytes);
+            if !out.make_room(decoded.bytes, self.outlet) {
+                decoded = Decoded::default();
+            }
             next = decoded.next_offset.unwrap_or(next);
             out.deliveries.extend(decoded.records.into_iter().filter_map(|record| {
                 let offset = Offset(record.offset);
@@ -247,5 +341,21 @@ impl<'a> Worker<'a> {
             });
         }
         Ok(())
+    }
+}
+
+impl Deliveries {
+    /// Whether so many bytes may be added. A partition's first record is decoded even if it exceeds what is left.
+    fn make_room(&mut self, bytes: usize, outlet: &Outlet) -> bool {
+        self.used_bytes += bytes;
+        if self.used_bytes > self.lease.bytes() {
+            match outlet.try_lease(self.used_bytes, self.used_bytes) {
+                Some(lease) => self.lease = lease,
+                None => self.lacking_bytes = Some(bytes),
+            }
+        }
+        let fits = self.lacking_bytes.is_none();
+        self.bytes_left = if fits { self.bytes_left.saturating_sub(bytes) } else { 0 };
+        fits
     }
 }

@@ -2,12 +2,11 @@
 
 use std::marker::PhantomData;
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use prost::Message;
 use tonic::Status;
-use tonic::codec::EncodeBuf;
 
-use super::codec::{Decode, Encode};
+use super::codec::Decode;
 use super::cost::RequestMemory;
 use super::slices::Slices;
 
@@ -31,13 +30,6 @@ impl<M: Message + Default> Encoded<M> {
     /// The message as a client will see it.
     pub fn decode(&self) -> Result<M, prost::DecodeError> {
         M::decode(&*self.0.iter().collect::<Vec<_>>().concat())
-    }
-}
-
-impl<M: Send + Sync + 'static> Encode for Encoded<M> {
-    fn encode(&self, buffer: &mut EncodeBuf<'_>) {
-        buffer.reserve(self.0.len());
-        self.0.iter().for_each(|slice| buffer.put_slice(slice));
     }
 }
 

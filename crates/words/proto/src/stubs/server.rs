@@ -21,6 +21,9 @@ use super::{Encoded, Reply, slices};
 /// In tonic's words, so that the error does not depend on who has read the request.
 const MISSING_MESSAGE: &str = "Missing request message.";
 
+const ENCODINGS: [(&str, CompressionEncoding); 2] =
+    [("gzip", CompressionEncoding::Gzip), ("zstd", CompressionEncoding::Zstd)];
+
 /// Serves the methods `M` of one service, which `T` implements.
 pub struct Server<M, T> {
     service: Arc<T>,
@@ -56,6 +59,9 @@ type Method<T, Q, R> = for<'a> fn(&'a T, Request<Q>) -> Reply<'a, R>;
 
 /// A method together with its service, in the form that tonic calls.
 struct Handler<T, Q, R>(Arc<T>, Method<T, Q, R>);
+
+/// A handler that gets this body in place of the messages that tonic has read.
+struct WithBody<T, R>(Handler<T, Body, R>, Body);
 
 // ---- Server ------------------------------------------------------------------------------------------------------------------------
 
@@ -134,20 +140,52 @@ impl Options {
             .apply_max_message_size_config(self.request_bytes_max, self.response_bytes_max)
     }
 
-    fn uncompressed<Q: Decode>(self, request: http::Request<Body>) -> Request<Streaming<Q>> {
+    fn requests<Q: Decode>(
+        self,
+        request: http::Request<Body>,
+        encoding: Option<CompressionEncoding>,
+    ) -> Request<Streaming<Q>> {
         let decoder = Codec::<Untyped, Q>::server(request.extensions());
         let bytes_max = self.request_bytes_max;
-        Request::from_http(request.map(|it| Streaming::new_request(decoder, it, None, bytes_max)))
+        Request::from_http(
+            request.map(|it| Streaming::new_request(decoder, it, encoding, bytes_max)),
+        )
     }
 
-    fn sliced<R: 'static, S>(self, messages: Result<S, Status>) -> http::Response<Body>
+    /// The encodings of a call's requests and of its responses. `None` if the requests have one that is not accepted.
+    fn encodings(self, headers: &http::HeaderMap) -> Option<[Option<CompressionEncoding>; 2]> {
+        let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+        let named = |name: &str, enabled: EnabledCompressionEncodings| {
+            let encoding = ENCODINGS.into_iter().find(|(known, _)| *known == name.trim());
+            encoding.map(|(_, encoding)| encoding).filter(|it| enabled.is_enabled(*it))
+        };
+        let Some(name) = text("grpc-encoding").filter(|name| *name != "identity") else {
+            return Some([None; 2]);
+        };
+        let mut understood = text("grpc-accept-encoding").unwrap_or_default().split(',');
+        Some([Some(named(name, self.accepted)?), understood.find_map(|it| named(it, self.sent))])
+    }
+
+    fn sliced<R: 'static, S>(
+        self,
+        messages: Result<S, Status>,
+        encoding: Option<CompressionEncoding>,
+    ) -> http::Response<Body>
     where
         S: Stream<Item = Result<Encoded<R>, Status>> + Send + 'static,
     {
         let bytes_max = self.response_bytes_max.unwrap_or(u32::MAX as usize);
-        match messages {
-            Ok(messages) => slices::response(messages.map_ok(|it| it.0), bytes_max),
-            Err(status) => status.into_http(),
+        let name = ENCODINGS.into_iter().find(|(_, known)| Some(*known) == encoding);
+        match (messages.map(|messages| messages.map_ok(|it| it.0)), name) {
+            (Ok(messages), None) => slices::response(messages, bytes_max),
+            (Ok(messages), Some((name, encoding))) => {
+                let mut response = slices::compressed_response(messages, encoding, bytes_max);
+                response
+                    .headers_mut()
+                    .insert("grpc-encoding", http::HeaderValue::from_static(name));
+                response
+            }
+            (Err(status), _) => status.into_http(),
         }
     }
 }
@@ -198,21 +236,28 @@ impl<T: Send + Sync + 'static> Call<T> {
         Box::pin(async move { Ok(options.grpc(&request).streaming(handler, request).await) })
     }
 
-    /// Sends the response without a copy, unless the caller compresses.
-    pub(crate) fn unary_encoded<Q: Decode, R: Encode>(
+    /// Leaves it to the method to cut the request's body into messages. tonic still checks the encoding, and writes the responses.
+    pub(crate) fn streaming_unread<R: Encode, S>(self, method: Method<T, Body, S>) -> Answer
+    where
+        S: Stream<Item = Result<R, Status>> + Send + 'static,
+    {
+        let Self { service, options, mut request } = self;
+        let handler = WithBody(Handler(service, method), std::mem::take(request.body_mut()));
+        Box::pin(async move { Ok(options.grpc(&request).streaming(handler, request).await) })
+    }
+
+    /// Sends the response without a copy, unless the caller compresses. No buffer outlives it.
+    pub(crate) fn unary_encoded<Q: Decode, R: Send + 'static>(
         self,
         method: Method<T, Q, Encoded<R>>,
     ) -> Answer {
-        let is_compressed = self.is_compressed();
+        let Some([received, sent]) = self.options.encodings(self.request.headers()) else {
+            return self.refuse_encoding();
+        };
         let Self { service, options, request } = self;
-        if is_compressed {
-            let handler = Handler(service, method);
-            return Box::pin(
-                async move { Ok(options.grpc(&request).unary(handler, request).await) },
-            );
-        }
         let response = async move {
-            let (metadata, extensions, mut messages) = options.uncompressed(request).into_parts();
+            let (metadata, extensions, mut messages) =
+                options.requests(request, received).into_parts();
             let message = messages.message().await?;
             let message = message.ok_or_else(|| Status::internal(MISSING_MESSAGE))?;
             // HTTP/2 would reset a call that is answered before its request has ended.
@@ -220,29 +265,30 @@ impl<T: Send + Sync + 'static> Call<T> {
             let response = method(&service, Request::from_parts(metadata, extensions, message));
             Ok(stream::iter([Ok(response.await?.into_inner())]))
         };
-        Box::pin(async move { Ok(options.sliced(response.await)) })
+        Box::pin(async move { Ok(options.sliced(response.await, sent)) })
     }
 
-    /// Sends the responses without a copy, unless the caller compresses.
-    pub(crate) fn streaming_encoded<Q: Decode, R: Encode, S>(
+    /// The same for a stream. tonic's encoder would keep a buffer of the largest message's size for as long as the stream is open.
+    pub(crate) fn streaming_encoded<Q: Decode, R: 'static, S>(
         self,
         method: Method<T, Streaming<Q>, S>,
     ) -> Answer
     where
         S: Stream<Item = Result<Encoded<R>, Status>> + Send + 'static,
     {
-        if self.is_compressed() {
-            return self.streaming(method);
-        }
+        let Some([received, sent]) = self.options.encodings(self.request.headers()) else {
+            return self.refuse_encoding();
+        };
         let Self { service, options, request } = self;
         Box::pin(async move {
-            let response = method(&service, options.uncompressed(request)).await;
-            Ok(options.sliced(response.map(Response::into_inner)))
+            let response = method(&service, options.requests(request, received)).await;
+            Ok(options.sliced(response.map(Response::into_inner), sent))
         })
     }
 
-    fn is_compressed(&self) -> bool {
-        self.request.headers().get("grpc-encoding").is_some_and(|it| it != "identity")
+    /// tonic refuses the call before it reaches the method, in the same words as for any other.
+    fn refuse_encoding(self) -> Answer {
+        self.unary(|_, _| Box::pin(std::future::ready(Err(Status::unimplemented("")))))
     }
 
     pub(crate) fn unimplemented(self) -> Answer {
@@ -253,7 +299,7 @@ impl<T: Send + Sync + 'static> Call<T> {
 /// The requests of an uncompressed stream, for a method that a service answers without its generated server.
 pub fn requests<Q: Decode>(request: http::Request<Body>, bytes_max: usize) -> Streaming<Q> {
     let options = Options { request_bytes_max: Some(bytes_max), ..Options::default() };
-    options.uncompressed(request).into_inner()
+    options.requests(request, None).into_inner()
 }
 
 /// The part of a unary call that depends on its messages.
@@ -285,5 +331,19 @@ where
     fn call(&mut self, request: Request<Q>) -> Self::Future {
         let (service, method) = (Arc::clone(&self.0), self.1);
         Box::pin(async move { method(&service, request).await })
+    }
+}
+
+impl<T: Send + Sync + 'static, R: 'static> Service<Request<Streaming<Bytes>>> for WithBody<T, R> {
+    type Response = Response<R>;
+    type Error = Status;
+    type Future = Reply<'static, R>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
+        self.0.call(request.map(|_| std::mem::take(&mut self.1)))
     }
 }

@@ -1,19 +1,24 @@
 //! Messages that are sent as the slices they consist of. The generated encoder would copy every byte into one buffer.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use futures_util::{Stream, StreamExt as _};
-use http_body::Frame;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use http_body::{Body as _, Frame, SizeHint};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::Status;
 use tonic::body::Body;
+use tonic::codec::{CompressionEncoding, EncodeBody, EncodeBuf};
 use tonic::codegen::http::header::CONTENT_TYPE;
 use tonic::codegen::http::{HeaderMap, Response};
 use tonic::metadata::GRPC_CONTENT_TYPE;
+
+use super::codec::{Codec, Encode};
 
 /// Before each message: whether it is compressed (0 or 1), and its length.
 pub const PREFIX_BYTES: usize = 5;
@@ -111,6 +116,13 @@ impl Slices {
     }
 }
 
+impl Encode for Slices {
+    fn encode(&self, buffer: &mut EncodeBuf<'_>) {
+        buffer.reserve(self.len());
+        self.iter().for_each(|slice| buffer.put_slice(slice));
+    }
+}
+
 /// Writes what comes before a message of this length.
 pub fn put_prefix(kind: u8, bytes: usize, target: &mut BytesMut) {
     target.put_u8(kind);
@@ -122,17 +134,51 @@ pub fn response<S>(messages: S, bytes_max: usize) -> Response<Body>
 where
     S: Stream<Item = Result<Slices, Status>> + Send + 'static,
 {
-    let body =
-        Sending { messages: messages.boxed(), present: VecDeque::new(), bytes_max, is_over: false };
+    let frame = move |message| Ok(within(message, bytes_max)?.framed(MESSAGE));
+    framed_response(messages.map(move |message| message.and_then(frame)).boxed())
+}
+
+/// The same with compressed messages.
+pub(super) fn compressed_response<S>(
+    messages: S,
+    encoding: CompressionEncoding,
+    bytes_max: usize,
+) -> Response<Body>
+where
+    S: Stream<Item = Result<Slices, Status>> + Send + 'static,
+{
+    let frame = move |message| async move {
+        let one = stream::iter([Ok(within(message, bytes_max)?)]);
+        let codec = Codec::<Slices, Bytes>::CLIENT;
+        let mut body = pin!(EncodeBody::new_client(codec, one, Some(encoding), None));
+        let frame = poll_fn(|context| body.as_mut().poll_frame(context)).await.transpose()?;
+        // The frame's own buffer has the size of the uncompressed message.
+        Ok(frame.iter().filter_map(Frame::data_ref).map(|it| Bytes::copy_from_slice(it)).collect())
+    };
+    framed_response(messages.and_then(frame).boxed())
+}
+
+fn within(message: Slices, bytes_max: usize) -> Result<Slices, Status> {
+    match message.len() {
+        bytes if bytes <= bytes_max => Ok(message),
+        bytes => {
+            Err(Status::out_of_range(format!("the message is too large to send: {bytes} bytes")))
+        }
+    }
+}
+
+fn framed_response(messages: BoxStream<'static, Result<Vec<Bytes>, Status>>) -> Response<Body> {
+    let body = Sending { messages, present: VecDeque::new(), present_bytes: 0, is_over: false };
     let mut response = Response::new(Body::new(body));
     response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
     response
 }
 
 struct Sending {
-    messages: futures_util::stream::BoxStream<'static, Result<Slices, Status>>,
+    /// Each with its prefix.
+    messages: BoxStream<'static, Result<Vec<Bytes>, Status>>,
     present: VecDeque<Bytes>,
-    bytes_max: usize,
+    present_bytes: usize,
     is_over: bool,
 }
 
@@ -146,19 +192,17 @@ impl http_body::Body for Sending {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
             if let Some(slice) = self.present.pop_front() {
+                self.present_bytes -= slice.len();
                 return Poll::Ready(Some(Ok(Frame::data(slice))));
             }
             if self.is_over {
                 return Poll::Ready(None);
             }
             let status = match ready!(self.messages.poll_next_unpin(cx)) {
-                Some(Ok(message)) if message.len() <= self.bytes_max => {
-                    self.present = message.framed(MESSAGE).into();
-                    continue;
-                }
                 Some(Ok(message)) => {
-                    let bytes = message.len();
-                    Status::out_of_range(format!("the message is too large to send: {bytes} bytes"))
+                    self.present_bytes = message.iter().map(Bytes::len).sum();
+                    self.present = message.into();
+                    continue;
                 }
                 Some(Err(status)) => status,
                 None => Status::ok(""),
@@ -168,5 +212,12 @@ impl http_body::Body for Sending {
             status.add_header(&mut trailers)?;
             return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
         }
+    }
+
+    /// The lower bound is the rest of the present message, by which a server knows what the response still holds.
+    fn size_hint(&self) -> SizeHint {
+        let mut hint = SizeHint::new();
+        hint.set_lower(self.present_bytes as u64);
+        hint
     }
 }

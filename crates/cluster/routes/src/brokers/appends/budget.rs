@@ -20,9 +20,8 @@ impl Budget {
     }
 
     pub(super) fn take(&mut self, node: NodeId, bytes: usize) -> Result<(), Error> {
-        let held = self.by_node.get(&node).copied().unwrap_or(0);
-        let left_by_others = self.bytes_max.saturating_sub(self.bytes - held);
-        if held + bytes > left_by_others / 2 {
+        let (held, share) = self.share(node);
+        if held + bytes > share {
             let message =
                 format!("the gateway's buffer for broker {node} is full: {held} bytes are pending");
             return Err(Error::new(ErrorCode::ThrottlingQuotaExceeded, message).not_applied());
@@ -30,6 +29,18 @@ impl Budget {
         self.bytes += bytes;
         self.by_node.insert(node, held + bytes);
         Ok(())
+    }
+
+    /// Writers that can wait fill only half of a broker's share. The rest is for those that would be refused.
+    pub(super) fn has_room(&self, node: NodeId, bytes: usize) -> bool {
+        let (held, share) = self.share(node);
+        held + bytes <= if held == 0 { share } else { share / 2 }
+    }
+
+    /// What a broker's batches take, and the most that they may take.
+    fn share(&self, node: NodeId) -> (usize, usize) {
+        let held = self.by_node.get(&node).copied().unwrap_or(0);
+        (held, self.bytes_max.saturating_sub(self.bytes - held) / 2)
     }
 
     pub(super) fn give_back(&mut self, node: NodeId, bytes: usize) {
@@ -50,7 +61,10 @@ mod tests {
     #[test]
     fn one_broker_cannot_use_up_what_the_others_need() {
         let mut budget = Budget::new(1000);
-        budget.take(NodeId(1), 500).unwrap();
+        assert_eq!([500, 501].map(|bytes| budget.has_room(NodeId(1), bytes)), [true, false]);
+        budget.take(NodeId(1), 200).unwrap();
+        assert_eq!([50, 51].map(|bytes| budget.has_room(NodeId(1), bytes)), [true, false]);
+        budget.take(NodeId(1), 300).unwrap();
         assert_eq!(budget.take(NodeId(1), 1).unwrap_err().code, ErrorCode::ThrottlingQuotaExceeded);
         budget.take(NodeId(2), 250).unwrap();
         assert!(budget.take(NodeId(2), 1).is_err());

@@ -181,6 +181,10 @@ impl Lanes {
         }
     }
 
+    pub(super) fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
     /// Appends a batch to the lane of its target, whose leader is believed to be `leader`.
     ///
     /// # Errors

@@ -339,7 +339,8 @@ impl<'a, 'm> Gathering<'a, 'm> {
     // ------------------------------------------------------------------- The answer
 
     /// The results in the order of the call, within its bounds: the first batch is answered in any case. The rest is kept.
-    pub(super) fn finish(mut self) -> Vec<FetchedPartition> {
+    /// With `is_tied`, the results take their memory with them.
+    pub(super) fn finish(mut self, is_tied: bool) -> Vec<FetchedPartition> {
         let leased_bytes = self.memory.map_or(usize::MAX, |_| self.leased_bytes);
         let (mut left_bytes, mut is_first) = (self.call.bounds.max_bytes.min(leased_bytes), true);
         let answer = |part: &mut Part| {
@@ -363,6 +364,9 @@ impl<'a, 'm> Gathering<'a, 'm> {
             FetchedPartition { topic, partition, result, origin }
         };
         let mut answers: Vec<_> = self.parts.iter_mut().map(answer).collect();
+        if !is_tied {
+            return answers;
+        }
         let mut last = None;
         for slice in answers.iter_mut().flat_map(|it| &mut it.result).flat_map(|it| &mut it.batches)
         {

@@ -158,6 +158,15 @@ impl Page {
         }
     }
 
+    /// Lowers the page's limit on bytes to what `lower` makes of it.
+    pub(super) fn limit(&mut self, lower: impl FnOnce(usize) -> usize) {
+        self.terms.bytes_max = lower(self.terms.bytes_max);
+    }
+
+    pub(super) fn found_bytes(&self) -> usize {
+        self.lanes.iter().map(|lane| lane.found_bytes).sum()
+    }
+
     /// An unordered search is done once its page is full, because no later match could displace one on the page.
     fn is_done(&self) -> bool {
         self.terms.order == Order::AsRead && self.rank_max.is_some()
@@ -165,9 +174,8 @@ impl Page {
 
     /// If the page is full, drops the matches that do not fit. Their offsets count as unsearched again, so the next call finds them.
     fn trim(&mut self) {
-        let sizes = self.lanes.iter().map(|lane| (lane.found.len(), lane.found_bytes));
-        let (count, bytes) = sizes.fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1));
-        if count < self.terms.records_max && bytes < self.terms.bytes_max {
+        let count: usize = self.lanes.iter().map(|lane| lane.found.len()).sum();
+        if count < self.terms.records_max && self.found_bytes() < self.terms.bytes_max {
             return;
         }
         let mut kept = vec![0; self.lanes.len()];

@@ -1,41 +1,88 @@
-//! Applies the results of an offset commit to the slots, and decides which results the client gets.
+//! One offset commit that is under way, and what its results mean for the slots and the client.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_rpc::Error;
+use thalweg_rpc::{Deadline, Error};
 use thalweg_types::ErrorCode;
+use tokio::time::Instant;
 
+use super::options::Options;
 use super::slots::Slots;
 use crate::convert::Name;
-use crate::groups::offsets::Position;
+use crate::groups::offsets::{self, Member, Position};
+use crate::shared::Shared;
 
-/// Records successful commits in the slots. Returns all results if the client asked for the commit, and otherwise only lasting errors.
-pub(super) fn settle(
-    slots: &mut Slots,
-    positions: &BTreeMap<Name, Position>,
-    results: BTreeMap<Name, Result<(), Error>>,
-    is_asked: bool,
-) -> Vec<proto::CommittedPartition> {
-    let mut told = Vec::new();
-    for (name, result) in results {
-        if let (Ok(()), Some(position)) = (&result, positions.get(&name)) {
-            slots.committed(&name, position.offset);
-        }
-        let is_news = result.as_ref().is_err_and(|error| !passes(error));
-        if is_asked || is_news {
-            told.push(proto::CommittedPartition {
-                topic: name.0,
-                partition: name.1,
-                error: result.err().map(|error| error.to_detail()),
-            });
-        }
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
+
+pub(super) type Results = BTreeMap<Name, Result<(), Error>>;
+
+/// A stream has at most one, so that an older offset cannot overtake a newer one.
+pub(super) struct Commit {
+    /// A partition that gets a new position meanwhile is removed, because the result says nothing about that.
+    pub(super) positions: BTreeMap<Name, Position>,
+    /// How many of the client's requests to commit it answers.
+    pub(super) asked_count: usize,
+    /// The number of the revocation that has waited for it.
+    pub(super) revocation: Option<u64>,
+    /// Fails only with an error that ends the stream.
+    pub(super) results: BoxFuture<'static, Result<Results, Error>>,
+}
+
+impl Commit {
+    pub(super) fn begin(
+        shared: Arc<Shared>,
+        options: Arc<Options>,
+        member: Member,
+        positions: BTreeMap<Name, Position>,
+    ) -> Self {
+        let asked = positions.clone();
+        let results = Box::pin(async move {
+            if asked.is_empty() || member.epoch <= 0 {
+                return Ok(Results::new());
+            }
+            let deadline = Deadline::at(Instant::now() + COMMIT_WAIT_MAX);
+            let (group, client) = (&options.group, options.client.clone());
+            let names: Vec<_> = asked.keys().cloned().collect();
+            match offsets::commit(&shared, group, client, member, asked, deadline).await {
+                Err(error) if passes(&error) => {
+                    Ok(names.into_iter().map(|name| (name, Err(error.clone()))).collect())
+                }
+                results => results,
+            }
+        });
+        Self { positions, asked_count: 0, revocation: None, results }
     }
-    told
+
+    /// Records successful commits in the slots. Returns all results if the client asked for the commit, and otherwise only lasting errors.
+    pub(super) fn settle(
+        &self,
+        slots: &mut Slots,
+        results: Results,
+    ) -> Vec<proto::CommittedPartition> {
+        let mut told = Vec::new();
+        for (name, result) in results {
+            if let (Ok(()), Some(position)) = (&result, self.positions.get(&name)) {
+                slots.committed(&name, position.offset);
+            }
+            let is_news = result.as_ref().is_err_and(|error| !passes(error));
+            if self.asked_count > 0 || is_news {
+                told.push(proto::CommittedPartition {
+                    topic: name.0,
+                    partition: name.1,
+                    error: result.err().map(|error| error.to_detail()),
+                });
+            }
+        }
+        told
+    }
 }
 
 /// Whether the error is transient, so that the next commit retries: the coordinator is moving, or the member's epoch is out of date.
-pub(super) fn passes(error: &Error) -> bool {
+fn passes(error: &Error) -> bool {
     error.retriable
         || matches!(
             error.code,

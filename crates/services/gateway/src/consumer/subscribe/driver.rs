@@ -53,7 +53,7 @@ impl Driver {
     /// Runs until `leaving` is closed or names a delay, then leaves the group.
     pub(super) async fn run(
         mut self,
-        mut given_up: mpsc::Receiver<u64>,
+        mut given_up: mpsc::UnboundedReceiver<u64>,
         mut leaving: mpsc::Receiver<Duration>,
     ) {
         let mut image_changed = self.shared.feed.changed();

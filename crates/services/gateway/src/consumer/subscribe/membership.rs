@@ -61,7 +61,7 @@ pub(super) enum Change {
 pub(super) struct Membership {
     pub(super) changes: mpsc::Receiver<Change>,
     /// Confirms that the revocation with this number is complete.
-    pub(super) given_up: mpsc::Sender<u64>,
+    pub(super) given_up: mpsc::UnboundedSender<u64>,
     /// The identity that offsets are committed with, until the next `Change::Lost`.
     pub(super) member: watch::Receiver<Member>,
     /// Ends the heartbeats. The member leaves after the delay that is sent, or at once if this is dropped.
@@ -72,7 +72,7 @@ pub(super) struct Membership {
 impl Membership {
     pub(super) fn start(shared: Arc<Shared>, joining: Joining) -> Self {
         let (changes_in, changes) = mpsc::channel(CHANGES_AHEAD_MAX);
-        let (given_up, given_up_out) = mpsc::channel(1);
+        let (given_up, given_up_out) = mpsc::unbounded_channel();
         let (leave, leaving) = mpsc::channel(1);
         let driver = Driver::new(shared, joining, changes_in);
         let member = driver.member.subscribe();

@@ -1,38 +1,43 @@
 //! The main loop of a Subscribe stream: handles client messages and membership changes, fetches and sends records, and commits offsets.
 
-use std::collections::VecDeque;
+mod committing;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use futures_util::{Stream, TryStreamExt as _};
+use futures_util::{FutureExt as _, Stream, TryStreamExt as _};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Wanted};
-use thalweg_rpc::{Deadline, Error};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
+use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
+use super::Messages;
+use super::commits::Commit;
 use super::holding::Holding;
 use super::membership::{Change, Membership};
 use super::options::Options;
 use super::positions::{Found, Search};
 use super::slots::Slots;
-use super::{Messages, commits};
 use crate::consumer::credit::Credit;
 use crate::consumer::fetched::{InHand, subscribed};
+use crate::consumer::hands::{Brought, Hands};
 use crate::consumer::stream::{is_about_leader, unreadable};
 use crate::consumer::{fetch, reading};
 use crate::convert;
 use crate::convert::Name;
-use crate::drain::{Draining, LAST_COMMIT_WAIT_MAX};
-use crate::groups::offsets;
+use crate::drain::Draining;
 use crate::pace::Pace;
 use crate::shared::{Shared, stopping_error};
+use crate::streams::Leased;
+use committing::Revocation;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
 
@@ -40,9 +45,6 @@ use proto::subscribe_response::Message as Told;
 const FETCH_WAIT: Duration = Duration::from_secs(30);
 /// Pause when brokers only say that they cannot answer now.
 const FETCH_PAUSE: Duration = Duration::from_millis(100);
-const COMMIT_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Pause before a failed commit is retried, if reading or a hand-over waits for it.
-const COMMIT_PAUSE: Duration = Duration::from_millis(250);
 /// How often records that may not be sent yet ([`Holding`]) are tried again.
 const DOUBT_PAUSE: Duration = Duration::from_millis(10);
 
@@ -52,7 +54,7 @@ const PACED_RECORDS_MAX: usize = 10_000;
 /// Most notices queued for a client. A client that leaves this many is not reading at all.
 const NOTICES_MAX: usize = 256;
 
-type Fetching = BoxFuture<'static, (Vec<FetchPartition>, Result<Vec<FetchedPartition>, Error>)>;
+type Fetching = BoxFuture<'static, (Vec<FetchPartition>, Brought)>;
 
 pub(super) struct Session {
     shared: Arc<Shared>,
@@ -74,11 +76,16 @@ pub(super) struct Session {
     fetch_at: Instant,
     /// Lets another partition be the first to be filled each time.
     turn: usize,
-    in_hand: VecDeque<InHand>,
-    notices: VecDeque<Told>,
-    /// The number of the revocation in progress, and its deadline.
-    revocation: Option<(u64, Instant)>,
+    hands: Hands,
+    /// Each with the number of times that it is to be sent.
+    notices: VecDeque<(Told, usize)>,
+    /// New partitions that start at the log's end. The client is told of them after the first attempt to commit that.
+    untold: BTreeMap<Name, i64>,
+    revocation: Option<Revocation>,
+    commit: Option<Commit>,
     commit_at: Instant,
+    /// The client's requests to commit that came after the last commit began.
+    asked_count: usize,
     /// When the client was last heard from, or when it began to owe an acknowledgement, whichever is later.
     heard_at: Instant,
 }
@@ -90,6 +97,7 @@ impl Session {
         membership: Membership,
         holding: Arc<Holding>,
         mut credit: Credit,
+        hands: Hands,
     ) -> Self {
         let now = Instant::now();
         if options.is_paced {
@@ -112,9 +120,12 @@ impl Session {
             fetching: None,
             fetch_at: now,
             turn: 0,
-            in_hand: VecDeque::new(),
+            hands,
             notices: VecDeque::new(),
+            untold: BTreeMap::new(),
             revocation: None,
+            commit: None,
+            asked_count: 0,
             heard_at: now,
         }
     }
@@ -133,22 +144,28 @@ impl Session {
         let mut drain_begun = pin!(draining.begun());
         loop {
             self.rights()?;
-            self.keep_time().await?;
+            self.keep_time()?;
             if let Some(ending) = self.ending.take_if(|_| !self.slots.is_waiting()) {
                 return ending;
             }
             let waived_at = self.credit.waived_at();
-            self.start_fetch();
             let has_records =
-                !self.in_hand.is_empty() && self.credit.left_bytes() > 0 && self.room() > 0;
+                !self.hands.list.is_empty() && self.credit.left_bytes() > 0 && self.room() > 0;
             let is_in_doubt = has_records && !self.holding.may_send();
+            let is_ready = has_records && !is_in_doubt && self.hands.is_ready();
+            // The slots still have the offsets of what is given back.
+            if !self.hands.shed(is_ready && messages.capacity() > 0).is_empty() && is_in_doubt {
+                self.fetch_at = Instant::now() + FETCH_PAUSE;
+            }
+            self.start_fetch();
             let wake_at = self.wake_at(is_in_doubt, waived_at);
-            let has_words = !self.notices.is_empty() || (has_records && !is_in_doubt);
+            let is_due = has_records && !is_in_doubt && !self.hands.list.is_empty();
+            let has_words = !self.notices.is_empty() || (is_due && is_ready);
             tokio::select! {
                 biased;
                 () = &mut drain_begun, if self.ending.is_none() => self.ending = Some(Err(stopping_error())),
                 change = self.membership.changes.recv() => match change {
-                    Some(change) => self.change(change).await?,
+                    Some(change) => self.change(change)?,
                     None => return Err(ErrorCode::UnknownServerError.into()),
                 },
                 Ok(()) = self.membership.member.changed(), if self.options.transactional_commits => {
@@ -157,9 +174,12 @@ impl Session {
                         self.tell_member()?;
                     }
                 },
-                found = self.search.found() => self.begin(found?).await?,
+                found = self.search.found() => self.begin(found?)?,
+                results = or_never(self.commit.as_mut().map(|commit| &mut commit.results)) => {
+                    self.end_commit(results)?;
+                }
                 request = requests.try_next() => match request.map_err(unreadable)? {
-                    Some(request) => self.hear(request).await?,
+                    Some(request) => self.hear(request)?,
                     None => return Ok(()),
                 },
                 permit = messages.reserve(), if has_words => {
@@ -169,9 +189,10 @@ impl Session {
                         permit.send(Ok(told));
                     }
                 },
-                (asked, fetched) = fetched(&mut self.fetching) => {
+                () = self.hands.room.ready(), if is_due && !is_ready => {}
+                (asked, brought) = or_never(self.fetching.as_mut()) => {
                     self.fetching = None;
-                    self.take(asked, fetched)?;
+                    self.take(asked, brought)?;
                 }
                 () = sleep_until(wake_at) => {}
             }
@@ -199,16 +220,11 @@ impl Session {
     // ------------------------------------------------------------------- Time
 
     /// Runs the timed work that is due.
-    async fn keep_time(&mut self) -> Result<(), Error> {
+    fn keep_time(&mut self) -> Result<(), Error> {
         let now = Instant::now();
-        if let Some((number, until)) = self.revocation
-            && (now >= until || self.slots.can_give_up())
-        {
-            self.give_up(number).await?;
-        }
-        if now >= self.commit_at {
+        if self.is_commit_due(now) {
             self.tell_missing()?;
-            self.commit(false).await?;
+            self.begin_commit();
         }
         if self.slots.is_waiting() && now >= self.heard_at + self.options.idle_wait {
             let message = format!(
@@ -223,19 +239,20 @@ impl Session {
     fn wake_at(&self, is_in_doubt: bool, waived_at: Option<Instant>) -> Instant {
         let idle_at = self.heard_at + self.options.idle_wait;
         let wakes = [
-            Some(self.commit_at),
+            self.commit.is_none().then_some(self.commit_at),
+            self.hands.kept_until(),
             waived_at,
             is_in_doubt.then(|| Instant::now() + DOUBT_PAUSE),
-            self.revocation.map(|(_, until)| until),
+            self.revocation.as_ref().and_then(Revocation::acknowledgements_until),
             self.slots.is_waiting().then_some(idle_at),
             (self.fetch_at > Instant::now()).then_some(self.fetch_at),
         ];
-        wakes.into_iter().flatten().min().unwrap_or(self.commit_at)
+        wakes.into_iter().flatten().min().unwrap_or_else(|| Instant::now() + FETCH_WAIT)
     }
 
     // ------------------------------------------------------------------- Client
 
-    async fn hear(&mut self, request: proto::SubscribeRequest) -> Result<(), Error> {
+    fn hear(&mut self, request: proto::SubscribeRequest) -> Result<(), Error> {
         self.heard_at = Instant::now();
         match request.message {
             Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.credit.grant(bytes),
@@ -257,7 +274,10 @@ impl Session {
             Some(Asked::Commit(_)) if self.options.transactional_commits => {
                 Err(Error::invalid_request("with transactional_commits, commit with AddOffsets"))
             }
-            Some(Asked::Commit(proto::CommitNow {})) => self.commit(true).await.map(drop),
+            Some(Asked::Commit(proto::CommitNow {})) => {
+                self.asked_count += 1;
+                Ok(())
+            }
             Some(Asked::CreditBytes(_)) => {
                 Err(Error::invalid_request("credit_bytes must be more than 0"))
             }
@@ -287,11 +307,15 @@ impl Session {
     }
 
     fn tell(&mut self, told: Told) -> Result<(), Error> {
+        self.tell_times(told, 1)
+    }
+
+    fn tell_times(&mut self, told: Told, count: usize) -> Result<(), Error> {
         if self.notices.len() >= NOTICES_MAX {
             let message = "the client is not reading responses from the stream";
             return Err(Error::new(ErrorCode::RequestTimedOut, message).resource_exhausted());
         }
-        self.notices.push_back(told);
+        self.notices.push_back((told, count));
         Ok(())
     }
 
@@ -323,7 +347,7 @@ impl Session {
         }
     }
 
-    async fn change(&mut self, change: Change) -> Result<(), Error> {
+    fn change(&mut self, change: Change) -> Result<(), Error> {
         match change {
             Change::Joined => self.tell_member().and_then(|()| self.tell_missing()),
             Change::Assigned(names) => {
@@ -336,17 +360,19 @@ impl Session {
                 for name in &names {
                     self.search.forget(name);
                 }
+                self.tell_untold(|_| true)?;
                 self.slots.revoke(&names);
-                self.revocation = Some((number, Instant::now() + self.options.revocation_wait));
+                self.revocation = Some(Revocation::new(number, self.options.revocation_wait));
                 self.fetching = None;
                 // Partitions whose position was still being looked up are left out: the client never learnt of their assignment.
                 let partitions = refs(self.slots.revoking());
                 self.tell(Told::Revoking(proto::PartitionsRevoking { partitions }))
             }
             Change::Lost(member) => {
+                self.tell_untold(|_| true)?;
                 (self.membership.member, self.told_epoch) = (member, None);
                 (self.revocation, self.fetching) = (None, None);
-                self.in_hand.clear();
+                self.hands.list.clear();
                 self.search.clear();
                 let names = self.slots.clear();
                 self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))
@@ -356,99 +382,56 @@ impl Session {
     }
 
     /// Starts or resumes reading at the positions that were found.
-    async fn begin(&mut self, found: Vec<Found>) -> Result<(), Error> {
-        let mut partitions = Vec::new();
+    fn begin(&mut self, found: Vec<Found>) -> Result<(), Error> {
+        let mut positions = Vec::new();
         for one in found {
-            if self.slots.place(&one) {
-                let Found { name: (topic, partition), offset, .. } = one;
-                partitions.push(proto::PartitionPosition { topic, partition, offset });
+            if let Some(commit) = &mut self.commit {
+                commit.positions.remove(&one.name);
+            }
+            match (self.slots.place(&one), one.is_end) {
+                (false, _) => {}
+                (true, true) => drop(self.untold.insert(one.name, one.offset)),
+                (true, false) => positions.push((one.name, one.offset)),
             }
         }
         self.fetching = None;
         if self.slots.is_held_up() {
-            self.commit(false).await?;
+            self.commit_at = Instant::now();
         }
-        if partitions.is_empty() {
+        self.tell_assigned(positions)
+    }
+
+    fn tell_untold(&mut self, is_meant: impl Fn(&Name) -> bool) -> Result<(), Error> {
+        let positions = self.untold.extract_if(.., |name, _| is_meant(name)).collect();
+        self.tell_assigned(positions)
+    }
+
+    fn tell_assigned(&mut self, positions: Vec<(Name, i64)>) -> Result<(), Error> {
+        if positions.is_empty() {
             return Ok(());
         }
         self.credit.begin_waiting();
+        let one =
+            |((topic, partition), offset)| proto::PartitionPosition { topic, partition, offset };
+        let partitions = positions.into_iter().map(one).collect();
         self.tell(Told::Assigned(proto::PartitionsAssigned { partitions }))
-    }
-
-    /// Commits the acknowledged offsets, then releases the partitions that are being revoked.
-    async fn give_up(&mut self, number: u64) -> Result<(), Error> {
-        self.commit_last().await?;
-        let names = self.slots.revoking();
-        for name in &names {
-            self.slots.remove(name);
-        }
-        self.revocation = None;
-        // The send fails only if the membership has ended, which the driver reports separately.
-        let _ = self.membership.given_up.send(number).await;
-        self.tell(Told::Gone(proto::PartitionsGone { partitions: refs(names) }))
-    }
-
-    // ------------------------------------------------------------------- Commits
-
-    /// Commits before partitions go to another member. No later commit can make up for this one, so it is retried for a while.
-    pub(super) async fn commit_last(&mut self) -> Result<(), Error> {
-        let until = Instant::now() + LAST_COMMIT_WAIT_MAX;
-        while self.commit(false).await? && Instant::now() < until {
-            sleep(COMMIT_PAUSE).await;
-        }
-        Ok(())
-    }
-
-    /// Commits the acknowledged offsets. After a transient error, the next commit retries. Returns whether that is worth doing soon.
-    async fn commit(&mut self, is_asked: bool) -> Result<bool, Error> {
-        self.commit_at = Instant::now() + self.shared.ticks.stretch(self.options.commit_interval);
-        // With transactions, a commit of ours could overwrite a later offset that one has committed.
-        let positions = if self.options.transactional_commits {
-            self.slots.held_up()
-        } else {
-            self.slots.to_commit()
-        };
-        let member = self.membership.member.borrow().clone();
-        let (mut told, mut is_worth_retrying) = (Vec::new(), false);
-        if !positions.is_empty() && member.epoch > 0 {
-            let deadline = Deadline::at(Instant::now() + COMMIT_WAIT_MAX);
-            let (group, client) = (&self.options.group, self.options.client.clone());
-            let committing =
-                offsets::commit(&self.shared, group, client, member, positions.clone(), deadline);
-            let results = match committing.await {
-                Ok(results) => results,
-                Err(error) if commits::passes(&error) => {
-                    positions.keys().map(|name| (name.clone(), Err(error.clone()))).collect()
-                }
-                Err(error) => return Err(error),
-            };
-            is_worth_retrying =
-                results.values().any(|it| it.as_ref().is_err_and(commits::passes_soon));
-            if self.slots.is_held_up() {
-                self.fetching = None;
-            }
-            told = commits::settle(&mut self.slots, &positions, results, is_asked);
-        }
-        if self.slots.is_held_up() {
-            self.commit_at = self.commit_at.min(Instant::now() + COMMIT_PAUSE);
-        }
-        if is_asked || !told.is_empty() {
-            self.tell(Told::Committed(proto::SubscribeCommitted { partitions: told }))?;
-        }
-        Ok(is_worth_retrying)
     }
 
     // ------------------------------------------------------------------- Records
 
     fn start_fetch(&mut self) {
         let is_wanted = self.fetching.is_none()
-            && self.in_hand.is_empty()
+            && self.hands.list.is_empty()
+            && (self.hands.may_read_ahead() || self.room() > 0)
             && self.credit.left_bytes() > 0
             && Instant::now() >= self.fetch_at;
         if !is_wanted {
             return;
         }
-        let max_bytes = self.options.max_bytes.min(self.credit.left_bytes());
+        let mut max_bytes = self.options.max_bytes.min(self.credit.left_bytes());
+        if self.pace.is_some() {
+            max_bytes = max_bytes.min(self.hands.read_ahead_bytes());
+        }
         let readable = self.slots.readable().filter(|(name, _)| !self.search.is_replacing(name));
         let readable = readable.filter_map(|((topic, partition), offset)| {
             Some(FetchPartition {
@@ -474,17 +457,11 @@ impl Session {
             },
             rack: self.options.rack.clone(),
         };
-        let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(&self.options.client.caller));
-        let fetching = async move { (partitions, reading::read(&shared, &caller, call).await) };
-        self.fetching = Some(Box::pin(fetching));
+        self.fetching = Some(Box::pin(self.hands.fetch(call, true).map(|it| (partitions, it))));
     }
 
-    fn take(
-        &mut self,
-        asked: Vec<FetchPartition>,
-        fetched: Result<Vec<FetchedPartition>, Error>,
-    ) -> Result<(), Error> {
-        let fetched = match fetched {
+    fn take(&mut self, asked: Vec<FetchPartition>, brought: Brought) -> Result<(), Error> {
+        let fetched = match self.hands.accept(brought) {
             Ok(fetched) => fetched,
             Err(error) if error.retriable => {
                 self.fetch_at = Instant::now() + FETCH_PAUSE;
@@ -497,12 +474,10 @@ impl Session {
             if !self.slots.wants(&name, asked.wanted.offset) {
                 continue;
             }
-            let bytes = fetch::size_bytes(&fetched);
-            self.shared.metrics.fetched_bytes.inc_by(bytes as u64);
             match &fetched.result {
-                Ok(_) if bytes == 0 => {}
+                Ok(_) if fetch::size_bytes(&fetched) == 0 => {}
                 Ok(_) => {
-                    self.in_hand.push_back(InHand::new(asked, fetched.result, self.options.form));
+                    self.hands.list.push_back(InHand::new(asked, fetched, self.options.form));
                 }
                 Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
                     self.search.replace(name);
@@ -521,31 +496,49 @@ impl Session {
     }
 
     /// The next message for the client: a notice, or records. `None` if the fetched data has no records that are still wanted.
-    async fn next_words(&mut self) -> Result<Option<Encoded<proto::SubscribeResponse>>, Error> {
-        if let Some(notice) = self.notices.pop_front() {
-            return Ok(Some(Encoded::of(&proto::SubscribeResponse { message: Some(notice) })));
+    async fn next_words(
+        &mut self,
+    ) -> Result<Option<Leased<Encoded<proto::SubscribeResponse>>>, Error> {
+        if let Some((notice, count)) = self.notices.pop_front() {
+            if count > 1 {
+                self.notices.push_front((notice.clone(), count - 1));
+            }
+            return Ok(Some((
+                Encoded::of(&proto::SubscribeResponse { message: Some(notice) }),
+                None,
+            )));
         }
+        let Some(mut lease) = self.hands.lease(self.options.max_bytes).await else {
+            return Ok(None);
+        };
+        let max_bytes = self.options.max_bytes.min(lease.bytes());
         // The wait for the client may have outlasted the lease.
         if !self.holding.may_send() {
             return Ok(None);
         }
         let rights = self.rights()?;
-        self.in_hand.iter().try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
+        self.hands
+            .list
+            .iter()
+            .try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
         let mut pieces = Vec::new();
         let (mut used_bytes, mut room) = (0, self.room());
         if !self.slots.is_waiting() {
             self.heard_at = Instant::now();
         }
-        while used_bytes < self.options.max_bytes
+        while used_bytes < max_bytes
             && room > 0
-            && let Some(hand) = self.in_hand.front_mut()
+            && let Some(hand) = self.hands.list.front_mut()
         {
             let name = (hand.partition.topic.to_string(), hand.partition.partition.0);
             if !self.slots.wants(&name, hand.partition.wanted.offset) {
-                self.in_hand.pop_front();
+                self.hands.list.pop_front();
                 continue;
             }
-            let piece = hand.answer(self.options.max_bytes - used_bytes, room).await;
+            if used_bytes > 0 && hand.next_bytes().await > max_bytes - used_bytes {
+                break;
+            }
+            let piece = hand.answer(max_bytes - used_bytes, room).await;
             if let Some(error) = piece.answer.error {
                 return Err(Error::from_detail(error));
             }
@@ -555,29 +548,30 @@ impl Session {
             }
             (used_bytes, room) = (used_bytes + piece.bytes, room - piece.offsets.len());
             if hand.is_empty() {
-                self.in_hand.pop_front();
+                self.hands.list.pop_front();
             } else if room == 0 {
                 // Rotate, so that a slow client does not have to finish this partition's whole fetch before it sees the others.
-                self.in_hand.rotate_left(1);
+                self.hands.list.rotate_left(1);
             }
             if piece.bytes > 0 {
                 pieces.push(piece);
             }
         }
+        self.hands.release();
         if pieces.is_empty() {
             return Ok(None);
         }
         self.credit.charge(used_bytes as u64);
-        Ok(Some(subscribed(pieces, used_bytes as u64)))
+        let message = subscribed(pieces, used_bytes as u64);
+        lease.resize(message.0.len());
+        Ok(Some((message, Some(lease))))
     }
 }
 
-/// Waits for the fetch in progress. Never resolves if there is none.
-async fn fetched(
-    fetching: &mut Option<Fetching>,
-) -> (Vec<FetchPartition>, Result<Vec<FetchedPartition>, Error>) {
-    match fetching {
-        Some(fetching) => fetching.await,
+/// Never resolves if there is no future.
+async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {
+    match future {
+        Some(future) => future.await,
         None => std::future::pending().await,
     }
 }

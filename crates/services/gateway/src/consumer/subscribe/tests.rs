@@ -35,6 +35,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
 use crate::metrics::Metrics;
+use crate::room::Budgets;
 use crate::shared::Parts;
 use proto::subscribe_response::Message as Told;
 
@@ -266,7 +267,7 @@ struct Client {
     logs: Arc<Logs>,
     coordinator: Arc<Coordinator>,
     requests: mpsc::Sender<Result<proto::SubscribeRequest, Status>>,
-    messages: mpsc::Receiver<Result<Encoded<proto::SubscribeResponse>, Status>>,
+    messages: mpsc::Receiver<Result<Leased<Encoded<proto::SubscribeResponse>>, Status>>,
     subscribed: JoinHandle<Result<(), Error>>,
     _alive: (Publisher, watch::Sender<bool>),
 }
@@ -292,13 +293,13 @@ impl Client {
             metrics: Arc::new(Metrics::register(&Registry::new())),
         };
         let (stop, stopping) = watch::channel(false);
-        let shared = Arc::new(Shared::new(parts, PATIENCE, stopping));
+        let shared = Arc::new(Shared::new(parts, PATIENCE, Budgets::new(1 << 30), stopping));
         let (requests, asked) = mpsc::channel(16);
         let (told, messages) = mpsc::channel(MESSAGES_WAITING_MAX);
         let subscribed = tokio::spawn(async move {
             let deadline = Deadline::at(tokio::time::Instant::now() + 10 * PATIENCE);
             let context = CallContext::new(Arc::new(Caller::local()), deadline);
-            subscribe(shared, ReceiverStream::new(asked), context, &told).await
+            subscribe(shared, ReceiverStream::new(asked), context, Room::default(), &told).await
         });
         let alive = (publisher, stop);
         let client = Self { logs, coordinator, requests, messages, subscribed, _alive: alive };
@@ -324,7 +325,7 @@ impl Client {
         loop {
             let message = timeout(PATIENCE, self.messages.recv()).await.expect("in time");
             if let Some(Told::Assigned(assigned)) =
-                message.unwrap().unwrap().decode().unwrap().message
+                message.unwrap().unwrap().0.decode().unwrap().message
             {
                 let one = |one: &proto::PartitionPosition| (one.partition, one.offset);
                 return assigned.partitions.iter().map(one).collect();

@@ -1,0 +1,180 @@
+//! Reads the messages of a stream whose sender must wait for memory, and not be refused.
+//!
+//! A large message waits in line for its whole size before more of it is read, so messages that are half there cannot block each other.
+//! It keeps that memory until its last slice is dropped. tonic's reader is no use here, because an idle stream would keep its buffer.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use http_body::Body as _;
+use thalweg_proto::stubs::{Decode, RequestMemory};
+use thalweg_types::ErrorCode;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+use tonic::body::Body;
+use tonic::{Code, Request, Status};
+
+use super::{Held, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
+use crate::error::Error;
+use crate::limits::REQUEST_BYTES_MAX;
+use crate::stack::inflate::Encoding;
+
+/// A client that stops in the middle of a large message would keep its memory from all others.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Shared by all such streams of a server.
+#[derive(Debug, Clone)]
+pub(super) struct StreamMemory {
+    received: Arc<Semaphore>,
+    /// A compressed message waits for this while it holds the other, so they cannot be one.
+    inflated: Arc<Semaphore>,
+}
+
+/// The requests of one stream.
+pub struct Requests {
+    body: Body,
+    /// Bytes that have come, and belong to the next messages.
+    frame: Bytes,
+    encoding: Option<Encoding>,
+    decoded: Option<RequestMemory>,
+    memory: Option<(StreamMemory, Held)>,
+}
+
+struct Counted {
+    message: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl StreamMemory {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes.max(REQUEST_BYTES_MAX)));
+        Self { received: semaphore(bytes_max), inflated: semaphore(0) }
+    }
+}
+
+impl Requests {
+    /// Unless the method is among the server's [streams](crate::StreamLimit), its messages are counted like those of any call.
+    pub fn new(request: Request<Body>) -> Self {
+        let (metadata, mut extensions, body) = request.into_parts();
+        let memory = extensions.remove::<(StreamMemory, Held)>();
+        if let Some((_, held)) = &memory {
+            held.lock().is_counted_apart = true;
+        }
+        let encoding = Encoding::of(metadata.as_ref());
+        Self { body, frame: Bytes::new(), encoding, decoded: extensions.remove(), memory }
+    }
+
+    /// `None` when the client has closed its side. If the future is dropped, the stream cannot be read any further.
+    pub async fn next<M: Decode>(&mut self) -> Result<Option<M>, Error> {
+        if let Some((_, held)) = &self.memory {
+            held.lock().decoded = None;
+        }
+        if !self.fill().await? {
+            return Ok(None);
+        }
+        let mut prefix = self.take(PREFIX_BYTES).await?;
+        let (flag, length) = (prefix.get_u8(), prefix.get_u32() as usize);
+        let encoding = match (flag, self.encoding) {
+            (0, _) => None,
+            (1, Some(encoding)) => Some(encoding),
+            (1, None) => return Err(malformed("it is compressed, but grpc-encoding is missing")),
+            _ => return Err(malformed(&format!("its compression flag is {flag}"))),
+        };
+        let permit = admit(self.memory.as_ref().map(|(it, _)| &it.received), length).await?;
+        let mut message = tied(self.take(length).await?, permit);
+        if let Some(encoding) = encoding {
+            let pool = self.memory.as_ref().map(|(it, _)| &it.inflated);
+            message = Box::pin(inflate(encoding, &message, pool)).await?;
+        }
+        M::decode_request(message, self.decoded.as_ref()).map(Some).map_err(broken)
+    }
+
+    /// Waits until there are bytes. Returns false at the end of the stream.
+    async fn fill(&mut self) -> Result<bool, Error> {
+        while self.frame.is_empty() {
+            match poll_fn(|context| Pin::new(&mut self.body).poll_frame(context)).await {
+                Some(Ok(frame)) => self.frame = frame.into_data().unwrap_or_default(),
+                Some(Err(status)) if status.code() != Code::Cancelled => {
+                    return Err(broken(status));
+                }
+                _ => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+
+    async fn take(&mut self, bytes: usize) -> Result<Bytes, Error> {
+        if self.frame.len() >= bytes {
+            return Ok(self.frame.split_to(bytes));
+        }
+        let silence_max = if bytes > UNCOUNTED_BYTES_MAX { SILENCE_MAX } else { Duration::MAX };
+        let mut whole = BytesMut::with_capacity(bytes);
+        while whole.len() < bytes {
+            if !timeout(silence_max, self.fill()).await.map_err(|_| silent())?? {
+                return Err(malformed("the stream ends inside it"));
+            }
+            whole
+                .extend_from_slice(&self.frame.split_to(self.frame.len().min(bytes - whole.len())));
+        }
+        Ok(whole.freeze())
+    }
+}
+
+async fn inflate(
+    encoding: Encoding,
+    message: &[u8],
+    pool: Option<&Arc<Semaphore>>,
+) -> Result<Bytes, Error> {
+    let unreadable = |error| malformed(&format!("it cannot be decompressed: {error}"));
+    let bytes = encoding.inflate(message, REQUEST_BYTES_MAX + 1, &mut io::sink());
+    let bytes = bytes.map_err(unreadable)?;
+    let permit = admit(pool, bytes).await?;
+    let mut inflated = Vec::with_capacity(bytes);
+    encoding.inflate(message, bytes, &mut inflated).map_err(unreadable)?;
+    Ok(tied(inflated.into(), permit))
+}
+
+async fn admit(
+    pool: Option<&Arc<Semaphore>>,
+    bytes: usize,
+) -> Result<Option<OwnedSemaphorePermit>, Error> {
+    if bytes > REQUEST_BYTES_MAX {
+        let message = format!("a request has more than {REQUEST_BYTES_MAX} bytes, the limit");
+        return Err(Error::new(ErrorCode::MessageTooLarge, message).not_applied());
+    }
+    match pool.filter(|_| bytes > UNCOUNTED_BYTES_MAX) {
+        Some(pool) => Ok(Arc::clone(pool).acquire_many_owned(bytes as u32).await.ok()),
+        None => Ok(None),
+    }
+}
+
+fn tied(message: Bytes, permit: Option<OwnedSemaphorePermit>) -> Bytes {
+    match permit {
+        Some(permit) => Bytes::from_owner(Counted { message, _permit: permit }),
+        None => message,
+    }
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.message
+    }
+}
+
+/// The stream broke in the middle of a request, which therefore was not begun.
+fn broken(status: Status) -> Error {
+    Error::refused_by_library(&status).unwrap_or_else(|| Error::from(status)).not_applied()
+}
+
+fn malformed(why: &str) -> Error {
+    Error::invalid_request(format!("cannot read a request: {why}")).not_applied()
+}
+
+fn silent() -> Error {
+    let message = format!("the client sent nothing for {SILENCE_MAX:?} in the middle of a request");
+    Error::new(ErrorCode::RequestTimedOut, message).not_applied()
+}

@@ -1,0 +1,45 @@
+//! The use of the budgets for responses.
+
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use thalweg_rpc::unsent::Budget;
+
+use crate::room::Budgets;
+
+/// Empty until the gateway runs.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MemoryMetrics(Arc<OnceLock<[Budget; 2]>>);
+
+impl MemoryMetrics {
+    pub(crate) fn show(&self, budgets: &Budgets) {
+        self.0.get_or_init(|| [budgets.unsent.clone(), budgets.read_ahead.clone()]);
+    }
+}
+
+impl Collector for MemoryMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let Some(budgets) = self.0.get() else { return Ok(()) };
+        let [unsent, read_ahead] = budgets.each_ref().map(Budget::figures);
+        let gauges = [
+            ("unsent_bytes", "gRPC and HTTP responses that clients have not read", unsent.bytes),
+            ("unsent_bytes_max", "The budget for unsent responses", unsent.bytes_max),
+            ("read_ahead_bytes", "Fetched records that wait for their reader", read_ahead.bytes),
+            ("calls_waiting_for_memory", "Calls that wait for that budget", unsent.waiting_count),
+        ];
+        for (name, help, count) in gauges {
+            let gauge = ConstGauge::new(i64::try_from(count).unwrap_or(i64::MAX));
+            gauge.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+        }
+        let help =
+            "Calls that were ended because they read nothing, and others needed their memory";
+        let ended =
+            encoder.encode_descriptor("stalled_calls_ended", help, None, MetricType::Counter);
+        ConstCounter::new(unsent.ended_count).encode(ended?)
+    }
+}
