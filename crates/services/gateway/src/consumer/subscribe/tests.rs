@@ -383,6 +383,25 @@ async fn what_was_lost_is_not_committed_by_a_member_that_has_not_heard_of_it() {
 }
 
 #[tokio::test]
+async fn reading_goes_on_while_a_commit_waits_and_no_second_commit_overtakes_it() {
+    let group = Group { committed: BTreeMap::from([(0, 10)]), ..group_with(&[0]) };
+    let mut client = Client::subscribe(proto::OffsetReset::Earliest, group, &[]).await;
+    assert_eq!(client.assigned().await, [(0, 10)]);
+    client.coordinator.0.send_modify(|group| group.is_stuck = true);
+    let mut read = client.logs.read.subscribe();
+    for offset in [20, 30] {
+        let position =
+            proto::PartitionPosition { topic: "orders".to_owned(), partition: 0, offset };
+        client.logs.read.send_modify(BTreeSet::clear);
+        client.say(Message::Seek(proto::PartitionPositions { partitions: vec![position] })).await;
+        client.say(Message::Commit(proto::CommitNow {})).await;
+        client.coordinator.wait_for(|group| !group.commits.is_empty()).await;
+        timeout(PATIENCE / 6, read.wait_for(|read| read.contains(&0))).await.unwrap().unwrap();
+    }
+    assert_eq!(client.coordinator.0.borrow().commits, [BTreeMap::from([(0, 20)])]);
+}
+
+#[tokio::test]
 async fn the_last_commit_outlasts_a_lost_connection_and_a_new_epoch() {
     let failures = vec![ErrorCode::StaleMemberEpoch, ErrorCode::NetworkException];
     let group = Group { committed: BTreeMap::from([(0, 10)]), failures, ..group_with(&[0]) };

@@ -7,14 +7,14 @@ use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::produce_stream_response::Result as Answer;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_routes::NoCoordinators;
+use thalweg_routes::{NoCoordinators, RoutedOptions};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::edge::rig::{gateway, values};
+use crate::edge::rig::{from, gateway, values};
 use crate::nodes::PATIENCE;
-use crate::routed::cluster::Cluster;
+use crate::routed::cluster::{Cluster, numbered};
 
 fn from_the_start() -> consumer::FetchStreamRequest {
     let partitions = (0..2).map(|partition| consumer::FetchPartition {
@@ -88,4 +88,36 @@ async fn streams_of_producers_and_consumers_outlive_their_leaders() {
     assert_eq!(cluster.numbers("orders", 0).await, all);
     drop(grants);
     timeout(PATIENCE, gateway.shutdown()).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_offset_that_is_still_being_looked_up_delays_no_other_partition() {
+    let options = RoutedOptions { leader_wait_max: 2 * PATIENCE, ..RoutedOptions::default() };
+    let cluster = Cluster::with(1, &["orders", "late"], options).await;
+    let (feed, routed) = (cluster.feed.clone(), Arc::clone(&cluster.routed));
+    let (nodes, options) = (&cluster.real.nodes, GatewayOptions::default());
+    let (_gateway, channel, _) =
+        gateway(nodes, feed, routed, Arc::new(NoCoordinators), options).await;
+    for topic in ["orders", "late"] {
+        cluster.produce(numbered(topic, 1)).await.unwrap();
+    }
+    cluster.announce("late", None);
+
+    let earliest = |topic| consumer::FetchPartition {
+        start: consumer::OffsetSpec::Earliest.into(),
+        ..from(topic, 0, 0)
+    };
+    let partitions = ["late", "orders"].map(earliest).into();
+    let start = consumer::FetchStreamStart { partitions, ..Default::default() };
+    let message = Some(consumer::fetch_stream_request::Message::Start(start));
+    let requests = tokio_stream::iter([consumer::FetchStreamRequest { message }]);
+    let mut consumer = ConsumerClient::new(channel);
+    let mut messages = consumer.fetch_stream(requests).await.unwrap().into_inner();
+    let mut next = async || {
+        let message = timeout(PATIENCE, messages.message()).await.unwrap().unwrap().unwrap();
+        message.partitions.iter().map(|it| (it.topic.clone(), it.records.len())).collect::<Vec<_>>()
+    };
+    assert_eq!(next().await, [("orders".to_owned(), 1)]);
+    cluster.announce("late", Some(1));
+    assert_eq!(next().await, [("late".to_owned(), 1)]);
 }
