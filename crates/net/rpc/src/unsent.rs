@@ -7,7 +7,7 @@
 //! |---|---|
 //! | up to 64 MiB | a message of any size, and the next one while that is being sent |
 //! | up to 96 MiB | what fits into the window, or a quarter of a second at the client's pace, but at least one record |
-//! | up to 128 MiB | the same, if the first record fits into the window or the client has just read as much |
+//! | up to 128 MiB | what fits into the window, or one record if the client has just read as much |
 //! | more | only a whole message of at most 2 KiB, which is never counted |
 //!
 //! A user's own bytes count twice, and so the other half of the budget is always left for other users. A call that may not make its

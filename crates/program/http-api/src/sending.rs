@@ -60,7 +60,8 @@ impl Sending {
             }
         }
         while self.rest.is_empty() {
-            let Some(piece) = self.pieces.next().await else { return Ok(None) };
+            let Some(mut piece) = self.pieces.next().await else { return Ok(None) };
+            piece.shrink_to_fit();
             outlet.hold(piece.len());
             self.rest = piece.into();
         }

@@ -33,7 +33,8 @@ const PACE_PARTS: usize = 4;
 /// HTTP/1 has no window, and that of nginx says nothing. Their sockets are assumed to take this much at once.
 const SOCKET_ROOM_BYTES: usize = 32 << 10;
 
-/// Without a window, buffers on the way may take this much although the client reads nothing.
+/// So much may pass although the client reads nothing: into the two sockets of HTTP/1, and into those and the windows behind a proxy.
+const SOCKETS_BYTES: usize = 512 << 10;
 const BUFFERED_BYTES_MAX: usize = 8 << 20;
 
 /// Cheap to clone. Every request of a [`Server`](crate::Server) has one among its extensions. The default is for a call that came by
@@ -230,17 +231,17 @@ impl Outlet {
         let link = self.0.link.as_deref();
         let window_bytes = open_bytes.unwrap_or_else(|| link.map_or(0, Link::peer_window_bytes));
         let fitted = |bytes: usize| bytes.max(UNCOUNTED_BYTES).min(wanted_bytes).max(first_bytes);
-        // A unary call has no past, so the link stands in for it. Windows that are only being filled look fast too, hence the risk.
-        if let (None, Some(link)) = (open_bytes, link) {
-            let bytes = fitted(link.delivery_rate.load(Relaxed) / PACE_PARTS);
-            if bytes > window_bytes && account.allows_in_turn(bytes, Level::Risky) {
-                return (bytes, Level::Risky);
-            }
+        // A unary call has no past, so the link's rate stands in for its pace.
+        let rate = link.filter(|_| open_bytes.is_none()).map(|it| it.delivery_rate.load(Relaxed));
+        // Bytes beyond the window are a bet, because even a fast reader may stop at any moment.
+        let bet_bytes = fitted(rate.unwrap_or(pace) / PACE_PARTS);
+        if bet_bytes > window_bytes && account.allows_in_turn(bet_bytes, Level::Risky) {
+            return (bet_bytes, Level::Risky);
         }
-        let bytes = fitted(window_bytes.min(self.credit_bytes()).max(pace / PACE_PARTS));
         // The link's credit does not matter here, because it returns whether or not the program reads.
         let will_leave = first_bytes <= UNCOUNTED_BYTES + window_bytes + 2 * pace;
-        (bytes, if will_leave { Level::Full } else { Level::Risky })
+        let level = if will_leave { Level::Full } else { Level::Risky };
+        (fitted(window_bytes.min(self.credit_bytes())), level)
     }
 
     /// What HTTP/2 would let the response send now. `None` before its head.
@@ -266,7 +267,7 @@ impl Outlet {
 
     fn buffered_bytes(&self) -> usize {
         let window_bytes = self.0.link.as_ref().map(|link| link.peer_window_bytes());
-        window_bytes.unwrap_or(usize::MAX).min(BUFFERED_BYTES_MAX)
+        window_bytes.unwrap_or(SOCKETS_BYTES).min(BUFFERED_BYTES_MAX)
     }
 
     fn pace(&self) -> usize {

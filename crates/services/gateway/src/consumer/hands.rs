@@ -121,7 +121,10 @@ impl Hands {
                 claims.turn = None;
             }
             let bounds = &mut call.bounds;
-            bounds.max_bytes = outlet.size(bounds.max_bytes);
+            // A fast reader soon takes a whole fetch, also in small messages.
+            if !outlet.is_fast() {
+                bounds.max_bytes = outlet.size(bounds.max_bytes);
+            }
             bounds.min_bytes = bounds.min_bytes.min(bounds.max_bytes);
             // Records that wait for more to come are in memory too.
             let _gathered = (bounds.min_bytes > FETCH_BYTES_MIN).then(|| {
