@@ -21,6 +21,7 @@ mod compaction;
 mod console;
 mod cost;
 mod disks;
+mod grpc_streams;
 mod hostile;
 mod http_api;
 mod installation;
