@@ -37,6 +37,7 @@ mod releases;
 mod retries;
 mod schemas;
 mod security;
+mod stalls;
 mod streams;
 mod tiered_storage;
 mod transactions;
