@@ -26,11 +26,12 @@
 //! | what streams do when the gateway stops | `drain` |
 //! | faults that a test has ordered | `faults` |
 //! | quotas | `throttle` |
-//! | when a call may fetch and send records, and how many | `room`, `consumer::hands` |
+//! | when a call may fetch and send records, and how many | `room`, `budgets`, `consumer::hands` |
 //! | sharing threads among users | `turns` |
 //! | reading the audit log | `security::audit` |
 
 mod admin;
+mod budgets;
 mod cluster_metrics;
 mod consumer;
 mod convert;

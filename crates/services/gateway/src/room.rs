@@ -4,28 +4,10 @@ use std::sync::Arc;
 
 use thalweg_access::Account;
 use thalweg_metadata_core::access::QuotaKind::ConsumerBytes;
-use thalweg_rpc::unsent::{Budget, Outlet};
-use tokio::sync::Semaphore;
+use thalweg_rpc::unsent::Outlet;
 use tonic::Request;
 
 use crate::throttle;
-
-/// While memory is short, so many slow readers fetch their backlog at a time. A fast reader's fetch waits behind no more than these.
-const SLOW_FETCHES_MAX: usize = 4;
-
-/// The most that one acquisition of a queue's records is expected to bring, and what a worker's first one is.
-pub(crate) const ACQUISITION_BYTES_MAX: usize = 1 << 20;
-
-/// What all readers of a gateway share.
-#[derive(Debug)]
-pub(crate) struct Budgets {
-    pub(crate) unsent: Budget,
-    /// Records that were fetched, and wait for their client to take more.
-    pub(crate) read_ahead: Budget,
-    pub(crate) slow_fetches: Arc<Semaphore>,
-    /// One permit for each byte that the leaders are expected to send for a queue's workers. They send whole batches.
-    pub(crate) acquisitions: Semaphore,
-}
 
 /// Cheap to clone.
 #[derive(Clone, Default)]
@@ -33,17 +15,6 @@ pub(crate) struct Room {
     pub(crate) outlet: Outlet,
     /// Every stream has one, because it may outlive the time without quotas.
     pub(crate) account: Option<Arc<Account>>,
-}
-
-impl Budgets {
-    pub(crate) fn new(unsent_bytes_max: usize) -> Self {
-        Self {
-            unsent: Budget::new(unsent_bytes_max),
-            read_ahead: Budget::new(unsent_bytes_max / 2),
-            slow_fetches: Arc::new(Semaphore::new(SLOW_FETCHES_MAX)),
-            acquisitions: Semaphore::new((unsent_bytes_max / 2).max(ACQUISITION_BYTES_MAX)),
-        }
-    }
 }
 
 impl Room {

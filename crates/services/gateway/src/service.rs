@@ -31,6 +31,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use crate::admin::AdminService;
+use crate::budgets::Budgets;
 use crate::consumer::ConsumerService;
 use crate::drain::Drain;
 use crate::faults::faulty;
@@ -41,7 +42,6 @@ use crate::queue::QueueService;
 use crate::registry::Registry;
 use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
-use crate::room::Budgets;
 use crate::security::SecurityService;
 use crate::shared::{Parts, Shared};
 use crate::streams::STREAM_PATHS;

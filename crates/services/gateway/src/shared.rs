@@ -15,10 +15,10 @@ use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, LogIndex, TopicName};
 use tokio::sync::watch;
 
+use crate::budgets::Budgets;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
-use crate::room::Budgets;
 use crate::ticks::Ticks;
 use crate::turns::Turns;
 

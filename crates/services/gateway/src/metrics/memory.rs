@@ -10,7 +10,7 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use thalweg_rpc::unsent::Budget;
 
-use crate::room::Budgets;
+use crate::budgets::Budgets;
 
 /// Empty until the gateway runs.
 #[derive(Debug, Clone, Default)]
@@ -27,7 +27,7 @@ impl Collector for MemoryMetrics {
         let Some(budgets) = self.0.get() else { return Ok(()) };
         let [unsent, read_ahead] = budgets.each_ref().map(Budget::figures);
         let gauges = [
-            ("unsent_bytes", "gRPC and HTTP responses that clients have not read", unsent.bytes),
+            ("unsent_bytes", "gRPC and HTTP responses that wait for clients", unsent.bytes),
             ("unsent_bytes_max", "The budget for unsent responses", unsent.bytes_max),
             ("read_ahead_bytes", "Fetched records that wait for their reader", read_ahead.bytes),
             ("calls_waiting_for_memory", "Calls that wait for that budget", unsent.waiting_count),

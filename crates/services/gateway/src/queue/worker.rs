@@ -23,10 +23,11 @@ use tokio::time::{Instant, sleep, timeout};
 use super::pending_acks::PendingAcks;
 use super::token::Token;
 use super::{allowed_group, error_of};
+use crate::budgets::ACQUISITION_BYTES_MAX;
 use crate::convert;
 use crate::decode::{Decoded, Form, Hidden, decode};
 use crate::idle_workers::Line;
-use crate::room::{ACQUISITION_BYTES_MAX, Room};
+use crate::room::Room;
 use crate::shared::{Shared, unknown_topic};
 
 const TOPICS_MAX: usize = 100;

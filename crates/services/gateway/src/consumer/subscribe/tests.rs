@@ -34,8 +34,8 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::*;
+use crate::budgets::Budgets;
 use crate::metrics::Metrics;
-use crate::room::Budgets;
 use crate::shared::Parts;
 use proto::subscribe_response::Message as Told;
 
