@@ -32,6 +32,7 @@ mod limits;
 mod link;
 mod memory;
 pub mod nodes;
+mod per_user;
 mod proxied;
 mod rate;
 mod routes;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::poll_fn;
 use http_body::Body as _;
+use thalweg_types::{Caller, Identity};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::body::Body;
@@ -148,6 +149,28 @@ async fn large_requests_of_streams_wait_until_earlier_ones_are_dropped() {
     let (first, _idle) = readers.remove(0).await.unwrap();
     drop(first);
     assert_eq!(readers.remove(1).await.unwrap().0.unwrap().unwrap().len(), 15 * MIB);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_frozen_writers_of_one_user_leave_room_for_those_of_another() {
+    let mut rig = Rig::new(ServerOptions::default());
+    let client = rig.client(FIRST_WINDOW_BYTES).await;
+    let (mut ends, mut readers) = (Vec::new(), Vec::new());
+    let frozen = [("frozen", 20 * MIB, KIB); 8].into_iter();
+    for (user, bytes, sent_bytes) in frozen.chain([("frozen", MIB, MIB), ("other", MIB, MIB)]) {
+        let Call { mut sent, received, mut served } = rig.call(&client).await;
+        let message = [&[0][..], &(bytes as u32).to_be_bytes(), &zeros(sent_bytes)].concat();
+        sent.send_data(message.into(), false).unwrap();
+        let caller = Caller { identity: Identity::user(user), ..Caller::local() };
+        served.request.extensions_mut().insert(Arc::new(caller));
+        let mut requests = Requests::new(tonic::Request::from_http(served.request));
+        readers.push(tokio::spawn(async move { requests.next::<Bytes>().await }));
+        ends.push((sent, received, served.response));
+        sleep(Duration::from_millis(100)).await;
+    }
+    sleep(QUIET).await;
+    assert!(readers[9].is_finished() && !readers[8].is_finished());
+    assert_eq!(readers.remove(9).await.unwrap().unwrap().unwrap().len(), MIB);
 }
 
 // ------------------------------------------------------------------- Responses

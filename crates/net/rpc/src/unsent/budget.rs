@@ -2,16 +2,15 @@
 //!
 //! Checking and counting are two steps, so each thread may exceed a limit by one message.
 
-use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Arc, Weak};
 
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::line::Line;
+use crate::per_user::PerUser;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -51,7 +50,7 @@ struct Pool {
     all: Use,
     ended_count: AtomicU64,
     freed: Notify,
-    accounts: Mutex<HashMap<Arc<str>, Weak<Account>>>,
+    accounts: PerUser<Account>,
 }
 
 /// One user's part of a budget.
@@ -79,7 +78,7 @@ impl Budget {
             all: Use::default(),
             ended_count: AtomicU64::default(),
             freed: Notify::new(),
-            accounts: Mutex::default(),
+            accounts: PerUser::default(),
         }))
     }
 
@@ -99,18 +98,11 @@ impl Budget {
     }
 
     pub(super) fn account(&self, user: &Arc<str>) -> Arc<Account> {
-        let mut accounts = self.0.accounts.lock();
-        if let Some(account) = accounts.get(user).and_then(Weak::upgrade) {
-            return account;
-        }
-        // Users without calls are forgotten before the table would grow.
-        if accounts.len() == accounts.capacity() {
-            accounts.retain(|_, account| account.strong_count() > 0);
-        }
-        let (pool, own, lines) = (Arc::clone(&self.0), Use::default(), Default::default());
-        let account = Arc::new(Account { pool, own, lines });
-        accounts.insert(Arc::clone(user), Arc::downgrade(&account));
-        account
+        self.0.accounts.get(user, || Account {
+            pool: Arc::clone(&self.0),
+            own: Use::default(),
+            lines: Default::default(),
+        })
     }
 }
 

@@ -218,9 +218,14 @@ impl Outlet {
 
     /// Whether the call holds memory that others need. If so, it is counted as ended.
     pub(super) fn must_yield(&self) -> bool {
-        let is_counted = self.0.state.lock().counted_bytes > 0;
-        let account = self.account().filter(|account| is_counted && account.is_short());
-        account.inspect(|account| account.count_ended()).is_some()
+        let bytes = self.0.state.lock().counted_bytes;
+        let Some(account) = self.account().filter(|it| bytes > 0 && it.is_short()) else {
+            return false;
+        };
+        account.count_ended();
+        let user = self.0.payer.get().map(|(_, user)| &**user);
+        tracing::warn!(user, bytes, "ending a call that reads nothing, as others need its memory");
+        true
     }
 
     // ------------------------------------------------------------------- Room

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes, BytesMut};
 use http_body::Body as _;
 use thalweg_proto::stubs::{Decode, RequestMemory};
-use thalweg_types::ErrorCode;
+use thalweg_types::{Caller, ErrorCode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::body::Body;
@@ -21,6 +21,7 @@ use tonic::{Code, Request, Status};
 use super::{Held, PREFIX_BYTES, UNCOUNTED_BYTES_MAX};
 use crate::error::Error;
 use crate::limits::REQUEST_BYTES_MAX;
+use crate::per_user::PerUser;
 use crate::stack::inflate::Encoding;
 
 /// A client that stops in the middle of a large message would keep its memory from all others.
@@ -32,6 +33,9 @@ pub(super) struct StreamMemory {
     received: Arc<Semaphore>,
     /// A compressed message waits for this while it holds the other, so they cannot be one.
     inflated: Arc<Semaphore>,
+    /// Each user may have half of `received`, so that its slow or frozen writers leave room for those of others.
+    shares: Arc<PerUser<Semaphore>>,
+    share_bytes: usize,
 }
 
 /// The requests of one stream.
@@ -42,6 +46,8 @@ pub struct Requests {
     encoding: Option<Encoding>,
     decoded: Option<RequestMemory>,
     memory: Option<(StreamMemory, Held)>,
+    /// What is left of the user's share of that memory.
+    share: Option<Arc<Semaphore>>,
 }
 
 struct Counted {
@@ -52,7 +58,12 @@ struct Counted {
 impl StreamMemory {
     pub(super) fn new(bytes_max: usize) -> Self {
         let semaphore = |bytes: usize| Arc::new(Semaphore::new(bytes.max(REQUEST_BYTES_MAX)));
-        Self { received: semaphore(bytes_max), inflated: semaphore(0) }
+        let (shares, share_bytes) = (Arc::default(), (bytes_max / 2).max(REQUEST_BYTES_MAX));
+        Self { received: semaphore(bytes_max), inflated: semaphore(0), shares, share_bytes }
+    }
+
+    fn share(&self, user: &Arc<str>) -> Arc<Semaphore> {
+        self.shares.get(user, || Semaphore::new(self.share_bytes))
     }
 }
 
@@ -65,7 +76,9 @@ impl Requests {
             held.lock().is_counted_apart = true;
         }
         let encoding = Encoding::of(metadata.as_ref());
-        Self { body, frame: Bytes::new(), encoding, decoded: extensions.remove(), memory }
+        let user = extensions.get::<Arc<Caller>>().map(|caller| &caller.identity.principal);
+        let share = memory.as_ref().zip(user).map(|((memory, _), user)| memory.share(user));
+        Self { body, frame: Bytes::new(), encoding, decoded: extensions.remove(), memory, share }
     }
 
     /// `None` when the client has closed its side. If the future is dropped, the stream cannot be read any further.
@@ -84,8 +97,9 @@ impl Requests {
             (1, None) => return Err(malformed("it is compressed, but grpc-encoding is missing")),
             _ => return Err(malformed(&format!("its compression flag is {flag}"))),
         };
+        let own = admit(self.share.as_ref(), length).await?;
         let permit = admit(self.memory.as_ref().map(|(it, _)| &it.received), length).await?;
-        let mut message = tied(self.take(length).await?, permit);
+        let mut message = tied(tied(self.take(length).await?, permit), own);
         if let Some(encoding) = encoding {
             let pool = self.memory.as_ref().map(|(it, _)| &it.inflated);
             message = Box::pin(inflate(encoding, &message, pool)).await?;
