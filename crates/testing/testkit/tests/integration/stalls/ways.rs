@@ -63,6 +63,12 @@ fn stalled_readers_of_every_kind_take_bounded_memory_and_lose_nothing() {
     run_cases(60);
 }
 
+#[test]
+#[ignore = "needs the optimised server; `make soak` runs it"]
+fn so_do_a_thousand_of_every_kind() {
+    run_cases(1_000);
+}
+
 fn run_cases(reader_count: usize) {
     let shape = shape(1, BUDGET).coordinators(1);
     let Some(mut cluster) = gateway::start("stalls::ways", &shape) else { return };
@@ -74,6 +80,8 @@ fn run_cases(reader_count: usize) {
     for case in CASES {
         // A process has only one peak of memory.
         cluster.kill(Party::Gateway(1));
+        let budget = case.budget(reader_count).to_string();
+        cluster.set(Party::Gateway(1), "gateway.grpc.unsent_bytes_max", &budget);
         cluster.restart(Party::Gateway(1));
         if catch_unwind(AssertUnwindSafe(|| case.run(&cluster, reader_count))).is_err() {
             println!("{} failed with {:?}", case.name, Gateway::of(&cluster, 1).figures());
@@ -84,6 +92,11 @@ fn run_cases(reader_count: usize) {
 }
 
 impl Case {
+    /// An event stream has no window, so a stalled one keeps its last piece. The defaults give each twice this room.
+    fn budget(&self, reader_count: usize) -> usize {
+        if self.way == Way::Events { BUDGET.max(reader_count * (128 << 10)) } else { BUDGET }
+    }
+
     fn run(&self, cluster: &Cluster, reader_count: usize) {
         let (name, gateway, began) = (self.name, Gateway::of(cluster, 1), Instant::now());
         let readers = |window_bytes| Readers::new(&gateway, window_bytes, self.way, self.backlog);
@@ -114,7 +127,7 @@ impl Case {
         let is_kept = !matches!(self.way, Way::Receive | Way::Take | Way::PacedSubscribe);
         let shared_bytes_max = SHARED_BYTES_MAX + if is_kept { KEPT_BYTES_MAX } else { 0 };
         assert!(grown < shared_bytes_max + reader_count * READER_BYTES_MAX, "too much memory");
-        figures.assert_within(BUDGET, 2 * MIB);
+        figures.assert_within(self.budget(reader_count), 2 * MIB);
         // The case does not last long enough to see the readers ended that such calls wait for.
         assert_eq!(figures.waiting_calls, 0, "calls wait for memory");
 
