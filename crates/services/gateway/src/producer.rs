@@ -11,6 +11,7 @@ pub(crate) mod fuzzing;
 mod identity;
 mod order;
 mod plan;
+mod repeats;
 mod request;
 mod sharing;
 mod stream;

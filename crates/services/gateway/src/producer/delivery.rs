@@ -4,19 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
-use thalweg_record::Batches;
+use thalweg_record::{BatchHeader, Batches};
 use thalweg_routes::{ProduceCall, Produced, Transaction};
 use thalweg_rpc::{CallContext, Error, RECORD_MESSAGES_MAX};
-use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, TopicName};
+use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId, TopicName};
 use tokio::time::Instant;
 
 use super::batches::Part;
 use super::plan::Plan;
 use super::sharing::Sharing;
-use super::{topics, transaction_errors, transactions};
+use super::{repeats, topics, transaction_errors, transactions};
 use crate::shared::Shared;
 
 /// Pause before a partition that is just being set up is tried again.
@@ -89,7 +89,9 @@ pub(super) async fn deliver(
     };
     let is_whole = results.iter().all(|(_, result)| result.is_ok());
     // A client with a token must repeat the request or abort, so it must not overlook an error.
-    let can_start_over = |error: &Error| error.retriable || delivery.transaction.is_some();
+    let can_start_over = |error: &Error| {
+        error.retriable || delivery.transaction.is_some() || repeats::is_about_numbers(error)
+    };
     let is_all_or_nothing = turn.is_some() && errors_of(&results).all(can_start_over);
     if (is_all_or_nothing || results.iter().all(|(_, result)| result.is_err()))
         && let Some(error) = common_failure(&results, is_all_or_nothing)
@@ -156,7 +158,11 @@ impl Delivery<'_> {
             let (header, _) = Batches::new(&batch).next()?.ok()?;
             Some((transaction.id.as_str(), (header.producer_id, header.producer_epoch)))
         });
-        let result = if self.topic_is_new {
+        // The leader gets the only handle to the batch, and writes into it.
+        let has_producer =
+            BatchHeader::parse(&batch).is_ok_and(|it| it.producer_id != ProducerId::NONE);
+        let sent = has_producer.then(|| Bytes::copy_from_slice(&batch));
+        let mut result = if self.topic_is_new {
             Box::pin(self.deliver_to_new_partition(part.partition, batch, timeout)).await
         } else if let Some((Sharer { sharing, has_waited }, bytes_max)) = self.sharer {
             let call = self.call(part.partition, batch, timeout);
@@ -164,6 +170,11 @@ impl Delivery<'_> {
         } else {
             self.shared.broker.produce(self.call(part.partition, batch, timeout)).await
         };
+        if let (&Ok(produced @ Produced { duplicate: true, .. }), Some(sent)) = (&result, sent) {
+            let at = (&self.topic, part.partition);
+            let confirmed = Box::pin(repeats::confirm(self.shared, at, produced.base_offset, sent));
+            result = confirmed.await.map(|()| produced);
+        }
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
         match (result, producer) {
             (Err(error), Some((id, producer))) => {

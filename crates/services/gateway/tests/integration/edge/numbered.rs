@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use thalweg_gateway::GatewayOptions;
 use thalweg_proto::admin::v1 as admin;
+use thalweg_proto::common::v1::{Compression, Header};
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_routes::NoCoordinators;
@@ -14,6 +15,7 @@ use thalweg_types::{ErrorCode, Outcome};
 
 use crate::edge::rig::{Rig, assert_refused, from, gateway, record, records_to, texts};
 use crate::edge::subscribing;
+use proto::produce_request::Payload;
 use proto::produce_stream_response::Result as Answer;
 use proto::producer_client::ProducerClient;
 
@@ -108,6 +110,48 @@ async fn a_request_is_stored_once_through_any_gateway_while_partitions_are_added
     let stored = stored(&rig, 5).await;
     assert_eq!(stored.concat().len(), 12 * 21);
     assert!(stored.iter().all(|partition| !partition.is_empty()), "all partitions are used");
+}
+
+#[tokio::test]
+async fn other_records_under_a_used_number_fail_the_whole_call() {
+    let rig = Rig::start(&[("orders", 3)]).await;
+    let token = init(&rig, "").await;
+    let first = rig.produce(keyed(&token, 1)).await;
+    let changes: [fn(&mut Vec<proto::Record>); 4] = [
+        |records| records[7].value = Some("other".into()),
+        |records| records[7].value = None,
+        |records| records[7].headers.push(Header { key: "h".to_owned(), value: None }),
+        |records| records.push(records[7].clone()),
+    ];
+    let changed = |change: &dyn Fn(&mut Vec<proto::Record>)| {
+        let mut request = keyed(&token, 1);
+        let Some(Payload::Records(list)) = &mut request.payload else { unreachable!() };
+        change(&mut list.records);
+        request
+    };
+    for change in changes {
+        assert!(!rig.refused(changed(&change)).await.retriable);
+    }
+    let mut repeat = changed(&|records| records[7].timestamp_ms = Some(5));
+    repeat.compression = Compression::Zstd.into();
+    assert_eq!(rig.produce(repeat).await, as_duplicate(first));
+    assert_eq!(stored(&rig, 3).await.concat().len(), 21);
+}
+
+#[tokio::test]
+async fn a_repeat_of_records_that_were_deleted_is_not_called_stored() {
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let token = init(&rig, "").await;
+    let next = rig.produce(keyed(&token, 1)).await.producer_token;
+    rig.produce(keyed(&next, 2)).await;
+    let records = Some(admin::delete_records_request::Records::BeforeOffset(21));
+    let request =
+        admin::DeleteRecordsRequest { topic: "orders".to_owned(), partition: Some(0), records };
+    rig.admin().delete_records(request).await.unwrap();
+    let error = rig.refused(keyed(&token, 1)).await;
+    assert_eq!((error.outcome, error.retriable), (Outcome::Unknown, false));
+    assert!(error.message.contains("cannot be compared"), "{error}");
+    assert!(rig.produce(keyed(&next, 2)).await.partitions[0].duplicate);
 }
 
 #[tokio::test]
