@@ -99,8 +99,11 @@ impl Arrivals {
         self.pinned_bytes += bytes + PIECE_BYTES;
     }
 
+    /// Both parts of a run that was cut name all its answers. Each is kept once, or the list would double whenever the parts are joined.
     pub(super) fn append(&mut self, mut next: Self) {
         self.expiries.append(&mut next.expiries);
+        self.expiries.sort_unstable();
+        self.expiries.dedup_by_key(|(end, _)| *end);
         self.pinned_bytes += next.pinned_bytes;
     }
 }
@@ -241,5 +244,17 @@ mod tests {
         let (copy, arrivals) = kept.take(position).unwrap();
         kept.put_back(position, copy.clone(), arrivals);
         assert_eq!(kept.take(position).unwrap().0.batches[0].as_ptr(), copy.batches[0].as_ptr());
+    }
+
+    #[test]
+    fn joining_the_parts_of_a_run_again_names_each_answer_once() {
+        let mut arrivals = Arrivals::default();
+        arrivals.add(Offset(10), 100);
+        arrivals.add(Offset(20), 100);
+        let before = arrivals.expiries.clone();
+        for _ in 0..10 {
+            arrivals.append(arrivals.clone());
+        }
+        assert_eq!(arrivals.expiries, before);
     }
 }
