@@ -102,11 +102,15 @@ impl Outlet {
     /// Whether a stream may make its next message. With `is_strict`, or if memory is short, all earlier ones must have left, and the
     /// client must have room.
     pub fn is_ready(&self, is_strict: bool) -> bool {
+        self.is_ready_with(self.credit_bytes(), is_strict)
+    }
+
+    fn is_ready_with(&self, credit_bytes: usize, is_strict: bool) -> bool {
         if !is_strict && self.is_plentiful() {
             return self.0.state.lock().leased_bytes < AHEAD_BYTES;
         }
         let is_empty = self.0.state.lock().bytes() == 0;
-        is_empty && self.window_bytes().is_some_and(|bytes| bytes > 0) && self.credit_bytes() > 0
+        is_empty && self.window_bytes().is_some_and(|bytes| bytes > 0) && credit_bytes > 0
     }
 
     /// Waits until [`Self::is_ready`]. Memory that other calls give back does not end the wait, because this client is still behind.
@@ -114,12 +118,14 @@ impl Outlet {
         loop {
             let mut changed = pin!(self.0.changed.notified());
             changed.as_mut().enable();
-            if self.is_ready(is_strict) {
+            // It is read once, or credit that returns between two looks would wake nobody.
+            let credit_bytes = self.credit_bytes();
+            if self.is_ready_with(credit_bytes, is_strict) {
                 return;
             }
             match &self.0.link {
                 // The permit is used up, or two waiting streams would pass it back and forth.
-                Some(link) if self.credit_bytes() == 0 => {
+                Some(link) if credit_bytes == 0 => {
                     link.credit.acquire().await.into_iter().for_each(SemaphorePermit::forget);
                 }
                 _ => changed.await,
