@@ -15,6 +15,7 @@
 //! |---|---|
 //! | appends, and their order through retries | `brokers::appends::lanes` |
 //! | fetches | `brokers::fetch` |
+//! | how far a reader of a whole topic has come | `cursor` |
 //! | records of share groups | `brokers::share` |
 //! | verifying transactional batches | `verification` |
 //! | Kafka calls meant for coordinators | `relay` |
@@ -22,6 +23,7 @@
 mod brokers;
 mod calls;
 mod coordinators;
+mod cursor;
 mod errors;
 mod fetched;
 pub mod kafka;
@@ -39,6 +41,7 @@ pub use calls::{
     OffsetQuery, ProduceCall, Produced, ReplicaUsage,
 };
 pub use coordinators::RoutedCoordinators;
+pub use cursor::{Cursor, TopicShape};
 pub use fetched::Fetched;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
 pub use relay::Relay;

@@ -8,6 +8,8 @@ mod fetched;
 pub(crate) mod fuzzing;
 mod hands;
 mod offsets;
+mod read;
+mod reader;
 mod reading;
 mod search;
 mod starts;
@@ -36,6 +38,16 @@ pub(crate) struct ConsumerService(pub(crate) Arc<Shared>, pub(crate) Arc<Registr
 
 #[tonic::async_trait]
 impl proto::consumer_server::Consumer for ConsumerService {
+    type ReadStream = BoxStream<'static, Result<Encoded<proto::ReadResponse>, Status>>;
+
+    async fn read(
+        &self,
+        request: Request<proto::ReadRequest>,
+    ) -> Result<Response<Self::ReadStream>, Status> {
+        let (context, room) = (context_of(&request), Room::of(&request));
+        Ok(Response::new(read::records(Arc::clone(&self.0), request.into_inner(), context, room)))
+    }
+
     async fn fetch(
         &self,
         request: Request<proto::FetchRequest>,

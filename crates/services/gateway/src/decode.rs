@@ -12,7 +12,7 @@ use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, Offset};
+use thalweg_types::{CompressionType, Offset, PartitionIndex};
 
 use crate::convert;
 
@@ -36,6 +36,7 @@ pub(crate) enum Form {
 /// The result of decoding some batches.
 #[derive(Debug, Default)]
 pub(crate) struct Decoded {
+    /// Batches do not say their partition, so a caller that passes these on must set `partition`.
     pub(crate) records: Vec<proto::Record>,
     pub(crate) batches: Vec<Bytes>,
     /// Size of the above, as budgets and credit count it.
@@ -203,12 +204,17 @@ fn take_batch(
 }
 
 /// A record that shares no memory with its batch.
-pub(crate) fn copied(header: &BatchHeader, record: &Record<'_>) -> proto::Record {
+pub(crate) fn copied(
+    partition: PartitionIndex,
+    header: &BatchHeader,
+    record: &Record<'_>,
+) -> proto::Record {
     let header_values = record.headers.clone().map(|header| header.value);
     let fields = [record.key, record.value].into_iter().chain(header_values).flatten();
     let mut payloads = Payloads::Copies(BytesMut::with_capacity(fields.map(<[u8]>::len).sum()));
     let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type());
-    payloads.record(record, timestamp_type.into(), header.leader_epoch.0)
+    let copy = payloads.record(record, timestamp_type.into(), header.leader_epoch.0);
+    proto::Record { partition: partition.0, ..copy }
 }
 
 /// The size of a record as budgets and credit count it.
@@ -238,6 +244,7 @@ impl Payloads<'_> {
             timestamp_ms: record.timestamp.0,
             timestamp_type,
             leader_epoch,
+            partition: 0,
             key: record.key.map(|key| self.take(key)),
             value: record.value.map(|value| self.take(value)),
             headers: record

@@ -10,11 +10,14 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+pub(crate) const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
+pub(crate) const FETCH_STREAM_PATH: &str = "/thalweg.consumer.v1.Consumer/FetchStream";
 pub(crate) const PRODUCE_STREAM_PATH: &str = "/thalweg.producer.v1.Producer/ProduceStream";
 
 /// Of the public services' streaming methods.
 pub(crate) const STREAM_PATHS: &[&str] = &[
-    "/thalweg.consumer.v1.Consumer/FetchStream",
+    READ_PATH,
+    FETCH_STREAM_PATH,
     "/thalweg.consumer.v1.Consumer/Subscribe",
     PRODUCE_STREAM_PATH,
     "/thalweg.queue.v1.Queue/Receive",

@@ -172,7 +172,8 @@ impl Flow {
             "/thalweg.consumer.v1.Consumer/Fetch"
             | "/thalweg.queue.v1.Queue/Take"
             | SEARCH_PATH => (QuotaKind::ConsumerBytes, false),
-            "/thalweg.consumer.v1.Consumer/FetchStream"
+            "/thalweg.consumer.v1.Consumer/Read"
+            | "/thalweg.consumer.v1.Consumer/FetchStream"
             | "/thalweg.consumer.v1.Consumer/Subscribe"
             | "/thalweg.queue.v1.Queue/Receive" => (QuotaKind::ConsumerBytes, true),
             _ => return None,

@@ -18,6 +18,7 @@ const UNDECODED: &[&str] = &[".thalweg.producer.v1.ProduceRequest"];
 const ENCODED: &[&str] = &[
     ".thalweg.consumer.v1.FetchResponse",
     ".thalweg.consumer.v1.FetchStreamResponse",
+    ".thalweg.consumer.v1.ReadResponse",
     ".thalweg.consumer.v1.SearchResponse",
     ".thalweg.consumer.v1.SubscribeResponse",
     ".thalweg.queue.v1.ReceiveResponse",

@@ -1100,7 +1100,7 @@ pub const KEYS: &[Key] = &[
         16_384,
         1,
         1_000_000,
-        "Maximum open streams of FetchStream, Subscribe, Receive and ProduceStream together. \
+        "Maximum open streams of Read, FetchStream, Subscribe, Receive and ProduceStream together. \
          Further streams are rejected immediately with RESOURCE_EXHAUSTED.",
     ),
     Key::integer(

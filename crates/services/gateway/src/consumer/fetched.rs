@@ -79,10 +79,19 @@ impl InHand {
         let from = partition.wanted.offset;
         let left = match form {
             _ if fetched.batches.is_empty() => Left::Nothing,
-            Form::Records => Left::Records(Transcoder::new(fetched.batches, hidden, from)),
+            Form::Records => {
+                Left::Records(Transcoder::new(fetched.batches, hidden, partition.partition, from))
+            }
             Form::Batches | Form::BatchesAndMarkers => Left::Batches(form, fetched, hidden),
         };
         Self { partition, head, left, whole: None }
+    }
+
+    /// Leaves out the records of the batches from `end` on.
+    pub(super) fn stop_at(&mut self, end: Offset) {
+        if let Left::Records(transcoder) = &mut self.left {
+            transcoder.end_offset = end;
+        }
     }
 
     /// The memory that it keeps alive.
@@ -178,6 +187,13 @@ pub(super) fn with_pieces<M: prost::Message + Default>(
         encoded.0.put_nested(PARTITIONS_TAG, partition);
     }
     encoded
+}
+
+/// A response of Read. Its records have the field number of those in a partition, so they are taken as they are.
+pub(super) fn with_records(pieces: Vec<Piece>, cursor: String) -> Encoded<proto::ReadResponse> {
+    let mut response = Encoded::of(&proto::ReadResponse { cursor, ..Default::default() });
+    pieces.into_iter().for_each(|piece| response.0.put_slice(piece.records));
+    response
 }
 
 /// The message that brings records to a subscriber.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use thalweg_proto::consumer::v1 as proto;
-use thalweg_types::Offset;
+use thalweg_types::{Offset, PartitionIndex};
 
 use super::fetch;
 use crate::decode::{self, Hidden, Transcoder};
@@ -24,7 +24,8 @@ pub fn check_fetch(request: proto::FetchRequest) {
 /// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget. The
 /// transcoder writes the same records.
 pub fn decode_records(batches: &[Bytes], from: Offset, budget_bytes: usize) {
-    let mut transcoder = Transcoder::new(batches.to_vec(), Hidden::default(), from);
+    let mut transcoder =
+        Transcoder::new(batches.to_vec(), Hidden::default(), PartitionIndex(0), from);
     let transcoded = transcoder.take_here(budget_bytes, usize::MAX);
     let Ok(decoded) = decode::as_records(batches, &Hidden::default(), from, budget_bytes) else {
         return;

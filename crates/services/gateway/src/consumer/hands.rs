@@ -17,7 +17,7 @@ use thalweg_rpc::Error;
 use thalweg_rpc::unsent::{Lease, Share};
 use thalweg_types::{Caller, IsolationLevel};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use super::fetched::InHand;
 use super::reading;
@@ -233,6 +233,14 @@ impl Hands {
     /// When [`Self::shed`] is due at the latest.
     pub(super) fn kept_until(&self) -> Option<Instant> {
         self.list.iter().any(|hand| !hand.is_empty()).then(|| self.used_at + KEPT_TIME_MAX)
+    }
+
+    /// Waits until then. Never resolves while no records are kept.
+    pub(super) async fn overdue(&self) {
+        match self.kept_until() {
+            Some(until) => sleep_until(until).await,
+            None => std::future::pending().await,
+        }
     }
 
     fn keep(&mut self) -> bool {

@@ -64,7 +64,7 @@ pub(super) fn resolving<'a>(
     Ok(resolving.buffer_unordered(QUERIES_IN_FLIGHT_MAX).boxed())
 }
 
-async fn find(
+pub(super) async fn find(
     shared: &Shared,
     rights: Rights<'_>,
     FetchPartition { topic, partition, .. }: &FetchPartition,

@@ -154,7 +154,10 @@ async fn aborted_batches_and_markers_are_left_out_of_every_piece_in_both_forms()
 
 /// Takes the log piece by piece, and compares each piece with what the generated encoder makes of the decoded records.
 fn assert_transcoded_as_generated(log: &[Bytes], hidden: &Hidden, from: Offset, budget: usize) {
-    let mut transcoder = Transcoder::new(log.to_vec(), hidden.clone(), from);
+    // An index of 0 is not encoded, and others take one or two bytes.
+    let partition = [0, 1, 9_999][budget % 3];
+    let mut transcoder =
+        Transcoder::new(log.to_vec(), hidden.clone(), PartitionIndex(partition), from);
     while !transcoder.is_empty() {
         let from = transcoder.next_offset;
         let decoded = as_records(log, hidden, from, budget).unwrap();
@@ -163,7 +166,8 @@ fn assert_transcoded_as_generated(log: &[Bytes], hidden: &Hidden, from: Offset, 
         assert_eq!((taken.offsets, taken.bytes), (offsets(&decoded), decoded.bytes));
         assert_eq!(transcoder.next_offset, decoded.next_offset.unwrap_or(from));
         assert_eq!(transcoder.is_empty(), !decoded.is_cut);
-        let message = proto::FetchedPartition { records: decoded.records, ..Default::default() };
+        let records = decoded.records.into_iter().map(|it| proto::Record { partition, ..it });
+        let message = proto::FetchedPartition { records: records.collect(), ..Default::default() };
         assert_eq!(taken.encoded, prost::Message::encode_to_vec(&message));
     }
 }
@@ -215,7 +219,7 @@ async fn the_transcoder_gives_the_records_before_a_damaged_batch_and_then_ends()
     let damaged = damaged.slice(..damaged.len() - 7);
     let log = vec![batch(CompressionType::None, 0, 1_000), damaged];
     assert!(is_heavy(&log));
-    let mut transcoder = Transcoder::new(log, Hidden::default(), Offset(995));
+    let mut transcoder = Transcoder::new(log, Hidden::default(), PartitionIndex(0), Offset(995));
     assert_eq!(transcoder.take(usize::MAX, 2).await.offsets, [995, 996]);
     let rest = transcoder.take(usize::MAX, usize::MAX).await;
     assert_eq!(rest.offsets, [997, 998, 999]);

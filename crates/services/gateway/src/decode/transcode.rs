@@ -1,4 +1,4 @@
-//! Writes stored records as the field `FetchedPartition.records`, in one pass and into one buffer.
+//! Writes stored records as the field `records` of `FetchedPartition` and `ReadResponse`, in one pass and into one buffer.
 //!
 //! The bytes are exactly those of the generated encoder, which the tests and the fuzzer check.
 
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::encoding::{WireType, encoded_len_varint};
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, RecordsCursor};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, ErrorCode, Offset};
+use thalweg_types::{CompressionType, ErrorCode, Offset, PartitionIndex};
 use tokio::sync::Semaphore;
 
 use super::{Hidden, RECORD_OVERHEAD_BYTES, is_heavy, undecodable};
@@ -25,6 +25,7 @@ const KEY: u8 = 4;
 const VALUE: u8 = 5;
 const HEADERS: u8 = 6;
 const LEADER_EPOCH: u8 = 7;
+const PARTITION: u8 = 8;
 const HEADER_KEY: u8 = 1;
 const HEADER_VALUE: u8 = 2;
 
@@ -37,11 +38,14 @@ pub(crate) struct Transcoder {
     runs: VecDeque<Bytes>,
     open: Option<RecordsCursor>,
     hidden: Hidden,
+    partition: PartitionIndex,
     is_heavy: bool,
     /// Was found by a look at the next record, and is reported when that is taken.
     failure: Option<BatchError>,
     /// Everything before it has been taken, or is hidden.
     pub(crate) next_offset: Offset,
+    /// The batches that begin here or later are left out.
+    pub(crate) end_offset: Offset,
 }
 
 /// Some records, ready to be sent.
@@ -56,10 +60,25 @@ pub(crate) struct Transcoded {
 }
 
 impl Transcoder {
-    pub(crate) fn new(mut runs: Vec<Bytes>, hidden: Hidden, from: Offset) -> Self {
+    pub(crate) fn new(
+        mut runs: Vec<Bytes>,
+        hidden: Hidden,
+        partition: PartitionIndex,
+        from: Offset,
+    ) -> Self {
         runs.retain(|run| !run.is_empty());
         let (is_heavy, runs) = (is_heavy(&runs), runs.into());
-        Self { is_heavy, runs, open: None, hidden, failure: None, next_offset: from }
+        let (next_offset, end_offset) = (from, Offset(i64::MAX));
+        Self {
+            is_heavy,
+            runs,
+            open: None,
+            hidden,
+            partition,
+            failure: None,
+            next_offset,
+            end_offset,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -107,7 +126,7 @@ impl Transcoder {
             return Some(work(self));
         }
         let turn = HEAVY_WORK.acquire().await;
-        let empty = Self::new(Vec::new(), Hidden::default(), self.next_offset);
+        let empty = Self::new(Vec::new(), Hidden::default(), self.partition, self.next_offset);
         let mut moved = std::mem::replace(self, empty);
         let done = tokio::task::spawn_blocking(move || (work(&mut moved), moved, turn));
         let (result, moved, _) = done.await.ok()?;
@@ -146,6 +165,7 @@ impl Transcoder {
         budget_bytes: usize,
         count_max: usize,
     ) -> Result<(), BatchError> {
+        let partition = self.partition.0.into();
         self.read_while(|record, header| {
             let bytes = taken.bytes + charged_bytes(record);
             if taken.bytes > 0 && (bytes > budget_bytes || taken.offsets.len() >= count_max) {
@@ -153,7 +173,9 @@ impl Transcoder {
             }
             let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()) as i64;
             let leader_epoch = header.leader_epoch.0.into();
-            taken.encoded.message(RECORDS, &Fields { record, timestamp_type, leader_epoch });
+            taken
+                .encoded
+                .message(RECORDS, &Fields { record, timestamp_type, leader_epoch, partition });
             taken.offsets.push(record.offset.0);
             taken.bytes = bytes;
             true
@@ -195,6 +217,11 @@ impl Transcoder {
         }
         while let Some(mut run) = self.runs.pop_front() {
             let Some((header, _)) = Batches::new(&run).next().transpose()? else { continue };
+            if header.base_offset >= self.end_offset {
+                self.next_offset = self.next_offset.max(self.end_offset);
+                self.runs.clear();
+                break;
+            }
             let batch = run.split_to(header.size_bytes());
             if !run.is_empty() {
                 self.runs.push_front(run);
@@ -223,11 +250,12 @@ trait Message {
     fn put(&self, sink: &mut impl Sink);
 }
 
-/// A record, with the fields that it takes from its batch.
+/// A record, with the fields that it takes from its batch and its partition.
 struct Fields<'a> {
     record: &'a Record<'a>,
     timestamp_type: i64,
     leader_epoch: i64,
+    partition: i64,
 }
 
 impl Message for Fields<'_> {
@@ -241,6 +269,7 @@ impl Message for Fields<'_> {
         sink.optional(VALUE, *value);
         headers.clone().for_each(|header| sink.message(HEADERS, &header));
         sink.number(LEADER_EPOCH, self.leader_epoch);
+        sink.number(PARTITION, self.partition);
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use thalweg_proto::consumer::v1::Record;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_routes::Impatient;
 use thalweg_rpc::unsent::{Lease, Outlet};
@@ -324,7 +325,7 @@ impl<'a> Worker<'a> {
                     token: Token { at, offset, member_id: self.member_id }.to_string(),
                     topic: topic.clone(),
                     partition: at.partition.0,
-                    record: Some(record),
+                    record: Some(Record { partition: at.partition.0, ..record }),
                     delivery_count: range.deliveries.into(),
                 })
             }));

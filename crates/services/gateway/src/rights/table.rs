@@ -40,6 +40,7 @@ const PRODUCER: &[(&str, Row)] = &[
 ];
 
 const CONSUMER: &[(&str, Row)] = &[
+    ("Read", Named),
     ("Fetch", Named),
     ("FetchStream", Named),
     ("Search", Named),

@@ -9,6 +9,7 @@ mod fetching;
 mod groups;
 mod numbered;
 mod producing;
+pub(crate) mod reading;
 mod repeating;
 pub(crate) mod rig;
 mod sharing;

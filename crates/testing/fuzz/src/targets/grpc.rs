@@ -76,6 +76,7 @@ const MESSAGES: &[(u8, Check)] = &[
     (55, round_trip::<admin::DescribeBalanceRequest>),
     (56, round_trip::<admin::RebalanceRequest>),
     (57, round_trip::<admin::DecommissionRequest>),
+    (58, round_trip::<consumer::ReadRequest>),
 ];
 
 pub(super) fn message(input: &[u8]) {

@@ -256,13 +256,7 @@ impl<T: Send + Sync + 'static> Call<T> {
         };
         let Self { service, options, request } = self;
         let response = async move {
-            let (metadata, extensions, mut messages) =
-                options.requests(request, received).into_parts();
-            let message = messages.message().await?;
-            let message = message.ok_or_else(|| Status::internal(MISSING_MESSAGE))?;
-            // HTTP/2 would reset a call that is answered before its request has ended.
-            messages.trailers().await?;
-            let response = method(&service, Request::from_parts(metadata, extensions, message));
+            let response = method(&service, only(options.requests(request, received)).await?);
             Ok(stream::iter([Ok(response.await?.into_inner())]))
         };
         Box::pin(async move { Ok(options.sliced(response.await, sent)) })
@@ -286,6 +280,25 @@ impl<T: Send + Sync + 'static> Call<T> {
         })
     }
 
+    /// The same for a stream that answers one request.
+    pub(crate) fn server_streaming_encoded<Q: Decode, R: 'static, S>(
+        self,
+        method: Method<T, Q, S>,
+    ) -> Answer
+    where
+        S: Stream<Item = Result<Encoded<R>, Status>> + Send + 'static,
+    {
+        let Some([received, sent]) = self.options.encodings(self.request.headers()) else {
+            return self.refuse_encoding();
+        };
+        let Self { service, options, request } = self;
+        let response = async move {
+            let response = method(&service, only(options.requests(request, received)).await?);
+            response.await.map(Response::into_inner)
+        };
+        Box::pin(async move { Ok(options.sliced(response.await, sent)) })
+    }
+
     /// tonic refuses the call before it reaches the method, in the same words as for any other.
     fn refuse_encoding(self) -> Answer {
         self.unary(|_, _| Box::pin(std::future::ready(Err(Status::unimplemented("")))))
@@ -294,6 +307,16 @@ impl<T: Send + Sync + 'static> Call<T> {
     pub(crate) fn unimplemented(self) -> Answer {
         Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http())))
     }
+}
+
+/// The request of a call that has just one.
+async fn only<Q: Decode>(requests: Request<Streaming<Q>>) -> Result<Request<Q>, Status> {
+    let (metadata, extensions, mut messages) = requests.into_parts();
+    let message = messages.message().await?;
+    let message = message.ok_or_else(|| Status::internal(MISSING_MESSAGE))?;
+    // HTTP/2 would reset a call that is answered before its request has ended.
+    messages.trailers().await?;
+    Ok(Request::from_parts(metadata, extensions, message))
 }
 
 /// The requests of an uncompressed stream, for a method that a service answers without its generated server.

@@ -325,7 +325,7 @@ impl Lane {
         let [decoded_key, decoded_value] =
             [Part::Key, Part::Value].map(|part| decoded(part).map(registry::on_the_wire));
         // A copy, so that one small match does not keep a whole fetch in memory.
-        let copy = decode::copied(header, record);
+        let copy = decode::copied(self.name.partition, header, record);
         let json_bytes =
             decoded_key.iter().chain(&decoded_value).map(|it| it.json.len() + it.problem.len());
         let topic = self.name.topic.to_string();

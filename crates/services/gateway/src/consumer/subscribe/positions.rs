@@ -14,7 +14,7 @@ use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
 use super::options::{Options, Reset};
-use crate::consumer::stream::is_about_leader;
+use crate::consumer::reader::is_about_leader;
 use crate::convert;
 use crate::convert::Name;
 use crate::groups::offsets;

@@ -1,17 +1,20 @@
 //! The public streams of a gateway in front of several brokers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use thalweg_gateway::GatewayOptions;
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::produce_stream_response::Result as Answer;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_routes::{NoCoordinators, RoutedOptions};
+use thalweg_routes::{NoCoordinators, ProduceCall, RoutedOptions};
+use thalweg_types::PartitionIndex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::edge::reading::{Read, orders};
 use crate::edge::rig::{from, gateway, values};
 use crate::nodes::PATIENCE;
 use crate::routed::cluster::{Cluster, numbered};
@@ -120,4 +123,37 @@ async fn a_start_offset_that_is_still_being_looked_up_delays_no_other_partition(
     assert_eq!(next().await, [("orders".to_owned(), 1)]);
     cluster.announce("late", Some(1));
     assert_eq!(next().await, [("late".to_owned(), 1)]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_waits_for_a_leader_without_limit_and_its_cursor_works_through_another_gateway() {
+    let cluster = Cluster::start(2).await;
+    let (feed, routed) = (cluster.feed.clone(), Arc::clone(&cluster.routed));
+    let options = GatewayOptions { leader_wait_max: Duration::ZERO, ..Default::default() };
+    let (_gateway, channel, _) =
+        gateway(&cluster.real.nodes, feed, routed, Arc::new(NoCoordinators), options).await;
+    let second = ProduceCall { partition: PartitionIndex(1), ..numbered("orders", 8) };
+    cluster.produce(numbered("orders", 7)).await.unwrap();
+    cluster.produce(second).await.unwrap();
+
+    cluster.announce("orders", None);
+    let mut export = Read::open(&channel, orders()).await;
+    let mut follower =
+        Read::open(&channel, consumer::ReadRequest { follow: true, ..orders() }).await;
+    assert_eq!(follower.next_records().await, ["18"], "the other partition does not wait");
+    let early = follower.cursor.clone();
+    cluster.elect("orders", 2).await;
+    cluster.announce("orders", Some(2));
+    assert_eq!(export.rest().await.unwrap(), ["07", "18"]);
+    assert_eq!(follower.next_records().await, ["07"]);
+
+    cluster.announce("orders", None);
+    cluster.elect("orders", 1).await;
+    cluster.announce("orders", Some(1));
+    cluster.produce(numbered("orders", 9)).await.unwrap();
+    assert_eq!(follower.next_records().await, ["09"]);
+
+    let request = consumer::ReadRequest { cursor: early, partitions: vec![0], ..orders() };
+    let mut elsewhere = Read::open(&cluster.real.channel, request).await;
+    assert_eq!(elsewhere.rest().await.unwrap(), ["07", "09"]);
 }

@@ -20,6 +20,7 @@ const NOTICE_BYTES_MAX: usize = 900;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Way {
+    Read,
     FetchStream,
     Batches,
     Subscribe,
@@ -125,7 +126,13 @@ impl Readers {
     fn ask(&mut self, group: &str, offsets: &[i64]) -> Response {
         let (topic, partitions) = (self.backlog.topic, self.backlog.at(offsets));
         let (group_id, topics) = (group.to_owned(), vec![topic.to_owned()]);
+        let cursor = partitions.iter().map(|it| format!("{}:{}", it.partition, it.offset));
+        let cursor = cursor.collect::<Vec<_>>().join(",");
         let call = match self.way {
+            Way::Read => {
+                let request = with!(c::ReadRequest { topic: topic.into(), cursor, follow: true });
+                self.client.unary("consumer.v1.Consumer/Read", &request)
+            }
             Way::FetchStream => fetch_stream(&mut self.client, partitions, c::FetchFormat::Records),
             Way::Batches => fetch_stream(&mut self.client, partitions, c::FetchFormat::Batches),
             Way::Subscribe | Way::PacedSubscribe => {
@@ -150,8 +157,7 @@ impl Readers {
             }
             Way::Events => return self.get("from=earliest", "text/event-stream"),
             Way::Pages => {
-                let from = partitions.iter().map(|it| format!("{}:{}", it.partition, it.offset));
-                let query = format!("limit=100000&from={}", from.collect::<Vec<_>>().join(","));
+                let query = format!("limit=100000&from={cursor}");
                 return self.get(&query, "application/x-ndjson");
             }
         };
@@ -183,6 +189,10 @@ impl Readers {
             Way::Take => call.read::<q::TakeResponse>()?.deliveries,
             _ => Vec::new(),
         };
+        let read = match self.way {
+            Way::Read => call.read::<c::ReadResponse>()?.records,
+            _ => Vec::new(),
+        };
         let partitions = match self.way {
             Way::FetchStream | Way::Batches => call.read::<c::FetchStreamResponse>()?.partitions,
             Way::Fetch => call.read::<c::FetchResponse>()?.partitions,
@@ -197,9 +207,12 @@ impl Readers {
             }
             _ => Vec::new(),
         };
+        assert!(
+            deliveries.iter().all(|it| it.record.iter().all(|own| own.partition == it.partition))
+        );
         let delivered = deliveries.iter().flat_map(|it| &it.record);
         let fetched = partitions.iter().inspect(|it| assert_eq!(it.error, None));
-        let all = delivered.chain(fetched.flat_map(|it| &it.records));
+        let all = delivered.chain(&read).chain(fetched.flat_map(|it| &it.records));
         let mut places: Vec<_> = all.map(|it| self.backlog.place_of(it.value())).collect();
         for batch in partitions.iter().flat_map(|it| &it.batches).flat_map(|it| Batches::new(it)) {
             let unpacked = records(batch.unwrap().1, &DecompressLimits::default()).unwrap();

@@ -44,7 +44,8 @@ const fn case(name: &'static str, way: Way, backlog: Backlog) -> Case {
     Case { name, way, backlog, has_quota: false, first_records: 0 }
 }
 
-const CASES: [Case; 11] = [
+const CASES: [Case; 12] = [
+    case("reads", Way::Read, Backlog::USUAL),
     case("streams", Way::FetchStream, Backlog::USUAL),
     Case { first_records: 1_200, ..case("once-fast", Way::FetchStream, Backlog::USUAL) },
     case("compressed", Way::FetchStream, PACKED),

@@ -32,6 +32,7 @@ struct Open {
     produce: Stream<producer::ProduceRequest, producer::ProduceStreamResponse>,
     fetch: Stream<consumer::FetchStreamRequest, consumer::FetchStreamResponse>,
     subscribe: Stream<consumer::SubscribeRequest, consumer::SubscribeResponse>,
+    read: Streaming<consumer::ReadResponse>,
     session: Session,
 }
 
@@ -150,11 +151,22 @@ impl Open {
         let mut subscribe = Stream::open(first, async |it| consumers.subscribe(it).await).await;
         while !matches!(subscribe.next().await.unwrap().message, Some(Told::Records(_))) {}
 
+        let start = consumer::OffsetSpec::Latest.into();
+        let request = consumer::ReadRequest {
+            topic: "topic".into(),
+            start,
+            follow: true,
+            ..Default::default()
+        };
+        let mut read =
+            consumers.read(signed("alice", PASSWORD, request)).await.unwrap().into_inner();
+        assert!(read.message().await.unwrap().is_some());
+
         let connection = stage.secure.log_in("alice", PASSWORD).await;
         let mut session = Session { connection, id: 0, epoch: 0 };
         assert_eq!(session.next().await, Some((ErrorCode::None, true)));
         assert_ne!(session.id, 0);
-        Self { produce, fetch, subscribe, session }
+        Self { produce, fetch, subscribe, read, session }
     }
 
     /// The errors of the next message of the three streams, when there is a new record and credit for it.
@@ -176,7 +188,10 @@ impl Open {
             assert_eq!(partition.records, []);
             Error::from_detail(partition.error.unwrap()).code
         });
-        [produced, fetched.unwrap_or_else(|code| code), self.subscribe.next().await.unwrap_err()]
+        let fetched = fetched.unwrap_or_else(|code| code);
+        let read = timeout(PATIENCE, self.read.message()).await.expect("the stream ends");
+        assert_eq!(Error::from(read.unwrap_err()).code, fetched, "Read ends as FetchStream fails");
+        [produced, fetched, self.subscribe.next().await.unwrap_err()]
     }
 }
 

@@ -163,6 +163,7 @@ fn consumers() -> Vec<Call> {
     let committed =
         with!(consumer::CommittedOffsetsRequest { group_id: GROUP.into(), partitions: named });
     vec![
+        call("Read", &[read], &with!(consumer::ReadRequest { topic: TOPIC.into() })),
         call("Fetch", &[read], &with!(consumer::FetchRequest { partitions })),
         call("FetchStream", &[read], &stream),
         call("Search", &[read], &with!(consumer::SearchRequest { ranges })),
