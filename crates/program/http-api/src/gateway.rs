@@ -11,6 +11,7 @@ use thalweg_login::HttpSession;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
+use thalweg_routes::TopicShape;
 use thalweg_rpc::stack::identify::refused;
 use thalweg_rpc::unsent::Outlet;
 use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX};
@@ -71,11 +72,10 @@ impl Gateway {
         Ok(self.parts.authorizer.check(&self.caller, right.on_cluster())?)
     }
 
-    /// The partition count of a topic on which the user has this permission. Other users do not learn whether it exists (S3).
-    pub(crate) fn partition_count(&self, right: Operation, topic: &str) -> Result<i32, Error> {
+    /// A topic on which the user has this permission. Other users do not learn whether it exists (S3).
+    pub(crate) fn topic(&self, right: Operation, topic: &str) -> Result<TopicShape, Error> {
         self.parts.authorizer.check(&self.caller, right.on_topic(topic))?;
-        let count = self.parts.feed.with_image(|image| Some(image.topic(topic)?.partitions.len()));
-        count.and_then(|count| i32::try_from(count).ok()).ok_or_else(|| {
+        TopicShape::of(&self.parts.feed, topic).ok_or_else(|| {
             let message = format!("there is no topic {topic}");
             Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied()
         })

@@ -6,11 +6,10 @@
 //! | which records are in its body? | `input.rs` |
 //! | what became of them? | `fates.rs` |
 //! | a POST as Confluent's REST Proxy takes it | `rest_proxy.rs` |
-//! | where does a GET begin, and what does it show? | `reading.rs`, `cursor.rs` |
+//! | where does a GET begin, and what does it show? | `reading.rs` |
 //! | a page of records | `read.rs` |
 //! | an event stream | `follow.rs` |
 
-mod cursor;
 mod encode;
 mod fates;
 pub(crate) mod follow;

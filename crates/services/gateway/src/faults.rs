@@ -21,7 +21,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Service as _, service_fn};
 
-use crate::streams::{PRODUCE_STREAM_PATH, STREAM_PATHS};
+use crate::streams::{FETCH_STREAM_PATH, PRODUCE_STREAM_PATH, READ_PATH, STREAM_PATHS};
 
 /// The faults of one call or stream.
 pub(crate) struct Injector {
@@ -63,7 +63,10 @@ pub(crate) fn is_applied(fault: Option<Fault>) -> bool {
 
 impl Injector {
     pub(crate) fn strike(&self) -> Option<Fault> {
-        self.faults.strike_grpc(&self.path, self.client_id.as_str())
+        let strike = |path: &str| self.faults.strike_grpc(path, self.client_id.as_str());
+        // Users' tests order the faults of an event stream under the name of FetchStream. Only requests over HTTP have the flag.
+        let is_event_stream = self.path == READ_PATH && self.close_flag.is_some();
+        strike(&self.path).or_else(|| is_event_stream.then(|| strike(FETCH_STREAM_PATH))?)
     }
 
     /// Holds a response back for as long as its fault says. Returns `Ok` if it may then be sent.

@@ -1,9 +1,10 @@
 //! Serves GET as server-sent events. Each record is one event, whose id is the cursor after that record.
 //!
+//! The records come from `Consumer/Read`, which also takes up added partitions and waits for leaders. Only a filter needs searches instead.
+//!
 //! The next records are asked for only when the connection has taken the last ones. So a reader that stops reading holds at most two messages.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::time::Duration;
 
@@ -12,25 +13,21 @@ use futures_util::{StreamExt as _, stream};
 use http::request::Parts as Head;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use thalweg_notation::StartAt;
-use thalweg_proto::consumer::v1::fetch_stream_request::Message;
-use thalweg_proto::consumer::v1::{
-    FetchStreamRequest, FetchStreamResponse, FetchStreamStart, FetchedPartition,
-};
+use thalweg_proto::consumer::v1::{ReadRequest, ReadResponse, Record};
+use thalweg_routes::Cursor;
 use thalweg_rpc::Error;
 use thalweg_rpc::slices::{self, Messages};
 use thalweg_types::ErrorCode;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::timeout;
 
-use super::cursor::Cursor;
-use super::reading::{self, Reading, Start};
+use super::reading::{Reading, Start};
 use crate::media;
 use crate::problem::{self, Problem};
 use crate::query::Query;
 use crate::sending;
 use crate::server::Call;
 
-const FETCH_STREAM_PATH: &str = "/thalweg.consumer.v1.Consumer/FetchStream";
+const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
 
 const LAST_ID_HEADER: &str = "last-event-id";
 
@@ -46,14 +43,11 @@ const HEADERS: [(HeaderName, &str); 2] = [
 /// A browser connects again after so many milliseconds.
 const RETRY: &str = "retry: 1000\n";
 
-/// How often a stream looks for new partitions, and sends a comment by which both ends notice a dead connection.
-const LOOK_PAUSE: Duration = Duration::from_secs(5);
+/// How often an idle stream sends a comment, by which both ends notice a dead connection.
+const COMMENT_PAUSE: Duration = Duration::from_secs(5);
 
 const MESSAGE_BYTES: u32 = 128 << 10;
 const MATCHES_MAX: usize = 1_000;
-
-/// Only an idle stream waits so long, and it costs nothing meanwhile.
-const FETCH_WAIT_MS: u32 = 30_000;
 
 /// With more partitions the cursor would be longer than most records, so only the last event of each message has it.
 const PARTITIONS_IN_EVERY_ID_MAX: usize = 64;
@@ -61,10 +55,7 @@ const PARTITIONS_IN_EVERY_ID_MAX: usize = 64;
 struct Follower {
     reading: Reading,
     /// `None` with a filter, which needs searches instead.
-    messages: Option<Messages<FetchStreamResponse>>,
-    look_at: Instant,
-    /// Finds where new partitions begin. Their leaders may take a while, and the others' records do not wait for that.
-    looking: JoinSet<Result<BTreeMap<i32, i64>, Error>>,
+    responses: Option<Messages<ReadResponse>>,
 }
 
 /// The request's headers, with the token from its URL as the authorization header.
@@ -88,7 +79,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     if let Some(id) = call.heed.header(LAST_ID_HEADER).filter(|id| !id.is_empty()) {
         let problem =
             || Problem::input("Last-Event-ID is not an id of this stream, such as 0:17,1:5");
-        from = Start::Cursor(Cursor::parse(id).ok_or_else(problem)?);
+        from = Start::Cursor(Cursor::parse(id)?.ok_or_else(problem)?);
     }
     let mut reading = Reading::begin(call.gateway, topic, from, query).await?;
     // An out-of-range position or an invalid filter must fail with a status, or a browser would reconnect endlessly.
@@ -98,8 +89,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     };
     // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
     let greeting = format!("{RETRY}id: {}\n\n", reading.cursor).into_bytes();
-    let (messages, look_at) = (subscribe(&reading).await?, Instant::now() + LOOK_PAUSE);
-    let follower = Follower { reading, messages, look_at, looking: JoinSet::new() };
+    let follower = Follower { responses: read(&reading).await?, reading };
     let events = stream::unfold(Some(Box::new(follower)), async |follower| {
         let (mut follower, mut out) = (follower?, Vec::new());
         match follower.next(&mut out).await {
@@ -128,92 +118,77 @@ fn failure(error: &Error) -> String {
     format!("event: failure\ndata: {}\n\n", problem::summary(error))
 }
 
-async fn subscribe(reading: &Reading) -> Result<Option<Messages<FetchStreamResponse>>, Error> {
+async fn read(reading: &Reading) -> Result<Option<Messages<ReadResponse>>, Error> {
     if reading.filter.is_some() {
         return Ok(None);
     }
-    let start = FetchStreamStart {
-        partitions: reading.positions(MESSAGE_BYTES),
-        max_wait_ms: FETCH_WAIT_MS,
-        max_bytes: MESSAGE_BYTES,
+    let request = ReadRequest {
+        topic: reading.topic.clone(),
+        cursor: reading.cursor.to_compact(),
+        follow: true,
         isolation_level: reading.isolation.into(),
-        ..FetchStreamStart::default()
+        partitions: reading.partitions.iter().copied().collect(),
+        max_bytes: MESSAGE_BYTES,
+        ..ReadRequest::default()
     };
     // The generated client would keep a buffer of the largest message's size.
-    let request = FetchStreamRequest { message: Some(Message::Start(start)) };
-    Ok(Some(slices::call(reading.gateway.clone(), FETCH_STREAM_PATH, &request).await?))
+    Ok(Some(slices::call(reading.gateway.clone(), READ_PATH, &request).await?))
 }
 
 impl Follower {
     /// Waits for something to send. Returns false at the end of the stream.
     async fn next(&mut self, out: &mut Vec<u8>) -> Result<bool, Error> {
-        if Instant::now() >= self.look_at {
-            self.look_at = Instant::now() + LOOK_PAUSE;
-            let new = self.reading.new_partitions()?;
-            if !new.is_empty() && self.looking.is_empty() {
-                let reading = self.reading.clone();
-                self.looking.spawn(async move { reading.find(&new, StartAt::Earliest).await });
+        match &mut self.responses {
+            Some(responses) => {
+                if let Ok(response) = timeout(COMMENT_PAUSE, responses.next()).await {
+                    let Some(ReadResponse { records, cursor }) = response? else {
+                        return Ok(false);
+                    };
+                    let after = Cursor::parse(&cursor)?.ok_or(ErrorCode::UnknownServerError)?;
+                    self.write(&Vec::from_iter(&records), after, out).await?;
+                }
+            }
+            None => {
+                // A partition that the cursor lacks was added after it, so all its records are new.
+                self.reading.fill_cursor(StartAt::Earliest).await?;
+                let found = self.reading.search(MATCHES_MAX, COMMENT_PAUSE).await?;
+                let mut after = self.reading.cursor.clone();
+                after.offsets.extend(found.iter().map(|one| (one.partition, one.next_offset)));
+                let records: Vec<_> = found.iter().flat_map(|one| &one.records).collect();
+                self.write(&records, after, out).await?;
             }
         }
-        let records = async {
-            match &mut self.messages {
-                Some(messages) => tokio::select! {
-                    biased;
-                    message = messages.next() => Ok(message?.map(|message| message.partitions)),
-                    () = sleep_until(self.look_at) => Ok(Some(Vec::new())),
-                },
-                None => self.reading.search(MATCHES_MAX, LOOK_PAUSE).await.map(Some),
-            }
-        };
-        let partitions = tokio::select! {
-            biased;
-            Some(starts) = self.looking.join_next() => {
-                self.reading.cursor.0.extend(starts.or(Err(ErrorCode::UnknownServerError))??);
-                self.messages = subscribe(&self.reading).await?;
-                Vec::new()
-            }
-            partitions = records => match partitions? {
-                Some(partitions) => partitions,
-                None => return Ok(false),
-            },
-        };
-        self.write(&partitions, out).await?;
         if out.is_empty() {
             out.extend(b":\n\n");
         }
         Ok(true)
     }
 
+    /// `after` is the cursor after these records, and after any offsets that have none to show.
     async fn write(
         &mut self,
-        partitions: &[FetchedPartition],
+        records: &[&Record],
+        after: Cursor,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
         let reading = &mut self.reading;
-        let decoded = reading.decode(partitions).await?;
-        let has_every_id = reading.cursor.0.len() <= PARTITIONS_IN_EVERY_ID_MAX;
+        let decoded = reading.decode(records).await?;
+        let has_every_id = after.offsets.len() <= PARTITIONS_IN_EVERY_ID_MAX;
         // Memory takes every byte.
         let write_id = |out: &mut Vec<u8>, cursor: &Cursor| drop(writeln!(out, "id: {cursor}"));
-        let mut is_id_owed = !has_every_id && !partitions.is_empty();
-        for (fetched, decoded) in
-            partitions.iter().zip(&decoded).filter(|(it, _)| it.error.is_none())
-        {
-            for (place, record) in fetched.records.iter().enumerate() {
-                reading.cursor.0.insert(fetched.partition, record.offset.saturating_add(1));
-                if has_every_id {
-                    write_id(out, &reading.cursor);
-                }
-                out.extend(b"data: ");
-                reading.write(out, fetched.partition, record, decoded.get(place));
-                out.extend(b"\n\n");
+        for (place, record) in records.iter().enumerate() {
+            if has_every_id {
+                reading.cursor.offsets.insert(record.partition, record.offset.saturating_add(1));
+                write_id(out, &reading.cursor);
             }
-            let told = reading.cursor.0.insert(fetched.partition, fetched.next_offset);
-            is_id_owed |= told != Some(fetched.next_offset);
+            out.extend(b"data: ");
+            reading.write(out, record, decoded.get(place));
+            out.extend(b"\n\n");
         }
-        if is_id_owed {
+        if std::mem::replace(&mut reading.cursor, after) != reading.cursor {
             write_id(out, &reading.cursor);
             out.push(b'\n');
         }
-        partitions.iter().try_for_each(reading::check)
+        Ok(())
     }
 }

@@ -106,19 +106,22 @@ impl Page {
             Some(_) => self.reading.search(self.room, wait).await?,
             None => self.reading.fetch(self.next_fetch(), FETCH_BYTES, wait).await?,
         };
-        let decoded = self.reading.decode(&fetched).await?;
+        let records: Vec<_> = fetched.iter().flat_map(|one| &one.records).collect();
+        let mut decoded = self.reading.decode(&records).await?.into_iter();
+        let decoded: Vec<Vec<_>> =
+            fetched.iter().map(|one| decoded.by_ref().take(one.records.len()).collect()).collect();
         self.take(&fetched, &decoded);
         let end = |one: &FetchedPartition| match self.reading.isolation {
             IsolationLevel::ReadCommitted => one.last_stable_offset,
             _ => one.high_watermark,
         };
-        let cursor = &self.reading.cursor.0;
+        let cursor = &self.reading.cursor.offsets;
         self.is_at_end = fetched.iter().all(|one| cursor.get(&one.partition) >= Some(&end(one)));
         Ok(())
     }
 
     fn next_fetch(&self) -> Vec<FetchPartition> {
-        let cursor = &self.reading.cursor.0;
+        let cursor = &self.reading.cursor.offsets;
         let share = (FETCH_BYTES / u32::try_from(cursor.len()).unwrap_or(u32::MAX).max(1))
             .max(PARTITION_BYTES_MIN);
         let mut asked = self.reading.positions(share);
@@ -136,11 +139,10 @@ impl Page {
             heads.extend(self.advance(fetched, index, 0));
         }
         while !self.is_full()
-            && let Some(Reverse((_, partition, index, place))) = heads.pop()
+            && let Some(Reverse((_, _, index, place))) = heads.pop()
         {
             self.reading.write(
                 &mut self.out,
-                partition,
                 &fetched[index].records[place],
                 decoded[index].get(place),
             );
@@ -159,7 +161,10 @@ impl Page {
     ) -> Option<Reverse<(i64, i32, usize, usize)>> {
         let FetchedPartition { partition, records, next_offset, .. } = &fetched[index];
         let next = records.get(place);
-        self.reading.cursor.0.insert(*partition, next.map_or(*next_offset, |record| record.offset));
+        self.reading
+            .cursor
+            .offsets
+            .insert(*partition, next.map_or(*next_offset, |record| record.offset));
         next.map(|record| Reverse((record.timestamp_ms, *partition, index, place)))
     }
 }

@@ -1,6 +1,6 @@
 //! The parts that pages and event streams share: the partitions, their start offsets, and how records are written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use thalweg_proto::consumer::v1::{
     Record, RecordFilter, SearchRange, SearchRequest,
 };
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
+use thalweg_routes::Cursor;
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, Offset};
 use tokio::time::timeout;
 
-use super::cursor::Cursor;
 use crate::gateway::Gateway;
 use crate::problem::Problem;
 use crate::query::{self, Query};
@@ -43,7 +43,6 @@ pub(super) enum Start {
     Cursor(Cursor),
 }
 
-#[derive(Clone)]
 pub(super) struct Reading {
     pub(super) gateway: Gateway,
     pub(super) topic: String,
@@ -54,7 +53,7 @@ pub(super) struct Reading {
     /// Only the records that match are shown.
     pub(super) filter: Option<RecordFilter>,
     /// Empty: all, also those that are added.
-    partitions: Vec<i32>,
+    pub(super) partitions: BTreeSet<i32>,
     pub(super) cursor: Cursor,
     /// The first reason why the filter had no result for a record.
     pub(super) undecided: Option<String>,
@@ -65,7 +64,7 @@ impl Start {
         let Some(text) = query.text("from")? else {
             return Ok(Self::Everywhere(StartAt::Earliest));
         };
-        if let Some(cursor) = Cursor::parse(&text) {
+        if let Some(cursor) = Cursor::parse(&text)? {
             return Ok(Self::Cursor(cursor));
         }
         // In a query, the `+` of a time zone stands for a space.
@@ -100,46 +99,28 @@ impl Reading {
             undecided: None,
         };
         query.finish()?;
-        match from {
-            Start::Cursor(mut cursor) => {
-                let named = &reading.partitions;
-                cursor.0.retain(|partition, _| named.is_empty() || named.contains(partition));
+        let start = match from {
+            Start::Everywhere(start) => start,
+            Start::Cursor(cursor) => {
                 reading.cursor = cursor;
-                let starts = reading.find(&reading.new_partitions()?, StartAt::Earliest).await?;
-                reading.cursor.0.extend(starts);
+                StartAt::Earliest
             }
-            Start::Everywhere(start) => {
-                let found = timeout(SEARCH_TIME_MAX, reading.find(&reading.wanted()?, start)).await;
-                reading.cursor.0 = found.map_err(|_| Error::timed_out(SEARCH_TIME_MAX))??;
-            }
-        }
+        };
+        let filled = timeout(SEARCH_TIME_MAX, reading.fill_cursor(start)).await;
+        filled.map_err(|_| Error::timed_out(SEARCH_TIME_MAX))??;
         Ok(reading)
     }
 
-    /// A partition that the cursor lacks was added after it, so all its records are new.
-    pub(super) fn new_partitions(&self) -> Result<Vec<i32>, Error> {
-        let mut new = self.wanted()?;
-        new.retain(|partition| !self.cursor.0.contains_key(partition));
-        Ok(new)
+    /// Checks the cursor against the topic, and adds the partitions that it lacks.
+    pub(super) async fn fill_cursor(&mut self, start: StartAt) -> Result<(), Error> {
+        let topic = self.gateway.topic(Read, &self.topic)?;
+        self.cursor.fit(&self.topic, topic, &self.partitions)?;
+        let starts = self.find(&self.cursor.missing(topic, &self.partitions), start).await?;
+        self.cursor.offsets.extend(starts);
+        Ok(())
     }
 
-    fn wanted(&self) -> Result<Vec<i32>, Error> {
-        let (topic, count) = (&self.topic, self.gateway.partition_count(Read, &self.topic)?);
-        match self.partitions.iter().find(|partition| !(0..count).contains(partition)) {
-            Some(absent) => {
-                let message = format!("topic {topic} has no partition {absent}: it has {count}");
-                Err(Error::new(ErrorCode::UnknownTopicOrPartition, message).not_applied())
-            }
-            None if self.partitions.is_empty() => Ok((0..count).collect()),
-            None => Ok(self.partitions.clone()),
-        }
-    }
-
-    pub(super) async fn find(
-        &self,
-        partitions: &[i32],
-        start: StartAt,
-    ) -> Result<BTreeMap<i32, i64>, Error> {
+    async fn find(&self, partitions: &[i32], start: StartAt) -> Result<BTreeMap<i32, i64>, Error> {
         if partitions.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -212,7 +193,11 @@ impl Reading {
     }
 
     pub(super) fn positions(&self, max_bytes: u32) -> Vec<FetchPartition> {
-        self.cursor.0.iter().map(|(at, offset)| self.position(*at, *offset, max_bytes)).collect()
+        self.cursor
+            .offsets
+            .iter()
+            .map(|(at, offset)| self.position(*at, *offset, max_bytes))
+            .collect()
     }
 
     /// Fails if any partition does: a reader must not take a part of the topic for all of it.
@@ -251,7 +236,7 @@ impl Reading {
             error: None,
         };
         let request = SearchRequest {
-            ranges: self.cursor.0.iter().map(range).collect(),
+            ranges: self.cursor.offsets.iter().map(range).collect(),
             filter: self.filter.clone(),
             max_records: u32::try_from(records_max).unwrap_or(u32::MAX),
             max_bytes: MATCHES_BYTES,
@@ -279,34 +264,26 @@ impl Reading {
     }
 
     /// One for each record, or none if that is not asked for.
-    pub(super) async fn decode(
-        &self,
-        fetched: &[FetchedPartition],
-    ) -> Result<Vec<Vec<DecodedRecord>>, Error> {
-        let records =
-            fetched.iter().filter(|_| self.decodes).flat_map(|one| one.records.iter().cloned());
-        let request =
-            DecodeRecordsRequest { records: records.collect(), topic: self.topic.clone() };
-        let mut decoded = if request.records.is_empty() {
-            Vec::new().into_iter()
-        } else {
-            self.gateway.registry().decode_records(request).await?.into_inner().records.into_iter()
-        };
-        Ok(fetched.iter().map(|one| decoded.by_ref().take(one.records.len()).collect()).collect())
+    pub(super) async fn decode(&self, records: &[&Record]) -> Result<Vec<DecodedRecord>, Error> {
+        if !self.decodes || records.is_empty() {
+            return Ok(Vec::new());
+        }
+        let records = records.iter().copied().cloned().collect();
+        let request = DecodeRecordsRequest { records, topic: self.topic.clone() };
+        Ok(self.gateway.registry().decode_records(request).await?.into_inner().records)
     }
 
     /// Appends the record as one line of JSON, without the line's end.
     pub(super) fn write(
         &self,
         out: &mut Vec<u8>,
-        partition: i32,
         record: &Record,
         decoded: Option<&DecodedRecord>,
     ) {
         let headers = record.headers.iter().map(|it| (it.key.as_bytes(), it.value.as_deref()));
         let written = Written {
             topic: &self.topic,
-            partition,
+            partition: record.partition,
             offset: record.offset,
             timestamp_ms: record.timestamp_ms,
             key: record.key.as_deref(),
@@ -319,7 +296,7 @@ impl Reading {
     }
 }
 
-pub(super) fn check(fetched: &FetchedPartition) -> Result<(), Error> {
+fn check(fetched: &FetchedPartition) -> Result<(), Error> {
     let Some(error) = fetched.error.clone().map(Error::from_detail) else { return Ok(()) };
     Err(Error { message: format!("partition {}: {}", fetched.partition, error.message), ..error })
 }

@@ -126,7 +126,7 @@ fn checked_partition_count(
     if is_one_call && request.create_topic {
         return Ok(None);
     }
-    let (topic, count) = (&request.topic, gateway.partition_count(Write, &request.topic)?);
+    let (topic, count) = (&request.topic, gateway.topic(Write, &request.topic)?.partition_count);
     match partitions.iter().flatten().find(|own| !(0..count).contains(own)) {
         Some(absent) => {
             let message = format!("topic {topic} has no partition {absent}: it has {count}");

@@ -10,7 +10,7 @@ use thalweg_testkit::documents::{Shell, script};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
 use thalweg_testkit::{
-    Client, Cluster, Library, Running, Server, Shape, browser, cluster, finish, syslog_ng,
+    Client, Cluster, Grpcurl, Library, Running, Server, Shape, browser, cluster, finish, syslog_ng,
 };
 
 const FEW_PARTITIONS: [(&str, &str); 2] =
@@ -180,4 +180,37 @@ fn a_page_follows_a_topic_with_a_login_as_the_guide_says() {
     page.args([ADMIN, ADMIN_PASSWORD, &Issuer(1).token("carol", &json!({}))]);
     drop(site);
     finish(page.arg(script("docs/guides/http.md", "login")), b"").expect_success();
+}
+
+#[test]
+fn it_and_the_grpc_call_read_take_each_others_cursors() {
+    let test = "http_api::cursors";
+    let Some(server) = Server::start_with(test, &FEW_PARTITIONS) else { return };
+    let Some(grpcurl) = Grpcurl::find(server.grpc(), test) else { return };
+    let curl = |topic: &str, query: &str, arguments: &[&str]| -> Value {
+        let url = format!("http://{}/v1/topics/{topic}/records?{query}", server.http());
+        let mut command = Command::new("curl");
+        command.args(["-sS", "-H", "Content-Type: text/plain", &url]).args(arguments);
+        serde_json::from_str(&finish(&mut command, b"").expect_success()).unwrap()
+    };
+    let read = |request: Value| -> Value {
+        let printed = grpcurl.try_call("thalweg.consumer.v1.Consumer/Read", &request);
+        let printed = printed.expect_success();
+        serde_json::Deserializer::from_str(&printed).into_iter().last().unwrap().unwrap()
+    };
+    curl("other", "create_topic=true", &["-d", "a"]);
+    curl("orders", "create_topic=true", &["-d", "a"]);
+    let next = curl("orders", "", &[])["next"].clone();
+    let cursor = read(json!({ "topic": "orders" }))["cursor"].as_str().unwrap().to_owned();
+    curl("orders", "", &["-d", "b"]);
+
+    let records = &read(json!({ "topic": "orders", "cursor": next }))["records"];
+    assert_eq!(records[0]["value"], Grpcurl::encode_bytes(b"b"));
+    assert_eq!(curl("orders", &format!("from={cursor}"), &[])["records"][0]["value"], "b");
+    for (topic, cursor, reason) in
+        [("other", &*cursor, "another topic"), ("orders", &cursor[..20], "damaged")]
+    {
+        let refusal = curl(topic, &format!("from={cursor}"), &[]);
+        assert!(refusal["message"].as_str().unwrap().contains(reason), "{refusal}");
+    }
 }

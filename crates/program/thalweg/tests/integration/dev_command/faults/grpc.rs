@@ -145,4 +145,9 @@ fn a_request_over_http_gets_the_fault_of_its_method_and_the_console_gets_none() 
         dev.order_once(call, "error");
         assert_eq!([page, path, path].map(|it| curl(&url(it), &[]).0), [200, 503, 200], "{call}");
     }
+    for call in ["Consumer/Read", "Consumer/FetchStream"] {
+        dev.order_once(call, "error");
+        let events = ["-H", "Accept: text/event-stream"];
+        assert_eq!(curl(&url("/v1/topics/t/records"), &events).0, 503, "{call}");
+    }
 }
