@@ -21,6 +21,7 @@ mod session;
 mod slots;
 #[cfg(test)]
 mod tests;
+mod unfinished;
 
 use std::sync::Arc;
 

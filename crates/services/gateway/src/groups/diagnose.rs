@@ -11,7 +11,9 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::{CallContext, Error};
 use tokio::time::{Instant, sleep_until};
 
+use super::offsets::{self, UNFINISHED_NOTE};
 use super::{describe, lag};
+use crate::convert::Name;
 use crate::shared::Shared;
 
 /// Pause between two samples of the members.
@@ -29,6 +31,8 @@ struct Watched {
     /// The number of rebalances that began.
     changes: u32,
     time: Duration,
+    /// At the end: the committed offsets that were noted as those of unfinished records.
+    unfinished: BTreeMap<Name, i64>,
 }
 
 pub(crate) async fn diagnose(
@@ -51,6 +55,9 @@ pub(crate) async fn diagnose(
     }
     watched.last = lag::lag_with_holders(shared, group, true, context).await?;
     (watched.time, watched.changes) = (start.elapsed(), changes.count);
+    if watched.last.r#type() != proto::GroupType::Share {
+        watched.unfinished = unfinished(shared, group, context).await?;
+    }
     let diagnoses = rules::judge(&watched);
     Ok(proto::DiagnoseGroupResponse {
         diagnoses,
@@ -59,6 +66,19 @@ pub(crate) async fn diagnose(
         watched_ms: u32::try_from(watched.time.as_millis()).unwrap_or(u32::MAX),
         lag: Some(watched.last),
     })
+}
+
+async fn unfinished(
+    shared: &Shared,
+    group: &str,
+    context: &CallContext,
+) -> Result<BTreeMap<Name, i64>, Error> {
+    let committed = offsets::committed(shared, group, None, false, context).await?;
+    let noted = committed.into_iter().filter_map(|(name, kept)| {
+        let position = kept.ok()??;
+        (position.metadata == UNFINISHED_NOTE).then_some((name, position.offset))
+    });
+    Ok(noted.collect())
 }
 
 fn is_unsettled(group: &proto::GroupDescription) -> bool {

@@ -34,6 +34,9 @@ pub(crate) struct Member {
     pub(crate) instance_id: Option<String>,
 }
 
+/// The metadata of a committed offset whose record a subscriber has left unfinished for a whole commit interval.
+pub(crate) const UNFINISHED_NOTE: &str = "thalweg: unfinished";
+
 /// A position to keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Position {

@@ -6,6 +6,7 @@ mod cluster;
 mod configs;
 mod faults;
 mod fetching;
+mod finishing;
 mod groups;
 mod numbered;
 mod producing;

@@ -62,6 +62,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
             Some(Told::Missing(missing)) => {
                 eprintln!("thalweg: waiting for topic {}", missing.topics.join(", "));
             }
+            Some(Told::Warning(warning)) => eprintln!("thalweg: {}", warning.message),
             Some(Told::Revoking(_)) | None => {}
         }
     }

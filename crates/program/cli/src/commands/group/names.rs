@@ -38,6 +38,7 @@ pub(super) fn diagnosis(kind: proto::DiagnosisKind) -> &'static str {
         Kind::AsManyMembersAsPartitions => "as-many-members-as-partitions",
         Kind::IdleMember => "idle-member",
         Kind::StuckMember => "stuck-member",
+        Kind::UnfinishedRecord => "unfinished-record",
         Kind::HotPartition => "hot-partition",
         Kind::RebalanceStorm => "rebalance-storm",
         Kind::UnreadPartition => "unread-partition",

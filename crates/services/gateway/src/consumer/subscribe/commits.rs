@@ -66,7 +66,7 @@ impl Commit {
         let mut told = Vec::new();
         for (name, result) in results {
             if let (Ok(()), Some(position)) = (&result, self.positions.get(&name)) {
-                slots.committed(&name, position.offset);
+                slots.committed(&name, position);
             }
             let is_news = result.as_ref().is_err_and(|error| !passes(error));
             if self.asked_count > 0 || is_news {

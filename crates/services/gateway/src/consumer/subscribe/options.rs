@@ -21,6 +21,9 @@ use crate::convert;
 use crate::decode::Form;
 use crate::groups::group_id;
 
+/// Most unacknowledged records that a paced client may have.
+pub(super) const PACED_RECORDS_MAX: usize = 10_000;
+
 const TOPICS_MAX: usize = 1_000;
 /// Longest pattern, assignor, client, instance and member id.
 const TEXT_BYTES_MAX: usize = 4_096;
@@ -75,6 +78,8 @@ pub(super) struct Options {
     /// The client commits its offsets itself, in transactions.
     pub(super) transactional_commits: bool,
     pub(super) is_paced: bool,
+    /// A paced client may always hold so many records.
+    pub(super) concurrency: usize,
     pub(super) commit_interval: Duration,
     pub(super) revocation_wait: Duration,
     pub(super) idle_wait: Duration,
@@ -103,6 +108,11 @@ impl Options {
         if start.paced && form != Form::Records {
             return Err(Error::invalid_request("paced requires FETCH_FORMAT_RECORDS"));
         }
+        if start.concurrency > 0 && !start.paced {
+            return Err(Error::invalid_request("concurrency requires paced"));
+        }
+        let concurrency =
+            convert::at_most("concurrency", start.concurrency as usize, PACED_RECORDS_MAX)?;
         let idle_wait = ms("idle_wait_ms", start.idle_wait_ms, IDLE_WAIT_MS)?;
         let revocation_wait = match start.revocation_wait_ms {
             // A paced client holds so little that only one slow record can take long.
@@ -123,6 +133,7 @@ impl Options {
             max_bytes: max_bytes as usize,
             form,
             is_paced: start.paced,
+            concurrency,
             transactional_commits: start.transactional_commits,
             commit_interval: ms(
                 "commit_interval_ms",
@@ -132,6 +143,12 @@ impl Options {
             revocation_wait,
             idle_wait,
         })
+    }
+
+    /// The topic of a stream that can never have another.
+    pub(super) fn only_topic(&self) -> Option<&str> {
+        let (first, others) = self.topics.split_first()?;
+        (self.regex.is_empty() && others.iter().all(|other| other == first)).then_some(first)
     }
 
     /// Topics that match the pattern are checked when they are assigned.

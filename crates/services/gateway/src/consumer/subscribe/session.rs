@@ -1,5 +1,6 @@
 //! The main loop of a Subscribe stream: handles client messages and membership changes, fetches and sends records, and commits offsets.
 
+mod acknowledging;
 mod committing;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,7 +24,7 @@ use super::Messages;
 use super::commits::Commit;
 use super::holding::Holding;
 use super::membership::{Change, Membership};
-use super::options::Options;
+use super::options::{Options, PACED_RECORDS_MAX};
 use super::positions::{Found, Search};
 use super::slots::Slots;
 use crate::consumer::credit::Credit;
@@ -38,6 +39,7 @@ use crate::drain::Draining;
 use crate::pace::Pace;
 use crate::shared::{Shared, stopping_error};
 use crate::streams::Leased;
+use acknowledging::Patience;
 use committing::Revocation;
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
@@ -48,9 +50,6 @@ const FETCH_WAIT: Duration = Duration::from_secs(30);
 const FETCH_PAUSE: Duration = Duration::from_millis(100);
 /// How often records that may not be sent yet ([`Holding`]) are tried again.
 const DOUBT_PAUSE: Duration = Duration::from_millis(10);
-
-/// Most unacknowledged records that a paced client may have.
-const PACED_RECORDS_MAX: usize = 10_000;
 
 /// Most notices queued for a client. A client that leaves this many is not reading at all.
 const NOTICES_MAX: usize = 256;
@@ -89,6 +88,7 @@ pub(super) struct Session {
     asked_count: usize,
     /// When the client was last heard from, or when it began to owe an acknowledgement, whichever is later.
     heard_at: Instant,
+    patience: Patience,
 }
 
 impl Session {
@@ -128,6 +128,7 @@ impl Session {
             commit: None,
             asked_count: 0,
             heard_at: now,
+            patience: Patience::default(),
         }
     }
 
@@ -205,9 +206,10 @@ impl Session {
         match &self.pace {
             _ if self.ending.is_some() => 0,
             Some(pace) => {
-                pace.held_max().min(PACED_RECORDS_MAX).saturating_sub(self.slots.held_count())
+                let held_max = pace.held_max().max(self.options.concurrency);
+                held_max.min(PACED_RECORDS_MAX).saturating_sub(self.slots.held_count())
             }
-            None => usize::MAX,
+            None => self.slots.room(),
         }
     }
 
@@ -227,14 +229,7 @@ impl Session {
             self.tell_missing()?;
             self.begin_commit();
         }
-        if self.slots.is_waiting() && now >= self.heard_at + self.options.idle_wait {
-            let message = format!(
-                "the client has unacknowledged records and sent nothing for {} ms (idle_wait_ms)",
-                self.options.idle_wait.as_millis()
-            );
-            return Err(Error::new(ErrorCode::RequestTimedOut, message).not_applied());
-        }
-        Ok(())
+        self.miss_acknowledgements(now)
     }
 
     fn wake_at(&self, is_in_doubt: bool, waived_at: Option<Instant>) -> Instant {
@@ -246,6 +241,7 @@ impl Session {
             is_in_doubt.then(|| Instant::now() + DOUBT_PAUSE),
             self.revocation.as_ref().and_then(Revocation::acknowledgements_until),
             self.slots.is_waiting().then_some(idle_at),
+            self.patience.until(),
             (self.fetch_at > Instant::now()).then_some(self.fetch_at),
         ];
         wakes.into_iter().flatten().min().unwrap_or_else(|| Instant::now() + FETCH_WAIT)
@@ -258,6 +254,7 @@ impl Session {
         match request.message {
             Some(Asked::CreditBytes(bytes)) if bytes > 0 => self.credit.grant(bytes),
             Some(Asked::Ack(positions)) => self.acknowledge(positions),
+            Some(Asked::Done(records)) => self.finish(records),
             Some(Asked::Drain(proto::Drain {})) => {
                 self.ending = Some(Ok(()));
                 Ok(())
@@ -285,17 +282,6 @@ impl Session {
             Some(Asked::Start(_)) => Err(Error::invalid_request("start can be sent only once")),
             None => Err(Error::invalid_request("the request message is empty")),
         }
-    }
-
-    fn acknowledge(&mut self, positions: proto::PartitionPositions) -> Result<(), Error> {
-        let held = self.pace.as_ref().map_or(0, |_| self.slots.held_count());
-        for (name, offset) in named_positions(positions)? {
-            self.slots.acknowledge(&name, offset)?;
-        }
-        if let Some(pace) = &mut self.pace {
-            pace.finish(held - self.slots.held_count());
-        }
-        Ok(())
     }
 
     fn pause(&mut self, refs: proto::PartitionRefs, is_paused: bool) -> Result<(), Error> {
@@ -524,6 +510,7 @@ impl Session {
             .try_for_each(|hand| reading::check(rights, &hand.partition.topic))?;
         let mut pieces = Vec::new();
         let (mut used_bytes, mut room) = (0, self.room());
+        let has_room_to_list = self.slots.has_room_to_list();
         if !self.slots.is_waiting() {
             self.heard_at = Instant::now();
         }
@@ -539,14 +526,13 @@ impl Session {
             if used_bytes > 0 && hand.next_bytes().await > max_bytes - used_bytes {
                 break;
             }
-            let piece = hand.answer(max_bytes - used_bytes, room).await;
+            let piece =
+                hand.answer(max_bytes - used_bytes, room.min(self.slots.room_in(&name))).await;
             if let Some(error) = piece.answer.error {
                 return Err(Error::from_detail(error));
             }
             self.slots.sent(&name, piece.records_end, Offset(piece.answer.next_offset));
-            if self.pace.is_some() {
-                self.slots.hold(&name, piece.offsets.iter().copied());
-            }
+            self.slots.hold(&name, &piece.offsets, has_room_to_list);
             (used_bytes, room) = (used_bytes + piece.bytes, room - piece.offsets.len());
             if hand.is_empty() {
                 self.hands.list.pop_front();

@@ -8,14 +8,18 @@
 //! The offsets keep this order; a seek moves all but the committed one. Only acknowledged offsets are committed. The gap after the last
 //! record sent (transaction markers, aborted records, records removed by compaction) counts as acknowledged together with that record.
 
-use std::collections::{BTreeMap, VecDeque};
+mod by_record;
+
+use std::collections::BTreeMap;
 
 use thalweg_rpc::Error;
 use thalweg_types::Offset;
 
 use super::positions::Found;
+use super::unfinished::Unfinished;
 use crate::convert::Name;
-use crate::groups::offsets::Position;
+use crate::groups::offsets::{Position, UNFINISHED_NOTE};
+use by_record::Style;
 
 /// One partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,8 +31,19 @@ struct Slot {
     next: i64,
     /// The last committed offset. `None` while a start at the log's end is uncommitted. Reading waits, as a successor would start later.
     committed: Option<i64>,
-    /// The offsets of the records that wait for their acknowledgement, if they are counted.
-    held: VecDeque<i64>,
+    /// Whether that commit had the [`UNFINISHED_NOTE`].
+    is_noted: bool,
+    /// Empty if the client gets batches.
+    unfinished: Unfinished,
+    /// The records from here on were sent without being listed as unfinished.
+    unlisted_from: Option<i64>,
+    /// The first unfinished record when the last commit began.
+    first_at_commit: Option<i64>,
+    /// The same, if it was also the first at the commit before.
+    stuck: Option<i64>,
+    last_ack: Option<i64>,
+    /// Too many records were sent after the first unfinished one.
+    is_full: bool,
     is_paused: bool,
     is_revoking: bool,
 }
@@ -39,6 +54,10 @@ pub(super) struct Slots {
     slots: BTreeMap<Name, Slot>,
     /// The highest offset ever sent of each partition, even before a seek or in an earlier assignment. Late acknowledgements may reach it.
     furthest: BTreeMap<Name, i64>,
+    style: Style,
+    /// An `ack` has covered the last record sent. A client whose `ack`s are one short can never do that.
+    has_acked_all: bool,
+    has_reopened: bool,
 }
 
 impl Slot {
@@ -48,14 +67,20 @@ impl Slot {
             sent: offset,
             next: offset,
             committed: Some(offset),
-            held: VecDeque::new(),
+            is_noted: false,
+            unfinished: Unfinished::default(),
+            unlisted_from: None,
+            first_at_commit: None,
+            stuck: None,
+            last_ack: None,
+            is_full: false,
             is_paused: false,
             is_revoking: false,
         }
     }
 
     fn is_read(&self) -> bool {
-        !self.is_paused && !self.is_revoking && self.committed.is_some()
+        !self.is_paused && !self.is_full && !self.is_revoking && self.committed.is_some()
     }
 
     /// Something was sent and not acknowledged.
@@ -64,12 +89,22 @@ impl Slot {
     }
 
     fn move_to(&mut self, offset: i64) {
-        (self.acknowledged, self.sent, self.next) = (offset, offset, offset);
-        self.held.clear();
+        let Self { committed, is_noted, is_paused, is_revoking, .. } = *self;
+        *self = Self { committed, is_noted, is_paused, is_revoking, ..Self::at(offset) };
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.stuck == Some(self.acknowledged)
+    }
+
+    fn position(&self) -> Position {
+        let note = if self.is_stuck() { UNFINISHED_NOTE } else { "" };
+        Position { metadata: note.to_owned(), ..Position::at(self.acknowledged) }
     }
 
     fn settle(&mut self) {
         if !self.is_waiting() {
+            self.unlisted_from = None;
             self.acknowledged = self.acknowledged.max(self.next);
         }
     }
@@ -117,19 +152,14 @@ impl Slots {
         }
     }
 
-    /// Counts these records until they are acknowledged. Subtracting offsets would give a wrong count, because offsets can have gaps.
-    pub(super) fn hold(&mut self, name: &Name, offsets: impl Iterator<Item = i64>) {
-        if let Some(slot) = self.slots.get_mut(name) {
-            slot.held.extend(offsets);
-        }
-    }
-
+    /// The number of unfinished records. Subtracting offsets would give a wrong count, because offsets can have gaps.
     pub(super) fn held_count(&self) -> usize {
-        self.slots.values().map(|slot| slot.held.len()).sum()
+        self.slots.values().map(|slot| slot.unfinished.count()).sum()
     }
 
     /// Applies an acknowledgement. Ignores it for a lost partition or records sent before a seek. Fails for records that were never sent.
     pub(super) fn acknowledge(&mut self, name: &Name, next: i64) -> Result<(), Error> {
+        self.assume_cumulative();
         let Some(slot) = self.slots.get_mut(name) else { return Ok(()) };
         let furthest = self.furthest.get(name).map_or(slot.next, |sent| slot.next.max(*sent));
         if next > furthest {
@@ -142,10 +172,26 @@ impl Slots {
         if next > slot.next {
             return Ok(());
         }
-        slot.acknowledged = slot.acknowledged.max(next);
-        slot.held.drain(..slot.held.partition_point(|offset| *offset < next));
+        self.has_acked_all |= slot.is_waiting() && next >= slot.sent;
+        (slot.acknowledged, slot.last_ack) = (slot.acknowledged.max(next), Some(next));
+        slot.unfinished.remove_before(next);
         slot.settle();
+        if self.style == Style::ByRecord {
+            self.has_reopened |= slot.advance();
+        }
         Ok(())
+    }
+
+    /// Whether the client has yet to show that it knows which offset an `ack` takes.
+    pub(super) fn may_ack_short(&self) -> bool {
+        self.style == Style::Cumulative && !self.has_acked_all
+    }
+
+    /// A partition whose last `ack` named the last record that was sent, instead of the offset after it.
+    pub(super) fn short_ack(&self) -> Option<(&Name, i64)> {
+        let is_short = |slot: &Slot| slot.is_waiting() && slot.last_ack == Some(slot.sent - 1);
+        let (name, slot) = self.slots.iter().find(|(_, slot)| is_short(slot))?;
+        self.may_ack_short().then_some((name, slot.sent - 1))
     }
 
     pub(super) fn pause(&mut self, name: &Name, is_paused: bool) {
@@ -184,10 +230,19 @@ impl Slots {
         self.slots.values().any(Slot::is_waiting)
     }
 
+    /// One partition for which it does, with the offset up to which that is acknowledged.
+    pub(super) fn first_waiting(&self) -> Option<(&Name, i64)> {
+        let (name, slot) = self.slots.iter().find(|(_, slot)| slot.is_waiting())?;
+        Some((name, slot.acknowledged))
+    }
+
     /// The acknowledged positions that are not committed yet.
     pub(super) fn to_commit(&self) -> BTreeMap<Name, Position> {
-        let news = self.slots.iter().filter(|(_, slot)| slot.committed != Some(slot.acknowledged));
-        news.map(|(name, slot)| (name.clone(), Position::at(slot.acknowledged))).collect()
+        let is_new = |slot: &Slot| {
+            slot.committed != Some(slot.acknowledged) || slot.is_noted != slot.is_stuck()
+        };
+        let news = self.slots.iter().filter(|(_, slot)| is_new(slot));
+        news.map(|(name, slot)| (name.clone(), slot.position())).collect()
     }
 
     /// Whether a partition cannot be read until its starting position is committed.
@@ -201,9 +256,10 @@ impl Slots {
         held.map(|(name, slot)| (name.clone(), Position::at(slot.acknowledged))).collect()
     }
 
-    pub(super) fn committed(&mut self, name: &Name, offset: i64) {
+    pub(super) fn committed(&mut self, name: &Name, position: &Position) {
         if let Some(slot) = self.slots.get_mut(name) {
-            slot.committed = Some(offset);
+            slot.committed = Some(position.offset);
+            slot.is_noted = position.metadata == UNFINISHED_NOTE;
         }
     }
 }
@@ -212,7 +268,7 @@ impl Slots {
 mod tests {
     use super::*;
 
-    fn name(partition: i32) -> Name {
+    pub(super) fn name(partition: i32) -> Name {
         ("orders".to_owned(), partition)
     }
 
@@ -220,7 +276,7 @@ mod tests {
         Found { name: name(partition), offset, is_end: false }
     }
 
-    fn slots() -> Slots {
+    pub(super) fn slots() -> Slots {
         let mut slots = Slots::default();
         slots.place(&found(0, 10));
         slots.place(&found(1, 20));
@@ -234,7 +290,7 @@ mod tests {
         assert_eq!(slots.to_commit(), BTreeMap::new());
         slots.acknowledge(&name(0), 12).unwrap();
         assert_eq!(slots.to_commit(), BTreeMap::from([(name(0), Position::at(12))]));
-        slots.committed(&name(0), 12);
+        slots.committed(&name(0), &Position::at(12));
         assert_eq!(slots.to_commit(), BTreeMap::new());
         assert!(slots.is_waiting());
     }
@@ -272,8 +328,8 @@ mod tests {
         let ends = [(name(0), Position::at(40)), (name(2), Position::at(30))];
         assert_eq!(slots.to_commit(), BTreeMap::from(ends));
         assert!(slots.is_held_up());
-        slots.committed(&name(0), 40);
-        slots.committed(&name(2), 30);
+        slots.committed(&name(0), &Position::at(40));
+        slots.committed(&name(2), &Position::at(30));
         assert!(!slots.is_held_up());
         assert!(slots.wants(&name(0), Offset(40)) && slots.wants(&name(2), Offset(30)));
     }

@@ -5,6 +5,7 @@
 //! | no members | the group has lag but no members |
 //! | rebalance storm | the group rebalances repeatedly, or is rebalancing in most samples |
 //! | open transaction | records wait behind a last stable offset that has not moved |
+//! | unfinished record | a gRPC subscriber has not acknowledged the record at the committed offset, which has not moved |
 //! | stuck member | its partitions have lag, and it has committed nothing for longer than the usual commit interval |
 //! | hot partition | one partition has most of the lag |
 //! | unread partition | an unassigned partition has lag, or records were deleted before they were read |
@@ -13,6 +14,7 @@
 //! | idle member | a member has no partition |
 
 mod queues;
+mod records;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,11 +53,16 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     found.extend(storm(watched));
     found.extend(transactions::open_transaction(watched));
     let committed = committed(watched);
+    let held_up = records::held_up(watched);
+    found.extend(records::unfinished_record(&held_up, watched));
+    let held_up: BTreeSet<_> = held_up.iter().map(|row| (&row.topic, row.partition)).collect();
     let stuck = stuck_members(watched);
-    found.extend(stuck.iter().map(|member| stuck_member(member, committed, watched.time)));
-    // The lag of a stuck member's partitions does not show that a partition is hot.
+    found.extend(stuck.iter().map(|member| stuck_member(member, committed, watched)));
+    // The lag of a stuck member's partitions, or behind an unfinished record, does not show that a partition is hot.
     let stuck: BTreeSet<_> = stuck.iter().map(|member| member.member_id.as_str()).collect();
-    let is_of_stuck = |row: &proto::PartitionLag| stuck.contains(row.member_id.as_str());
+    let is_of_stuck = |row: &proto::PartitionLag| {
+        stuck.contains(row.member_id.as_str()) || held_up.contains(&(&row.topic, row.partition))
+    };
     let hot = hot_partition(last).filter(|hot| is_behind(hot, watched) && !is_of_stuck(hot));
     found.extend(hot.map(|hot| hot_diagnosis(hot, last)));
     found.extend(unread_partitions(last));
@@ -191,18 +198,25 @@ fn stuck_members(watched: &Watched) -> Vec<&proto::MemberLag> {
     watched.last.members.iter().filter(is_stuck).collect()
 }
 
-fn stuck_member(member: &proto::MemberLag, committed: i64, time: Duration) -> proto::Diagnosis {
+fn stuck_member(member: &proto::MemberLag, committed: i64, watched: &Watched) -> proto::Diagnosis {
+    let own = watched.last.partitions.iter().filter(|row| row.member_id == member.member_id);
+    let oldest = own.filter(|row| row.lag_records > Some(0)).max_by_key(|row| row.lag_ms);
+    let place = oldest.and_then(|row| {
+        let (topic, partition, offset) = (&row.topic, row.partition, row.committed_offset?);
+        Some(format!(" It has stopped at offset {offset} of {topic}-{partition}."))
+    });
     let others = match committed {
         0 => ", and neither has any other member".to_owned(),
         records => format!(", while the others committed {records} records"),
     };
     let finding = format!(
-        "{} has committed nothing in {}{others}. {} records are waiting in its {} partitions{}.",
+        "{} has committed nothing in {}{others}. {} records are waiting in its {} partitions{}.{}",
         name(member),
-        seconds(time),
+        seconds(watched.time),
         member.lag_records,
         member.partition_count,
         age(member.lag_ms),
+        place.unwrap_or_default(),
     );
     let told = told(
         Kind::StuckMember,

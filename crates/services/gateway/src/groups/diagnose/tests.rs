@@ -68,6 +68,7 @@ fn watched(rows: &[Row], members: &[&str]) -> Watched {
         unsettled_looks: 0,
         changes: 0,
         time: Duration::from_secs(12),
+        unfinished: BTreeMap::new(),
     }
 }
 
@@ -128,6 +129,20 @@ fn a_member_that_commits_nothing_while_others_do_is_stuck() {
     assert_eq!(found[0].kind(), Kind::StuckMember);
     assert_eq!(found[0].member_id, "a");
     assert!(found[0].finding.contains("others committed 380"), "{found:?}");
+    assert!(found[0].finding.contains("offset 100 of orders-0"), "{found:?}");
+}
+
+#[test]
+fn an_unfinished_record_is_named_although_its_member_commits_elsewhere() {
+    let rows = [row(0, "a", (100, 5_000), (100, 9_000)), row(1, "a", (100, 120), (480, 490))];
+    let noted = |partition, offset| Watched {
+        unfinished: BTreeMap::from([(("orders".to_owned(), partition), offset)]),
+        ..watched(&rows, &["a"])
+    };
+    assert_eq!(kinds(&noted(0, 100)), [Kind::UnfinishedRecord]);
+    let finding = rules::judge(&noted(0, 100)).remove(0).finding;
+    assert!(finding.contains("offset 100 of orders-0"), "{finding}");
+    assert!(!kinds(&noted(1, 480)).contains(&Kind::UnfinishedRecord), "this offset has moved");
 }
 
 #[test]

@@ -53,6 +53,7 @@ impl Session {
     /// Begins to commit the acknowledged offsets.
     pub(super) fn begin_commit(&mut self) {
         self.commit_at = Instant::now() + self.shared.ticks.stretch(self.options.commit_interval);
+        self.slots.note_stuck();
         let revocation = self.revocation.as_ref().filter(|it| it.is_committing);
         self.commit = Some(Commit {
             asked_count: std::mem::take(&mut self.asked_count),

@@ -9,6 +9,8 @@ use thalweg_proto::producer::v1::TransactionResult::{Abort, Commit};
 use tokio::time::timeout;
 
 use super::{begin, end, rig};
+use crate::edge::finishing::done;
+use crate::edge::reading::{Read, orders};
 use crate::edge::rig::{Rig, from, texts};
 use crate::edge::subscribing::{self, Member, committed, start};
 use proto::subscribe_response::Message as Told;
@@ -76,6 +78,31 @@ async fn acknowledging_the_last_record_commits_the_end_of_the_log() {
         member.ack(0, 1).await;
         assert_eq!(member.commit().await, []);
         assert_eq!(committed(&rig).await, [(0, Some(5))]);
+    }
+}
+
+#[tokio::test]
+async fn markers_and_aborted_records_hold_up_neither_a_read_nor_acknowledgements_by_record() {
+    let rig = rig().await;
+    fill(&rig).await;
+    end(&rig, begin(&rig, "later", &["b"]).await, Commit).await;
+    begin(&rig, "open", &["open"]).await;
+    let isolation_level = IsolationLevel::ReadCommitted.into();
+    let mut all = Read::open(&rig.channel, orders()).await;
+    assert_eq!(all.rest().await.unwrap(), ["0a", "0x", "0y", "0b", "0open"]);
+    for (cursor, expected) in [(String::new(), &["0a", "0b"][..]), (all.cursor, &[])] {
+        let request = proto::ReadRequest { isolation_level, cursor, ..orders() };
+        assert_eq!(Read::open(&rig.channel, request).await.rest().await.unwrap(), expected);
+    }
+
+    for (transactional_commits, expected) in [(true, vec![]), (false, vec![(0, Some(7))])] {
+        let start = proto::SubscribeStart { isolation_level, transactional_commits, ..start() };
+        let mut member = Member::enter(&rig, start).await;
+        member.records(2).await;
+        member.say(proto::subscribe_request::Message::Drain(proto::Drain {})).await;
+        member.say(done(0, [5, 0])).await;
+        assert_eq!(member.stream.message().await.unwrap(), None);
+        assert_eq!(committed(&rig).await, expected);
     }
 }
 
