@@ -77,6 +77,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
 /// | 3 | see [`HEALTH_LEVEL`] |
 /// | 4 | the configs `group.share.*`; see also [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
+/// | 5 | see [`ADDED_PARTITIONS_LEVEL`] and [`REQUEST_ID_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -99,6 +100,13 @@ pub const CHECKPOINT_LEVEL: i16 = 4;
 
 /// The level of [`THALWEG_VERSION`] at which a node is degraded for its clock (W2). Release 0.4.0 cannot read that cause.
 pub const CLOCK_LEVEL: i16 = 4;
+
+/// The level of [`THALWEG_VERSION`] at which a group stores how many partitions a topic had when the group first used it. A coordinator of
+/// release 0.5.0 would skip that record, and never delete it.
+pub const ADDED_PARTITIONS_LEVEL: i16 = 5;
+
+/// The level of [`THALWEG_VERSION`] at which brokers remember request ids. Release 0.5.0 would take them for ordinary producers.
+pub const REQUEST_ID_LEVEL: i16 = 5;
 
 /// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
 ///
@@ -156,8 +164,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: THALWEG_VERSION,
         level_min: 0,
-        level_max: 4,
-        level_default: 4,
+        level_max: 5,
+        level_default: 5,
         is_reversible: false,
     },
     Feature {
