@@ -139,6 +139,7 @@ async fn write(parts: Arc<WriterParts>, batch: BytesMut) -> Result<(), Error> {
         timeout: WRITE_TIME_MAX,
         expected_offset: None,
         transaction: None,
+        partition_count: None,
     };
     if parts.feed.image().topic(AUDIT_TOPIC).is_none() {
         let created = timeout(WRITE_TIME_MAX, create_topic(&parts)).await;

@@ -100,5 +100,6 @@ fn partition_state() -> State {
         recovery: LeaderRecovery::Recovered,
         unclean_epoch: None,
         unproven: Vec::new(),
+        added_at: None,
     }
 }

@@ -28,6 +28,14 @@ pub struct ProduceCall {
     pub expected_offset: Option<Offset>,
     /// Required for a transactional batch, ignored for any other.
     pub transaction: Option<Transaction>,
+    /// Required for a batch with a request id, and refused for any other: how many partitions the topic has, or 0 if that has not decided
+    /// where the records go. A leader that knows another number refuses the batch (P5).
+    pub partition_count: Option<u32>,
+}
+
+impl ProduceCall {
+    /// An expected offset that no log reaches. So the call stores nothing, and succeeds only if its batch is a duplicate.
+    pub const LOOK_UP: Offset = Offset(i64::MAX);
 }
 
 /// Where a batch went.

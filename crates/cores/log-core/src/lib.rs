@@ -13,6 +13,7 @@
 //! a batch -> its offsets, or a refusal                         append.rs    what may be appended
 //! epoch -> start offset                                        epochs.rs    which leader wrote what (KIP-101, KIP-279)
 //! producer id -> epoch, last five batches                      producers.rs what is a repetition (KIP-98)
+//! request id -> its batch                                      producers/requests.rs the same without a producer
 //! open transactions, their markers                             marker.rs    what ends one; guards.rs: what may open one (KIP-890)
 //! aborted ranges                                               aborts.rs    what a reader of committed records skips
 //! [segment][segment][active segment]                           segment.rs   where the files end
@@ -54,8 +55,9 @@ pub use mirror::{MirrorError, MirroredBatch, is_mirrored, unmarked};
 pub use offsets::LogOffsets;
 pub use partition_log::{LogStartError, PartitionLog, RecoveredLog};
 pub use producers::{
-    BATCHES_KEPT, CorruptSnapshot, LastMarker, OpenTransaction, PRODUCERS_MAX, ProducerBatch,
-    ProducerError, ProducerState, ProducerStates, SequenceCheck,
+    BATCHES_KEPT, CorruptSnapshot, LastMarker, OpenTransaction, PRODUCER_BYTES, PRODUCERS_MAX,
+    ProducerBatch, ProducerError, ProducerState, ProducerStates, REQUEST_ID_BYTES, Request,
+    Requests, SequenceCheck,
 };
 pub use segment::{
     Placement, RollReason, SegmentFacts, holding, jitter_ms, roll_reason, with_timestamp_from,

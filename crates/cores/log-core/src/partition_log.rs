@@ -249,11 +249,17 @@ impl PartitionLog {
 
     /// Forgets producers not heard of for `producer.id.expiration.ms` and says how many they were.
     pub fn expire_producers(&mut self, now: AgreedTime) -> usize {
-        self.producers.expire(
-            now,
-            self.config.producer_id_expiration_ms,
-            self.offsets.high_watermark(),
-        )
+        self.expire_producers_after(self.config.producer_id_expiration_ms, now)
+    }
+
+    /// The same for another time than the configured one, when memory is short.
+    pub fn expire_producers_after(&mut self, silence_ms: i64, now: AgreedTime) -> usize {
+        self.producers.expire(now, silence_ms, self.offsets.high_watermark())
+    }
+
+    /// Forgets the request ids whose time is over. That takes no time for those that stay.
+    pub fn expire_requests(&mut self, now: AgreedTime) {
+        self.producers.expire_requests(now);
     }
 
     // ---- Compaction ----

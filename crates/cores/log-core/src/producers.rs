@@ -10,6 +10,8 @@
 //! state early and future timestamps do not keep it indefinitely.
 //!
 //! Transactions are part of the same function (X7). A producer's first transactional batch opens one, and its next marker ends it.
+//!
+//! A batch with a request id has no producer. `producers/requests.rs` remembers those.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -21,9 +23,11 @@ use thalweg_types::{
     Sequence, Timestamp, TransactionProtocol, TransactionResult,
 };
 
+mod requests;
 mod snapshot;
 mod unstable;
 
+pub use requests::{REQUEST_ID_BYTES, Request, Requests};
 pub use snapshot::CorruptSnapshot;
 use unstable::Unstable;
 
@@ -35,11 +39,15 @@ pub const BATCHES_KEPT: usize = 5;
 /// that ids are kept.
 pub const PRODUCERS_MAX: usize = 100_000;
 
+/// What one producer takes in memory, on average.
+pub const PRODUCER_BYTES: u64 = 256;
+
 /// The producers of one log. Ordered by id, so that everything derived from it is the same in every process.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ProducerStates {
     producers: BTreeMap<ProducerId, ProducerState>,
     unstable: Unstable,
+    requests: Requests,
 }
 
 /// One producer's part of the log.
@@ -133,7 +141,7 @@ impl ProducerError {
 /// first one, which would be refused for good once this one is stored (KAFKA-15591).
 pub(crate) fn check_first_of_log(header: &BatchHeader) -> Result<(), ProducerError> {
     let (producer_id, given) = (header.producer_id, header.base_sequence);
-    if producer_id != ProducerId::NONE && given != Sequence::ZERO {
+    if producer_id != ProducerId::NONE && given != Sequence::ZERO && header.request_id().is_none() {
         return Err(ProducerError::OutOfOrder { producer_id, given, expected: Sequence::ZERO });
     }
     Ok(())
@@ -150,6 +158,19 @@ impl ProducerStates {
         let producer_id = header.producer_id;
         if producer_id == ProducerId::NONE {
             return Ok(SequenceCheck::New);
+        }
+        if let Some(id) = header.request_id() {
+            let repeated = |original: &Request| {
+                SequenceCheck::Duplicate(ProducerBatch {
+                    base_sequence: Sequence::NONE,
+                    last_sequence: Sequence::NONE,
+                    base_offset: original.base_offset,
+                    last_offset: original.last_offset(),
+                    // Whoever repeats a request reads the original in order to compare it, and finds the time there.
+                    max_timestamp: Timestamp::NONE,
+                })
+            };
+            return Ok(self.requests.get(id).map_or(SequenceCheck::New, repeated));
         }
         let (epoch, given) = (header.producer_epoch, header.base_sequence);
         if producer_id.0 < 0 || epoch.0 < 0 || given.0 < 0 {
@@ -222,6 +243,10 @@ impl ProducerStates {
         if producer_id == ProducerId::NONE {
             return None;
         }
+        if let Some(id) = stamped.request_id() {
+            self.requests.apply(id, stamped, now);
+            return None;
+        }
         if self.producers.len() >= PRODUCERS_MAX + self.unstable.open.len()
             && !self.producers.contains_key(&producer_id)
         {
@@ -285,14 +310,26 @@ impl ProducerStates {
         }
     }
 
-    /// The states of the producers that wrote at or after `offset` or have a transaction open; `None` if these are more than `count_max`.
+    /// The states of the producers that wrote at or after `offset` or have a transaction open, and the request ids from there on. `None` if
+    /// these are more than `count_max`.
     pub fn changed_since(&self, offset: Offset, count_max: usize) -> Option<Self> {
         let is_changed = |(_, state): &(&ProducerId, &ProducerState)| {
             state.last_offset() >= offset || state.open.is_some()
         };
+        let later = self.requests.since(offset);
+        let count_max = count_max.checked_sub(later.len())?;
+        let mut requests = Requests::default();
+        requests.extend(later);
         let changed = self.producers.iter().filter(is_changed).take(count_max.saturating_add(1));
         let producers: BTreeMap<_, _> = changed.map(|(id, state)| (*id, state.clone())).collect();
-        (producers.len() <= count_max).then(|| Self { producers, unstable: self.unstable.clone() })
+        let unstable = self.unstable.clone();
+        (producers.len() <= count_max).then_some(Self { producers, unstable, requests })
+    }
+
+    /// Whether no batch or marker from `offset` on has left a trace here.
+    pub fn is_unchanged_from(&self, offset: Offset) -> bool {
+        self.requests.since(offset).len() == 0
+            && self.producers.values().all(|state| state.last_offset() < offset)
     }
 
     /// Merges the result of [`changed_since`](Self::changed_since). `self` must be the same log's states at that call's offset.
@@ -301,11 +338,13 @@ impl ProducerStates {
         self.forget_open_transactions();
         self.producers.extend(changed.producers);
         self.unstable = changed.unstable;
+        self.requests.extend(changed.requests.iter());
     }
 
     /// Forgets the producers not heard of for `expiration_ms` and says how many they were. A producer stays while it has a transaction
-    /// open, or a marker at or above `high_watermark`, whose truncation would open one again.
+    /// open, or a marker at or above `high_watermark`, whose truncation would open one again. Request ids expire too, by their own times.
     pub fn expire(&mut self, now: AgreedTime, expiration_ms: i64, high_watermark: Offset) -> usize {
+        self.expire_requests(now);
         let before = self.producers.len();
         self.producers.retain(|_, state| {
             state.last_heard = now.cap(state.last_heard);
@@ -317,6 +356,15 @@ impl ProducerStates {
                 || state.last_marker.is_some_and(|marker| marker.offset >= high_watermark)
         });
         before - self.producers.len()
+    }
+
+    /// Forgets the request ids whose time is over.
+    pub fn expire_requests(&mut self, now: AgreedTime) {
+        self.requests.expire(now);
+    }
+
+    pub fn requests(&self) -> &Requests {
+        &self.requests
     }
 
     /// The open transactions, oldest first.
@@ -344,12 +392,14 @@ impl ProducerStates {
         self.producers.iter().map(|(id, state)| (*id, state))
     }
 
+    /// The number of producers, without request ids.
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
+    /// Whether there is neither a producer nor a request id.
     pub fn is_empty(&self) -> bool {
-        self.producers.is_empty()
+        self.producers.is_empty() && self.requests.is_empty()
     }
 }
 

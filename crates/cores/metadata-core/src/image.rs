@@ -23,7 +23,7 @@ use std::sync::Arc;
 use thalweg_types::{
     BrokerEpoch, ClusterId, ControllerEpoch, CoordinatorEpoch, DirId, Durability, GroupId,
     IncarnationId, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId,
-    TopicId, TopicIdPartition, TopicName,
+    Timestamp, TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::features::SupportedFeatures;
@@ -144,6 +144,8 @@ pub struct Partition {
     /// Replicas that have not yet shown that what was committed before `durability` became `fsync` is on their disks (R19). After an
     /// unclean restart they count as on a `replicated` topic.
     pub unproven: Vec<NodeId>,
+    /// When it was added to its topic. `None` if it came with the topic, or before [`REQUEST_ID_LEVEL`](crate::REQUEST_ID_LEVEL).
+    pub added_at: Option<Timestamp>,
 }
 
 /// The coordinator assignment of one partition of an internal topic.

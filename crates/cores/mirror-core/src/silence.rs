@@ -58,7 +58,8 @@ impl Writes {
             if header.attributes.is_control() || header.is_empty() || header.max_timestamp.0 < 0 {
                 continue;
             }
-            self.times.entry(header.producer_id).or_default().insert(header.max_timestamp);
+            let producer = header.request_id().map_or(header.producer_id, |_| ProducerId::NONE);
+            self.times.entry(producer).or_default().insert(header.max_timestamp);
             self.cut_at =
                 self.cut_at.max(std::mem::take(&mut is_cut).then_some(header.max_timestamp));
         }

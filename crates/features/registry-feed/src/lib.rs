@@ -178,6 +178,7 @@ impl RegistryFeed {
             timeout: time_max,
             expected_offset: Some(end),
             transaction: None,
+            partition_count: None,
         };
         let appended = timeout(time_max, async {
             if !self.has_topic() {

@@ -138,6 +138,7 @@ pub struct Broker {
     pub disk_reserve_bytes: i64,
     pub fetch_bytes_max: usize,
     pub fetch_sessions_max: usize,
+    pub producer_state_bytes_max: u64,
     pub internal: AdvertisedInternal,
     pub kafka: Kafka,
     pub log: Log,
@@ -231,6 +232,7 @@ pub struct Gateway {
     pub fetch_sessions_max: usize,
     /// 0 = never.
     pub group_lag_interval_ms: u64,
+    pub request_id_window_ms: i64,
     pub console: bool,
     pub registry: bool,
     pub stop_delay_ms: u64,

@@ -64,9 +64,22 @@ pub(crate) enum ProducersAt {
     Checkpoint(Bytes),
     /// In the `.snapshot` file of the offset `at`, except for the few producers that have written since, which are in `since`.
     Snapshot { at: Offset, since: Bytes },
+    /// In the `.snapshot` file of the offset `at`, and in the headers of the batches since, which begin at `position` of the active segment.
+    /// With request ids every batch changes the states, and they are too many to be written each time.
+    Replay { at: Offset, position: u64 },
 }
 
+/// Stands where states have their version, and is followed by a position.
+const NO_STATES: u8 = 0;
+
 impl ProducersAt {
+    fn after_snapshot(at: Offset, since: Bytes) -> Self {
+        match since.strip_prefix(&[NO_STATES]).and_then(|position| position.try_into().ok()) {
+            Some(position) => Self::Replay { at, position: u64::from_le_bytes(position) },
+            None => Self::Snapshot { at, since },
+        }
+    }
+
     /// All in the snapshot file that was taken at the log end.
     pub(crate) fn snapshot_of(log_end: Offset) -> Self {
         Self::Snapshot { at: log_end, since: ProducerStates::default().snapshot(log_end).into() }
@@ -159,13 +172,16 @@ fn put_log(target: &mut BytesMut, log: &LogCheckpoint) {
     target.put_i32_le(log.leader_epoch.0);
     let (place, states) = match &log.producers {
         ProducersAt::Empty => (Offset::NONE.0, None),
-        ProducersAt::Checkpoint(states) => (ALL_HERE, Some(states)),
-        ProducersAt::Snapshot { at, since } => (at.0, Some(since)),
+        ProducersAt::Checkpoint(states) => (ALL_HERE, Some(states.clone())),
+        ProducersAt::Snapshot { at, since } => (at.0, Some(since.clone())),
+        ProducersAt::Replay { at, position } => {
+            (at.0, Some([&[NO_STATES][..], &position.to_le_bytes()].concat().into()))
+        }
     };
     target.put_i64_le(place);
     if let Some(states) = states {
         target.put_u32_le(u32::try_from(states.len()).expect("of few producers"));
-        target.put_slice(states);
+        target.put_slice(&states);
     }
     let epochs = log.epochs.entries();
     target.put_u32_le(u32::try_from(epochs.len()).expect("epochs fit in memory"));
@@ -214,7 +230,7 @@ fn get_log(rest: &mut &[u8]) -> Option<LogCheckpoint> {
     let producers = match rest.try_get_i64_le().ok()? {
         place if place == Offset::NONE.0 => ProducersAt::Empty,
         ALL_HERE => ProducersAt::Checkpoint(get_states(rest)?),
-        at => ProducersAt::Snapshot { at: Offset(at), since: get_states(rest)? },
+        at => ProducersAt::after_snapshot(Offset(at), get_states(rest)?),
     };
     let mut entries = Vec::new();
     for _ in 0..rest.try_get_u32_le().ok()? {

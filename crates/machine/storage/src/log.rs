@@ -120,6 +120,8 @@ struct Files {
     durable_log_start: Offset,
     /// The bytes written to the log since the newest snapshot file.
     bytes_since_snapshot: u64,
+    /// Where the batches after the sound snapshot begin in their segment, if that is known.
+    snapshot_position: Option<u64>,
     /// Segments that retention gave up and whose files may still be there.
     doomed: Vec<Weak<Segment>>,
     /// How often `checkpoint` has changed.
@@ -231,6 +233,7 @@ impl Log {
                 snapshots: parts.snapshots,
                 sound_snapshot: parts.sound_snapshot,
                 bytes_since_snapshot: 0,
+                snapshot_position: None,
                 doomed: Vec::new(),
                 passes: 0,
                 added_checkpoint: None,

@@ -69,8 +69,9 @@ impl BrokerPort for LocalBroker {
             timeout,
             expected_offset,
             transaction,
+            partition_count,
         } = call;
-        let condition = expected_offset.map(Condition::Offset);
+        let condition = Condition::of_call(expected_offset, partition_count);
         let at = TopicPartition { topic, partition: index };
         let awaited = self
             .broker

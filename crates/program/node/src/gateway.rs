@@ -297,6 +297,7 @@ pub(super) async fn serve(
         server,
         unsent_bytes_max: grpc.unsent_bytes_max,
         lag_interval: Duration::from_millis(settings.gateway.group_lag_interval_ms),
+        request_id_window_ms: settings.gateway.request_id_window_ms,
         faults: machine.faults.clone(),
         ..GatewayOptions::default()
     };

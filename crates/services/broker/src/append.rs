@@ -13,6 +13,7 @@ use bytes::BytesMut;
 use thalweg_record::{
     BatchError, BatchHeader, DecompressLimits, ProduceLimits, Produced, check_produced, records,
 };
+use thalweg_routes::ProduceCall;
 use thalweg_storage::Appended;
 use thalweg_types::{Acks, CompressionType, ErrorCode};
 use tokio::sync::oneshot;
@@ -20,7 +21,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::admission::Admission;
 use crate::broker::Broker;
-use crate::error::{AckError, AppendError, NotLeading, ProduceError};
+use crate::error::{AckError, AppendError, NotLeading, ProduceError, RequestIdError};
 use crate::partition::{AppendRules, Checked, Compression, Condition, Partition, Pending};
 use crate::record_errors;
 
@@ -71,11 +72,25 @@ impl Broker {
     ) -> Result<Pending, AppendError> {
         self.check_author(partition, acks, condition)?;
         let bytes = batch.len();
-        let appended = match self.check_batch(partition, batch) {
-            Ok(checked) => append(&self.admission, partition, checked, acks, condition).await,
-            Err(error) => Err(error),
+        let appended = match (self.check_batch(partition, batch), condition) {
+            (Ok(checked), Some(&Condition::Request { partition_count, expected_offset })) => {
+                self.append_request(partition, checked, acks, partition_count, expected_offset)
+                    .await
+            }
+            // With another user's hash, a client could get that user's request refused.
+            (Ok(checked), _) if checked.header().request_id().is_some() => {
+                Err(RequestIdError::Reserved.into())
+            }
+            (Ok(checked), _) => append(&self.admission, partition, checked, acks, condition).await,
+            (Err(error), _) => Err(error),
         };
-        self.metrics.count_append(partition, appended.as_ref(), bytes);
+        let is_look_up = matches!(
+            condition,
+            Some(Condition::Request { expected_offset: Some(ProduceCall::LOOK_UP), .. })
+        );
+        if !is_look_up {
+            self.metrics.count_append(partition, appended.as_ref(), bytes);
+        }
         appended
     }
 

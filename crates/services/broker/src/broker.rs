@@ -31,6 +31,7 @@ use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Condition, CoordinatorCondition, LineBudget, Partition, Pending};
+use crate::producer_budget::ProducerBudget;
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
@@ -54,6 +55,7 @@ pub struct Broker {
     pub(crate) verifier: Arc<dyn Verifier>,
     pub(crate) line_budget: LineBudget,
     pub(crate) producer_ids: ProducerIds,
+    pub(crate) producer_budget: Arc<ProducerBudget>,
     pub(crate) metrics: Metrics,
     pub(crate) log_dir: Arc<LogDir>,
     pub(crate) strays: Arc<Strays>,

@@ -99,6 +99,24 @@ pub enum TransactionError {
     Deposed { given: CoordinatorEpoch, current: CoordinatorEpoch },
 }
 
+/// A batch with a request id is refused before the log sees it. Nothing was appended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum RequestIdError {
+    #[error("producer ids from 2^62 on with epoch 32767 are reserved for request ids")]
+    Reserved,
+    #[error("partition_count is set, but the batch has no request id")]
+    Missing,
+    #[error("the topic has just grown from {given} to {count} partitions; retry")]
+    TopicHasGrown { given: u32, count: usize },
+    #[error("this broker knows only {count} of the topic's {given} partitions so far")]
+    GrowthUnknown { given: u32, count: usize },
+    #[error(
+        "the leader has no memory for another request id until older ones expire: this partition \
+         has {own_count}, and broker.producer_state_bytes_max is {bytes_max}"
+    )]
+    NoMemory { own_count: usize, bytes_max: u64 },
+}
+
 /// The state of a mirror topic, or of its log, does not admit this append. Nothing was appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MirrorAppendError {
@@ -168,6 +186,8 @@ pub enum AppendError {
     Transaction(#[from] TransactionError),
     #[error(transparent)]
     Mirror(#[from] MirrorAppendError),
+    #[error(transparent)]
+    RequestId(#[from] RequestIdError),
     #[error("the journal or write buffer is full: segment writes are not keeping up")]
     NoRoom,
     #[error("the broker's clock has just jumped, so it cannot check timestamps yet")]
@@ -335,6 +355,19 @@ impl TransactionError {
     }
 }
 
+impl RequestIdError {
+    pub fn code(self) -> ErrorCode {
+        match self {
+            Self::Reserved => ErrorCode::InvalidRecord,
+            Self::Missing => ErrorCode::InvalidRequest,
+            // The gateway must not send the same batch again, because its records may now belong elsewhere.
+            Self::TopicHasGrown { .. } => ErrorCode::ReplicaNotAvailable,
+            Self::GrowthUnknown { .. } => ErrorCode::LeaderNotAvailable,
+            Self::NoMemory { .. } => ErrorCode::ThrottlingQuotaExceeded,
+        }
+    }
+}
+
 impl MirrorAppendError {
     pub fn code(&self) -> ErrorCode {
         match self {
@@ -381,6 +414,7 @@ impl AppendError {
             Self::Condition(error) => error.code(),
             Self::Transaction(error) => error.code(),
             Self::Mirror(error) => error.code(),
+            Self::RequestId(error) => error.code(),
             // Clients and gateways send the batch again.
             Self::TimeInDoubt => ErrorCode::LeaderNotAvailable,
             Self::NoRoom => ErrorCode::KafkaStorageError,

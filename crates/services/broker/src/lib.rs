@@ -8,9 +8,9 @@
 //! | protocols | `kafka`; `internal`, the gRPC service for other nodes, with `grpc_errors` |
 //! | features | `share` (share groups), `backup` |
 //! | administration | `configs`, `deletion`, `erasure`, `maintenance`, `shutdown`, `storage_report` |
-//! | writes | `produce`, then `transactions`, then `append` |
+//! | writes | `produce`, then `transactions`, then `append`, then `request_ids` |
 //! | the running broker | [`broker`], which holds all that is below |
-//! | background work | `tasks`, `replication`, `tiering`, `metadata_copy` |
+//! | background work | `tasks`, `replication`, `tiering`, `metadata_copy`, `producer_budget` |
 //! | reads and checks | [`fetch`], `schema_check`, `record_errors`, `admission`, `producer_ids` |
 //! | observing | `metrics`, `log_events`, `health`, `compaction_report` |
 //! | partitions | `hosting` applies the metadata; `partition` is the critical section of one replica |
@@ -59,9 +59,11 @@ mod metrics;
 mod options;
 mod partition;
 mod produce;
+mod producer_budget;
 mod producer_ids;
 mod record_errors;
 mod replication;
+mod request_ids;
 mod schema_check;
 mod share;
 mod shutdown;

@@ -46,6 +46,9 @@ pub struct Metrics {
     pub(crate) repaired_ranges: Counter,
     pub(crate) disk_available_bytes: Gauge,
     pub(crate) disk_reserve_bytes: Gauge,
+    pub(crate) producers: Gauge,
+    pub(crate) producers_forgotten: Counter,
+    pub(crate) request_ids: Gauge,
     pub(crate) stray_replicas: Gauge,
     pub(crate) stray_bytes: Gauge,
     pub(crate) backlog_cache: CacheMetrics,
@@ -92,6 +95,9 @@ impl Metrics {
             repaired_ranges: Counter::default(),
             disk_available_bytes: Gauge::default(),
             disk_reserve_bytes: Gauge::default(),
+            producers: Gauge::default(),
+            producers_forgotten: Counter::default(),
+            request_ids: Gauge::default(),
             stray_replicas: Gauge::default(),
             stray_bytes: Gauge::default(),
             backlog_cache: CacheMetrics::default(),
@@ -130,6 +136,21 @@ impl Metrics {
             "Bytes of record batches returned to consumers",
             Unit::Bytes,
             metrics.bytes_out.clone(),
+        );
+        registry.register(
+            "producers",
+            "Producers that the replicas remember",
+            metrics.producers.clone(),
+        );
+        registry.register(
+            "producers_forgotten",
+            "Producers forgotten early for lack of memory",
+            metrics.producers_forgotten.clone(),
+        );
+        registry.register(
+            "request_ids",
+            "Request ids that the replicas remember",
+            metrics.request_ids.clone(),
         );
         registry.register("fetches", "Fetch requests served", metrics.fetches.clone());
         registry.register_with_unit(

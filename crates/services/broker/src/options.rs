@@ -41,6 +41,8 @@ pub struct BrokerOptions {
     pub replica_lag_time_max: Duration,
     /// Time between two retention runs (`log.retention.check.interval.ms`).
     pub retention_check_interval: Duration,
+    /// Memory for the producers and request ids of all replicas.
+    pub producer_state_bytes_max: u64,
     /// `None` without a bucket.
     pub tiered_storage: Option<TieredStorage>,
 }
@@ -62,6 +64,7 @@ impl BrokerOptions {
     pub const REPLICA_LAG_TIME_MAX: Duration = Duration::from_secs(30);
     /// Kafka's default.
     pub const RETENTION_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+    pub const PRODUCER_STATE_BYTES_MAX: u64 = 512 << 20;
 
     pub fn new(incarnation: IncarnationId, endpoints: Vec<Endpoint>) -> Self {
         Self {
@@ -82,6 +85,7 @@ impl BrokerOptions {
             return_timeout: Self::RETURN_TIMEOUT,
             replica_lag_time_max: Self::REPLICA_LAG_TIME_MAX,
             retention_check_interval: Self::RETENTION_CHECK_INTERVAL,
+            producer_state_bytes_max: Self::PRODUCER_STATE_BYTES_MAX,
             tiered_storage: None,
         }
     }

@@ -318,9 +318,23 @@ impl Partition {
         condition: Option<&Condition>,
         timeline: Option<Arc<Timeline>>,
     ) -> Result<Pending, AppendError> {
+        self.append_admitted(batch, produced, acks, condition, timeline, || Ok(()))
+    }
+
+    /// Like [`Self::append`], with a further check that runs under the partition's lock.
+    pub(crate) fn append_admitted(
+        &self,
+        batch: BytesMut,
+        produced: &Produced,
+        acks: Acks,
+        condition: Option<&Condition>,
+        timeline: Option<Arc<Timeline>>,
+        admit: impl FnOnce() -> Result<(), AppendError>,
+    ) -> Result<Pending, AppendError> {
         self.enter(|entered| {
             let epoch = entered.inner.replica.admit_append(acks)?;
             entered.inner.begin_epoch(&self.log)?;
+            admit()?;
             self.admit_client(&mut entered.inner, &produced.header, epoch)?;
             if let Some(condition) = condition {
                 self.admit(&entered.inner, condition, epoch, &produced.header)?;

@@ -208,6 +208,7 @@ impl Host for BrokerHost {
             timeout: DEAD_LETTER_TIME_MAX,
             expected_offset: None,
             transaction: None,
+            partition_count: None,
         };
         let produced = brokers.produce(call).await;
         produced.map(drop).map_err(|error| {

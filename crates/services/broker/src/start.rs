@@ -33,6 +33,7 @@ use crate::log_events::LogEvents;
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
 use crate::partition::{Lease, LineBudget, PartitionHub};
+use crate::producer_budget::ProducerBudget;
 use crate::producer_ids::ProducerIds;
 use crate::replication::ReplicationService;
 use crate::schema_check::Schemas;
@@ -164,6 +165,10 @@ impl Broker {
         let settings = options.static_configs.clone();
         let sweeping = Arc::clone(&strays).sweep_forever(feed.clone(), settings, clock.clone());
         tasks.add("the task that deletes stray replicas", sweeping);
+        let producer_budget = ProducerBudget::new(options.producer_state_bytes_max);
+        let hosted = Arc::clone(&events.hosted);
+        let keeping = Arc::clone(&producer_budget).keep(hosted, clock.clone(), metrics.clone());
+        tasks.add("the task that expires request ids", keeping);
         tasks.wait_reconciled(registered_at).await.ok_or(StartError::FeedEnded)?;
         unfence(&session, &tasks).await?;
 
@@ -182,6 +187,7 @@ impl Broker {
             admission,
             replication: ReplicationService::new(hub, Arc::clone(&events.hosted), feed.clone()),
             producer_ids: ProducerIds::default(),
+            producer_budget,
             options,
             feed,
             controller,

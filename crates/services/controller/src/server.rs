@@ -145,6 +145,13 @@ impl Server {
         self.state.feed.clone()
     }
 
+    /// A period that is counted from here does not end early, even if the clocks have jumped back together.
+    fn latest_time(&self) -> Timestamp {
+        self.time
+            .agree(&self.quorum)
+            .map_or_else(|| self.clock.now(), |time| time.agreed().latest())
+    }
+
     /// The policy for placing new partitions. Fails if every live broker has a full disk or a failed log directory.
     fn placement_policy(&self) -> Result<Policy, Status> {
         let image = self.state.feed.image();
@@ -437,11 +444,7 @@ impl Controller for Server {
     ) -> Result<Response<proto::DeleteTopicsResponse>, Status> {
         let proto::DeleteTopicsRequest { topics, now } = request.into_inner();
         let asked = translate::topic_references(topics)?;
-        // Clocks that have jumped back together must not shorten the grace period.
-        let at = self
-            .time
-            .agree(&self.quorum)
-            .map_or_else(|| self.clock.now(), |time| time.agreed().latest());
+        let at = self.latest_time();
         let (topics, policy) = (asked.clone(), Arc::clone(&self.policy));
         let decided = self.calls.decide(move |image| {
             if now {
@@ -499,7 +502,7 @@ impl Controller for Server {
         request: Request<proto::CreatePartitionsRequest>,
     ) -> Result<Response<proto::CreatePartitionsResponse>, Status> {
         let policy = self.placement_policy()?;
-        let request = translate::create_partitions(request.into_inner());
+        let request = translate::create_partitions(request.into_inner(), self.latest_time());
         let names: Vec<_> = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let seed = self.random.next_u64();
         let decided = self

@@ -38,6 +38,7 @@ pub(crate) fn image() -> Image {
         recovery: LeaderRecovery::Recovered,
         unclean_epoch: None,
         unproven: Vec::new(),
+        added_at: None,
     };
     let node = Registration {
         node_id: NODE,

@@ -13,6 +13,7 @@ mod order;
 mod plan;
 mod repeats;
 mod request;
+mod request_ids;
 mod sharing;
 mod stream;
 pub(crate) mod token;

@@ -43,7 +43,7 @@ use crate::registry::Registry;
 use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
 use crate::security::SecurityService;
-use crate::shared::{Parts, Shared};
+use crate::shared::{Parts, REQUEST_ID_WINDOW_MS, Shared};
 use crate::streams::STREAM_PATHS;
 use crate::throttle::throttled;
 
@@ -66,6 +66,8 @@ pub struct GatewayOptions {
     pub unsent_bytes_max: usize,
     /// How often the lag of groups is looked up for the metrics; zero: never.
     pub lag_interval: Duration,
+    /// How long the brokers remember a request id.
+    pub request_id_window_ms: i64,
     /// Clients' calls pass these, but those through [`GatewayHandle::services`] do not.
     pub faults: Option<Faults>,
 }
@@ -77,6 +79,7 @@ impl Default for GatewayOptions {
             leader_wait_max: Duration::from_secs(60),
             unsent_bytes_max: 256 << 20,
             lag_interval: Duration::from_secs(30),
+            request_id_window_ms: REQUEST_ID_WINDOW_MS,
             faults: None,
         }
     }
@@ -137,7 +140,10 @@ impl Gateway {
         let controller = ControllerClient::new(parts.controller.clone());
         let budgets = Budgets::new(options.unsent_bytes_max);
         metrics.memory.show(&budgets);
-        let shared = Arc::new(Shared::new(parts, options.leader_wait_max, budgets, stopped));
+        let shared = Arc::new(Shared {
+            request_id_window_ms: options.request_id_window_ms,
+            ..Shared::new(parts, options.leader_wait_max, budgets, stopped)
+        });
         let registry = Arc::new(Registry::new(Arc::clone(&shared), controller));
         tokio::spawn(essential(
             "the task that follows the schema registry",

@@ -25,6 +25,9 @@ use crate::turns::Turns;
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
 pub(crate) const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// How long a request id is remembered by default.
+pub(crate) const REQUEST_ID_WINDOW_MS: i64 = 300_000;
+
 /// The parts a gateway is made of.
 pub struct Parts {
     pub broker: Arc<dyn BrokerPort>,
@@ -56,6 +59,7 @@ pub(crate) struct Shared {
     pub(crate) metrics: Arc<Metrics>,
     /// How long a stream of records waits for a partition's next leader.
     pub(crate) leader_wait_max: Duration,
+    pub(crate) request_id_window_ms: i64,
     /// Partitions for records without a key.
     pub(crate) rotation: Rotation,
     /// A user's filters run on at most half of the processors, so that producers keep the others.
@@ -86,6 +90,7 @@ impl Shared {
             clock: parts.clock,
             metrics: parts.metrics,
             leader_wait_max,
+            request_id_window_ms: REQUEST_ID_WINDOW_MS,
             rotation: Rotation::default(),
             search_threads: Turns::with_spare((processors() / 2).max(1)),
             budgets,

@@ -1,8 +1,9 @@
-//! Simulated clients: idempotent producers that retry until they know, producers that ask the leader only and never retry, and consumers
+//! Simulated clients: idempotent producers and writers with request ids that retry until they know, producers that ask the leader only and never retry, and consumers
 //! that read on.
 
 use std::collections::{BTreeMap, VecDeque};
 
+use thalweg_record::RequestId;
 use thalweg_types::{
     Acks, ErrorCode, Offset, Outcome, ProducerEpoch, ProducerId, Sequence, Timestamp,
     TopicIdPartition,
@@ -10,6 +11,7 @@ use thalweg_types::{
 
 use crate::broker::Broker;
 use crate::checker::Fate;
+use crate::clocks;
 use crate::disk::Batch;
 use crate::env::{Env, Event};
 use crate::message::{CLIENTS, Call, CallResult, Host, Message};
@@ -24,6 +26,9 @@ const IN_FLIGHT_MAX: usize = 4;
 
 /// After so many refusals a producer gives a batch up.
 const TRIES_MAX: u32 = 60;
+
+/// Longer than any run.
+const REQUEST_ID_WINDOW_MS: i64 = 3_600_000;
 
 /// A few seconds of records before sequences wrap.
 const BEFORE_WRAP: Sequence = Sequence(i32::MAX - 70);
@@ -55,6 +60,8 @@ struct Producer {
     in_flight: VecDeque<Flight>,
     pace: u64,
     acks: Acks,
+    /// Each batch has a request id instead of a sequence, and no order among the others.
+    has_request_ids: bool,
 }
 
 /// A batch whose fate is not known yet.
@@ -99,6 +106,7 @@ impl Clients {
             in_flight: VecDeque::new(),
             pace: rng.between(15, 160),
             acks: Acks::All,
+            has_request_ids: false,
         });
         let mut producers: Vec<_> = producers.collect();
         producers.extend((0..hasty).map(|at| Producer {
@@ -110,6 +118,7 @@ impl Clients {
             in_flight: VecDeque::new(),
             pace: 90,
             acks: Acks::Leader,
+            has_request_ids: false,
         }));
         let consumers = (0..topics.len() + 1).map(|at| Consumer {
             topic: topic(at),
@@ -141,6 +150,12 @@ impl Clients {
     pub(crate) fn begin_before_wrap(&mut self) {
         let idempotent = self.producers.iter_mut().filter(|producer| producer.acks == Acks::All);
         idempotent.for_each(|producer| producer.next = BEFORE_WRAP);
+    }
+
+    /// Turns the first producer into a writer with request ids, before its first batch.
+    pub(crate) fn use_request_ids(&mut self) {
+        let first = self.producers.first_mut().filter(|producer| producer.acks == Acks::All);
+        first.into_iter().for_each(|producer| producer.has_request_ids = true);
     }
 
     /// Whether a producer has come past the wrap without giving up its numbering.
@@ -208,10 +223,16 @@ impl Clients {
     fn begin_batch(&mut self, env: &mut Env, at: usize, partition: TopicIdPartition) {
         let records = self.rng.between(1, 4);
         let producer = &mut self.producers[at];
-        let number = at as u64;
+        // The checker expects order among the records of one number.
+        let number = if producer.has_request_ids { !env.fresh_id() } else { at as u64 };
         let value = env.checker.begin(partition, number, records);
         let count = i32::try_from(records).unwrap_or(1);
-        let identity = (producer.id, producer.epoch, producer.next);
+        let identity = if producer.has_request_ids {
+            let until = clocks::wall(env.now, 0).saturating_add_ms(REQUEST_ID_WINDOW_MS);
+            RequestId::new(value, until).to_producer()
+        } else {
+            (producer.id, producer.epoch, producer.next)
+        };
         let batch = Batch::new(identity, count, value, Timestamp::NONE);
         if producer.acks == Acks::All {
             producer.next = producer.next.advanced_by(count);

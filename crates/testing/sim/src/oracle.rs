@@ -289,7 +289,7 @@ impl Oracle {
         Offset(i64::try_from(agreed).unwrap_or(i64::MAX))
     }
 
-    /// P3, X7: producer states, with their open transactions, are those of the log.
+    /// P3, P4, X7: producer states, with request ids and open transactions, are those of the log.
     pub(crate) fn check_producers(&mut self, id: TopicIdPartition, who: Host, log: &Log) {
         let Some(replayed) = log.replayed_producers() else { return };
         let known = log.core.producers();
@@ -301,6 +301,11 @@ impl Oracle {
                 format!(
                     "{id}: broker {who} knows other batches of producer {producer} than its log"
                 )
+            });
+        }
+        if known.requests() != replayed.requests() {
+            self.violated("P4", || {
+                format!("{id}: broker {who} knows other request ids than its log")
             });
         }
         let of_transactions = |producers: &ProducerStates| {

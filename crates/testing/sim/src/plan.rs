@@ -105,6 +105,8 @@ pub(crate) struct Later {
     pub(crate) health: bool,
     /// The controller moves replicas by itself.
     pub(crate) balances: bool,
+    /// One producer writes with request ids.
+    pub(crate) request_ids: bool,
 }
 
 impl Plan {
@@ -126,6 +128,7 @@ impl Plan {
         let mut rng = Rng::new(seed, "plan of readers");
         (plan.later.reads_anywhere, plan.later.throttles) = (rng.chance(300), rng.chance(300));
         plan.later.health = Rng::new(seed, "plan of health").chance(500);
+        plan.later.request_ids = Rng::new(seed, "plan of request ids").chance(300);
         plan
     }
 

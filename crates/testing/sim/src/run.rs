@@ -144,6 +144,7 @@ pub fn run_with_bug(seed: u64, bug: Mutant, is_tracing: bool) -> Report {
         Mutant::M26 => run_named(seed, Named::LyingLeader, is_tracing),
         Mutant::M14 | Mutant::M21 => run_coordinated_seed(seed, is_tracing),
         Mutant::M13 => run_named(seed, Named::Retries, is_tracing),
+        Mutant::M106 => run_named(seed, Named::RepeatedRequests, is_tracing),
         Mutant::M15 => run_named(seed, Named::LateEnd, is_tracing),
         Mutant::M16 => run_named(seed, Named::LateMarker, is_tracing),
         Mutant::M22 | Mutant::M27 | Mutant::M38 => run_transactional_seed(seed, is_tracing),

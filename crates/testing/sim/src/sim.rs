@@ -64,7 +64,10 @@ impl Sim {
     pub(crate) fn new(seed: u64, plan: Plan, is_tracing: bool) -> Self {
         let mut env = Env::new(seed, is_tracing);
         let brokers: Vec<_> = (0..plan.brokers).map(|host| Broker::new(seed, host)).collect();
-        let clients = Clients::new(seed, &plan.topic_names(), plan.producers, plan.hasty);
+        let mut clients = Clients::new(seed, &plan.topic_names(), plan.producers, plan.hasty);
+        if plan.later.request_ids {
+            clients.use_request_ids();
+        }
         let nemesis = Nemesis::new(seed);
         for broker in 0..brokers.len() {
             env.at(0, Event::StartBroker { broker });

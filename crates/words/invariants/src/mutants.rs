@@ -173,6 +173,7 @@ catalogue! {
     M103 "A node goes by its own clock.",
     M104 "The active controller takes its own clock for the cluster's time.",
     M105 "A controller takes a stored state that is ahead of its log for a lost log.",
+    M106 "A new leader forgets the request ids of its log.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -201,6 +201,7 @@ pub fn partition_from_proto(state: proto::Partition) -> Result<Partition, Decode
         recovery,
         unclean_epoch: state.unclean_epoch.map(LeaderEpoch),
         unproven: ids(state.unproven),
+        added_at: state.added_at_ms.map(Timestamp),
     })
 }
 

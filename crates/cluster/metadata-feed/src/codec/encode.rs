@@ -198,6 +198,7 @@ pub fn partition_to_proto(state: &Partition) -> proto::Partition {
         recovery: recovery.into(),
         unclean_epoch: state.unclean_epoch.map(|epoch| epoch.0),
         unproven: ids(&state.unproven),
+        added_at_ms: state.added_at.map(|time| time.0),
     }
 }
 

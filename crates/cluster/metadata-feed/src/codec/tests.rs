@@ -33,6 +33,7 @@ fn partition() -> Partition {
         recovery: LeaderRecovery::Recovering,
         unclean_epoch: Some(LeaderEpoch(3)),
         unproven: vec![NodeId(1), NodeId(3)],
+        added_at: Some(thalweg_types::Timestamp(7)),
     }
 }
 

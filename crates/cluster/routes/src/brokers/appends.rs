@@ -73,8 +73,16 @@ impl Appends {
         call: ProduceCall,
     ) -> Result<Produced, Error> {
         let shared = &*self.shared;
-        let ProduceCall { topic, partition, batch, acks, timeout, expected_offset, transaction } =
-            call;
+        let ProduceCall {
+            topic,
+            partition,
+            batch,
+            acks,
+            timeout,
+            expected_offset,
+            transaction,
+            partition_count,
+        } = call;
         check_size(batch.len() + transaction.as_ref().map_or(0, |it| it.id.as_str().len()))?;
         let target = Target { at: TopicPartition { topic, partition }, topic_id };
         let deadline = Instant::now() + timeout;
@@ -85,6 +93,7 @@ impl Appends {
             deadline,
             expected_offset,
             transaction,
+            partition_count,
         };
         let image = shared.feed.image();
         let leader = leader(&image, &target)?;
@@ -302,6 +311,7 @@ mod tests {
             condition: Some(condition),
             topic_id: Bytes::from_static(&[1; 16]),
             transaction: Some(proto::Transaction { transactional_id: String::new(), protocol: 2 }),
+            partition_count: Some(u32::MAX),
         };
         assert!(request.encoded_len() <= REQUEST_BYTES_MAX);
     }

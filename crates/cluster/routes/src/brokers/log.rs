@@ -68,6 +68,7 @@ impl LeaderLog {
             condition: Some(proto::append_request::Condition::Coordinator(condition)),
             topic_id: Bytes::new(),
             transaction: None,
+            partition_count: None,
         };
         let image = self.brokers.feed.image();
         let queued = leader(&image, &self.at)

@@ -61,7 +61,7 @@ pub struct Round {
     mapping: Mapping,
     /// The last offset of each mapped key, ascending and relative to the first mapped offset.
     survivors: Vec<u32>,
-    /// Base offsets of the batches that producer states consist of.
+    /// Base offsets of the batches that producer states and request ids consist of.
     producer_batches: BTreeSet<Offset>,
     log_start: Offset,
     cleaned: EpochEnd,
@@ -163,6 +163,8 @@ impl Mapping {
             let marker = state.last_marker.map(|marker| marker.offset);
             state.batches.iter().map(|batch| batch.base_offset).chain(marker)
         });
+        let requests = log.producers().requests().iter().map(|request| request.base_offset);
+        let batches = batches.chain(requests.take_while(|offset| *offset < self.batch_end));
         // The outcome of a transaction may lie beyond the mapped batches, but it is committed.
         let has_markers = || log.producers().iter().any(|(_, state)| state.last_marker.is_some());
         let cleaned_end = if self.has_transactions || has_markers() {

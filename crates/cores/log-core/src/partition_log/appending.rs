@@ -1,7 +1,10 @@
 //! Appending to a log: the decisions about batches and markers, and what follows from them.
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_record::{BatchHeader, ControlRecord};
-use thalweg_types::{AbortedRange, LeaderEpoch, Marker, Offset, Timestamp, TimestampType};
+use thalweg_types::{
+    AbortedRange, AgreedTime, LeaderEpoch, Marker, Offset, Timestamp, TimestampType,
+};
 
 use super::{PartitionLog, active};
 use crate::append::{self, AppendDecision, AppendError, Origin};
@@ -9,9 +12,9 @@ use crate::marker;
 use crate::producers::{self, SequenceCheck};
 use crate::segment::{self, Placement, RollReason};
 
-/// With this many producers or more, a segment does not roll by size until it is as large as their snapshot's estimated size.
-const MANY_PRODUCERS: u64 = 1_000;
-const SNAPSHOT_BYTES_PER_PRODUCER: u64 = 64;
+/// If the producers' snapshot is at least this large, a segment does not roll by size until it is as large as that. It is the size of a
+/// thousand producers.
+const LARGE_SNAPSHOT_BYTES: u64 = 64_000;
 
 impl PartitionLog {
     /// Decides whether and how this batch is appended. [`thalweg_record`] has already checked its bytes; these are the checks that need the
@@ -144,8 +147,8 @@ impl PartitionLog {
 
     /// Each segment begins with a snapshot of all producers. With very many of them, small segments would cost far more than their records.
     fn snapshot_outweighs(&self, active: &segment::SegmentFacts) -> bool {
-        let count = self.producers.len() as u64;
-        count >= MANY_PRODUCERS && active.size_bytes < count * SNAPSHOT_BYTES_PER_PRODUCER
+        let bytes = self.producers.snapshot_bytes_likely();
+        bytes >= LARGE_SNAPSHOT_BYTES && active.size_bytes < bytes
     }
 
     /// Applies a batch that was accepted and stamped as decided, and returns its position in its segment. `roll` comes from the decision;
@@ -187,6 +190,9 @@ impl PartitionLog {
         if epoch < self.leader_epoch {
             let current = self.leader_epoch;
             return Err(AppendError::FencedLeaderEpoch { given: epoch, current });
+        }
+        if mutant!(Mutant::M106) {
+            self.producers.expire_requests(AgreedTime::assumed(Timestamp(i64::MAX)));
         }
         self.leader_epoch = epoch;
         if epoch <= LeaderEpoch::NONE {

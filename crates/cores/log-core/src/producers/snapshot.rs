@@ -15,18 +15,31 @@
 //!
 //! All numbers are big-endian, producers in the order of their ids. Only version 2 has the lines with a star. States without a trace of
 //! transactions are written as version 1, which release 0.1.0 reads.
+//!
+//! Request ids, if there are any, come before all that:
+//!
+//! ```text
+//! version 3 | request ids 4 |
+//!   hash 8 | base offset 8 | last offset delta 4 | expiry 4                                    x request ids, oldest first
+//! ```
 
 use std::collections::{BTreeMap, VecDeque};
 
+use thalweg_record::Expiry;
 use thalweg_types::{CoordinatorEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 
 use super::unstable::{ENDED_MAX, Ended, Unstable};
 use super::{
     BATCHES_KEPT, LastMarker, OpenTransaction, ProducerBatch, ProducerState, ProducerStates,
+    Request, Requests,
 };
 
 const PLAIN_VERSION: u8 = 1;
 const TRANSACTIONAL_VERSION: u8 = 2;
+const REQUESTS_VERSION: u8 = 3;
+
+const REQUEST_BYTES: usize = 24;
+const PRODUCER_BYTES_LIKELY: usize = 64;
 
 /// The bytes are not a snapshot that this version wrote, or not all of one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -34,11 +47,18 @@ const TRANSACTIONAL_VERSION: u8 = 2;
 pub struct CorruptSnapshot(&'static str);
 
 impl ProducerStates {
+    /// About how large a snapshot would be.
+    pub fn snapshot_bytes_likely(&self) -> u64 {
+        (self.producers.len() * PRODUCER_BYTES_LIKELY + self.requests.len() * REQUEST_BYTES) as u64
+    }
+
     /// The states as bytes, as they are when the log ends at `log_end`.
     pub fn snapshot(&self, log_end: Offset) -> Vec<u8> {
         let has_transactions = self.unstable != Unstable::default()
             || self.producers.values().any(|state| state.last_marker.is_some());
-        let mut bytes = vec![if has_transactions { TRANSACTIONAL_VERSION } else { PLAIN_VERSION }];
+        let mut bytes = Vec::with_capacity(self.snapshot_bytes_likely() as usize);
+        write_requests(&mut bytes, &self.requests);
+        bytes.push(if has_transactions { TRANSACTIONAL_VERSION } else { PLAIN_VERSION });
         bytes.extend_from_slice(&log_end.0.to_be_bytes());
         let count = u32::try_from(self.producers.len()).expect("producers fit in memory");
         bytes.extend_from_slice(&count.to_be_bytes());
@@ -64,12 +84,16 @@ impl ProducerStates {
     /// The states and the log end offset that a snapshot holds.
     pub fn restore(bytes: &[u8]) -> Result<(Self, Offset), CorruptSnapshot> {
         let mut reader = Reader { rest: bytes };
+        let requests = read_requests(&mut reader)?;
         let has_transactions = match reader.take()? {
             [PLAIN_VERSION] => false,
             [TRANSACTIONAL_VERSION] => true,
             _ => return Err(CorruptSnapshot("unknown version")),
         };
         let log_end = Offset(reader.i64()?);
+        if requests.since(log_end).len() > 0 {
+            return Err(CorruptSnapshot("a request lies outside the log"));
+        }
         let count = u32::from_be_bytes(reader.take()?);
         let (mut producers, mut unstable) = (BTreeMap::new(), Unstable::default());
         for _ in 0..count {
@@ -99,12 +123,50 @@ impl ProducerStates {
         if !reader.rest.is_empty() {
             return Err(CorruptSnapshot("unexpected bytes after the last producer"));
         }
-        let states = Self { producers, unstable };
+        let states = Self { producers, unstable, requests };
         if has_transactions && states.snapshot(log_end) != bytes {
             return Err(CorruptSnapshot("a field of a transaction has an impossible value"));
         }
         Ok((states, log_end))
     }
+}
+
+fn write_requests(bytes: &mut Vec<u8>, requests: &Requests) {
+    if requests.is_empty() {
+        return;
+    }
+    bytes.push(REQUESTS_VERSION);
+    let count = u32::try_from(requests.len()).expect("request ids fit in memory");
+    bytes.extend_from_slice(&count.to_be_bytes());
+    for request in requests.iter() {
+        bytes.extend_from_slice(&request.hash.to_be_bytes());
+        bytes.extend_from_slice(&request.base_offset.0.to_be_bytes());
+        bytes.extend_from_slice(&request.last_offset_delta.to_be_bytes());
+        bytes.extend_from_slice(&request.expiry.0.to_be_bytes());
+    }
+}
+
+fn read_requests(reader: &mut Reader<'_>) -> Result<Requests, CorruptSnapshot> {
+    let mut requests = Requests::default();
+    let Some(rest) = reader.rest.strip_prefix(&[REQUESTS_VERSION]) else { return Ok(requests) };
+    reader.rest = rest;
+    let (mut end, mut expiry) = (Offset::ZERO, Expiry(0));
+    for _ in 0..u32::from_be_bytes(reader.take()?) {
+        let request = Request {
+            hash: reader.i64()?,
+            base_offset: Offset(reader.i64()?),
+            last_offset_delta: reader.i32()?,
+            expiry: Expiry(reader.i32()?),
+        };
+        let follows = request.base_offset >= end
+            && request.last_offset_delta >= 0
+            && request.expiry >= expiry;
+        let next = request.base_offset.checked_add(i64::from(request.last_offset_delta) + 1);
+        end = next.filter(|_| follows).ok_or(CorruptSnapshot("requests out of order"))?;
+        expiry = request.expiry;
+        requests.push(request);
+    }
+    if requests.is_empty() { Err(CorruptSnapshot("no request ids")) } else { Ok(requests) }
 }
 
 fn write_batch(bytes: &mut Vec<u8>, batch: &ProducerBatch) {

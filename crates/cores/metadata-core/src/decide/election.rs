@@ -124,6 +124,7 @@ impl Partition {
             recovery: LeaderRecovery::Recovered,
             unclean_epoch: None,
             unproven: Vec::new(),
+            added_at: None,
         }
     }
 

@@ -11,7 +11,7 @@ pub(super) use assignment::{check as check_replicas, place};
 
 use std::collections::BTreeMap;
 
-use thalweg_types::{NodeId, PartitionIndex, TopicId, TopicName};
+use thalweg_types::{NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::{Decision, ItemResult, Policy};
 use crate::config::{Entry, broker_config};
@@ -70,6 +70,7 @@ pub struct RemovedTopic {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatePartitions {
     pub topics: Vec<GrowTopic>,
+    pub now: Timestamp,
     pub validate_only: bool,
 }
 
@@ -158,7 +159,7 @@ impl Image {
         let mut response = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
             response.push(match names.get(topic.name.as_str()) {
-                Some(1) => growth.decide(topic),
+                Some(1) => growth.decide(topic, request.now),
                 _ => Err(Error::DuplicateTopic(topic.name.clone())),
             });
         }

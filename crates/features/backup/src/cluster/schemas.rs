@@ -81,6 +81,7 @@ pub(super) async fn append(
         timeout: CHANGE_TIME_MAX,
         expected_offset: Some(end),
         transaction: None,
+        partition_count: None,
     };
     cluster.brokers.produce(call).await.map(drop)
 }

@@ -565,6 +565,16 @@ pub const KEYS: &[Key] = &[
         "Maximum number of incremental fetch sessions that the broker caches.",
     )
     .sets("max.incremental.fetch.session.cache.slots"),
+    Key::integer(
+        "broker.producer_state_bytes_max",
+        512 * MIB,
+        MIB,
+        2 * GIB,
+        "Memory for the request ids and idempotent producers of all replicas. When it is short, \
+         new request ids are refused with a retriable error. If producers need more than half, \
+         those are forgotten that have been silent for longest, but for at least five minutes.",
+    )
+    .within_memory(8),
     Key::new(
         "broker.internal.address",
         Kind::Address,
@@ -914,6 +924,14 @@ pub const KEYS: &[Key] = &[
         "Maximum number of incremental fetch sessions that the gateway caches.",
     )
     .in_cluster_only(),
+    Key::integer(
+        "gateway.request_id_window_ms",
+        300 * SECOND_MS,
+        SECOND_MS,
+        HOUR_MS,
+        "How long a `request_id` or an `Idempotency-Key` is remembered. Give all gateways the same \
+         value. The brokers' memory for ids grows with it.",
+    ),
     Key::integer(
         "gateway.stop_delay_ms",
         0,

@@ -38,6 +38,15 @@ impl Log {
         self.retain(&|core| core.plan_follower_retention(now), now)
     }
 
+    /// Forgets the request ids whose time is over, and the producers that have been silent for `silence_ms`. Never waits for the disk.
+    pub fn expire_producers(&self, silence_ms: Option<i64>, now: AgreedTime) {
+        let core = &mut self.state.lock().core;
+        match silence_ms {
+            Some(silence_ms) => _ = core.expire_producers_after(silence_ms, now),
+            None => core.expire_requests(now),
+        }
+    }
+
     fn retain(
         &self,
         plan: &dyn Fn(&PartitionLog) -> Plan,

@@ -231,7 +231,7 @@ impl Log {
                 .segments
                 .range(place.plan.cut.segment_base_offset..)
                 .any(|it| it.1.is_sealed());
-        if !may_reopen && now.iter().all(|(_, states)| states.last_offset() < place.offset) {
+        if !may_reopen && now.is_unchanged_from(place.offset) {
             return Ok((now.clone(), None));
         }
         let floor = replay_floor(state, files);
@@ -350,7 +350,7 @@ impl Log {
         state.bypass = Bypass::default();
         state.truncated_at = written.end_position;
         files.snapshots.retain(|snapshot| cut::keeps_snapshot(&checkpoint, *snapshot));
-        files.sound_snapshot = None;
+        (files.sound_snapshot, files.snapshot_position) = (None, None);
         if let Some(at) = snapshot {
             files.snapshots.retain(|snapshot| *snapshot != at);
             files.snapshots.push(at);

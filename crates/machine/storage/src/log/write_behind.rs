@@ -49,6 +49,9 @@ const CHECKPOINTED_PRODUCERS_MAX: usize = 32;
 /// How much of a log may follow the newest snapshot file: a truncation reads the batches since for their producers.
 const SNAPSHOT_INTERVAL_BYTES: u64 = 64 << 20;
 
+/// With request ids, a snapshot is written when the log has grown by twice its size, but by at least this. A start replays the rest.
+const REPLAYED_BYTES_MIN: u64 = 8 << 20;
+
 /// Producer snapshots larger than this are damage.
 const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 
@@ -155,6 +158,7 @@ impl Log {
         files.bytes_since_snapshot += bytes_of(&work.batches);
         if work.snapshot.is_some() {
             files.bytes_since_snapshot = 0;
+            files.snapshot_position = Some(work.checkpoint.active.size_bytes);
         }
         files.checkpoint = work.checkpoint;
         files.is_checkpointed = true;
@@ -236,7 +240,9 @@ impl Log {
         }
         match checkpoint.producers {
             ProducersAt::Empty => {}
-            ProducersAt::Snapshot { at, .. } => self.remove_snapshots_before(at, &mut files)?,
+            ProducersAt::Snapshot { at, .. } | ProducersAt::Replay { at, .. } => {
+                self.remove_snapshots_before(at, &mut files)?;
+            }
             ProducersAt::Checkpoint(_) => {
                 self.remove_snapshots_before(checkpoint.active.next_offset, &mut files)?;
             }
@@ -285,8 +291,7 @@ impl Log {
         let first_segment = files.checkpoint.active.base_offset;
         let segments = core.segments().iter().filter(|s| s.base_offset >= first_segment);
         let bytes_since_snapshot = files.bytes_since_snapshot + bytes_of(&batches);
-        let is_near = bytes_since_snapshot <= SNAPSHOT_INTERVAL_BYTES;
-        let producers = place_producers(core, files.sound_snapshot, is_near);
+        let producers = place_producers(core, files, bytes_since_snapshot);
         let due = match producers {
             ProducersAt::Snapshot { at, .. } if files.sound_snapshot != Some(at) => Some(at),
             _ => None,
@@ -347,7 +352,7 @@ impl Log {
         if let Some((offset, _)) = &work.snapshot {
             files.snapshots.retain(|known| known != offset);
             files.snapshots.push(*offset);
-            files.sound_snapshot = Some(*offset);
+            (files.sound_snapshot, files.snapshot_position) = (Some(*offset), None);
         }
         if work.epochs_changed {
             self.write_epochs(&work.checkpoint)?;
@@ -481,18 +486,17 @@ impl Log {
     }
 }
 
-/// Decides where the producer states are stored. While the last snapshot is recent (`is_near`), the checkpoint holds them all if they are
-/// few, or else the few that changed since the sound snapshot file. In all other cases they go into a snapshot file at the log end.
-fn place_producers(
-    core: &PartitionLog,
-    sound_snapshot: Option<Offset>,
-    is_near: bool,
-) -> ProducersAt {
+/// Decides where the producer states are stored. While the last snapshot is recent, the checkpoint holds them all if they are few, or else
+/// the few that changed since the sound snapshot file. Many request ids are replayed from that file. In all other cases the states go into a
+/// snapshot file at the log end.
+fn place_producers(core: &PartitionLog, files: &Files, bytes_since_snapshot: u64) -> ProducersAt {
+    let (sound_snapshot, is_near) =
+        (files.sound_snapshot, bytes_since_snapshot <= SNAPSHOT_INTERVAL_BYTES);
     let (states, log_end) = (core.producers(), core.offsets().log_end());
     if states.is_empty() {
         return ProducersAt::Empty;
     }
-    if is_near && states.len() <= CHECKPOINTED_PRODUCERS_MAX {
+    if is_near && states.len() + states.requests().len() <= CHECKPOINTED_PRODUCERS_MAX {
         return ProducersAt::Checkpoint(states.snapshot(log_end).into());
     }
     // One where a segment begins goes with that segment.
@@ -503,9 +507,17 @@ fn place_producers(
     let changed = sound_snapshot
         .filter(|at| is_near && is_lasting(at))
         .and_then(|at| Some((at, states.changed_since(at, CHECKPOINTED_PRODUCERS_MAX)?)));
-    match changed {
-        Some((at, since)) => ProducersAt::Snapshot { at, since: since.snapshot(log_end).into() },
-        None => ProducersAt::snapshot_of(log_end),
+    let is_replayed = |at: &Offset| {
+        !states.requests().is_empty()
+            && *at > core.active_segment().base_offset
+            && bytes_since_snapshot <= REPLAYED_BYTES_MIN.max(2 * states.snapshot_bytes_likely())
+    };
+    match (changed, sound_snapshot.filter(is_replayed).zip(files.snapshot_position)) {
+        (Some((at, since)), _) => {
+            ProducersAt::Snapshot { at, since: since.snapshot(log_end).into() }
+        }
+        (None, Some((at, position))) => ProducersAt::Replay { at, position },
+        (None, None) => ProducersAt::snapshot_of(log_end),
     }
 }
 

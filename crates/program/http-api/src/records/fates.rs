@@ -12,7 +12,7 @@ pub(super) struct Fates {
     /// In the order of the body.
     pub(super) records: Vec<Fate>,
     pub(super) stored: u32,
-    /// Of the stored records, those whose sequences an earlier request had used.
+    /// Of the stored records, those that an earlier attempt had stored.
     pub(super) duplicates: u32,
     first_error: Option<Error>,
 }

@@ -70,6 +70,7 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
     };
     let (producer_token, request_number) = numbering(heed)?;
     let mut request = ProduceRequest {
+        request_id: request_id(heed, &producer_token)?,
         expected_offset: query.parsed("expected_offset")?,
         producer_token,
         request_number,
@@ -93,10 +94,9 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
             "timestamp_ms is replaced, because the topic's message.timestamp.type is LogAppendTime",
         );
     }
-    if fates.duplicates > 0 {
+    if fates.duplicates > 0 && request_number > 0 {
         heed.warn(format!(
-            "request {request_number} was stored before, and the offsets are those of its records; \
-             if this body has other records, send it with the next number and the newest token"
+            "request {request_number} was stored before, and the offsets are those of its records"
         ));
     }
     let (status, problem) = fates.status();
@@ -152,16 +152,22 @@ fn header(given: &str) -> Result<Header, Problem> {
     Ok(Header { key: key.to_owned(), value: Some(value.to_owned().into()) })
 }
 
+/// Empty without one. A token makes a retry safe by itself, and some clients add the header to every request.
+fn request_id(heed: &Heed<'_>, token: &[u8]) -> Result<String, Problem> {
+    let Some(key) = heed.header(IDEMPOTENCY_HEADER).filter(|_| token.is_empty()) else {
+        return Ok(String::new());
+    };
+    // The standard puts the key in quotes, and most clients do not.
+    match key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key) {
+        // The sender would wrongly believe that a retry is safe.
+        "" => Err(Problem::input("Idempotency-Key must be ASCII text, and not empty")),
+        key => Ok(key.to_owned()),
+    }
+}
+
 /// The producer's token and the request's number; empty and 0 without them.
 fn numbering(heed: &Heed<'_>) -> Result<(Bytes, u64), Problem> {
     let token = heed.header(TOKEN_HEADER);
-    // The sender would wrongly believe that a retry is safe.
-    if heed.header(IDEMPOTENCY_HEADER).is_some() && token.is_none() {
-        return Err(Problem::input(
-            "Idempotency-Key is not supported; to make a retry safe, send Thalweg-Producer-Token \
-             and Thalweg-Request-Number, or set expected_offset",
-        ));
-    }
     let token = BASE64_STANDARD.decode(token.unwrap_or_default());
     let token =
         token.map_err(|why| Problem::input(format!("{TOKEN_HEADER} is not base64: {why}")))?;

@@ -369,7 +369,8 @@ impl Target for Link {
                 partition_count: count as i32,
                 assignments: Vec::new(),
             }];
-            let request = CreatePartitions { topics, validate_only: false };
+            let request =
+                CreatePartitions { topics, now: thalweg_types::Timestamp(0), validate_only: false };
             let mut decision =
                 world.image.decide_create_partitions(&request, 0, &Policy::default());
             decision.response.remove(0).map_err(refused)?;

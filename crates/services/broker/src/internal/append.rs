@@ -305,7 +305,7 @@ impl ValidAppend {
     fn round(&self) -> Option<u64> {
         match self.condition {
             Some(Condition::Coordinator(_)) => None,
-            Some(Condition::Offset(_)) | None => Some(self.round),
+            Some(Condition::Offset(_) | Condition::Request { .. }) | None => Some(self.round),
         }
     }
 }
@@ -332,7 +332,11 @@ fn check(role: Option<Role>, request: proto::AppendRequest) -> Result<ValidAppen
         acks: wire::decode_acks(request.acks)?,
         wait: Duration::from_millis(request.timeout_ms.into()),
         round: request.round,
-        condition: convert::condition(request.condition, !request.batch.is_empty())?,
+        condition: convert::condition(
+            request.condition,
+            request.partition_count,
+            !request.batch.is_empty(),
+        )?,
         transaction: request.transaction.map(wire::transactions::decode_transaction).transpose()?,
         // The log stamps the batch in place. It is copied only if another message still shares its buffer.
         batch: request.batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..])),

@@ -24,17 +24,18 @@ pub(super) fn find(broker: &Broker, target: &Target) -> Result<Arc<Partition>, U
 /// Decodes the condition of an append, if it has one. An invalid condition is rejected before anything is applied.
 pub(super) fn condition(
     condition: Option<proto::append_request::Condition>,
+    partition_count: Option<u32>,
     has_batch: bool,
 ) -> Result<Option<Condition>, Error> {
     use proto::append_request::Condition as Asked;
     let refuse = |message: String| Err(Error::invalid_request(message).not_applied());
     let asked = match condition {
-        None => return Ok(None),
+        None => return Ok(Condition::of_call(None, partition_count)),
         Some(Asked::ExpectedOffset(offset)) if offset < 0 => {
             return refuse(format!("expected_offset must not be negative: {offset}"));
         }
         Some(Asked::ExpectedOffset(offset)) => {
-            return Ok(Some(Condition::Offset(Offset(offset))));
+            return Ok(Condition::of_call(Some(Offset(offset)), partition_count));
         }
         Some(Asked::Coordinator(asked)) => asked,
     };

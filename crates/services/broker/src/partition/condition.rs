@@ -18,8 +18,18 @@ use crate::error::{AppendError, ConditionError, NotLeading};
 pub enum Condition {
     /// The first record must get this offset. A duplicate from an idempotent producer gets the original response instead.
     Offset(Offset),
+    /// The batch has a request id, and was routed among so many partitions. Only gateways can say this.
+    Request { partition_count: u32, expected_offset: Option<Offset> },
     /// The author is a coordinator.
     Coordinator(CoordinatorCondition),
+}
+
+impl Condition {
+    /// Of a gateway's call.
+    pub fn of_call(expected_offset: Option<Offset>, partition_count: Option<u32>) -> Option<Self> {
+        let request = |partition_count| Self::Request { partition_count, expected_offset };
+        partition_count.map(request).or_else(|| expected_offset.map(Self::Offset))
+    }
 }
 
 /// The state in which a coordinator expects its partition's log.
@@ -82,15 +92,16 @@ impl Partition {
         header: &BatchHeader,
     ) -> Result<(), AppendError> {
         let end = self.log.offsets().log_end();
-        match condition {
-            Condition::Offset(expected) if *expected == end => Ok(()),
-            // A duplicate: the response to the original may have been lost.
-            Condition::Offset(_) if self.has_already(header, epoch) => Ok(()),
-            Condition::Offset(expected) => {
-                Err(ConditionError::End { expected: *expected, end }.into())
-            }
-            Condition::Coordinator(condition) => inner.check_coordinator(condition, epoch, end),
+        let expected = match *condition {
+            Condition::Offset(expected) => expected,
+            Condition::Request { expected_offset, .. } => expected_offset.unwrap_or(end),
+            Condition::Coordinator(of) => return inner.check_coordinator(&of, epoch, end),
+        };
+        // A duplicate passes, because the response to the original may have been lost.
+        if expected == end || self.has_already(header, epoch) {
+            return Ok(());
         }
+        Err(ConditionError::End { expected, end }.into())
     }
 
     pub(super) fn has_already(&self, header: &BatchHeader, epoch: LeaderEpoch) -> bool {
@@ -134,7 +145,7 @@ impl PartitionInner {
     pub(super) fn continue_chain(&mut self, condition: Option<&Condition>, epoch: LeaderEpoch) {
         let chain = match condition {
             Some(Condition::Coordinator(condition)) => condition.chain,
-            Some(Condition::Offset(_)) | None => None,
+            Some(Condition::Offset(_) | Condition::Request { .. }) | None => None,
         };
         self.chain.appended(epoch, chain);
     }

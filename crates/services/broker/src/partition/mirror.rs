@@ -40,7 +40,8 @@ impl Postponed {
     const REFUSALS_MAX: u8 = 16;
 
     fn note(&mut self, header: &BatchHeader) {
-        if header.has_producer() && self.0.len() < Self::PRODUCERS_MAX {
+        let has_sequences = header.has_producer() && header.request_id().is_none();
+        if has_sequences && self.0.len() < Self::PRODUCERS_MAX {
             let first = (header.base_sequence, Self::REFUSALS_MAX);
             let known = self.0.entry((header.producer_id, header.producer_epoch)).or_insert(first);
             known.0 = Sequence(known.0.0.min(header.base_sequence.0));

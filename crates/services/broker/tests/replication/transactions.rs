@@ -219,6 +219,7 @@ fn call(topic: &str, batch: BytesMut) -> ProduceCall {
         timeout: PATIENCE,
         expected_offset: None,
         transaction: None,
+        partition_count: None,
     }
 }
 

@@ -28,7 +28,8 @@ pub fn delete_topics(request: proto::DeleteTopicsRequest) {
 
 pub fn create_partitions(request: proto::CreatePartitionsRequest) {
     let asked = request.topics.len();
-    assert_eq!(translate::create_partitions(request).topics.len(), asked);
+    let translated = translate::create_partitions(request, thalweg_types::Timestamp(0));
+    assert_eq!(translated.topics.len(), asked);
 }
 
 pub fn alter_configs(request: proto::AlterConfigsRequest) {

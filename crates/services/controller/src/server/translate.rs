@@ -18,7 +18,7 @@ use thalweg_proto::internal::metadata::v1 as metadata;
 use thalweg_rpc::Error as RpcError;
 use thalweg_types::{
     BrokerEpoch, ClusterId, ClusterTime, DirId, ErrorCode, IncarnationId, LogIndex, NodeId,
-    PartitionIndex, TopicId, TopicIdPartition,
+    PartitionIndex, Timestamp, TopicId, TopicIdPartition,
 };
 use tonic::Status;
 
@@ -215,7 +215,10 @@ pub(super) fn deleted(
     }
 }
 
-pub(super) fn create_partitions(request: proto::CreatePartitionsRequest) -> CreatePartitions {
+pub(super) fn create_partitions(
+    request: proto::CreatePartitionsRequest,
+    now: Timestamp,
+) -> CreatePartitions {
     let topics = request.topics.into_iter().map(|topic| GrowTopic {
         name: topic.name,
         partition_count: topic.partition_count,
@@ -225,7 +228,7 @@ pub(super) fn create_partitions(request: proto::CreatePartitionsRequest) -> Crea
             .map(|assignment| node_ids(assignment.replicas))
             .collect(),
     });
-    CreatePartitions { topics: topics.collect(), validate_only: request.validate_only }
+    CreatePartitions { topics: topics.collect(), now, validate_only: request.validate_only }
 }
 
 // ---- Configs --------------------------------------------------------------------------------------------------------------------

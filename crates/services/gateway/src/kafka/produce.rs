@@ -106,7 +106,16 @@ fn check(
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return refused(ErrorCode::UnsupportedCompressionType);
     }
-    Ok(ProduceCall { topic, partition, batch, acks, timeout, expected_offset: None, transaction })
+    Ok(ProduceCall {
+        topic,
+        partition,
+        batch,
+        acks,
+        timeout,
+        expected_offset: None,
+        transaction,
+        partition_count: None,
+    })
 }
 
 /// A tenth less than the client's timeout, so that the client gets the results before it gives up.

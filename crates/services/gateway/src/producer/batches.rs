@@ -40,6 +40,18 @@ pub(super) struct Part {
     pub(super) record_indexes: Vec<u32>,
 }
 
+/// What decides a request's batches besides its records.
+#[derive(Clone, Copy)]
+pub(super) enum Route<'a> {
+    Plain,
+    Token(&'a Turn),
+    /// Of a request with an id. The records at the sorted indexes `stored` are left out.
+    Id {
+        keyless: PartitionIndex,
+        stored: &'a [u32],
+    },
+}
+
 /// Everything needed to turn records into batches, so that another thread can do the work.
 struct Recipe {
     /// The partition for all records, if the request names one.
@@ -53,6 +65,8 @@ struct Recipe {
     producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
     sequences: Vec<Sequence>,
     is_transactional: bool,
+    /// Sorted indexes of the records that go into no batch.
+    left_out: Vec<u32>,
 }
 
 /// The batches of a request, in order of the partition.
@@ -61,7 +75,7 @@ pub(super) async fn build(
     order: &Order,
     load: Load,
     partition_count: u32,
-    turn: Option<&Turn>,
+    route: Route<'_>,
 ) -> Result<Vec<Part>, Error> {
     let records = match load {
         Load::Batch { partition, batch } => return Ok(vec![ready_made(partition, batch)?]),
@@ -72,14 +86,23 @@ pub(super) async fn build(
         tokio::time::sleep(DOUBT_CHECK_INTERVAL).await;
     }
     let mut recipe = Recipe::new(order, partition_count, shared.clock.now());
-    if let Some(turn) = turn {
-        let (id, epoch) = turn.token().producer();
-        (recipe.producer, recipe.sequences) = (Some((id, epoch, Sequence::ZERO)), turn.sequences());
-        (recipe.partition_count, recipe.keyless) = (turn.partition_count(), turn.keyless());
-    } else if order.partition.is_none() && records.entries.iter().any(|record| record.key.is_none())
-    {
+    match route {
+        Route::Token(turn) => {
+            let (id, epoch) = turn.token().producer();
+            (recipe.producer, recipe.sequences) =
+                (Some((id, epoch, Sequence::ZERO)), turn.sequences());
+            (recipe.partition_count, recipe.keyless) = (turn.partition_count(), turn.keyless());
+        }
+        Route::Id { keyless, stored } => {
+            (recipe.keyless, recipe.left_out) = (keyless, stored.to_vec())
+        }
         // The rotation moves on only when it is needed, or keyed requests would make it uneven.
-        recipe.keyless = shared.rotation.next(partition_count);
+        Route::Plain
+            if order.partition.is_none() && records.entries.iter().any(|it| it.key.is_none()) =>
+        {
+            recipe.keyless = shared.rotation.next(partition_count);
+        }
+        Route::Plain => {}
     }
     let is_slow = recipe.compression != CompressionType::None
         && records.entries.iter().map(|it| it.payload_bytes).sum::<usize>()
@@ -95,7 +118,7 @@ pub(super) async fn build(
     let limit = match topics::batch_limit_below(shared, &order.topic, largest).await {
         Ok(limit) => limit,
         // With a guess, a repeated request might be split differently, and the leader would not recognise its batches.
-        Err(error) if recipe.producer.is_some() => return Err(error),
+        Err(error) if recipe.producer.is_some() || order.request_id.is_some() => return Err(error),
         Err(_) => Some(topics::likely_batch_limit(shared, &order.topic)),
     };
     match limit {
@@ -154,6 +177,7 @@ fn pack(recipe: &Recipe, records: &Records) -> Result<Vec<Part>, Error> {
         })?;
     }
     let mut placed = Vec::with_capacity(records.entries.len());
+    let entries = entries.filter(|(index, _)| recipe.left_out.binary_search(index).is_err());
     placed.extend(
         entries.map(|(index, entry)| (recipe.partition_of(records.field(entry.key)), index)),
     );
@@ -165,7 +189,11 @@ fn pack(recipe: &Recipe, records: &Records) -> Result<Vec<Part>, Error> {
             partition,
             batch: recipe.batch(partition, 0, records, indexes.clone())?,
             record_count: own.len() as u32,
-            record_indexes: if own.len() < placed.len() { indexes.collect() } else { Vec::new() },
+            record_indexes: if own.len() < records.entries.len() {
+                indexes.collect()
+            } else {
+                Vec::new()
+            },
         })
     };
     placed.chunk_by(|one, next| one.0 == next.0).map(part).collect()
@@ -238,6 +266,7 @@ impl Recipe {
             producer: order.producer,
             sequences: Vec::new(),
             is_transactional: order.transaction.is_some(),
+            left_out: Vec::new(),
         }
     }
 

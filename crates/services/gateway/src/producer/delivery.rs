@@ -14,6 +14,7 @@ use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId
 use tokio::time::Instant;
 
 use super::batches::Part;
+use super::order::Order;
 use super::plan::Plan;
 use super::sharing::Sharing;
 use super::{repeats, topics, transaction_errors, transactions};
@@ -34,15 +35,16 @@ struct Delivery<'a> {
     topic: TopicName,
     acks: Acks,
     timeout: Duration,
-    /// Its batches have sequences.
+    /// Its batches have sequences, or a request id.
     is_idempotent: bool,
     topic_is_new: bool,
     expected_offset: Option<Offset>,
     transaction: Option<Transaction>,
+    partition_count: Option<u32>,
 }
 
 /// A batch, and what became of it.
-type Delivered = (Part, Result<Produced, Error>);
+pub(super) type Delivered = (Part, Result<Produced, Error>);
 
 /// A caller that lets its records wait for a shared batch.
 #[derive(Clone, Copy)]
@@ -59,27 +61,24 @@ pub(super) async fn deliver(
     context: &CallContext,
     sharer: Option<Sharer<'_>>,
 ) -> Result<proto::ProduceResponse, Error> {
-    let Plan { order, mut parts, topic_is_new, turn, is_shareable, .. } = plan;
-    let timeout = order.timeout.min(context.deadline.remaining());
-    if timeout.is_zero() {
-        return Err(Error::expired_before_start());
-    }
+    let Plan { order, mut parts, topic_is_new, turn, is_shareable, found, partition_count, .. } =
+        plan;
+    let has_id = order.request_id.is_some();
     let delivery = Delivery {
-        shared,
-        context,
         sharer: sharer
             .filter(|_| is_shareable)
             .map(|sharer| (sharer, topics::likely_batch_limit(shared, &order.topic))),
-        topic: order.topic,
-        acks: order.acks,
-        timeout,
-        is_idempotent: order.producer.is_some() || turn.is_some(),
+        is_idempotent: order.producer.is_some() || turn.is_some() || has_id,
         topic_is_new,
-        expected_offset: order.expected_offset,
-        transaction: order.transaction,
+        partition_count,
+        ..Delivery::new(shared, context, &order)?
     };
-    let results: Vec<Delivered> = if let [only] = &mut parts[..] {
-        let result = delivery.deliver_part(only, timeout).await;
+    for part in &parts {
+        shared.metrics.produced_records.inc_by(part.record_count.into());
+        shared.metrics.produced_bytes.inc_by(part.batch.len() as u64);
+    }
+    let mut results: Vec<Delivered> = if let [only] = &mut parts[..] {
+        let result = delivery.deliver_part(only, delivery.timeout).await;
         parts.into_iter().zip([result]).collect()
     } else {
         let partitions = parts.chunk_by_mut(|one, next| one.partition == next.partition);
@@ -87,16 +86,20 @@ pub(super) async fn deliver(
         let results = join_all(partitions).await.into_iter().flatten();
         parts.into_iter().zip(results).collect()
     };
+    if !found.is_empty() {
+        results.splice(..0, found);
+        results.sort_by_key(|(part, _)| part.partition);
+    }
     let is_whole = results.iter().all(|(_, result)| result.is_ok());
     // A client with a token must repeat the request or abort, so it must not overlook an error.
     let can_start_over = |error: &Error| {
         error.retriable || delivery.transaction.is_some() || repeats::is_about_numbers(error)
     };
-    let is_all_or_nothing = turn.is_some() && errors_of(&results).all(can_start_over);
+    let is_all_or_nothing = has_id || (turn.is_some() && errors_of(&results).all(can_start_over));
     if (is_all_or_nothing || results.iter().all(|(_, result)| result.is_err()))
         && let Some(error) = common_failure(&results, is_all_or_nothing)
     {
-        return Err(error);
+        return Err(if has_id { repeats::with_id(error) } else { error });
     }
     Ok(proto::ProduceResponse {
         topic: delivery.topic.as_str().to_owned(),
@@ -108,7 +111,49 @@ pub(super) async fn deliver(
     })
 }
 
-impl Delivery<'_> {
+/// Those of `parts` that their partitions have stored already. Nothing is written.
+pub(super) async fn look_up(
+    shared: &Shared,
+    context: &CallContext,
+    order: &Order,
+    partition_count: u32,
+    mut parts: Vec<Part>,
+) -> Result<Vec<Delivered>, Error> {
+    let delivery = Delivery {
+        expected_offset: Some(ProduceCall::LOOK_UP),
+        partition_count: Some(partition_count),
+        ..Delivery::new(shared, context, order)?
+    };
+    let results = parts.iter_mut().map(|part| delivery.deliver_part(part, delivery.timeout));
+    let results = join_all(results).await;
+    let mut found: Vec<Delivered> = parts.into_iter().zip(results).collect();
+    found
+        .retain(|(_, it)| !it.as_ref().is_err_and(|it| it.code == ErrorCode::InvalidUpdateVersion));
+    common_failure(&found, true).map_or(Ok(found), Err)
+}
+
+impl<'a> Delivery<'a> {
+    /// For batches that go by themselves.
+    fn new(shared: &'a Shared, context: &'a CallContext, order: &Order) -> Result<Self, Error> {
+        let timeout = order.timeout.min(context.deadline.remaining());
+        if timeout.is_zero() {
+            return Err(Error::expired_before_start());
+        }
+        Ok(Self {
+            shared,
+            context,
+            sharer: None,
+            topic: order.topic.clone(),
+            acks: order.acks,
+            timeout,
+            is_idempotent: false,
+            topic_is_new: false,
+            expected_offset: order.expected_offset,
+            transaction: order.transaction.clone(),
+            partition_count: None,
+        })
+    }
+
     /// Sends one partition's batches. Each waits for the previous one, so the stored batches are always a prefix of them.
     async fn deliver_in_order(&self, parts: &mut [Part]) -> Vec<Result<Produced, Error>> {
         let (count, mut results) = (parts.len(), Vec::new());
@@ -152,8 +197,6 @@ impl Delivery<'_> {
 
     async fn deliver_part(&self, part: &mut Part, timeout: Duration) -> Result<Produced, Error> {
         let batch = std::mem::take(&mut part.batch);
-        self.shared.metrics.produced_records.inc_by(part.record_count.into());
-        self.shared.metrics.produced_bytes.inc_by(batch.len() as u64);
         let producer = self.transaction.as_ref().and_then(|transaction| {
             let (header, _) = Batches::new(&batch).next()?.ok()?;
             Some((transaction.id.as_str(), (header.producer_id, header.producer_epoch)))
@@ -172,8 +215,7 @@ impl Delivery<'_> {
         };
         if let (&Ok(produced @ Produced { duplicate: true, .. }), Some(sent)) = (&result, sent) {
             let at = (&self.topic, part.partition);
-            let confirmed = Box::pin(repeats::confirm(self.shared, at, produced.base_offset, sent));
-            result = confirmed.await.map(|()| produced);
+            result = Box::pin(repeats::confirm(self.shared, at, produced, sent)).await;
         }
         let result = result.map_err(|error| with_request_indexes(error, &part.record_indexes));
         match (result, producer) {
@@ -214,6 +256,7 @@ impl Delivery<'_> {
             timeout,
             expected_offset: self.expected_offset,
             transaction: self.transaction.clone(),
+            partition_count: self.partition_count,
         }
     }
 }

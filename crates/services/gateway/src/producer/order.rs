@@ -20,6 +20,7 @@ use proto::produce_request::Payload;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 const TIMEOUT_MS_MAX: u32 = 300_000;
+const REQUEST_ID_BYTES_MAX: usize = 256;
 
 /// What a request asks for besides its records.
 pub(super) struct Order {
@@ -33,6 +34,7 @@ pub(super) struct Order {
     pub(super) producer: Option<(ProducerId, ProducerEpoch, Sequence)>,
     /// The producer's token, and the number of this request.
     pub(super) numbered: Option<(Token, u64)>,
+    pub(super) request_id: Option<String>,
     pub(super) transaction: Option<Transaction>,
     pub(super) expected_offset: Option<Offset>,
 }
@@ -47,6 +49,7 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
     let ProduceRequest { options: request, records } = request;
     let partition = request.partition.map(convert::partition).transpose()?;
     convert::at_most("timeout_ms", request.timeout_ms, TIMEOUT_MS_MAX)?;
+    let request_id = check_request_id(&request)?;
     let numbered = check_numbered(&request)?;
     let transactional_id = match &numbered {
         Some((token, _)) => Some(token.transactional_id.as_str()),
@@ -69,15 +72,17 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
             .transpose()?,
         expected_offset: request.expected_offset.map(check_offset).transpose()?,
         numbered,
+        request_id,
     };
     if order.expected_offset.is_some() && order.partition.is_none() {
         return Err(Error::invalid_request(
             "partition is required with expected_offset: offsets are per partition",
         ));
     }
-    if (order.transaction.is_some() || order.numbered.is_some()) && order.acks != Acks::All {
-        // A commit or a token could otherwise cover records that the next leader lacks (X8).
-        let message = "acks must be ACKS_ALL with transactional_id or producer_token";
+    let is_repeatable = order.numbered.is_some() || order.request_id.is_some();
+    if (order.transaction.is_some() || is_repeatable) && order.acks != Acks::All {
+        // A commit, a token or an id could otherwise cover records that the next leader lacks (X8).
+        let message = "acks must be ACKS_ALL with request_id, transactional_id or producer_token";
         return Err(Error::new(thalweg_types::ErrorCode::InvalidRequiredAcks, message));
     }
     if order.topic.is_internal() {
@@ -94,6 +99,23 @@ pub(super) fn check(request: ProduceRequest) -> Result<(Order, Load), Error> {
 pub(super) fn internal_topic(topic: &TopicName) -> Error {
     let message = format!("cannot produce to internal topic {topic}");
     Error::new(thalweg_types::ErrorCode::TopicAuthorizationFailed, message)
+}
+
+fn check_request_id(request: &proto::ProduceRequest) -> Result<Option<String>, Error> {
+    if request.request_id.is_empty() {
+        return Ok(None);
+    }
+    convert::at_most("the length of request_id", request.request_id.len(), REQUEST_ID_BYTES_MAX)?;
+    let other = if !request.producer_token.is_empty() || request.request_number > 0 {
+        "producer_token or request_number"
+    } else if request.producer.is_some() {
+        "producer"
+    } else if matches!(request.payload, Some(Payload::Batch(_))) {
+        "batch"
+    } else {
+        return Ok(Some(request.request_id.clone()));
+    };
+    Err(Error::invalid_request(format!("request_id must not be set with {other}")))
 }
 
 fn check_numbered(request: &proto::ProduceRequest) -> Result<Option<(Token, u64)>, Error> {

@@ -4,11 +4,12 @@ use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Write;
 use thalweg_types::{CompressionType, ErrorCode};
 
-use super::batches::{self, Part};
+use super::batches::{self, Part, Route};
+use super::delivery::Delivered;
 use super::order::{self, Load, Order};
 use super::request::ProduceRequest;
 use super::token::{Ahead, Turn};
-use super::topics;
+use super::{repeats, request_ids, topics};
 use crate::shared::{Shared, unknown_topic};
 use crate::transactions::check_enabled;
 
@@ -24,6 +25,9 @@ pub(super) struct Plan {
     pub(super) goes_alone: bool,
     /// Its records may go into the same batches as those of other requests.
     pub(super) is_shareable: bool,
+    /// With a request id: the batches that were found in former partitions, and the number of partitions that the leaders must agree with.
+    pub(super) found: Vec<Delivered>,
+    pub(super) partition_count: Option<u32>,
 }
 
 pub(super) async fn plan(
@@ -51,9 +55,21 @@ pub(super) async fn plan(
         && order.compression == CompressionType::None
         && order.producer.is_none()
         && order.expected_offset.is_none()
+        && order.request_id.is_none()
         && turn.is_none();
-    let parts = batches::build(shared, &order, load, partition_count, turn.as_ref());
-    let parts = parts.await.map_err(Error::not_applied)?;
+    let (parts, found, partition_count) = match (&order.request_id, load) {
+        (Some(id), Load::Records(records)) => {
+            // Boxed, so that the future of every other request stays small.
+            let routed = Box::pin(request_ids::route(shared, context, (&order, id), records));
+            let routed = routed.await.map_err(repeats::with_id)?;
+            (routed.parts, routed.found, Some(routed.partition_count))
+        }
+        (_, load) => {
+            let route = turn.as_ref().map_or(Route::Plain, Route::Token);
+            let parts = batches::build(shared, &order, load, partition_count, route).await;
+            (parts.map_err(Error::not_applied)?, Vec::new(), None)
+        }
+    };
     let is_split = parts.array_windows().any(|[one, next]| one.partition == next.partition);
     let mut goes_alone = is_split;
     if let Some(turn) = &mut turn {
@@ -67,7 +83,8 @@ pub(super) async fn plan(
             goes_alone |= is_first && order.transaction.is_none();
         }
     }
-    Ok(Plan { order, parts, topic_is_new, turn, goes_alone, is_shareable: is_plain && !is_split })
+    let is_shareable = is_plain && !is_split;
+    Ok(Plan { order, parts, topic_is_new, turn, goes_alone, is_shareable, found, partition_count })
 }
 
 /// A split request could push earlier requests' batches out of the leader's deduplication state, and their retries would then fail.

@@ -1,15 +1,19 @@
 //! Makes sure that a batch which a leader takes for a repeat really is one.
 //!
-//! A leader goes by sequence numbers alone. A caller that gives up request 7 at its deadline, and then sends its next order as request 7,
+//! A leader goes by request ids and sequence numbers alone. A caller that gives up request 7 at its deadline, and then sends its next order as request 7,
 //! would be told that this order is stored. Repeats are rare, so the gateway reads the stored batch and compares.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use thalweg_proto::consumer::v1::Record;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
+use thalweg_record::BatchHeader;
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, Produced, Wanted};
 use thalweg_rpc::Error;
-use thalweg_types::{ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName};
+use thalweg_types::{
+    ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicName,
+};
+use tonic::Code;
 
 use crate::decode::{Form, Hidden, decode};
 use crate::shared::Shared;
@@ -17,14 +21,16 @@ use crate::shared::Shared;
 /// A new leader may need a moment before it shows the batch that it has just recognised.
 const READ_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Succeeds if the records from `first` on have the keys, values and headers of `sent`. Timestamps may differ, because each gateway
+/// Succeeds if the records of `original` have the keys, values and headers of `sent`. Timestamps may differ, because each gateway
 /// that sees a request gives them anew.
 pub(super) async fn confirm(
     shared: &Shared,
     (topic, partition): (&TopicName, PartitionIndex),
-    first: Offset,
+    original: Produced,
     sent: Bytes,
-) -> Result<(), Error> {
+) -> Result<Produced, Error> {
+    let first = original.base_offset;
+    let has_id = BatchHeader::parse(&sent).is_ok_and(|header| header.request_id().is_some());
     let wanted = Wanted { offset: first, max_bytes: 1, reader_epoch: LeaderEpoch::NONE };
     let isolation = IsolationLevel::ReadUncommitted;
     let call = FetchCall {
@@ -39,7 +45,9 @@ pub(super) async fn confirm(
     });
     let batches = match fetched {
         Ok(fetched) if !fetched.batches.is_empty() => fetched.batches,
-        Err(error) if error.code == ErrorCode::OffsetOutOfRange => return Err(gone(&place())),
+        Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
+            return Err(gone(&place(), has_id));
+        }
         other => {
             let why = other.err().map_or_else(|| "it is not readable yet".into(), |it| it.message);
             let message =
@@ -47,17 +55,39 @@ pub(super) async fn confirm(
             return Err(Error::new(ErrorCode::LeaderNotAvailable, message).outcome_unknown());
         }
     };
+    let header =
+        BatchHeader::parse(&batches[0]).ok().filter(|it| it.base_offset == first && !it.is_hole());
+    let stored_count = header.map(|it| it.next_offset().records_since(first));
     let (stored, sent) = (records(batches).await?, records(vec![sent]).await?);
+    if stored_count.is_some_and(|count| count != sent.len() as i64) {
+        return Err(taken(&place(), has_id));
+    }
     let mut found_count = 0;
     for record in &stored {
         let index = usize::try_from(record.offset - first.0).ok();
         let Some(own) = index.and_then(|index| sent.get(index)) else { continue };
         if (&own.key, &own.value, &own.headers) != (&record.key, &record.value, &record.headers) {
-            return Err(taken(&place()));
+            return Err(taken(&place(), has_id));
         }
         found_count += 1;
     }
-    if found_count < sent.len() { Err(gone(&place())) } else { Ok(()) }
+    if found_count < sent.len() {
+        return Err(gone(&place(), has_id));
+    }
+    // A leader does not remember the times of request ids.
+    let time = stored.iter().find(|it| it.offset == first.0).map(|it| Timestamp(it.timestamp_ms));
+    Ok(Produced { log_append_time: original.log_append_time.and(time), ..original })
+}
+
+/// The error of a request with an id. That is safe to repeat whatever the outcome, so every state that passes gets the status which
+/// gRPC's retry policies repeat.
+pub(super) fn with_id(error: Error) -> Error {
+    let is_lasting = matches!(error.grpc_code(), Code::NotFound | Code::InvalidArgument);
+    if error.retriable && !is_lasting {
+        Error { status: Some(Code::Unavailable), ..error }
+    } else {
+        error
+    }
 }
 
 /// Whether the request has used a number that belongs to other records, or may have.
@@ -71,15 +101,30 @@ async fn records(batches: Vec<Bytes>) -> Result<Vec<Record>, Error> {
     Ok(decoded.map_err(Error::outcome_unknown)?.records)
 }
 
-fn taken(place: &str) -> Error {
-    let message = format!(
-        "other records are stored under this request's number, at {place}. Repeat a request \
-         unchanged until it is answered, or call InitProducer again"
-    );
+fn taken(place: &str, has_id: bool) -> Error {
+    let message = if has_id {
+        format!(
+            "other records are stored under this request id, at {place}. Repeat a request \
+             unchanged, and give other records another id"
+        )
+    } else {
+        format!(
+            "other records are stored under this request's number, at {place}. Repeat a request \
+             unchanged until it is answered, or call InitProducer again"
+        )
+    };
     Error::invalid_request(message).not_applied()
 }
 
-fn gone(place: &str) -> Error {
+fn gone(place: &str, has_id: bool) -> Error {
+    if has_id {
+        let message = format!(
+            "a request with this id was stored at {place}, but its records have been deleted, so \
+             they cannot be compared with these. If they are the same, the request has succeeded"
+        );
+        let error = Error::new(ErrorCode::DuplicateSequenceNumber, message).not_applied();
+        return Error { status: Some(Code::AlreadyExists), ..error };
+    }
     let message = format!(
         "a request with this number was stored at {place}, but its records have been deleted, so \
          they cannot be compared with these. Call InitProducer again"

@@ -44,6 +44,7 @@ pub(super) struct ProduceRequest {
     pub(super) records: Records,
 }
 
+#[derive(Clone)]
 pub(super) struct Records {
     /// The whole request.
     message: Bytes,
@@ -55,7 +56,7 @@ pub(super) struct Records {
 }
 
 /// One record.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Entry {
     pub(super) key: Option<Span>,
     pub(super) value: Option<Span>,

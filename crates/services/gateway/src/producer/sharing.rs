@@ -245,6 +245,7 @@ impl Sharing {
             timeout,
             expected_offset,
             transaction,
+            partition_count: None,
         })
     }
 }

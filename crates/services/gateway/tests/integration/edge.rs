@@ -12,6 +12,7 @@ mod numbered;
 mod producing;
 pub(crate) mod reading;
 mod repeating;
+mod request_ids;
 pub(crate) mod rig;
 mod sharing;
 mod subscribing;

@@ -56,6 +56,7 @@ impl Protocol for Routed {
             timeout: REPLICAS_TIME_MAX,
             expected_offset: None,
             transaction: None,
+            partition_count: None,
         };
         Ok(self.brokers.produce(call).await?.base_offset.0)
     }

@@ -30,6 +30,7 @@ impl Broker {
             Call::Produce(batch, acks) => {
                 let end = part.log.end();
                 let is_late_start = batch.header.base_sequence.0 > 0
+                    && batch.header.request_id().is_none()
                     && part.log.core.producers().get(batch.header.producer_id).is_none();
                 let result = broker.produce(env, (asker, id), part, (batch, acks));
                 if part.log.end() > end {

@@ -145,6 +145,8 @@ catalogue! {
     GroupChurn => grouped::group_churn,
     /// F34: batches are repeated at one leader and at the next, inside and outside transactions; sequences wrap.
     Retries => transactions::retries,
+    /// F34: requests with ids are repeated at the next leader, and after all brokers have been killed.
+    RepeatedRequests => processes::repeated_requests,
     /// F35, KAFKA-17754: a copy of a commit arrives in the middle of the next transaction.
     LateEnd => transactions::late_end,
     /// F35: copies of a transaction's markers arrive in the next one.

@@ -1,6 +1,7 @@
 //! Scripts: processes that end and machines that lose their power.
 
 use super::{Step, at, when};
+use crate::message::CLIENTS;
 use crate::network::SECOND;
 use crate::sim::Sim;
 
@@ -25,6 +26,20 @@ pub(super) fn kill_all() -> Vec<Step> {
         at(15_000, Sim::kill_active_controller),
         at(20_000, Sim::power_on_all),
         at(21_000, Sim::start_controllers),
+    ]
+}
+
+/// Answers are lost, so requests that are stored come again.
+pub(super) fn repeated_requests() -> Vec<Step> {
+    vec![
+        at(0, |sim| sim.clients.use_request_ids()),
+        at(6_000, |sim| sim.env.network.repeats = 300),
+        at(7_000, |sim| sim.cut_link(sim.actors().leader, CLIENTS)),
+        at(8_000, |sim| sim.kill_for_long(sim.actors().leader)),
+        at(8_000, Sim::heal_network),
+        at(11_000, Sim::power_on_all),
+        at(16_000, Sim::kill_all),
+        at(16_200, Sim::power_on_all),
     ]
 }
 

@@ -63,12 +63,21 @@ class Writing(Case):
         self.refused(self.post("x" * 2_000_000), 413, "limit")
         self.refused(self.post("", {"Content-Length": str(17 << 20)}), 413, "more than")
         self.refused(self.post("a", {"Content-Encoding": "br"}), 415, "compressed")
-        self.refused(self.post("a", {"Idempotency-Key": "1"}), 400, "Thalweg-Producer-Token")
+        self.refused(self.post("a", {"Idempotency-Key": '""'}), 400, "not empty")
+        self.refused(self.post("a", {"Idempotency-Key": "k" * 257}), 400, "256")
         self.refused(self.post("a", query="partiton=0"), 400, "unknown parameter partiton")
         self.refused(self.post("a", query="key=%ff"), 400, "not UTF-8")
         self.refused(self.post("a", query="partition=0&expected_offset=5"), 409, "5")
         self.refused(send("DELETE", self.path), 405, "GET, POST")
         self.assertEqual(self.values(), [])
+
+    def test_a_post_with_an_idempotency_key_is_stored_once(self) -> None:
+        self.create()
+        first = self.ok(self.post("a", {"Idempotency-Key": "1"}))
+        for key in ["1", '"1"']:
+            self.assertEqual(self.ok(self.post("a", {"Idempotency-Key": key})), first | {"duplicates": 1})
+        self.refused(self.post("b", {"Idempotency-Key": "1"}), 400, "other records")
+        self.assertEqual(len(self.values()), 1)
 
     def test_a_large_body_is_split_in_order(self) -> None:
         self.create()

@@ -6,6 +6,7 @@ pub(crate) mod calls;
 mod crowd;
 mod idle;
 mod proof;
+mod request_ids;
 mod stops;
 pub(crate) mod streams;
 mod waiting;

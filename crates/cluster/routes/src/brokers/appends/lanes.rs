@@ -71,6 +71,7 @@ pub(super) struct NewBatch {
     /// For a conditional append: the offset that the batch must get.
     pub(super) expected_offset: Option<Offset>,
     pub(super) transaction: Option<Transaction>,
+    pub(super) partition_count: Option<u32>,
 }
 
 /// The next step for a lane.
@@ -569,6 +570,7 @@ impl Lanes {
                 deadline: entry.batch.deadline,
                 expected_offset: entry.batch.expected_offset,
                 transaction: entry.batch.transaction.clone(),
+                partition_count: entry.batch.partition_count,
                 round: queued.round,
             };
         }

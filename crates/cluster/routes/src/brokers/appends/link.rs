@@ -44,6 +44,7 @@ pub(super) enum Taken {
         deadline: Instant,
         expected_offset: Option<Offset>,
         transaction: Option<Transaction>,
+        partition_count: Option<u32>,
         round: u64,
     },
     /// A request that belongs to no lane.
@@ -224,7 +225,16 @@ impl Stream for Outbound {
                 Poll::Pending
             }
             Taken::Once(request) => Poll::Ready(Some(request)),
-            Taken::Batch { target, bytes, acks, deadline, expected_offset, transaction, round } => {
+            Taken::Batch {
+                target,
+                bytes,
+                acks,
+                deadline,
+                expected_offset,
+                transaction,
+                partition_count,
+                round,
+            } => {
                 let left = deadline.saturating_duration_since(Instant::now());
                 Poll::Ready(Some(proto::AppendRequest {
                     topic: target.at.topic.as_str().to_owned(),
@@ -236,6 +246,7 @@ impl Stream for Outbound {
                     condition: expected_offset.map(|offset| Condition::ExpectedOffset(offset.0)),
                     topic_id: target.wire_topic_id(),
                     transaction: transaction.as_ref().map(wire::transactions::encode_transaction),
+                    partition_count,
                 }))
             }
         }

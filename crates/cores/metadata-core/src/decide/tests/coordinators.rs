@@ -159,7 +159,11 @@ fn an_internal_topic_keeps_its_partitions_and_is_always_flushed() {
         partition_count: 8,
         assignments: Vec::new(),
     };
-    let request = CreatePartitions { topics: vec![growth], validate_only: false };
+    let request = CreatePartitions {
+        topics: vec![growth],
+        now: thalweg_types::Timestamp(0),
+        validate_only: false,
+    };
     let grown = cluster.image.decide_create_partitions(&request, 1, &cluster.policy);
     assert!(grown.records.is_empty());
     assert_eq!(grown.response[0].as_ref().unwrap_err().code(), ErrorCode::InvalidTopicException);

@@ -195,7 +195,8 @@ fn decide(cluster: &Cluster, step: &Step, number: u32) -> Vec<Record> {
                 partition_count: *partitions,
                 assignments: Vec::new(),
             }];
-            let request = CreatePartitions { topics, validate_only: false };
+            let request =
+                CreatePartitions { topics, now: thalweg_types::Timestamp(0), validate_only: false };
             image.decide_create_partitions(&request, u64::from(number), policy).records
         }
         Step::Minimum { name, minimum } => {

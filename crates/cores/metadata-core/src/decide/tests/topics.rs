@@ -288,7 +288,7 @@ fn the_same_topic_by_name_and_id_is_refused_and_deletion_can_be_disabled() {
 fn grow(name: &str, partition_count: i32, assignments: &[&[i32]]) -> CreatePartitions {
     let assignments = assignments.iter().map(|ids| nodes(ids)).collect();
     let topics = vec![GrowTopic { name: name.to_owned(), partition_count, assignments }];
-    CreatePartitions { topics, validate_only: false }
+    CreatePartitions { topics, now: thalweg_types::Timestamp(0), validate_only: false }
 }
 
 #[test]
@@ -422,7 +422,11 @@ fn a_client_can_neither_shape_nor_delete_the_audit_log() {
     assert!(matches!(deleted.response[..], [Err(Error::ReservedTopic(_))]));
     let more =
         GrowTopic { name: "__audit".to_owned(), partition_count: 2, assignments: Vec::new() };
-    let more = CreatePartitions { topics: vec![more], validate_only: false };
+    let more = CreatePartitions {
+        topics: vec![more],
+        now: thalweg_types::Timestamp(0),
+        validate_only: false,
+    };
     let grown = image.decide_create_partitions(&more, 0, policy);
     assert!(matches!(grown.response[..], [Err(Error::ReservedTopic(_))]));
 }

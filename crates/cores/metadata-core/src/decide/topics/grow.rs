@@ -1,11 +1,12 @@
 //! More partitions for topics that exist.
 
-use thalweg_types::{NodeId, PartitionIndex};
+use thalweg_types::{NodeId, PartitionIndex, Timestamp};
 
 use super::{GrowTopic, PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, assignment};
 use crate::config::TopicConfig;
 use crate::decide::{ItemResult, Policy};
 use crate::error::Error;
+use crate::features::{REQUEST_ID_LEVEL, THALWEG_VERSION};
 use crate::image::{Image, Partition, Topic};
 use crate::placement::Placement;
 use crate::record::Record;
@@ -27,7 +28,7 @@ impl<'a> Growth<'a> {
         self.records
     }
 
-    pub(super) fn decide(&mut self, request: &GrowTopic) -> ItemResult<i32> {
+    pub(super) fn decide(&mut self, request: &GrowTopic, now: Timestamp) -> ItemResult<i32> {
         let topic = self
             .image
             .topic(&request.name)
@@ -46,10 +47,17 @@ impl<'a> Growth<'a> {
         }
         let config = TopicConfig::resolve(self.image, topic.id, None, &self.policy.settings);
         let assigned = self.replicas(topic, added, request, config.min_in_sync_replicas)?;
+        // Each step of growth has a time of its own, by which the topic's former sizes are told apart.
+        let last = topic.partitions.values().next_back().and_then(|it| it.added_at);
+        let added_at = (self.image.feature_level(THALWEG_VERSION) >= REQUEST_ID_LEVEL)
+            .then(|| last.map_or(now, |last| now.max(last.saturating_add_ms(1))));
         for (partition, replicas) in (topic.partition_count()..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);
             let minimum = config.min_in_sync_replicas;
-            let state = Partition::new(replicas, is_live, minimum, config.durability);
+            let state = Partition {
+                added_at,
+                ..Partition::new(replicas, is_live, minimum, config.durability)
+            };
             self.records.push(Record::PartitionRegistered { topic_id: topic.id, partition, state });
         }
         Ok(request.partition_count)

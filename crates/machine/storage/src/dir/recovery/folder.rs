@@ -573,8 +573,9 @@ impl Opening<'_> {
         let end = checkpoint.active.next_offset;
         let (snapshot, states) = match &checkpoint.producers {
             ProducersAt::Empty => return Ok(None),
-            ProducersAt::Checkpoint(states) => (None, states),
-            ProducersAt::Snapshot { at, since } => (Some(*at), since),
+            ProducersAt::Checkpoint(states) => (None, &states[..]),
+            ProducersAt::Snapshot { at, since } => (Some(*at), &since[..]),
+            ProducersAt::Replay { at, .. } => (Some(*at), &[][..]),
         };
         let older = match snapshot {
             Some(at) => read_snapshot(&*self.shared.fs, &self.path, at),
@@ -582,13 +583,23 @@ impl Opening<'_> {
         };
         // The checkpoint's own states had the right checksum. If they are wrong all the same, the batches tell.
         let newer = ProducerStates::restore(states).ok().filter(|(_, log_end)| *log_end == end);
-        if let (Some(mut states), Some((newer, _))) = (older, newer) {
-            // A snapshot at the end has everything, and `newer` need not repeat its open transactions.
-            if snapshot != Some(end) {
-                states.update(newer);
+        match (older, newer, &checkpoint.producers) {
+            (Some(mut states), Some((newer, _)), _) => {
+                // A snapshot at the end has everything, and `newer` need not repeat its open transactions.
+                if snapshot != Some(end) {
+                    states.update(newer);
+                }
+                self.found.producers = states;
+                return Ok(snapshot);
             }
-            self.found.producers = states;
-            return Ok(snapshot);
+            (Some(states), None, &ProducersAt::Replay { at, position })
+                if at > checkpoint.active.base_offset =>
+            {
+                self.found.producers = states;
+                self.replay_producers(at, Some(position), checkpoint)?;
+                return Ok(snapshot);
+            }
+            _ => {}
         }
         let usable = snapshots.iter().rev().filter(|offset| **offset <= end);
         let restored = usable.copied().find_map(|offset| {
@@ -598,8 +609,7 @@ impl Opening<'_> {
         let (states, from) = restored.unwrap_or_else(|| (ProducerStates::default(), Offset::ZERO));
         self.found.producers = states;
         tracing::warn!(id = %self.id, %from, to = %end, "rebuilding producer state from the log");
-        self.replay_producers(from, end, checkpoint)
-            .map_err(|error| FolderError::reading(self.id, error))?;
+        self.replay_producers(from, None, checkpoint)?;
         Ok(None)
     }
 
@@ -609,15 +619,17 @@ impl Opening<'_> {
         layout::parse_epoch_checkpoint(std::str::from_utf8(&bytes).ok()?)
     }
 
+    /// Applies the batches from `from` to the checkpoint's log end. With a `position`, they begin there in the active segment.
     fn replay_producers(
         &mut self,
         from: Offset,
-        to: Offset,
+        position: Option<u64>,
         checkpoint: &LogCheckpoint,
-    ) -> Result<(), ReadError> {
+    ) -> Result<(), FolderError> {
         let mut replay = self.replay_from(from);
         let active = checkpoint.active;
-        let mut segments: Vec<_> = self.segments.values().cloned().collect();
+        let ended = self.segments.values().filter(|_| position.is_none());
+        let mut segments: Vec<_> = ended.cloned().collect();
         if active.size_bytes > 0 {
             let fs = Arc::clone(&self.shared.fs);
             let open_files = Arc::clone(&self.shared.open_files);
@@ -626,7 +638,9 @@ impl Opening<'_> {
             segments.push(Arc::new(Segment::new(fs, open_files, path, base_offset, bytes)));
         }
         for segment in segments {
-            replay.walk(&segment, 0, from..to, |_, _| false)?;
+            replay
+                .walk(&segment, position.unwrap_or(0), from..active.next_offset, |_, _| false)
+                .map_err(|error| FolderError::reading(self.id, error))?;
         }
         self.found.producers = replay.states;
         Ok(())

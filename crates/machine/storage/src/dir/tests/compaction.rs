@@ -18,6 +18,7 @@ fn live(seed: u64) -> Offset {
     let (mut keyed, random) = (Keyed::new(seed), SeededRandom::new(seed));
     let below = |bound: u64| random.next_u64() % bound;
     let key_count = 2 + below(40);
+    keyed.request_window_ms = (seed % 3 == 1).then_some(DELETE_RETENTION_MS);
     for step in 0..150 {
         let offsets = keyed.log.offsets();
         match below(30) {

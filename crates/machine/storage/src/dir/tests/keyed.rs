@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_log_core::{CleanupPolicy, CompactionConfig, ProducerStates};
+use thalweg_log_core::{CleanupPolicy, CompactionConfig, ProducerStates, Request};
+use thalweg_record::RequestId;
 use thalweg_record::{BatchHeader, DecompressLimits, records};
 
 use super::*;
@@ -27,6 +28,8 @@ pub(super) struct Keyed {
     pub(super) cleaner: CleanerConfig,
     pub(super) codec: CompressionType,
     pub(super) producer: Option<ProducerId>,
+    /// Each batch without a producer gets a request id that lasts so long.
+    pub(super) request_window_ms: Option<i64>,
     pub(super) history: BTreeMap<Offset, Entry>,
 }
 
@@ -54,7 +57,17 @@ impl Keyed {
             ..CleanerConfig::default()
         };
         let (codec, history) = (CompressionType::None, BTreeMap::new());
-        let keyed = Self { bench, dir, log, config, cleaner, codec, producer: None, history };
+        let keyed = Self {
+            bench,
+            dir,
+            log,
+            config,
+            cleaner,
+            codec,
+            producer: None,
+            request_window_ms: None,
+            history,
+        };
         keyed.configure();
         keyed
     }
@@ -74,6 +87,11 @@ impl Keyed {
                 ProducerEpoch(0),
                 self.log.inspect(next).unwrap_or(Sequence::ZERO),
             );
+        } else if let Some(window_ms) = self.request_window_ms {
+            let now = self.bench.clock.now();
+            let request = RequestId::new(now.0.cast_unsigned(), now.saturating_add_ms(window_ms));
+            let (id, epoch, sequence) = request.to_producer();
+            builder = builder.producer(id, epoch, sequence);
         }
         for (entry, offset) in entries.split(' ').zip(self.log.offsets().log_end().0..) {
             let (key, value) =
@@ -249,6 +267,12 @@ impl Keyed {
                 .collect()
         };
         assert_eq!(sequences(&copied), self.log.inspect(|core| sequences(core.producers())), "K5");
+        let requests = |states: &ProducerStates| -> Vec<_> {
+            let now = self.bench.clock.now();
+            let counts = |it: &&Request| it.last_offset() >= log_start && it.expiry.time() > now;
+            states.requests().iter().filter(counts).copied().collect()
+        };
+        assert_eq!(requests(&copied), self.log.inspect(|core| requests(core.producers())), "P4");
     }
 
     pub(super) fn file_names(&self) -> Vec<String> {

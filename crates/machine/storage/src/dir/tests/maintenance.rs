@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use thalweg_env::SystemClock;
 use thalweg_env::fs::{Fs as _, RealFs, read_whole};
+use thalweg_record::RequestId;
 use thalweg_types::Durability;
 
 use super::*;
@@ -251,7 +252,7 @@ fn a_lost_index_is_made_anew() {
 fn named_snapshot(bench: &Bench) -> Option<Offset> {
     let bytes = read_whole(&bench.fs, Path::new("/data/checkpoint"), 1 << 20).unwrap().unwrap();
     match crate::checkpoint::decode(&bytes).unwrap()[0].producers {
-        ProducersAt::Snapshot { at, .. } => Some(at),
+        ProducersAt::Snapshot { at, .. } | ProducersAt::Replay { at, .. } => Some(at),
         ProducersAt::Empty | ProducersAt::Checkpoint(_) => None,
     }
 }
@@ -473,4 +474,44 @@ fn what_nobody_waits_for_is_flushed_before_it_is_too_much() {
     assert!(dir.inner.step_flush(true).unwrap());
     append_some(1);
     assert!(!dir.inner.step_flush(true).unwrap(), "it counts from the last flush");
+}
+
+fn write_requests(dir: &LogDir, log: &Log, hashes: std::ops::Range<u64>) {
+    for hash in hashes {
+        let (id, epoch, sequence) = RequestId::new(hash, Timestamp(2_000_000)).to_producer();
+        append(log, batch(&[&[1; 150]], 1_000_000, Some((id.0, epoch.0, sequence.0)))).unwrap();
+    }
+    dir.step_flush().unwrap();
+    dir.write_all_behind().unwrap();
+}
+
+#[test]
+fn request_ids_outlast_power_cuts_and_truncations_without_a_snapshot_at_each_pass() {
+    for seed in 0..8 {
+        let bench = Bench::new(seed);
+        let mut dir = bench.open();
+        let mut log = new_log(&dir, 0);
+        for round in 0..4 {
+            let (first, end) = (round * 1_000, log.offsets().log_end());
+            write_requests(&dir, &log, first..first + 40);
+            let snapshot = named_snapshot(&bench);
+            // Few changes are in the checkpoint, and many are replayed.
+            for count in [10, 40, 40].into_iter().take(round as usize) {
+                let next = first + log.offsets().log_end().records_since(end) as u64;
+                write_requests(&dir, &log, next..next + count);
+                assert_eq!(named_snapshot(&bench), snapshot);
+            }
+            let before = log.inspect(|core| core.producers().clone());
+            assert_eq!(before.requests().len() as i64, log.offsets().log_end().0);
+            drop((dir, log));
+            bench.fs.restart_after_power_cut();
+            dir = bench.open();
+            log = dir.log(&id(0)).unwrap();
+            assert_eq!(log.inspect(|core| core.producers().clone()), before);
+
+            let cut = Offset(log.offsets().log_end().0 - 5);
+            log.truncate(cut, false).unwrap();
+            assert_eq!(log.inspect(|core| core.producers().requests().len() as i64), cut.0);
+        }
+    }
 }

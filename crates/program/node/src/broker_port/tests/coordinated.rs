@@ -141,6 +141,7 @@ fn batch() -> Bytes {
 fn append(condition: Option<Condition>) -> proto::AppendRequest {
     proto::AppendRequest {
         transaction: None,
+        partition_count: None,
         topic: TOPIC.to_owned(),
         partition: 0,
         batch: batch(),

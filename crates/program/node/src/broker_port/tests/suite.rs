@@ -292,6 +292,7 @@ pub(super) fn produce(topic: &str, partition: i32, batch: BytesMut) -> ProduceCa
         timeout: PATIENCE,
         expected_offset: None,
         transaction: None,
+        partition_count: None,
     }
 }
 

@@ -75,6 +75,7 @@ impl Rig {
             timeout,
             expected_offset: None,
             transaction: None,
+            partition_count: None,
         };
         let (sharing, bytes_max) = (Arc::clone(&self.sharing), self.topic_bytes_max);
         tokio::spawn(async move {

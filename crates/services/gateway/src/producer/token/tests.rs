@@ -26,6 +26,7 @@ fn topic(partition_count: i32) -> Topic {
         recovery: Default::default(),
         unclean_epoch: None,
         unproven: Vec::new(),
+        added_at: None,
     };
     let partition = |index| (PartitionIndex(index), state.clone());
     Topic {

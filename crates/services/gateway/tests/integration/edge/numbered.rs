@@ -77,7 +77,7 @@ pub(super) async fn stream(
 }
 
 /// The response that a request gets when it is repeated.
-fn as_duplicate(mut first: proto::ProduceResponse) -> proto::ProduceResponse {
+pub(super) fn as_duplicate(mut first: proto::ProduceResponse) -> proto::ProduceResponse {
     for batch in &mut first.partitions {
         assert!(!std::mem::replace(&mut batch.duplicate, true));
     }

@@ -22,7 +22,7 @@ use proto::TransactionResult::{Abort, Commit};
 use proto::produce_stream_response::Result as Answer;
 use proto::producer_client::ProducerClient;
 
-async fn other_gateway(rig: &Rig) -> (GatewayHandle, ProducerClient<Channel>) {
+pub(super) async fn other_gateway(rig: &Rig) -> (GatewayHandle, ProducerClient<Channel>) {
     let (nodes, options) = (&rig.nodes, GatewayOptions::default());
     let (handle, channel, _) =
         gateway(nodes, nodes.feed.clone(), nodes.direct.clone(), Arc::new(NoCoordinators), options)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
-use thalweg_env::SimClock;
+use thalweg_env::{Clock as _, SimClock, SystemClock};
 use thalweg_gateway::{Gateway, GatewayHandle, GatewayOptions, Metrics, Parts};
 use thalweg_metadata_core::{Image, Record};
 use thalweg_metadata_feed::Feed;
@@ -182,6 +182,9 @@ pub(crate) async fn gateway(
         clock,
         metrics: Arc::new(Metrics::register(&registry)),
     };
+    // The brokers go by the real time, so a request id must last until then.
+    let request_id_window_ms = options.request_id_window_ms + SystemClock::new().now().0 - NOW_MS;
+    let options = GatewayOptions { request_id_window_ms, ..options };
     let gateway = Gateway::serve("127.0.0.1:0".parse().unwrap(), options, parts).await.unwrap();
     let channel = channel(&gateway.local_addr().to_string()).unwrap();
     (gateway, channel, registry)

@@ -235,6 +235,7 @@ pub(crate) fn call(topic: &str, mut builder: BatchBuilder, number: i32) -> Produ
         timeout: PATIENCE,
         expected_offset: None,
         transaction: None,
+        partition_count: None,
     }
 }
 

@@ -40,6 +40,7 @@ impl Bench {
             is_idempotent,
             expected_offset: None,
             transaction: None,
+            partition_count: None,
         };
         let target = Target { at: at(), topic_id: None };
         self.lanes.add(&target, batch, ONE).unwrap()

@@ -1,0 +1,138 @@
+//! What request ids cost a real server, how long it keeps them, and whose they are.
+
+use std::time::{Duration, Instant};
+
+use thalweg_proto::producer::v1 as p;
+use thalweg_proto::producer::v1::producer_client::ProducerClient;
+use thalweg_testkit::cluster::get;
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, SecureServer, basic};
+use thalweg_testkit::{Operator as _, Server, finish, wait_until};
+use tokio::task::JoinSet;
+use tonic::{Code, Status};
+
+use super::streams::connect;
+
+/// With one record for each of `keys`.
+fn request(topic: &str, id: &str, keys: std::ops::Range<u32>) -> p::ProduceRequest {
+    let record = |key: u32| with!(p::Record { key: Some(key.to_string().into()) });
+    let records = with!(p::Records { records: keys.map(record).collect() });
+    let payload = Some(p::produce_request::Payload::Records(records));
+    with!(p::ProduceRequest { topic: topic.into(), request_id: id.into(), payload })
+}
+
+/// Whether it was a repeat.
+async fn write(server: &Server, request: p::ProduceRequest) -> Result<bool, Status> {
+    let produced = ProducerClient::new(connect(server.grpc())).produce(request).await?;
+    Ok(produced.into_inner().partitions.iter().all(|it| it.duplicate))
+}
+
+fn id_count(server: &Server) -> u64 {
+    let metrics = get(server.http(), "/metrics").unwrap();
+    let line = metrics.lines().find_map(|it| it.strip_prefix("thalweg_broker_request_ids "));
+    line.unwrap().parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_budget_refuses_new_ids_of_busy_partitions_and_forgets_none() {
+    let settings = [("broker.producer_state_bytes_max", "1048576")];
+    let Some(mut server) = Server::start_with("request ids, full", &settings) else { return };
+    server.ok("topic create busy --partitions 31");
+    server.ok("topic create quiet --partitions 1");
+    let busy = |number: u32| request("busy", &number.to_string(), 0..200);
+    let mut client = ProducerClient::new(connect(server.grpc()));
+    let mut count = 0;
+    let refusal = loop {
+        match client.produce(busy(count)).await {
+            Ok(_) => count += 1,
+            Err(status) => break status,
+        }
+        assert!(count < 600, "the budget of 16,384 ids has no effect");
+    };
+    assert_eq!(refusal.code(), Code::Unavailable, "{refusal}");
+    assert!(count > 500 && refusal.message().contains("producer_state_bytes_max"), "{refusal}");
+    assert!(!write(&server, request("quiet", "1", 0..1)).await.unwrap());
+    write(&server, request("busy", "", 0..1)).await.unwrap();
+
+    server.kill();
+    server.restart();
+    for number in [0, count / 2, count - 1] {
+        assert!(write(&server, busy(number)).await.unwrap(), "{number} is stored again");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_is_forgotten_after_its_window() {
+    let settings = [("gateway.request_id_window_ms", "1000")];
+    let Some(server) = Server::start_with("request ids, expiry", &settings) else { return };
+    server.ok("topic create orders");
+    let began = Instant::now();
+    assert!(!write(&server, request("orders", "17", 0..1)).await.unwrap());
+    while write(&server, request("orders", "17", 0..1)).await.unwrap() {
+        assert!(began.elapsed() < Duration::from_secs(60), "it is remembered for ever");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_belongs_to_its_user_who_needs_only_the_right_to_write() {
+    let Some(secure) = SecureServer::start("request ids, users") else { return };
+    let run = |line: &str| {
+        let arguments: Vec<_> = line.split(' ').collect();
+        finish(&mut secure.command(ADMIN, ADMIN_PASSWORD, &arguments), b"").expect_success()
+    };
+    let password = "planted-password-of-bob";
+    secure.set_password("bob", password).await;
+    run("topic create orders --partitions 1");
+    run("acl allow bob write --topic orders");
+    let (admin, bob) = (basic(ADMIN, ADMIN_PASSWORD), basic("bob", password));
+    let mut client = ProducerClient::new(secure.files.channel(secure.server.grpc()));
+    for (login, offset, is_repeat) in [(&admin, 0, false), (&bob, 1, false), (&bob, 1, true)] {
+        let mut call = tonic::Request::new(request("orders", "17", 0..1));
+        call.metadata_mut().insert("authorization", login.parse().unwrap());
+        let stored = client.produce(call).await.unwrap().into_inner().partitions.remove(0);
+        assert_eq!((stored.base_offset, stored.duplicate), (offset, is_repeat));
+    }
+}
+
+/// Without expiry, the last two of four windows would add as much as the first two.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes for two minutes; `make soak` runs it"]
+async fn under_a_steady_load_memory_levels_off() {
+    const WINDOW: Duration = Duration::from_secs(30);
+    const CALLS_A_SECOND: u32 = 200;
+    const PARTITIONS: u64 = 100;
+    let window_ms = WINDOW.as_millis().to_string();
+    let settings = [
+        ("gateway.request_id_window_ms", &*window_ms),
+        // These would grow with the log, and hide what is measured.
+        ("broker.tail_bytes_max", "16777216"),
+        ("broker.backlog_cache_bytes_max", "0"),
+    ];
+    let Some(server) = Server::start_with("request ids, memory", &settings) else { return };
+    server.ok(&format!("topic create orders --partitions {PARTITIONS}"));
+    let client = ProducerClient::new(connect(server.grpc()));
+    let mut ticks = tokio::time::interval(Duration::from_millis(100));
+    let mut levels = vec![(0, server.resident_bytes())];
+    for window in 0..4 {
+        for tick in 0..WINDOW.as_secs() * 10 {
+            ticks.tick().await;
+            let calls = (0..CALLS_A_SECOND / 10).map(|call| {
+                let (mut client, id) = (client.clone(), format!("{window} {tick} {call}"));
+                async move { client.produce(request("orders", &id, 0..700)).await.unwrap() }
+            });
+            calls.collect::<JoinSet<_>>().join_all().await;
+        }
+        levels.push((id_count(&server), server.resident_bytes()));
+    }
+    println!("ids and resident bytes after each window: {levels:?}");
+    let [(_, idle), _, (count, middle), _, (last_count, end)] = levels[..] else { unreachable!() };
+    // An id lasts up to four seconds beyond its window, and a second more until it is counted.
+    let count_max = (WINDOW.as_secs() + 6) * u64::from(CALLS_A_SECOND) * PARTITIONS;
+    assert!(count > count_max / 2 && last_count <= count_max, "{levels:?}");
+    assert!(
+        end.saturating_sub(middle) < middle.saturating_sub(idle).min(count * 64) / 2,
+        "{levels:?}"
+    );
+    wait_until("all ids have expired", || id_count(&server) == 0);
+}
