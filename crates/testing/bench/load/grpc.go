@@ -28,7 +28,7 @@ const (
 
 	errorName, errorMessage                                = 2, 5        // ErrorDetail
 	newKey, newValue                                       = 1, 2        // the producer's Record
-	produceTopic, produceRecords                           = 1, 5        // ProduceRequest
+	produceTopic, produceRecords, produceID                = 1, 5, 13    // ProduceRequest
 	producedPartitions                                     = 2           // ProduceResponse
 	producedCount, producedError                           = 3, 7        // ProducedPartition
 	streamIndex, streamProduced, streamError               = 1, 2, 3     // ProduceStreamResponse
@@ -99,7 +99,11 @@ func writerOf(call func(message) message) writer {
 		for range count {
 			records = records.with(element, scratch.with(newKey, randomKey()).with(newValue, value))
 		}
-		response := call(message{}.with(produceTopic, []byte(*topic)).with(produceRecords, records))
+		request := message{}.with(produceTopic, []byte(*topic)).with(produceRecords, records)
+		if *requestIDs {
+			request = request.with(produceID, []byte(rand.Text()))
+		}
+		response := call(request)
 		for number, batch := range response.fields {
 			if number == producedPartitions {
 				checkDetail(batch.field(producedError))

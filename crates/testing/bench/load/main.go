@@ -26,6 +26,7 @@ var (
 	partitions  = flag.Int("partitions", 12, "the topic's number of partitions")
 	callers     = flag.Int("callers", 1, "concurrent writers, which share one client")
 	callRecords = flag.Int("call-records", 1, "records that a call writes; 0 reads the whole topic, again and again")
+	requestIDs  = flag.Bool("request-ids", false, "give each gRPC write a request id")
 	seconds     = flag.Float64("seconds", 4, "start no call after this time")
 	recordsMax  = flag.Int64("records-max", 1_000_000, "start no call after writing so many records")
 )

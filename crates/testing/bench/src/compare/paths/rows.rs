@@ -19,6 +19,8 @@ pub(super) enum Path {
 pub(super) enum Load {
     One,
     Callers,
+    /// Kafka's client is idempotent in every row.
+    RequestIds,
     Bulk,
     Backlog,
 }
@@ -26,13 +28,14 @@ pub(super) enum Load {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Row(pub(super) Path, pub(super) Load);
 
-const DEFAULT: [Row; 13] = [
+const DEFAULT: [Row; 14] = [
     Row(Path::Brokers, Load::One),
     Row(Path::Brokers, Load::Callers),
     Row(Path::Brokers, Load::Bulk),
     Row(Path::Brokers, Load::Backlog),
     Row(Path::Grpc, Load::One),
     Row(Path::Grpc, Load::Callers),
+    Row(Path::Grpc, Load::RequestIds),
     Row(Path::GrpcTls, Load::Callers),
     Row(Path::GrpcStream, Load::Callers),
     Row(Path::Grpc, Load::Bulk),
@@ -50,7 +53,9 @@ pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
     // Subscribe comes last, because its group creates the offsets topic, which would burden later rows.
     let paths = [Path::Grpc, Path::GrpcTls, Path::KafkaProtocol, Path::Brokers, Path::GrpcStream];
     let loads = [Load::One, Load::Callers, Load::Bulk, Load::Backlog];
-    crate::compare::select(loads.map(|load| paths.map(|path| Row(path, load))).concat(), texts)
+    let mut rows = loads.map(|load| paths.map(|path| Row(path, load))).concat();
+    rows.insert(2 * paths.len(), Row(Path::Grpc, Load::RequestIds));
+    crate::compare::select(rows, texts)
 }
 
 impl Row {
@@ -66,6 +71,7 @@ impl Load {
         match self {
             Self::One => &["-callers=1", "-call-records=1"],
             Self::Callers => &["-callers=256", "-call-records=1"],
+            Self::RequestIds => &["-callers=256", "-call-records=1", "-request-ids"],
             Self::Bulk => &["-callers=8", "-call-records=500"],
             Self::Backlog => &["-call-records=0"],
         }
@@ -86,6 +92,7 @@ impl fmt::Display for Row {
         let load = match load {
             Load::One => "one caller",
             Load::Callers => "256 callers",
+            Load::RequestIds => "request ids",
             Load::Bulk => "500 records a call",
             Load::Backlog => "backlog",
         };
