@@ -170,7 +170,10 @@ fn greet_without_the_leader(greetings: &str, shell: impl Fn(&str) -> String) {
     let container = container.unwrap_or_else(|| panic!("the leader is not listed:\n{nodes}"));
 
     docker(&["kill", container]);
-    assert_greeted(&shell(greetings), 2);
+    let repeated = shell(greetings);
+    assert!(repeated.contains(r#""duplicate": true"#), "the new leader forgot the id:\n{repeated}");
+    assert_greeted(&repeated, 1);
+    assert_greeted(&shell(&greetings.replace(r#""first""#, r#""second""#)), 2);
     docker(&["start", container]);
     wait_repeatable("the broker is in sync again", || {
         partition()["in_sync_replicas"].as_array().map(Vec::len) == Some(3)

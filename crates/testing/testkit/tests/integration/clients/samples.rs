@@ -1,6 +1,7 @@
 //! The programs of `docs/samples`, while they, their gateway, brokers and the coordinator are killed.
 
 mod habits;
+mod orders;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -75,7 +76,9 @@ fn stored(cluster: &Cluster, topic: &str) -> Vec<String> {
 
 #[test]
 fn the_samples_in_python_are_short() {
-    for (name, lines_max) in [("worker", 15), ("queue_worker", 15), ("exactly_once", 25)] {
+    for (name, lines_max) in
+        [("worker", 15), ("queue_worker", 15), ("exactly_once", 25), ("orders", 45)]
+    {
         let text = read(&format!("docs/samples/python/{name}.py"));
         let code = text.rsplit("\"\"\"").next().unwrap_or_default().lines().map(str::trim);
         let is_code =

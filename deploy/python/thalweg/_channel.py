@@ -1,0 +1,17 @@
+"""What a gRPC channel needs in order to go on through restarts and elections."""
+
+# It repeats every Produce that fails with UNAVAILABLE, so give each one a request_id.
+SERVICE_CONFIG = """{"methodConfig": [{
+  "name": [{"service": "thalweg.producer.v1.Producer", "method": "Produce"}, {"service": "thalweg.consumer.v1.Consumer"}],
+  "waitForReady": true,
+  "retryPolicy": {"maxAttempts": 5, "initialBackoff": "0.5s", "maxBackoff": "5s", "backoffMultiplier": 2, "retryableStatusCodes": ["UNAVAILABLE"]}
+}]}"""
+
+CHANNEL_OPTIONS: list[tuple[str, object]] = [
+    ("grpc.service_config", SERVICE_CONFIG),
+    # Without pings, a stream waits for ever on a connection that has gone silent.
+    ("grpc.keepalive_time_ms", 5000),
+    ("grpc.http2.max_pings_without_data", 0),
+    # By default, a client may wait for two minutes before it tries a restarted gateway again.
+    ("grpc.max_reconnect_backoff_ms", 1000),
+]

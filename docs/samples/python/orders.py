@@ -1,0 +1,70 @@
+"""An order service's three needs, with generated stubs alone: orders.py ADDRESS TOPIC write|work|export
+
+write stores each line NUMBER=TEXT of standard input once. work prints the orders as a member of a group, and export prints them all.
+"""
+
+import os
+import sys
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from queue import SimpleQueue
+
+import grpc
+from thalweg.consumer.v1 import consumer_pb2 as c, consumer_pb2_grpc
+from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
+
+CONFIG = """{"methodConfig": [{
+  "name": [{"service": "thalweg.producer.v1.Producer", "method": "Produce"}, {"service": "thalweg.consumer.v1.Consumer"}],
+  "waitForReady": true,
+  "retryPolicy": {"maxAttempts": 5, "initialBackoff": "0.5s", "maxBackoff": "5s", "backoffMultiplier": 2, "retryableStatusCodes": ["UNAVAILABLE"]}
+}]}"""
+OPTIONS = [("grpc.service_config", CONFIG), ("grpc.keepalive_time_ms", 5000), ("grpc.http2.max_pings_without_data", 0),
+           ("grpc.max_reconnect_backoff_ms", 1000)]
+
+address, topic, role = sys.argv[1:] if len(sys.argv) == 4 else sys.exit("usage: orders.py ADDRESS TOPIC write|work|export")
+channel, pool = grpc.insecure_channel(address, OPTIONS), ThreadPoolExecutor(16)
+producer, consumer = producer_pb2_grpc.ProducerStub(channel), consumer_pb2_grpc.ConsumerStub(channel)
+
+
+def persist(attempt: Callable[[], object]) -> object:
+    """gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream."""
+    while True:
+        try:
+            return attempt()
+        except grpc.RpcError as error:
+            if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
+                sys.exit(error.details())
+            time.sleep(0.1)
+
+
+def write(line: bytes) -> None:
+    number, _, text = line.strip().partition(b"=")
+    request = p.ProduceRequest(topic=topic, request_id=number.decode(), records={"records": [{"key": number, "value": text}]})
+    persist(lambda: producer.Produce(request, timeout=float(os.getenv("DEADLINE_SECONDS", "10"))))
+
+
+def work(start: c.SubscribeStart) -> None:
+    def handle(record: c.Record) -> None:
+        os.write(1, record.key + b"=" + record.value + b"\n")  # Your work goes here.
+        requests.put(c.SubscribeRequest(done={"records": [{"partition": record.partition, "offset": record.offset}]}))
+
+    requests: SimpleQueue = SimpleQueue()
+    requests.put(c.SubscribeRequest(start=start))
+    stream = consumer.Subscribe(iter(requests.get, None))
+    stream.add_callback(lambda: requests.put(None))
+    for message in stream:
+        start.resume_member_id = message.joined.member_id or start.resume_member_id
+        pool.map(handle, [record for part in message.records.partitions for record in part.records])
+
+
+def export(request: c.ReadRequest) -> None:
+    for response in consumer.Read(request):
+        sys.stdout.buffer.writelines(record.key + b"=" + record.value + b"\n" for record in response.records)
+        request.cursor = response.cursor
+
+
+start = c.SubscribeStart(group_id=f"{topic}-workers", topics=[topic], offset_reset=c.OFFSET_RESET_EARLIEST, paced=True, concurrency=16)
+whole = c.ReadRequest(topic=topic)
+roles = {"write": lambda: list(pool.map(write, filter(bytes.strip, sys.stdin.buffer))), "work": lambda: work(start), "export": lambda: export(whole)}
+persist(roles.get(role) or sys.exit(f"there is no role {role}"))
