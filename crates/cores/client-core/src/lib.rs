@@ -7,6 +7,7 @@
 //! | what does a consumer fetch, and what does it hand out? | [`fetches`] |
 //! | which batches does a reader never get? | `hidden` |
 //! | how does a consumer stay in its group? | [`membership`] |
+//! | how does a gateway learn that a partition was added? | [`added`] |
 //! | which records may run at the same time, and what may be committed? | [`key_order`] |
 //! | how does the leader of a classic group assign partitions? | [`classic`] |
 //! | what do members send inside JoinGroup and SyncGroup? | [`embedded`] |
@@ -15,6 +16,7 @@
 //!
 //! Coordinators need the last three as well, so their cores depend on this crate. This crate depends on no other core.
 
+pub mod added;
 pub mod assignor;
 pub mod classic;
 pub mod fetches;

@@ -3,6 +3,7 @@
 mod any;
 mod calls;
 mod cleanup;
+mod first_uses;
 mod orphans;
 mod table;
 
@@ -78,6 +79,9 @@ impl Groups {
             Record::MarkerAuthor(producer_id, value) => {
                 self.offsets.replay_author(producer_id, value)
             }
+            Record::FirstUse(id, topic_id, value) => {
+                self.offsets.first_uses.apply(id, topic_id, value)
+            }
             Record::Group(id, Some(stored)) => {
                 let group = classic::Group::from_stored(id.clone(), stored);
                 self.groups.insert(id, AnyGroup::Classic(group));
@@ -104,7 +108,7 @@ impl Groups {
         self.orphans.start(now.moment);
         self.find_orphans(&mut step);
         self.offsets.find_deleted_topics(&mut step);
-        self.cleanup.start(&config, now.moment);
+        self.cleanup.start(&step);
         self.finish(step)
     }
 
@@ -152,7 +156,7 @@ impl Groups {
         self.alarms.next().into_iter().chain(self.cleanup.next_at()).min()
     }
 
-    /// Topics were created, grown, deleted or restored, or a node's registration has ended.
+    /// Topics were created, grown, deleted or restored, a node's registration has ended, or a feature level has risen.
     pub fn handle_metadata(&mut self, topics: &dyn Topics, now: Now) -> Effects {
         let config = Arc::clone(&self.config);
         let mut step = Step::new(&config, topics, now);
@@ -160,6 +164,7 @@ impl Groups {
         self.find_orphans(&mut step);
         self.offsets.find_deleted_topics(&mut step);
         self.purge(&mut step);
+        self.cleanup.notice_level(&step);
         self.finish(step)
     }
 
@@ -240,7 +245,8 @@ impl Groups {
         self.alarms.set(id, next.into_iter().chain(self.orphans.next_deadline(id)).min());
     }
 
-    fn finish(&mut self, step: Step<'_>) -> Effects {
+    fn finish(&mut self, mut step: Step<'_>) -> Effects {
+        self.note_first_uses(&mut step);
         for (token, _) in &step.effects.answers {
             self.waiting.remove(token);
         }

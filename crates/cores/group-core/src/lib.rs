@@ -28,6 +28,7 @@
 //! | who may commit? | `classic/commit.rs`, `consumer/offsets.rs`, then `offsets/commit.rs` |
 //! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
+//! | where does a group start in a partition that was added? | `offsets/added.rs`, `groups/first_uses.rs` |
 //! | how does the consumer protocol assign partitions? | `consumer.rs` has the map of the rules |
 //! | what is stored of a share group, and who may change it? | `share.rs`, `share/share_partitions.rs` |
 //! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |

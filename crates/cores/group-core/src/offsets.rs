@@ -2,8 +2,9 @@
 //!
 //! Offsets are kept apart from groups, because consumers that assign their own partitions commit without joining. Such a *simple* group
 //! consists only of its offsets. An offset stays until it is overwritten, expires or is deleted, or until its topic is deleted. A fetch of
-//! a missing offset returns -1, never a guess.
+//! a missing offset returns -1, unless the group has asked to read added partitions from offset 0.
 
+mod added;
 mod authors;
 mod commit;
 mod delete;
@@ -26,6 +27,7 @@ use crate::record::{CommittedOffset, OffsetKey, Record};
 use crate::request::TopicRef;
 use crate::topics::Topics;
 
+use added::FirstUses;
 use authors::Authors;
 pub(crate) use expiry::Expiry;
 pub use guards::Guard;
@@ -40,6 +42,7 @@ pub(crate) struct Offsets {
     topics: BTreeMap<TopicName, TopicUse>,
     /// Deleted topics that may still have offsets, each with the last group that was purged of them.
     to_purge: BTreeMap<TopicName, Option<GroupId>>,
+    pub(crate) first_uses: FirstUses,
     pending: PendingOffsets,
     guards: Guards,
     authors: Authors,

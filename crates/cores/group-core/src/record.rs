@@ -17,6 +17,7 @@
 //!    10    group, member                0                0         0          a member of a share group
 //!    11    group                        0                0         0          a share group: its epoch
 //!    16    group, regular expression    0                0         0          the topics that it matched
+//!    28771 group, topic id              0                0         0          ours: its partitions at the first use (`record/first_use.rs`)
 //!    29793 producer                     0                0         0          ours: who sends its markers (`record/transaction.rs`)
 //!    29808 producer, group, topic, ...  0                0         0          ours: an offset of a transaction that has not ended
 //!    30562 group, partition, index      0                0         0          ours: a block of a share-partition (`record/share.rs`)
@@ -28,6 +29,7 @@
 
 mod classic;
 mod consumer;
+mod first_use;
 mod key;
 mod offset;
 mod share;
@@ -47,6 +49,7 @@ pub use consumer::{
     ClassicMemberMetadata, ConsumerGroupMetadata, CurrentAssignment, MemberMetadata,
     RegularExpression, TopicMetadata,
 };
+pub use first_use::FirstUse;
 pub use key::{MemberKey, OffsetKey, RegularExpressionKey};
 pub use offset::CommittedOffset;
 pub use share::{Head, ShareMember, ShareRecord};
@@ -74,6 +77,7 @@ pub enum Record {
     PendingOffset(PendingKey, Option<PendingOffset>),
     MarkerAuthor(ProducerId, Option<MarkerAuthor>),
     Share(GroupId, ShareRecord),
+    FirstUse(GroupId, TopicId, Option<FirstUse>),
 }
 
 impl Record {
@@ -85,6 +89,7 @@ impl Record {
             | Self::ConsumerGroup(group, _)
             | Self::ConsumerTopics(group, _)
             | Self::TargetEpoch(group, _)
+            | Self::FirstUse(group, ..)
             | Self::Share(group, _) => group,
             Self::ConsumerMember(key, _)
             | Self::Target(key, _)
@@ -138,6 +143,9 @@ pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
             (key.encode(), value.as_ref().map(PendingOffset::encode))
         }
         Record::Share(group, record) => record.encode(group),
+        Record::FirstUse(group, topic_id, value) => {
+            (FirstUse::key(group, *topic_id), value.as_ref().map(FirstUse::encode))
+        }
         Record::MarkerAuthor(producer_id, value) => {
             (MarkerAuthor::key(*producer_id), value.as_ref().map(MarkerAuthor::encode))
         }
@@ -190,6 +198,9 @@ pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, Deco
         | Kind::SharePartitionBlock
         | Kind::SharePartitionHead => {
             Record::Share(reader.id()?, ShareRecord::decode(kind, &mut reader, value)?)
+        }
+        Kind::FirstUse => {
+            Record::FirstUse(reader.id()?, TopicId(reader.uuid()?), read(value, FirstUse::decode)?)
         }
         Kind::MarkerAuthor => {
             Record::MarkerAuthor(ProducerId(reader.i64()?), read(value, MarkerAuthor::decode)?)

@@ -29,6 +29,9 @@ pub(crate) struct FakeTopics {
     pub(crate) renamed: crate::Renamed,
     /// Of every partition.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
+    pub(crate) stores_first_uses: bool,
+    /// Of every group.
+    pub(crate) reads_added_partitions: bool,
 }
 
 impl FakeTopics {
@@ -74,6 +77,14 @@ impl Topics for FakeTopics {
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {
         self.topics.keys().for_each(visit);
+    }
+
+    fn stores_first_uses(&self) -> bool {
+        self.stores_first_uses
+    }
+
+    fn reads_added_partitions(&self, _: &GroupId) -> bool {
+        self.reads_added_partitions
     }
 
     fn leader_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {

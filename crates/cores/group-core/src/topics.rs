@@ -28,6 +28,15 @@ pub trait Topics {
         OwnTimes::default()
     }
 
+    /// Whether the cluster's feature level lets a group store its first use of a topic.
+    fn stores_first_uses(&self) -> bool {
+        false
+    }
+    /// Whether the group's Kafka clients get the offset 0 for an added partition without an offset.
+    fn reads_added_partitions(&self, _group: &GroupId) -> bool {
+        false
+    }
+
     /// The partition's present epoch, if that is known.
     fn leader_epoch(&self, _at: TopicIdPartition) -> Option<LeaderEpoch> {
         None

@@ -28,7 +28,7 @@ pub use describe::{
     describe_topic,
 };
 pub(crate) use describe::{default_min_in_sync, value_on};
-pub use group::{GroupConfig, describe_group, share_value};
+pub use group::{GroupConfig, describe_group, reads_added_partitions, share_value};
 pub(crate) use group::{check_group, check_share_defaults};
 pub(crate) use lags::check_compaction_lags;
 pub use remote_log::{BackupConfig, TieringConfig};
@@ -46,6 +46,8 @@ pub(crate) const BALANCE_CONFIG: &str = "thalweg.balance";
 pub(crate) const SCHEMA_CHECK_CONFIG: &str = "thalweg.schema.check";
 /// The subjects whose schemas pass that check, besides the topic's own.
 pub const SCHEMA_SUBJECTS_CONFIG: &str = "thalweg.schema.subjects";
+/// The group config with which OffsetFetch answers 0 for an added partition that has no offset.
+pub const READ_ADDED_CONFIG: &str = "thalweg.read.added.partitions";
 
 /// Every topic config, in order of name.
 pub fn topic_configs() -> &'static [Definition] {

@@ -280,6 +280,13 @@ impl Record {
                     subject: "a default for all share groups",
                 })
             }
+            Self::ConfigSet { name, .. } if name == crate::config::READ_ADDED_CONFIG => {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: ADDED_PARTITIONS_LEVEL,
+                    subject: "reading added partitions from their beginning",
+                })
+            }
             // A controller of release 0.2.0 would go on refusing the disk.
             Self::ConfigSet { name, .. } if name == crate::config::DISK_LOST_CONFIG => {
                 Some(RequiredLevel {

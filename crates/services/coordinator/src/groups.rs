@@ -10,8 +10,10 @@ use thalweg_coordinator_runtime::{
 use thalweg_group_core as core;
 use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share};
 use thalweg_metadata_core::access::Mode;
-use thalweg_metadata_core::config::GroupConfig;
-use thalweg_metadata_core::{Image, Record as Fact, aliased_topic};
+use thalweg_metadata_core::config::{GroupConfig, reads_added_partitions};
+use thalweg_metadata_core::{
+    ADDED_PARTITIONS_LEVEL, Image, Record as Fact, THALWEG_VERSION, aliased_topic,
+};
 use thalweg_metadata_feed::{Change, Feed};
 use thalweg_routes::ClientRef;
 use thalweg_types::access::Operation::Describe;
@@ -36,7 +38,7 @@ pub(crate) struct Ask {
     pub(crate) request: core::Request,
 }
 
-/// Topics were created, have grown or were deleted, their ACLs have changed, or a node's registration has ended.
+/// Topics were created, have grown or were deleted, their ACLs have changed, a node's registration has ended, or a feature level has risen.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct MetadataChanged;
 
@@ -95,6 +97,7 @@ fn concerns_groups(change: &Change) -> bool {
                     | Fact::TopicTrashed { .. }
                     | Fact::TopicRestored { .. }
                     | Fact::Security(_)
+                    | Fact::FeatureSet { .. }
                     | Fact::NodeRegistered(_)
                     | Fact::NodeUnregistered { .. }
             )
@@ -258,6 +261,14 @@ impl Topics for ImageTopics<'_> {
         for topic in self.image.topics().filter(|topic| self.is_visible(&topic.name)) {
             visit(&topic.name);
         }
+    }
+
+    fn stores_first_uses(&self) -> bool {
+        self.image.feature_level(THALWEG_VERSION) >= ADDED_PARTITIONS_LEVEL
+    }
+
+    fn reads_added_partitions(&self, group: &GroupId) -> bool {
+        reads_added_partitions(&self.image, group)
     }
 
     fn leader_epoch(&self, at: TopicIdPartition) -> Option<LeaderEpoch> {

@@ -45,6 +45,11 @@ impl Group {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
+    /// The topics of this generation, as far as the members' metadata shows them.
+    pub(crate) fn subscribed_topics(&self) -> impl Iterator<Item = &TopicName> {
+        self.subscribed.iter().flatten()
+    }
+
     /// Whether a member may be reading the topic. A consumer with unreadable metadata may be reading any topic.
     pub(crate) fn is_subscribed(&self, topic: &TopicName) -> bool {
         match &self.subscribed {

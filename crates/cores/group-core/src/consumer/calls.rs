@@ -101,6 +101,7 @@ impl Groups {
             | Record::Group(..)
             | Record::PendingOffset(..)
             | Record::Share(..)
+            | Record::FirstUse(..)
             | Record::MarkerAuthor(..) => return,
         };
         if let Some(AnyGroup::Consumer(group)) = self.groups.get_mut(id) {

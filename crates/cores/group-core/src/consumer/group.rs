@@ -99,6 +99,7 @@ impl Group {
             | Record::Group(..)
             | Record::PendingOffset(..)
             | Record::Share(..)
+            | Record::FirstUse(..)
             | Record::MarkerAuthor(..) => {}
             Record::ConsumerGroup(_, Some(value)) => {
                 (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);

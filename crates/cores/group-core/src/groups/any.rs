@@ -164,6 +164,15 @@ impl AnyGroup {
         }
     }
 
+    /// The topics that the members are known to subscribe to. A share group keeps track of its topics itself.
+    pub(super) fn subscribed_topics(&self) -> BTreeSet<&TopicName> {
+        match self {
+            Self::Classic(group) => group.subscribed_topics().collect(),
+            Self::Consumer(group) => group.subscribed_topics(),
+            Self::Share(_) => BTreeSet::new(),
+        }
+    }
+
     pub(super) fn expiry(&self) -> Expiry {
         match self {
             Self::Classic(group) => group.expiry(),

@@ -1,11 +1,11 @@
-//! Periodic cleanup: removes expired offsets, and groups that have neither members nor offsets.
+//! Periodic cleanup: removes expired offsets, and groups that have neither members nor offsets. It also keeps the groups' first uses of
+//! topics up to date.
 //!
 //! A round visits all groups in name order. It runs in parts, so that requests do not wait long behind it.
 
 use thalweg_types::{GroupId, Moment, TopicName};
 
 use super::{AnyGroup, Groups};
-use crate::config::GroupConfig;
 use crate::offsets::Expiry;
 use crate::step::Step;
 
@@ -26,11 +26,22 @@ pub(super) struct Cleanup {
     next_at: Option<Moment>,
     /// Groups up to this one are done in this round.
     cursor: Option<GroupId>,
+    /// Whether first uses could be stored when the metadata was last seen.
+    stores_first_uses: bool,
 }
 
 impl Cleanup {
-    pub(super) fn start(&mut self, config: &GroupConfig, now: Moment) {
-        self.next_at = Some(now.saturating_add_ms(config.offsets_check_interval_ms));
+    pub(super) fn start(&mut self, step: &Step<'_>) {
+        let interval_ms = step.config.offsets_check_interval_ms;
+        self.next_at = Some(step.now.moment.saturating_add_ms(interval_ms));
+        self.stores_first_uses = step.topics.stores_first_uses();
+    }
+
+    /// Begins a round as soon as first uses can be stored, so that existing groups have theirs before a partition is added.
+    pub(super) fn notice_level(&mut self, step: &Step<'_>) {
+        if !self.stores_first_uses && step.topics.stores_first_uses() {
+            *self = Self { next_at: Some(step.now.moment), cursor: None, stores_first_uses: true };
+        }
     }
 
     pub(super) fn next_at(&self) -> Option<Moment> {
@@ -57,9 +68,9 @@ impl Groups {
                 self.cleanup.next_at = Some(step.now.moment.saturating_add_ms(interval_ms));
                 return;
             };
-            let (offsets, expired) = self.clean_up_group(step, &id, TOMBSTONES_MAX - tombstones);
+            let (offsets, written) = self.clean_up_group(step, &id, TOMBSTONES_MAX - tombstones);
             looked_at += offsets + 1;
-            tombstones += expired;
+            tombstones += written;
             self.cleanup.cursor = Some(id);
         }
         // Run the next part at once, after the requests that have arrived meanwhile.
@@ -74,6 +85,7 @@ impl Groups {
         }
     }
 
+    /// Returns how many offsets the group had, and how many records were written about them.
     fn clean_up_group(
         &mut self,
         step: &mut Step<'_>,
@@ -88,14 +100,25 @@ impl Groups {
             true => Expiry::Never,
             false => group.map_or(Expiry::SinceCommit, AnyGroup::expiry),
         };
+        let written = step.effects.records.len();
         let is_subscribed =
             |topic: &TopicName| group.is_some_and(|group| group.is_subscribed(topic));
         let scan = self.offsets.expire(step, id, expiry, expired_max, is_subscribed);
         let is_over = group.is_some_and(AnyGroup::is_unused) && !self.offsets.has_pending(id);
-        if is_over && scan.offsets == scan.expired {
+        let is_over = is_over && scan.offsets == scan.expired;
+        if is_over || group.is_none() && !self.offsets.has(id) {
+            self.offsets.first_uses.forget_group(step, id);
+        } else {
+            // A group without members, or in a rebalance, does not show which topics it will read.
+            let may_use_all = group.is_some() && expiry != Expiry::SinceCommit;
+            self.offsets.expire_first_uses(step, id, |topic| may_use_all || is_subscribed(topic));
+            self.note_all_uses(step, id);
+        }
+        let written = step.effects.records.len() - written;
+        if is_over {
             self.remove_group(step, id);
         }
-        (scan.offsets, scan.expired)
+        (scan.offsets, written)
     }
 
     /// Removes a group, and writes its tombstones if it was stored.
@@ -106,10 +129,11 @@ impl Groups {
         self.alarms.set(id, None);
     }
 
-    /// The first group after `cursor`, including groups that only have offsets.
+    /// The first group after `cursor`, including groups that only have offsets or first uses.
     fn group_after(&self, cursor: Option<&GroupId>) -> Option<GroupId> {
         let with_entry = self.groups.name_after(cursor);
         let with_offsets = self.offsets.group_after(cursor);
-        with_entry.into_iter().chain(with_offsets).min().cloned()
+        let with_first_uses = self.offsets.first_uses.group_after(cursor);
+        with_entry.into_iter().chain(with_offsets).chain(with_first_uses).min().cloned()
     }
 }

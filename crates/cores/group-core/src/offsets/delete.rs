@@ -1,5 +1,7 @@
 //! OffsetDelete, and deleting all offsets of a group.
 
+use std::collections::BTreeSet;
+
 use thalweg_types::{ErrorCode, GroupId, PartitionIndex, TopicName};
 
 use super::{Offsets, resolve};
@@ -25,9 +27,13 @@ impl Offsets {
                 Some(name) if is_subscribed(name) => ErrorCode::GroupSubscribedToTopic,
                 Some(_) => ErrorCode::None,
             };
+            let allowed = name.as_ref().filter(|_| error == ErrorCode::None);
+            if let Some(name) = allowed {
+                self.leave_to_reset_policy(step, &delete.group, name, &topic.partitions);
+            }
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                let error = match name.as_ref().filter(|_| error == ErrorCode::None) {
+                let error = match allowed {
                     Some(name) => self.delete_one(step, &delete.group, name, *partition),
                     None => error,
                 };
@@ -36,6 +42,27 @@ impl Offsets {
             answer.push(TopicErrors { topic: topic.topic.clone(), partitions });
         }
         answer
+    }
+
+    /// Where an offset is deleted, the reset policy applies, in an added partition too. With its last offset, the group leaves the topic.
+    fn leave_to_reset_policy(
+        &mut self,
+        step: &mut Step<'_>,
+        group: &GroupId,
+        topic: &TopicName,
+        partitions: &[PartitionIndex],
+    ) {
+        let Some(facts) = step.topics.topic(topic.as_str()) else { return };
+        let deleted: BTreeSet<PartitionIndex> = partitions.iter().copied().collect();
+        let is_last = match self.groups.get(group).and_then(|topics| topics.get(topic)) {
+            Some(offsets) => offsets.keys().all(|partition| deleted.contains(partition)),
+            None => (0..facts.partitions).all(|index| deleted.contains(&PartitionIndex(index))),
+        };
+        if is_last {
+            self.first_uses.forget(step, group, facts.id);
+        } else {
+            self.first_uses.exempt(step, group, topic, deleted);
+        }
     }
 
     fn delete_one(
@@ -59,6 +86,7 @@ impl Offsets {
 
     /// Deletes the group's committed offsets. Also deletes its pending ones, so that no marker brings them back.
     pub(crate) fn delete_group(&mut self, step: &mut Step<'_>, group: &GroupId) {
+        self.first_uses.forget_group(step, group);
         for key in self.pending.keys_of(group).cloned().collect::<Vec<_>>() {
             self.pending.tombstone_all(step, &key);
         }

@@ -85,6 +85,9 @@ impl Offsets {
             }
         }
         let scan = ExpiryScan { offsets, expired: expired.len() };
+        for keys in expired.chunk_by(|one, other| one.topic == other.topic) {
+            self.first_uses.exempt(step, group, &keys[0].topic, keys.iter().map(|it| it.partition));
+        }
         for key in expired {
             let record = self.tombstone(key);
             step.record(record);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use thalweg_client_core::added;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
 
 use super::{Offsets, resolve};
@@ -29,6 +30,9 @@ impl Offsets {
     ) -> FetchedTopic {
         let name = resolve(&topic.topic, step.topics);
         let unknown = name.is_none() && matches!(topic.topic, TopicRef::Id(_));
+        let first_use = name.as_ref().and_then(|name| {
+            self.first_uses.get(&fetch.group, step.topics.topic(name.as_str())?.id)
+        });
         let one = |partition: &PartitionIndex| {
             if unknown {
                 return nothing(*partition, ErrorCode::UnknownTopicId);
@@ -40,10 +44,16 @@ impl Offsets {
                 self.get(&fetch.group, name, *partition)
                     .filter(|found| is_of_this_topic(found, name, step.topics))
             });
-            found.map_or_else(
-                || nothing(*partition, ErrorCode::None),
-                |found| some(*partition, found),
-            )
+            if let Some(found) = found {
+                return some(*partition, found);
+            }
+            // The caller's metadata may be newer, so the partition need not exist here.
+            let is_added = first_use.is_some_and(|first| first.is_added(*partition));
+            let answer = if is_added { added_answer(step, fetch) } else { None };
+            match answer {
+                Some(answer) => FetchedOffset { partition: *partition, ..answer },
+                None => nothing(*partition, ErrorCode::None),
+            }
         };
         FetchedTopic {
             topic: topic.topic.clone(),
@@ -64,12 +74,29 @@ impl Offsets {
                 topics.push(FetchedTopic { topic, partitions: current });
             }
         }
+        self.list_added(step, fetch, &mut topics);
         for OffsetKey { topic, partition, .. } in self.pending.keys_of(&fetch.group) {
             if self.is_unstable(step, fetch, topic, *partition) {
-                mark_unstable(&mut topics, topic, *partition);
+                put(&mut topics, topic, nothing(*partition, ErrorCode::UnstableOffsetCommit));
             }
         }
         topics
+    }
+
+    /// Lists the added partitions that have no offset, if the caller may learn of them.
+    fn list_added(&self, step: &Step<'_>, fetch: &FetchOffsets, topics: &mut Vec<FetchedTopic>) {
+        let Some(answer) = added_answer(step, fetch) else { return };
+        for (topic_id, first) in self.first_uses.of(&fetch.group) {
+            let Some(name) = step.topics.name_of(topic_id) else { continue };
+            let count = step.topics.topic(name.as_str()).map_or(0, |facts| facts.partitions);
+            for partition in (first.partition_count..count).map(PartitionIndex) {
+                let found = self.get(&fetch.group, &name, partition);
+                let has_offset = found.is_some_and(|it| is_of_this_topic(it, &name, step.topics));
+                if first.is_added(partition) && !has_offset {
+                    put(topics, &name, FetchedOffset { partition, ..answer.clone() });
+                }
+            }
+        }
     }
 
     /// Whether the caller must wait for a transaction. It would otherwise reprocess the records that the transaction is about to commit
@@ -92,8 +119,18 @@ impl Offsets {
     }
 }
 
-/// Sets UNSTABLE_OFFSET_COMMIT for the partition in a list sorted by name. Adds the partition if it has no committed offset yet.
-fn mark_unstable(topics: &mut Vec<FetchedTopic>, name: &TopicName, partition: PartitionIndex) {
+/// The answer for any added partition without an offset; `None` if the caller gets Kafka's answer for a missing offset.
+fn added_answer(step: &Step<'_>, fetch: &FetchOffsets) -> Option<FetchedOffset> {
+    let nothing = nothing(PartitionIndex(0), ErrorCode::None);
+    if fetch.member.is_none() && fetch.member_epoch == added::ASKING_EPOCH {
+        return Some(FetchedOffset { leader_epoch: added::MARK, ..nothing });
+    }
+    let is_read = step.topics.reads_added_partitions(&fetch.group);
+    is_read.then_some(FetchedOffset { offset: Offset::ZERO, ..nothing })
+}
+
+/// Adds or replaces a partition's answer in a list sorted by name.
+fn put(topics: &mut Vec<FetchedTopic>, name: &TopicName, answer: FetchedOffset) {
     let is_before =
         |it: &FetchedTopic| matches!(&it.topic, TopicRef::Name(other) if **other < *name.as_str());
     let position = topics.partition_point(is_before);
@@ -102,10 +139,9 @@ fn mark_unstable(topics: &mut Vec<FetchedTopic>, name: &TopicName, partition: Pa
         topics.insert(position, FetchedTopic { topic, partitions: Vec::new() });
     }
     let partitions = &mut topics[position].partitions;
-    let refused = nothing(partition, ErrorCode::UnstableOffsetCommit);
-    match partitions.binary_search_by_key(&partition, |it| it.partition) {
-        Ok(found) => partitions[found] = refused,
-        Err(place) => partitions.insert(place, refused),
+    match partitions.binary_search_by_key(&answer.partition, |it| it.partition) {
+        Ok(found) => partitions[found] = answer,
+        Err(place) => partitions.insert(place, answer),
     }
 }
 

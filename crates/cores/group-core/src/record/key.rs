@@ -25,6 +25,7 @@ pub(super) enum Kind {
     ShareMember = 10,
     ShareGroup = 11,
     RegularExpression = 16,
+    FirstUse = i16::from_be_bytes(*b"pc"),
     MarkerAuthor = i16::from_be_bytes(*b"ta"),
     PendingOffset = i16::from_be_bytes(*b"tp"),
     SharePartitionBlock = i16::from_be_bytes(*b"wb"),
@@ -53,7 +54,7 @@ pub struct RegularExpressionKey {
 }
 
 impl Kind {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::LegacyOffset,
         Self::Offset,
         Self::Group,
@@ -64,6 +65,7 @@ impl Kind {
         Self::Target,
         Self::CurrentAssignment,
         Self::RegularExpression,
+        Self::FirstUse,
         Self::MarkerAuthor,
         Self::PendingOffset,
         Self::ShareMember,

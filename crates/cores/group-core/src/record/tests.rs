@@ -325,3 +325,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_first_use_keeps_its_bytes() {
+    let first = FirstUse { partition_count: 2, exempt: [PartitionIndex(3)].into() };
+    let record = Record::FirstUse("g".into(), id(9), Some(first));
+    let key = bytes("706300016700000000000000000000000000000009");
+    let value = bytes("000000000002020000000300");
+    assert_eq!(encode(&record), (key.clone(), Some(value.clone())));
+    assert_eq!(decode(&key, Some(&value)).expect("valid"), Some(record));
+}

@@ -182,6 +182,9 @@ pub(super) const GROUP: &[Definition] = configs! {
         "Whether members may renew acquisition locks.";
     "share.session.timeout.ms" Int None, Allowed::Range(1_000, HOUR_MS), ["group.share.session.timeout.ms"], Dynamic,
         "Session timeout in a share group.";
+    "thalweg.read.added.partitions" Boolean Some("false"), Allowed::Any, [], Dynamic,
+        "Whether Kafka clients start at offset 0 in a partition that was added after the group \
+         first used its topic.";
     "thalweg.share.order" String Some("none"), Allowed::OneOf(&["none", "key"]), [], Dynamic,
         "With key, a record waits until earlier records with its key are acknowledged or \
          archived.";

@@ -15,7 +15,8 @@ use thalweg_types::GroupId;
 use super::definition::InvalidConfig;
 use super::describe::Resolver;
 use super::{
-    Entry, Source, SourcedValue, StaticConfigs, broker_config, group_config, group_configs,
+    Entry, READ_ADDED_CONFIG, Source, SourcedValue, StaticConfigs, broker_config, group_config,
+    group_configs,
 };
 use crate::image::Image;
 use crate::record::ConfigResource;
@@ -69,6 +70,12 @@ impl GroupConfig {
         let number = |config: &Bounded| image.config(&resource, config.name)?.trim().parse().ok();
         Self { heartbeat_interval_ms: number(&HEARTBEAT), session_timeout_ms: number(&SESSION) }
     }
+}
+
+/// Whether the group has turned on [`READ_ADDED_CONFIG`].
+pub fn reads_added_partitions(image: &Image, group: &GroupId) -> bool {
+    let value = image.config(&ConfigResource::Group(group.clone()), READ_ADDED_CONFIG);
+    value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// The value of a share group's config: its own, or else that of the broker config which is its default.

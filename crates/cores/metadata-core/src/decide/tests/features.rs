@@ -190,3 +190,14 @@ fn an_old_topic_with_the_name_of_the_audit_log_stays_its_owners() {
     cluster.commit(&[Record::TopicDeleted { topic_id }]);
     assert!(cluster.image.decide_update_features(&raise, false, &quorum(&[])).is_ok());
 }
+
+#[test]
+fn reading_added_partitions_waits_for_its_level() {
+    let fact = Record::ConfigSet {
+        resource: crate::ConfigResource::Group("billing".into()),
+        name: crate::config::READ_ADDED_CONFIG.to_owned(),
+        value: "true".to_owned(),
+    };
+    let required = fact.required_level().map(|it| (it.feature, it.level));
+    assert_eq!(required, Some((THALWEG_VERSION, crate::ADDED_PARTITIONS_LEVEL)));
+}
