@@ -6,12 +6,13 @@
 //!                                            ▲ its timestamp against now is the lag in time
 //! ```
 //!
-//! Lag is a difference of offsets, so it includes records removed by compaction. Records removed by retention are not counted.
+//! Lag is a difference of offsets, so it includes records removed by compaction. Records removed by retention are not counted. In an
+//! added partition without a committed offset, it begins at the log start.
 //!
 //! A coordinator does not know its members' isolation level. A group is taken to read committed records, and so is not blamed for what an open
 //! transaction holds back, unless it has committed an offset beyond the last stable one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, stream};
 use thalweg_proto::admin::v1 as proto;
@@ -88,6 +89,7 @@ pub(crate) async fn lag(
     let queue =
         (description.r#type() == proto::GroupType::Share).then(|| share::config(shared, group));
     let mut readers = readers(&description);
+    let mut added = BTreeSet::new();
     let share::Progress { starts: committed, unfinished } = match &queue {
         Some(config) => {
             // All members read all partitions.
@@ -96,10 +98,12 @@ pub(crate) async fn lag(
             share::add_unread(shared, config.start, &mut progress.starts).await;
             progress
         }
-        None => share::Progress {
-            starts: offsets::committed(shared, group, None, false, context).await?,
-            ..Default::default()
-        },
+        None => {
+            let mut starts = offsets::starts(shared, group, None, false, context).await?;
+            added = starts.added;
+            starts.kept.extend(added.iter().map(|name| (name.clone(), Ok(None))));
+            share::Progress { starts: starts.kept, ..Default::default() }
+        }
     };
     let mut rows = rows(committed, &readers);
     rows.retain(|(topic, _), _| counts(topic));
@@ -112,7 +116,7 @@ pub(crate) async fn lag(
     }
     for (name, row) in &mut rows {
         if let Some(ends) = ends.get(name) {
-            with_ends(row, ends);
+            with_ends(row, ends, added.contains(name));
         }
     }
     if with_time {
@@ -166,7 +170,7 @@ fn rows(
     rows
 }
 
-fn with_ends(row: &mut proto::PartitionLag, ends: &Result<Ends, Error>) {
+fn with_ends(row: &mut proto::PartitionLag, ends: &Result<Ends, Error>, is_added: bool) {
     match ends {
         Err(error) => row.error = Some(error.to_detail()),
         Ok(ends) => {
@@ -174,7 +178,7 @@ fn with_ends(row: &mut proto::PartitionLag, ends: &Result<Ends, Error>) {
             row.log_end_offset = Some(ends.end.0);
             let (_, end) = view(row.committed_offset.unwrap_or(0), *ends);
             let unread = |committed: i64| end.0.saturating_sub(committed.max(ends.start.0)).max(0);
-            row.lag_records = row.committed_offset.map(unread);
+            row.lag_records = row.committed_offset.or_else(|| is_added.then_some(0)).map(unread);
             row.held_records = ends.end.0.saturating_sub(end.0).max(0);
         }
     }
@@ -273,7 +277,9 @@ async fn add_times(
     ends: &BTreeMap<Name, Result<Ends, Error>>,
 ) {
     let looks = rows.iter_mut().filter_map(|(name, row)| {
-        let (committed, ends) = (row.committed_offset?, *ends.get(name)?.as_ref().ok()?);
+        // A row with a lag and no committed offset is that of an added partition.
+        let committed = row.lag_records.map(|_| row.committed_offset.unwrap_or(0))?;
+        let ends = *ends.get(name)?.as_ref().ok()?;
         Some(async move {
             let (isolation, end) = view(committed, ends);
             let from = Offset(committed).max(ends.start);

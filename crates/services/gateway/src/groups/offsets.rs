@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_client_core::added;
 use thalweg_kafka::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -48,6 +49,14 @@ pub(crate) struct Position {
 
 /// The committed position of one partition.
 pub(crate) type Kept = Result<Option<Position>, Error>;
+
+/// Where a group reads on.
+#[derive(Debug, Default)]
+pub(crate) struct Starts {
+    pub(crate) kept: BTreeMap<Name, Kept>,
+    /// Partitions without an offset that were added after the group first used their topic. It reads them from their first record.
+    pub(crate) added: BTreeSet<Name>,
+}
 
 impl Default for Member {
     fn default() -> Self {
@@ -167,9 +176,21 @@ pub(crate) async fn committed(
     require_stable: bool,
     context: &CallContext,
 ) -> Result<BTreeMap<Name, Kept>, Error> {
+    Ok(starts(shared, group, names, require_stable, context).await?.kept)
+}
+
+/// Like [`committed`], with the added partitions.
+pub(crate) async fn starts(
+    shared: &Shared,
+    group: &str,
+    names: Option<Vec<Name>>,
+    require_stable: bool,
+    context: &CallContext,
+) -> Result<Starts, Error> {
     let request = OffsetFetchRequest {
         groups: vec![OffsetFetchRequestGroup {
             group_id: group.into(),
+            member_epoch: added::ASKING_EPOCH.0,
             topics: names.clone().map(fetch_topics),
             ..Default::default()
         }],
@@ -188,9 +209,14 @@ pub(crate) async fn committed(
     }
     let mut kept: BTreeMap<Name, Kept> =
         names.into_iter().flatten().map(|name| (name, Ok(None))).collect();
+    let mut added = BTreeSet::new();
     for topic in answer.topics {
         for partition in topic.partitions {
             let name = (topic.name.to_string(), partition.partition_index);
+            if partition.committed_leader_epoch == added::MARK.0 {
+                added.insert(name);
+                continue;
+            }
             let what = format!("the committed offset of {}-{}", name.0, name.1);
             let why = (partition.error_code == ErrorCode::UnstableOffsetCommit.code())
                 .then_some("an open transaction may change it");
@@ -206,7 +232,7 @@ pub(crate) async fn committed(
             kept.insert(name, found);
         }
     }
-    Ok(kept)
+    Ok(Starts { kept, added })
 }
 
 fn fetch_topics(names: Vec<Name>) -> Vec<OffsetFetchRequestTopics> {

@@ -14,7 +14,7 @@ use thalweg_types::access::Operation::{Describe, Read};
 use thalweg_types::{ErrorCode, IsolationLevel, Offset, Timestamp};
 
 use super::lag::{Ends, ends};
-use super::offsets::{Member, Position};
+use super::offsets::{Member, Position, Starts};
 use super::{describe, offsets, share};
 use crate::convert;
 use crate::convert::Name;
@@ -55,7 +55,13 @@ pub(crate) async fn reset(
     let mut committed = if is_share_group {
         share::progress(shared, group, context).await?.starts
     } else {
-        offsets::committed(shared, group, None, false, context).await?
+        let Starts { mut kept, added } =
+            offsets::starts(shared, group, None, false, context).await?;
+        // An added partition that is left out would be read from its beginning. It has no offset to shift, though.
+        if !matches!(to, To::Shift(_)) {
+            kept.extend(added.into_iter().map(|name| (name, Ok(None))));
+        }
+        kept
     };
     committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
     let names = if scopes.is_empty() {

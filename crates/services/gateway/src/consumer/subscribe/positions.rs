@@ -2,7 +2,7 @@
 //!
 //! Meanwhile the session keeps delivering its other partitions, so a partition without a leader delays only itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ use crate::consumer::reader::is_about_leader;
 use crate::convert;
 use crate::convert::Name;
 use crate::groups::offsets;
-use crate::groups::offsets::Kept;
+use crate::groups::offsets::{Kept, Starts};
 use crate::shared::Shared;
 
 /// Pause before failed lookups are retried.
@@ -43,7 +43,8 @@ type Looks = BoxStream<'static, Vec<Result<Found, Error>>>;
 pub(super) struct Search {
     shared: Arc<Shared>,
     options: Arc<Options>,
-    /// Newly assigned partitions. They start at the committed offset, or else where the client's reset policy says.
+    /// Newly assigned partitions. They start at the committed offset, or else where the client's reset policy says. In an added
+    /// partition, the latest offset is the first one.
     assigned: BTreeSet<Name>,
     /// Partitions whose position is out of range. Only the client's reset policy applies to them, not the committed offset.
     astray: BTreeSet<Name>,
@@ -140,18 +141,23 @@ impl Search {
         let assigned: Vec<Name> = self.assigned.iter().cloned().collect();
         let astray: Vec<Name> = self.astray.iter().cloned().collect();
         let looks = async move {
-            let mut kept = BTreeMap::new();
+            let mut starts = Starts::default();
             if !assigned.is_empty() {
                 let deadline = Deadline::at(Instant::now() + COMMITTED_WAIT_MAX);
                 let context = CallContext::new(Arc::clone(&options.client.caller), deadline);
                 let wanted = Some(assigned);
                 // The previous owner's transaction may be about to commit a later offset: such a partition is looked for again.
-                kept = offsets::committed(&shared, &options.group, wanted, true, &context).await?;
+                starts = offsets::starts(&shared, &options.group, wanted, true, &context).await?;
             }
+            let Starts { mut kept, added } = starts;
             kept.extend(astray.into_iter().map(|name| (name, Ok(None))));
             let look = move |(name, kept)| {
                 let (shared, options) = (Arc::clone(&shared), Arc::clone(&options));
-                async move { find(&shared, &options, name, kept).await }
+                let reset = match options.reset {
+                    Reset::Latest if added.contains(&name) => Reset::Earliest,
+                    reset => reset,
+                };
+                async move { find(&shared, &options, name, kept, reset).await }
             };
             Ok::<_, Error>(stream::iter(kept).map(look).buffer_unordered(LOOKS_IN_FLIGHT_MAX))
         };
@@ -159,12 +165,18 @@ impl Search {
     }
 }
 
-/// The committed offset, or the end of the log that the client has chosen.
-async fn find(shared: &Shared, options: &Options, name: Name, kept: Kept) -> Result<Found, Error> {
+/// The committed offset, or the end of the log that `reset` names.
+async fn find(
+    shared: &Shared,
+    options: &Options,
+    name: Name,
+    kept: Kept,
+    reset: Reset,
+) -> Result<Found, Error> {
     if let Some(position) = kept? {
         return Ok(Found { name, offset: position.offset, is_end: false });
     }
-    let at = match options.reset {
+    let at = match reset {
         Reset::Earliest => OffsetQuery::Earliest,
         Reset::Latest => OffsetQuery::Latest,
         Reset::Refuse => {
@@ -181,5 +193,5 @@ async fn find(shared: &Shared, options: &Options, name: Name, kept: Kept) -> Res
     // With read_committed the end is the last stable offset, so a transaction that is open now will be read whole.
     let listed = shared.broker.list_offset(topic, partition, at, options.isolation).await?;
     let offset = listed.map_or(0, |listed| listed.offset.0);
-    Ok(Found { name, offset, is_end: options.reset == Reset::Latest })
+    Ok(Found { name, offset, is_end: reset == Reset::Latest })
 }

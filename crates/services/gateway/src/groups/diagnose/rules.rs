@@ -8,7 +8,7 @@
 //! | unfinished record | a gRPC subscriber has not acknowledged the record at the committed offset, which has not moved |
 //! | stuck member | its partitions have lag, and it has committed nothing for longer than the usual commit interval |
 //! | hot partition | one partition has most of the lag |
-//! | unread partition | an unassigned partition has lag, or records were deleted before they were read |
+//! | unread partition | an unassigned partition has lag, an added one has no commit yet, or records were deleted before they were read |
 //! | too few members, or as many as partitions | the remaining lag does not shrink, although the assignment was stable throughout |
 //! | watch longer | the lag does not shrink, but the group has just rebalanced, or the watch was too short to see a commit |
 //! | idle member | a member has no partition |
@@ -63,12 +63,17 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     let is_of_stuck = |row: &proto::PartitionLag| {
         stuck.contains(row.member_id.as_str()) || held_up.contains(&(&row.topic, row.partition))
     };
-    let hot = hot_partition(last).filter(|hot| is_behind(hot, watched) && !is_of_stuck(hot));
+    let hot = hot_partition(last)
+        .filter(|hot| is_behind(hot, watched) && !is_of_stuck(hot) && !is_added(hot));
     found.extend(hot.map(|hot| hot_diagnosis(hot, last)));
     found.extend(unread_partitions(last));
+    found.extend(added_partitions(watched));
     // Lag that another diagnosis explains is no reason to recommend more members.
     let is_explained = |row: &proto::PartitionLag| {
-        is_of_stuck(row) || hot.is_some_and(|hot| hot == row) || row.member_id.is_empty()
+        is_of_stuck(row)
+            || hot.is_some_and(|hot| hot == row)
+            || row.member_id.is_empty()
+            || is_added(row)
     };
     let behind: Vec<_> = last
         .partitions
@@ -96,11 +101,18 @@ pub(super) fn committed(watched: &Watched) -> i64 {
 
 /// How far a partition's committed offset has moved.
 fn progress(row: &proto::PartitionLag, watched: &Watched) -> i64 {
-    let before = before(row, watched).and_then(|before| before.committed_offset);
+    let before = before(row, watched).and_then(|before| {
+        if is_added(before) { before.log_start_offset } else { before.committed_offset }
+    });
     match (before, row.committed_offset) {
         (Some(before), Some(now)) => now - before,
         _ => 0,
     }
+}
+
+/// Whether the partition was added after the group first used its topic, and has no committed offset yet.
+fn is_added(row: &proto::PartitionLag) -> bool {
+    row.committed_offset.is_none() && row.lag_records.is_some()
 }
 
 fn before<'a>(row: &proto::PartitionLag, watched: &'a Watched) -> Option<&'a proto::PartitionLag> {
@@ -187,7 +199,8 @@ fn stuck_members(watched: &Watched) -> Vec<&proto::MemberLag> {
             let kept_its_reader = before(row, watched).is_some_and(|before| {
                 before.member_id == row.member_id && before.lag_records.unwrap_or(0) > 0
             });
-            kept_its_reader && row.lag_records.unwrap_or(0) > 0
+            // A Kafka consumer that has skipped to the end of an added partition has nothing to commit there.
+            kept_its_reader && row.lag_records.unwrap_or(0) > 0 && !is_added(row)
         };
         let has_silent_time = watched.time >= SILENT_MIN
             || member.lag_ms.is_some_and(|age_ms| age_ms >= SILENT_LAG_MS_MIN);
@@ -305,6 +318,32 @@ fn unread_partitions(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     Some(at(row, told(Kind::UnreadPartition, finding, advice)))
 }
 
+/// Reports added partitions whose records have waited for a while, although they have a member.
+fn added_partitions(watched: &Watched) -> Option<proto::Diagnosis> {
+    let is_unread = |row: &&proto::PartitionLag| {
+        is_added(row) && !row.member_id.is_empty() && is_behind(row, watched)
+    };
+    let unread: Vec<_> = watched.last.partitions.iter().filter(is_unread).collect();
+    let row = unread.first()?;
+    let finding = format!(
+        "{} records are waiting in {} added partitions that have no committed offset yet, \
+         including {}-{}.",
+        unread.iter().filter_map(|row| row.lag_records).sum::<i64>(),
+        unread.len(),
+        row.topic,
+        row.partition,
+    );
+    let advice = "If this stays so, check the member. A Kafka consumer with \
+                  auto.offset.reset=latest has skipped these records: set the group config \
+                  thalweg.read.added.partitions=true, and restart it before it commits there.";
+    Some(proto::Diagnosis {
+        topic: row.topic.clone(),
+        partition: row.partition,
+        member_id: row.member_id.clone(),
+        ..told(Kind::UnreadPartition, finding, advice)
+    })
+}
+
 fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagnosis {
     let last = &watched.last;
     let readers = last.members.iter().filter(|member| member.partition_count > 0).count();
@@ -323,7 +362,9 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
             Kind::AsManyMembersAsPartitions,
             finding,
             "Additional members would be idle. Process records faster (in batches, or in parallel \
-             within a member), or add partitions, which changes how keys map to partitions.",
+             within a member), or add partitions, which changes how keys map to partitions. For \
+             Kafka consumers, first set the group config thalweg.read.added.partitions=true, or \
+             they may skip the first records of the new partitions.",
         )
     }
 }
@@ -359,7 +400,8 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
     let told = told(
         Kind::IdleMember,
         finding,
-        "These members are on standby. If that is not intended, stop them or add partitions.",
+        "These members are on standby. If that is not intended, stop them or add partitions. For \
+         Kafka consumers, first set the group config thalweg.read.added.partitions=true.",
     );
     Some(proto::Diagnosis { member_id: first.member_id.clone(), ..told })
 }

@@ -296,3 +296,22 @@ fn a_transaction_that_stays_open_is_named_and_the_member_is_not_blamed() {
     assert!(found[0].finding.contains("\"pay\" has been open for 40 s"), "{found:?}");
     assert_eq!(kinds(&staged(500)), [Kind::KeepsUp], "one transaction follows another");
 }
+
+#[test]
+fn an_added_partition_without_a_commit_is_unread_and_its_member_is_not_stuck() {
+    let rows = [row(0, "a", (100, 100), (100, 100)), row(1, "a", (0, 17), (0, 17))];
+    let mut skipped = watched(&rows, &["a"]);
+    skipped.first.partitions[1].committed_offset = None;
+    skipped.last.partitions[1].committed_offset = None;
+    let found = rules::judge(&skipped);
+    assert_eq!(kinds(&skipped), [Kind::UnreadPartition]);
+    assert!(found[0].advice.contains("thalweg.read.added.partitions=true"), "{found:?}");
+}
+
+#[test]
+fn the_first_commit_in_an_added_partition_is_progress() {
+    let rows = [row(0, "a", (100, 100), (100, 100)), row(1, "a", (0, 17), (15, 17))];
+    let mut begun = watched(&rows, &["a"]);
+    begun.first.partitions[1].committed_offset = None;
+    assert_eq!((kinds(&begun), rules::committed(&begun)), (vec![Kind::KeepsUp], 15));
+}

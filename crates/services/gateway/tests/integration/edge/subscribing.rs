@@ -500,3 +500,27 @@ async fn the_time_without_records_does_not_count_against_a_member() {
     member.ack(0, 1).await;
     assert_eq!(member.commit().await, []);
 }
+
+#[tokio::test]
+async fn an_added_partition_begins_at_its_first_record_unless_the_policy_is_none() {
+    let rig = rig(1).await;
+    let with =
+        |reset: proto::OffsetReset| proto::SubscribeStart { offset_reset: reset.into(), ..start() };
+    produce(&rig, 0, &["old"]).await;
+    let mut first = Member::enter(&rig, with(proto::OffsetReset::Latest)).await;
+    assert_eq!(first.assigned().await, [(0, 1)]);
+    first.close().await;
+    crate::edge::subscribing_classic::grow(&rig, 2).await;
+    produce(&rig, 1, &["new"]).await;
+    assert_eq!(committed(&rig).await, [(0, Some(1))]);
+
+    let mut strict = Member::enter(&rig, with(proto::OffsetReset::None)).await;
+    let refusal = loop {
+        if let Err(error) = strict.next().await {
+            break error;
+        }
+    };
+    assert_eq!(refusal.code, ErrorCode::OffsetOutOfRange);
+    let mut second = Member::enter(&rig, with(proto::OffsetReset::Unspecified)).await;
+    assert_eq!(second.records(1).await, [(1, "new".to_owned())]);
+}

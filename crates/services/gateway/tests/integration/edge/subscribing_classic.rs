@@ -164,7 +164,7 @@ async fn owns_more(member: &mut Member, mut count: usize) {
     }
 }
 
-async fn grow(rig: &Rig, total: u32) {
+pub(crate) async fn grow(rig: &Rig, total: u32) {
     let request = admin::CreatePartitionsRequest {
         topics: vec![admin::NewPartitions {
             topic: "orders".to_owned(),
