@@ -90,9 +90,13 @@ pub struct Group {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupOffset<Partition> {
     pub at: Partition,
+    /// `LOG_START` in an added partition in which the group has committed nothing.
     pub offset: Offset,
     pub metadata: String,
 }
+
+/// Stands for the first record of a partition, wherever the backup has it. Release 0.5.0 would restore it as no offset.
+pub(crate) const LOG_START: Offset = Offset(-2);
 
 /// The last value of each key in `__schemas`. They are not decoded, so those of a later release are kept too.
 pub type Schemas = BTreeMap<Bytes, Bytes>;

@@ -21,7 +21,7 @@ use thalweg_types::{ClusterId, ErrorCode, Offset, RemoteLog, TopicIdPartition, T
 use tokio::time::Instant;
 
 use crate::catalogue::{self, BackupObject};
-use crate::cluster::{Group, GroupOffset, Schemas, patiently};
+use crate::cluster::{Group, GroupOffset, LOG_START, Schemas, patiently};
 use crate::format::Body;
 use crate::marks::{in_words, losses};
 use crate::verify::Manifests;
@@ -255,14 +255,18 @@ impl Backups {
         let lowered = offsets.iter().filter_map(|it| {
             // A topic that was deleted here meanwhile is left out.
             let topic = here.topic_by_id(it.at.topic_id)?.name.clone();
-            let offset = it.offset.min(remote_log(backup, it.at)?.next_offset());
+            let log = remote_log(backup, it.at)?;
+            // The restored group first uses the topic with all its partitions, so an added one needs an offset.
+            let offset = if it.offset == LOG_START { log.start } else { it.offset };
+            let offset = offset.min(log.next_offset());
             let at = TopicPartition { topic, partition: it.at.partition };
             Some(GroupOffset { at, offset, metadata: it.metadata.clone() })
         });
         let mut lacking: Vec<_> = lowered.collect();
         if !lacking.is_empty() {
             let present = self.parts.cluster.offsets(group).await?;
-            let present: BTreeSet<_> = present.into_iter().map(|it| it.at).collect();
+            let present: BTreeSet<_> =
+                present.into_iter().filter(|it| it.offset != LOG_START).map(|it| it.at).collect();
             lacking.retain(|it| !present.contains(&it.at));
         }
         for offsets in lacking.chunks(OFFSETS_PER_COMMIT) {

@@ -8,10 +8,12 @@ use thalweg_bucket::READ_BYTES_MAX;
 use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::{BackupChange, ConfigResource, Image};
 use thalweg_proto::admin::v1 as proto;
-use thalweg_types::{BackupName, Offset, RemoteLog, TopicId, TopicIdPartition, TopicPartition};
+use thalweg_types::{
+    BackupName, Offset, PartitionIndex, RemoteLog, TopicId, TopicIdPartition, TopicPartition,
+};
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::{Group, GroupOffset, patiently};
+use crate::cluster::{Group, GroupOffset, LOG_START, patiently};
 use crate::format::{self, Body, Head};
 use crate::marks::{in_words, losses};
 use crate::{Backups, Error, catalogue, shortened};
@@ -48,7 +50,7 @@ impl Backups {
         if begun.restoration().is_some_and(|it| !it.is_finished) {
             gaps.push("the restore of this cluster is not finished".to_owned());
         }
-        let (groups, mut targets) = if mutant!(Mutant::M78) {
+        let (mut groups, mut targets) = if mutant!(Mutant::M78) {
             let targets = self.read_targets(tiered(&self.image()), step_end(), &mut gaps).await;
             (self.read_groups(&begun, step_end(), &mut gaps).await, targets)
         } else {
@@ -78,6 +80,10 @@ impl Backups {
             targets.extend(self.read_targets(late, step_end(), &mut gaps).await);
         }
         gaps.extend(targets.iter().filter_map(|target| target.gap(&image)));
+
+        for (_, offsets) in groups.iter_mut().filter(|(group, _)| !group.is_share_group) {
+            start_late_partitions(offsets, &begun, &image);
+        }
 
         let schemas = patiently(step_end(), || cluster.schemas()).await;
         let schemas = schemas.inspect_err(|error| gaps.push(format!("the schemas: {error}")));
@@ -213,4 +219,21 @@ fn is_paused(image: &Image, topic: TopicId) -> bool {
 
 fn newest(image: &Image) -> Option<BackupName> {
     image.backups().next_back().map(|backup| backup.name)
+}
+
+/// Lets a group start at the beginning of the partitions that its topics have gained during the backup.
+pub(crate) fn start_late_partitions(
+    offsets: &mut Vec<GroupOffset<TopicIdPartition>>,
+    begun: &Image,
+    ended: &Image,
+) {
+    let known: BTreeSet<_> = offsets.iter().map(|it| it.at).collect();
+    for topic_id in BTreeSet::from_iter(known.iter().map(|at| at.topic_id)) {
+        let count = |image: &Image| Some(image.topic_by_id(topic_id)?.partition_count());
+        let (Some(before), Some(after)) = (count(begun), count(ended)) else { continue };
+        let late =
+            (before..after).map(|it| TopicIdPartition { topic_id, partition: PartitionIndex(it) });
+        let start = |at| GroupOffset { at, offset: LOG_START, metadata: String::new() };
+        offsets.extend(late.filter(|at| !known.contains(at)).map(start));
+    }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
+use thalweg_client_core::added;
 use thalweg_kafka::messages::{
     AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest,
     OffsetCommitRequest, OffsetFetchRequest, alter_share_group_offsets as alter,
@@ -17,7 +18,7 @@ use thalweg_types::{
     TopicPartition,
 };
 
-use super::{Cluster as _, Group, GroupOffset, Routed};
+use super::{Cluster as _, Group, GroupOffset, LOG_START, Routed};
 
 const CLIENT_ID: &str = "thalweg-backup";
 /// The first version of ListGroups that returns a group's type.
@@ -75,6 +76,7 @@ fn probes(image: &Image, count: usize) -> Vec<String> {
 pub(super) async fn committed(cluster: &Routed, group: &str) -> Result<Offsets, Error> {
     let asked = offset_fetch::OffsetFetchRequestGroup {
         group_id: group.into(),
+        member_epoch: added::ASKING_EPOCH.0,
         topics: None,
         ..Default::default()
     };
@@ -88,7 +90,10 @@ pub(super) async fn committed(cluster: &Routed, group: &str) -> Result<Offsets, 
         for it in topic.partitions {
             check(it.error_code)?;
             let metadata = it.metadata.map(|text| text.to_string()).unwrap_or_default();
-            offsets.extend(offset(&topic.name, it.partition_index, it.committed_offset, metadata));
+            let is_added = it.committed_leader_epoch == added::MARK.0;
+            let committed = (it.committed_offset >= 0).then_some(Offset(it.committed_offset));
+            let start = if is_added { Some(LOG_START) } else { committed };
+            offsets.extend(offset(&topic.name, it.partition_index, start, metadata));
         }
     }
     Ok(offsets)
@@ -104,8 +109,8 @@ pub(super) async fn starts(cluster: &Routed, group: &str) -> Result<Offsets, Err
     for topic in found.topics {
         for it in topic.partitions {
             check(it.error_code)?;
-            let name = &topic.topic_name;
-            offsets.extend(offset(name, it.partition_index, it.start_offset, String::new()));
+            let start = (it.start_offset >= 0).then_some(Offset(it.start_offset));
+            offsets.extend(offset(&topic.topic_name, it.partition_index, start, String::new()));
         }
     }
     Ok(offsets)
@@ -167,12 +172,12 @@ fn by_topic(
 fn offset(
     topic: &str,
     partition: i32,
-    offset: i64,
+    offset: Option<Offset>,
     metadata: String,
 ) -> Option<GroupOffset<TopicPartition>> {
     let at =
         TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex(partition) };
-    (offset >= 0).then_some(GroupOffset { at, offset: Offset(offset), metadata })
+    Some(GroupOffset { at, offset: offset?, metadata })
 }
 
 async fn ask(

@@ -196,3 +196,18 @@ async fn a_topic_that_becomes_tiered_during_a_backup_is_compared_too() {
     let (taken, ()) = tokio::join!(site.back_up(), meanwhile);
     assert_eq!(taken.gaps, ["offsets 0 to 8 of orders-0: they were not uploaded in time"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_starts_at_the_beginning_of_a_partition_that_is_added_during_the_backup() {
+    use thalweg_metadata_core::{CreatePartitions, GrowTopic};
+
+    let site = World::new().source().await;
+    let (begun, at) = (site.image(), site.partition_id("orders"));
+    let growth = GrowTopic { name: "orders".into(), partition_count: 2, assignments: Vec::new() };
+    let request = CreatePartitions { topics: vec![growth], validate_only: false };
+    site.nodes.apply(begun.decide_create_partitions(&request, 7, &policy()).records);
+    let mut offsets = vec![GroupOffset { at, offset: Offset(4), metadata: String::new() }];
+    crate::take::start_late_partitions(&mut offsets, &begun, &site.image());
+    let found: Vec<_> = offsets.iter().map(|it| (it.at.partition.0, it.offset)).collect();
+    assert_eq!(found, [(0, Offset(4)), (1, crate::cluster::LOG_START)]);
+}

@@ -234,3 +234,13 @@ async fn a_restore_is_finished_only_when_the_leaders_have_its_offsets() {
     heir.state().high_watermarks.clear();
     assert!(heir.restore(&source).await.unwrap().finished);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_added_partition_without_an_offset_is_restored_with_one_at_its_start() {
+    let world = World::new();
+    let (source, site) = (world.source().await, world.site(2));
+    source.state().offsets.insert((group("g"), partition("orders")), crate::cluster::LOG_START.0);
+    source.back_up().await;
+    site.restore(&source).await.unwrap();
+    assert_eq!(offsets(&site), ["g orders-0 0"]);
+}
