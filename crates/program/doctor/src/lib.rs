@@ -10,6 +10,7 @@ pub mod advice;
 pub mod blocking;
 mod facts;
 mod finding;
+pub mod growth;
 pub mod limits;
 mod rules;
 

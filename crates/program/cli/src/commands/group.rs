@@ -127,28 +127,6 @@ pub(super) async fn reading(
         .collect())
 }
 
-/// The share groups that hand out the topic's records in order by key.
-pub(super) async fn ordered_queues(server: &Server, topic: String) -> Result<Vec<String>, Failure> {
-    let mut ordered = Vec::new();
-    for group in reading(server, &[Type::Share], &[topic].into()).await? {
-        let resource = proto::ConfigResource {
-            resource: Some(proto::config_resource::Resource::Group(group.clone())),
-        };
-        let described = server
-            .admin()
-            .describe_configs(proto::DescribeConfigsRequest { resources: vec![resource] })
-            .await;
-        let mut configs =
-            server.answer(described)?.resources.into_iter().flat_map(|resource| resource.configs);
-        ordered.extend(
-            configs
-                .any(|it| it.name == "thalweg.share.order" && it.value() == "key")
-                .then(|| names::shown(&group)),
-        );
-    }
-    Ok(ordered)
-}
-
 async fn list(
     server: &Server,
     states: &[State],

@@ -9,7 +9,7 @@ pub(super) mod trash;
 
 use serde::Serialize;
 use serde_json::json;
-use thalweg_doctor::advice;
+use thalweg_doctor::{advice, growth};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
 use thalweg_rpc::Error;
@@ -215,13 +215,10 @@ async fn add_partitions(
         .map(|topic| Answer::new(topic.topic, &result, topic.error))
         .collect();
     write_answers(format, &answers)?;
-    // The partitions are there, also if the caller may not look at groups.
-    for group in super::group::ordered_queues(server, name.to_string()).await.unwrap_or_default() {
-        eprintln!(
-            "warning: share group {group} keeps order by key within each partition, and keys move now. \
-             A key's new records can overtake its unfinished ones. With share.auto.offset.reset=latest, \
-             the group skips what the new partitions get before a worker asks for them."
-        );
+    eprintln!("warning: {}", growth::KEYS_MOVE);
+    let risks = growth::Risks::of(&mut server.admin(), name.as_str()).await;
+    for warning in risks.warnings(super::group::names::shown) {
+        eprintln!("warning: {warning}");
     }
     Ok(())
 }

@@ -69,8 +69,8 @@ fn words(what: &str) -> impl Iterator<Item = (&str, &str, Option<i32>)> {
     })
 }
 
-/// The doctor's advice names nothing but topics, which cannot hold a backtick.
-fn with_commands(advice: &str) -> Markup {
+/// Backticks enclose commands, so the names in the advice must have none. Those of topics cannot.
+pub(crate) fn with_commands(advice: &str) -> Markup {
     html! {
         @for (index, part) in advice.split('`').enumerate() {
             @match index {

@@ -3,6 +3,7 @@
 use std::num::NonZeroU32;
 
 use maud::{Markup, html};
+use thalweg_doctor::growth;
 use thalweg_notation::units;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
@@ -10,7 +11,7 @@ use thalweg_types::access::Operation;
 
 use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
-use crate::html::text;
+use crate::html::{findings, text};
 use crate::pages::topic;
 use crate::problem::Problem;
 use crate::reading;
@@ -83,10 +84,12 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
         visit.gateway.admin().create_partitions(request).await
     };
     Problem::check(Problem::first(call(true).await?.into_inner().topics)?.error)?;
+    let risks = growth::Risks::of(&mut visit.gateway.admin(), name).await;
     Ok(Plan {
         effect: html! {
             p { strong { (text::name(name)) } " grows from " (had) " to " (text::counted(partition_count, "partition")) ". They cannot be removed again." }
-            p { "Most keys then go to another partition, so a consumer may see a key's new records before its old ones." }
+            p { (growth::KEYS_MOVE) }
+            @for warning in risks.warnings(without_backticks) { p { (findings::with_commands(&warning)) } }
         },
         confirmation: Confirmation::Button,
         command: Command::new("topic add-partitions")
@@ -99,6 +102,11 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
             Problem::check_change(Problem::first(grown.into_inner().topics)?.error)
         }),
     })
+}
+
+/// A group's name that cannot begin a command in a warning.
+fn without_backticks(group: &str) -> String {
+    text::shortened(group).replace('`', "\\x60")
 }
 
 pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {
