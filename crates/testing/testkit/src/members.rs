@@ -56,7 +56,14 @@ impl Member {
         group: &str,
         strategy: &str,
     ) -> Self {
-        let command = client.command(kafka, "group", &[topic, group, strategy]);
+        Self::join_by(client.command(kafka, "group", &[topic, group, strategy]))
+    }
+
+    /// The same with a whole command of that verb.
+    ///
+    /// # Panics
+    /// When the program does not start.
+    pub fn join_by(command: Command) -> Self {
         let mut member = Self::start(command, parse);
         // A library gives up when it is fenced, for example. The assertions on what was read judge that.
         member.process.allow_exit();

@@ -145,12 +145,12 @@ def consume(bootstrap: str, topic: str, partition: str, start: str, count: str, 
         raise KafkaException(KafkaError(KafkaError._TIMED_OUT))
 
 
-def group(bootstrap, topic, name, strategy):
+def group(bootstrap, topic, name, strategy, reset="earliest"):
     config = {
         "bootstrap.servers": bootstrap,
         "group.id": name,
         "enable.auto.commit": False,
-        "auto.offset.reset": "earliest",
+        "auto.offset.reset": reset,
     }
     if strategy == "consumer":
         config["group.protocol"] = "consumer"

@@ -9,6 +9,7 @@ macro_rules! with {
     }};
 }
 
+mod added_partitions;
 #[cfg(target_os = "linux")]
 mod age;
 mod alerts;

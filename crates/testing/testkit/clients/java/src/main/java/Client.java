@@ -52,7 +52,7 @@ public class Client {
             case "inspect" -> new Inspector(bootstrap).run();
             case "logins" -> Logins.run(args[0]);
             case "open" -> open(bootstrap);
-            case "group" -> new GroupMember(bootstrap, args[1], args[2]).run(args[0]);
+            case "group" -> new GroupMember(bootstrap, args[1], args[2], args.length > 3 ? args[3] : "earliest").run(args[0]);
             case "transact" -> new Transactor(bootstrap, args[0]).run(args[1]);
             default -> {
                 try (Admin admin = Admin.create(Map.<String, Object>of("bootstrap.servers", bootstrap))) {

@@ -21,10 +21,10 @@ final class GroupMember implements ConsumerRebalanceListener {
     private final Map<TopicPartition, Long> nextOffsets = new HashMap<>();
     private volatile boolean stopping;
 
-    GroupMember(String bootstrap, String group, String strategy) {
+    GroupMember(String bootstrap, String group, String strategy, String reset) {
         Map<String, Object> settings = new HashMap<>(Map.of(
             "bootstrap.servers", bootstrap, "group.id", group,
-            "enable.auto.commit", false, "auto.offset.reset", "earliest"));
+            "enable.auto.commit", false, "auto.offset.reset", reset));
         if (strategy.equals("consumer")) {
             settings.put("group.protocol", "consumer");
         } else {
