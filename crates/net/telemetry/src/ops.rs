@@ -37,6 +37,9 @@ use crate::registry::Registry;
 use security::Connections;
 pub use security::{Client, MayWatch, Security};
 
+/// How an edge's question to a gateway begins. An edge has no certificates, so even a listener with TLS answers this in plain HTTP.
+pub const PROBE: &str = "GET /readyz?local ";
+
 /// How long open requests may take after a shutdown was asked for; none of ours takes longer than a moment.
 const DRAIN: Duration = Duration::from_secs(1);
 

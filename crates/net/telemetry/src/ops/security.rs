@@ -17,6 +17,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::PROBE;
+
 /// The listener's name in every [`Caller`].
 const NAME: &str = "http";
 
@@ -36,7 +38,7 @@ pub type MayWatch = dyn Fn(&Caller) -> Result<(), String> + Send + Sync;
 /// Who may use the listener.
 #[derive(Clone)]
 pub struct Security {
-    /// With it, only this machine may use plain HTTP, and only for health checks.
+    /// With it, plain HTTP is only for health checks: those of this machine, and an edge's [`PROBE`].
     pub tls: Option<Acceptor>,
     pub policy: Policy,
     pub may_watch: Arc<MayWatch>,
@@ -83,6 +85,12 @@ impl Security {
 
     /// Whether the client may know why the process is not ready. A probe without credentials is not a failed authentication.
     pub(super) async fn tells_reasons(&self, client: &Client, headers: &HeaderMap) -> bool {
+        if self.tls.is_some()
+            && !client.is_encrypted
+            && !client.connected.peer.is_some_and(is_loopback)
+        {
+            return false;
+        }
         let has_credentials = headers.contains_key(header::AUTHORIZATION)
             || client.connected.identity.proof == Proof::Certificate;
         if self.policy.is_login_required() {
@@ -98,7 +106,7 @@ impl Security {
         let session = Arc::new(HttpSession::new(&self.policy, stranger));
         let mut connected = Caller::anonymous(NAME, Some(peer));
         let tls = match self.tls {
-            Some(_) if is_plain_from_loopback(&socket, peer).await? => None,
+            Some(_) if is_plain_health_check(&socket, peer).await? => None,
             tls => tls,
         };
         let stream: Box<dyn Io> = match &tls {
@@ -143,13 +151,15 @@ async fn relay(client: impl Io, server: impl Io) {
     }
 }
 
-/// `None` if a client on this machine sends nothing.
-async fn is_plain_from_loopback(socket: &TcpStream, peer: SocketAddr) -> Option<bool> {
-    let mut first = [TLS_HANDSHAKE];
-    if peer.ip().to_canonical().is_loopback() {
-        timeout(FIRST_BYTE_TIME_MAX, socket.peek(&mut first)).await.ok()?.ok()?;
-    }
-    Some(first != [TLS_HANDSHAKE])
+/// `None` if the client sends nothing.
+async fn is_plain_health_check(socket: &TcpStream, peer: SocketAddr) -> Option<bool> {
+    let mut first = [TLS_HANDSHAKE; PROBE.len()];
+    timeout(FIRST_BYTE_TIME_MAX, socket.peek(&mut first)).await.ok()?.ok()?;
+    Some(first == PROBE.as_bytes() || (is_loopback(peer) && first[0] != TLS_HANDSHAKE))
+}
+
+fn is_loopback(peer: SocketAddr) -> bool {
+    peer.ip().to_canonical().is_loopback()
 }
 
 impl Connections {

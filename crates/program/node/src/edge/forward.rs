@@ -2,12 +2,12 @@
 
 mod carry;
 mod fallback;
+mod probes;
 mod serving;
 
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -29,7 +29,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use carry::{Pipes, carry_both};
 use fallback::Fallbacks;
-pub(super) use serving::Serving;
+pub(super) use probes::Probes;
+use probes::Verdict;
+pub(super) use serving::{Ports, Serving};
 
 /// Gateways are on the same network, so one that does not connect quickly is down.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(1);
@@ -98,10 +100,18 @@ pub(super) struct Gateways {
     names_client: bool,
     /// Connections to each, those being made included.
     open: Mutex<HashMap<SocketAddr, usize>>,
-    are_reached: Arc<AtomicBool>,
     fallbacks: Fallbacks,
     pipes: Pipes,
     metrics: Metrics,
+}
+
+/// Whether a listener has a gateway for its clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Ready,
+    NoneReady,
+    /// Its names have no address.
+    NoneKnown,
 }
 
 /// One connection to a gateway, counted for as long as it lives.
@@ -119,7 +129,6 @@ impl Gateways {
         names_client: bool,
         metrics: Metrics,
     ) -> Arc<Self> {
-        let are_reached = Arc::new(AtomicBool::new(true));
         let (listener, open) = (Listener { listener: name }, Mutex::default());
         Arc::new(Self {
             listener,
@@ -127,16 +136,27 @@ impl Gateways {
             serving,
             names_client,
             open,
-            are_reached,
             fallbacks: Fallbacks::default(),
             pipes: Pipes::default(),
             metrics,
         })
     }
 
-    /// Whether the last client reached a gateway.
-    pub(super) fn are_reached(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.are_reached)
+    /// A gateway's word is enough to stay ready. To become ready its port must be open too, because the setting may name a wrong one.
+    pub(super) async fn reach(&self, before: Reach) -> Reach {
+        let hosts = [&self.hosts.own[..], &self.hosts.fallback].concat();
+        let found = addresses(&hosts).await.unwrap_or_default();
+        let says_ready =
+            |(host, address): &(&HostPort, _)| self.serving.said(host, *address) == Verdict::Ready;
+        if found.is_empty() {
+            Reach::NoneKnown
+        } else if (before == Reach::Ready && found.iter().any(says_ready))
+            || self.is_any_ready(found).await
+        {
+            Reach::Ready
+        } else {
+            Reach::NoneReady
+        }
     }
 
     /// Connects to the one with the fewest connections that answers.
@@ -144,14 +164,10 @@ impl Gateways {
         let deadline = Instant::now() + NO_GATEWAY_TIME_MAX;
         loop {
             let error = match self.connect_once().await {
-                Ok(connected) => {
-                    self.are_reached.store(true, Ordering::Relaxed);
-                    return Ok(connected);
-                }
+                Ok(connected) => return Ok(connected),
                 Err(error) => error,
             };
             if Instant::now() >= deadline {
-                self.are_reached.store(false, Ordering::Relaxed);
                 self.metrics.unreachable.get_or_create(&self.listener).inc();
                 return Err(error);
             }
@@ -173,8 +189,9 @@ impl Gateways {
                     continue;
                 }
                 tried.push(address);
-                if !self.serving.includes(host, address).await {
-                    unready.push((address, is_fallback));
+                let verdict = self.serving.verdict(host, address).await;
+                if verdict >= Verdict::NotReady {
+                    unready.push((verdict, address, is_fallback));
                     continue;
                 }
                 match self.count(address, is_fallback).connect().await {
@@ -184,7 +201,8 @@ impl Gateways {
             }
         }
         // If no gateway is ready, one of them can at least say why.
-        for (address, is_fallback) in unready {
+        unready.sort_by_key(|(verdict, ..)| *verdict);
+        for (_, address, is_fallback) in unready {
             match self.count(address, is_fallback).connect().await {
                 Ok(connected) => return Ok(connected),
                 Err(error) => last = error,
@@ -193,12 +211,18 @@ impl Gateways {
         Err(last)
     }
 
-    /// Whether a new connection would go to an own gateway. All are tried at once, because a lost one takes a second to fail.
+    /// Whether a new connection would go to an own gateway.
     async fn is_own_ready(&self) -> bool {
+        self.is_any_ready(addresses(&self.hosts.own).await.unwrap_or_default()).await
+    }
+
+    /// All are tried at once, because a lost one takes a second to fail.
+    async fn is_any_ready(&self, gateways: Vec<(&HostPort, SocketAddr)>) -> bool {
         let mut probes = FuturesUnordered::new();
-        for (host, address) in addresses(&self.hosts.own).await.unwrap_or_default() {
+        for (host, address) in gateways {
             probes.push(async move {
-                self.serving.includes(host, address).await && dial(address).await.is_ok()
+                self.serving.verdict(host, address).await < Verdict::NotReady
+                    && dial(address).await.is_ok()
             });
         }
         while let Some(is_ready) = probes.next().await {

@@ -32,6 +32,10 @@ fn hosts(own: &[SocketAddr], fallback: &[SocketAddr]) -> Hosts {
     Hosts { own, fallback, fallback_drain_time: Duration::from_millis(100) }
 }
 
+fn by_kafka_ports(lists: &[(&[HostPort], &[HostPort])]) -> Serving {
+    Serving::new(Arc::default(), Ports::default(), Ports::of(lists))
+}
+
 async fn edge(gateways: &[SocketAddr], connections_max: usize) -> (SocketAddr, Forwarder) {
     edge_with(gateways, Serving::default(), connections_max).await
 }
@@ -61,7 +65,7 @@ async fn an_http_client_gets_a_gateway_that_is_not_ready_only_if_there_is_no_oth
     let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
     closed.bind(([127, 0, 0, 1], 0).into()).expect("bound");
     let kafka = [closed.local_addr().expect("an address"), ready].map(host);
-    let serving = || Serving::new(&[starting, ready].map(host), &kafka);
+    let serving = || by_kafka_ports(&[(&[starting, ready].map(host), &kafka)]);
 
     let (edge, _forwarder) = edge_with(&[starting, ready], serving(), 10).await;
     let clients = [client(edge).await, client(edge).await, client(edge).await];
@@ -76,7 +80,7 @@ async fn an_http_client_gets_a_ready_fallback_gateway_before_an_own_one_that_is_
     let closed = tokio::net::TcpSocket::new_v4().expect("a socket");
     closed.bind(([127, 0, 0, 1], 0).into()).expect("bound");
     let kafka = host(closed.local_addr().expect("an address"));
-    let serving = Serving::new(&[host(starting)], &[kafka]).and(&[host(far)], &[host(far)]);
+    let serving = by_kafka_ports(&[(&[host(starting)], &[kafka]), (&[host(far)], &[host(far)])]);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
     let edge = listener.local_addr().expect("an address");
     let gateways =
@@ -178,14 +182,54 @@ async fn without_any_gateway_the_client_is_let_go_and_readiness_tells() {
     let edge = listener.local_addr().expect("an address");
     let gateways =
         Gateways::new("test", hosts(&[gone], &[]), Serving::default(), false, Metrics::default());
-    let reached = gateways.are_reached();
+    assert_eq!(gateways.reach(Reach::Ready).await, Reach::NoneReady);
     let forwarder = Forwarder::start(listener, gateways, 10);
-    assert!(reached.load(Ordering::Relaxed));
 
     let mut stream = TcpStream::connect(edge).await.expect("connected");
     assert_eq!(stream.read(&mut [0; 1]).await.ok().unwrap_or(0), 0, "nobody is there to answer");
-    assert!(!reached.load(Ordering::Relaxed));
     forwarder.shutdown(Duration::from_millis(10)).await;
+}
+
+/// An HTTP listener that gives every request this status.
+async fn answering(status: u16) -> (SocketAddr, JoinHandle<()>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bound");
+    let address = listener.local_addr().expect("an address");
+    let serving = async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let length = stream.read(&mut [0; 512]).await.expect("a request");
+            assert!(length > 0);
+            stream
+                .write_all(format!("HTTP/1.0 {status} X\r\n\r\n").as_bytes())
+                .await
+                .expect("sent");
+        }
+    };
+    (address, tokio::spawn(serving))
+}
+
+#[tokio::test]
+async fn a_ready_gateway_comes_before_one_that_is_not_and_that_before_a_frozen_one() {
+    let frozen = TcpListener::bind("127.0.0.1:0").await.expect("bound");
+    let ((unready, _u), (ready, _r)) = (answering(503).await, answering(200).await);
+    let http = [frozen.local_addr().expect("an address"), unready, ready].map(host);
+    let ((f, _f), (u, _su), (r, _sr)) =
+        (gateway(b'f').await, gateway(b'u').await, gateway(b'r').await);
+    let probes = Arc::new(Probes::new(http.to_vec(), false));
+    probes.ask_all().await;
+    for (count, mark, reach) in
+        [(3, b'r', Reach::Ready), (2, b'u', Reach::NoneReady), (1, b'f', Reach::NoneReady)]
+    {
+        let own = &[f, u, r][..count];
+        let serving = || {
+            let http_ports = Ports::of(&[(&[f, u, r].map(host), &http)]);
+            Serving::new(Arc::clone(&probes), http_ports, Ports::default())
+        };
+        let (edge, _forwarder) = edge_with(own, serving(), 10).await;
+        let clients = [client(edge).await, client(edge).await];
+        assert_eq!(clients.map(|(_, mark)| mark), [mark; 2]);
+        let gateways = Gateways::new("test", hosts(own, &[]), serving(), false, Metrics::default());
+        assert_eq!(gateways.reach(Reach::NoneReady).await, reach);
+    }
 }
 
 #[tokio::test]
