@@ -11,6 +11,7 @@
 # Brokers share one volume. Each takes a directory in it that is not in use, so a recreated container finds its data under any host name.
 #
 # A cluster keeps its image until its user upgrades it, and a node refuses a setting that it does not know. So use only settings of release 0.4.0 here.
+# A newer setting goes into the image, as an ENV of deploy/Dockerfile.
 # This file has no `name`, because clusters that were started with `-f deploy/compose.yaml` have their data in the project `deploy`.
 
 x-container: &container
@@ -18,17 +19,22 @@ x-container: &container
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+  logging:
+    driver: json-file
+    options: { max-size: 10m, max-file: "3" }
 
 x-service: &service
   <<: *container
   restart: unless-stopped
   # Longer than a service takes to hand over its work (operations.shutdown_timeout_ms).
   stop_grace_period: 40s
+  # A check costs Docker far more than it costs the node, so checks are rare. From version 25 on, Docker checks a starting container every 5 s.
   healthcheck:
     test: [CMD, /usr/local/bin/thalweg, health]
-    interval: 2s
+    interval: 15s
     timeout: 5s
-    retries: 30
+    start_period: 1m
+    retries: 2
 
 # `cli` and `test` depend on no service, because `run` would then start what the user has stopped.
 x-client: &client
