@@ -258,6 +258,7 @@ fn partition_state() -> State {
         durability: Durability::Fsync,
         recovery: LeaderRecovery::Recovered,
         unclean_epoch: None,
+        added_at: None,
         unproven: Vec::new(),
     }
 }
