@@ -126,11 +126,15 @@ fn store_once(test: &str, rounds: usize) {
             }
         });
     }
+    let leaving = cluster.id_of_broker(1).to_string();
     around(&mut cluster, &|cluster| {
         cluster.restart(Party::Broker(4));
-        run(cluster, &["cluster", "decommission", &cluster.id_of_broker(1).to_string()]);
+        run(cluster, &["cluster", "decommission", &leaving]);
     });
-    around(&mut cluster, &|cluster| assert!(cluster.wait_end(Party::Broker(1)).success()));
+    around(&mut cluster, &|cluster| {
+        run(cluster, &["cluster", "decommission", &leaving, "--wait"]);
+        assert!(cluster.wait_end(Party::Broker(1)).success());
+    });
     all.sort();
     for service in &mut services {
         let language = service.language;
