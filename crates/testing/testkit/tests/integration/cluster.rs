@@ -7,6 +7,7 @@ mod defaults;
 mod degraded;
 mod doctor;
 mod documents;
+mod edge;
 mod every_node;
 mod failover;
 mod load;

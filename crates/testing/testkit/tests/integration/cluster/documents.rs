@@ -2,17 +2,18 @@
 //! the dashboard name the metrics there are.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, BufReader};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Command, Stdio};
+use std::net::TcpStream;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Deserializer, Value, json};
 use thalweg_testkit::documents::{blocks, read};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Grpcurl, Library, Shape, Watched, assert_in_time, finish, sample,
+    Client, Cluster, Grpcurl, Library, Shape, assert_in_time, finish, sample,
 };
+
+use super::edge::Edge;
 
 /// The address in the documents.
 const WRITTEN_ADDRESS: &str = "127.0.0.1:50051";
@@ -124,49 +125,6 @@ fn is_refusal(error: &Value) -> bool {
     error["outcome"] == "OUTCOME_NOT_APPLIED" && REFUSALS.iter().any(|name| error["name"] == *name)
 }
 
-/// A `thalweg edge` before the cluster's gateway; ends when dropped.
-struct Edge {
-    _process: Watched,
-    http: SocketAddr,
-}
-
-impl Edge {
-    fn start(cluster: &Cluster) -> Self {
-        let closed = "127.0.0.1:1".to_owned();
-        let mut command = cluster.command(&["edge", "--http-address", "127.0.0.1:0"]);
-        for (listener, gateway) in [
-            ("KAFKA", cluster.gateway_kafka(1).to_string()),
-            ("GRPC", cluster.grpc(1).to_string()),
-            ("HTTP", closed),
-        ] {
-            command
-                .env(format!("THALWEG__EDGE__{listener}__ADDRESS"), "127.0.0.1:0")
-                .env(format!("THALWEG__EDGE__{listener}__GATEWAYS"), gateway);
-        }
-        let mut process = Watched::start(command.stdout(Stdio::piped()));
-        let lines = BufReader::new(process.child.stdout.take().expect("it is piped")).lines();
-        let mut told = Vec::new();
-        for line in lines {
-            let line = line.expect("it writes UTF-8");
-            if line == "ready" {
-                break;
-            }
-            if let Some((name, address)) = line.split_once(" listening on ") {
-                told.push((name.to_owned(), address.parse().expect("an address")));
-            }
-        }
-        let of = |name: &str| {
-            let mut addresses = told.iter().filter(|(known, _)| known == name);
-            addresses.next_back().unwrap_or_else(|| panic!("{name} is not in {told:?}")).1
-        };
-        // Nobody takes this one; so there is something to count.
-        let first_http = told.iter().find(|(name, _)| name == "http").expect("it is told").1;
-        let untaken = TcpStream::connect(first_http).expect("it is accepted");
-        drop(untaken);
-        Self { _process: process, http: of("http") }
-    }
-}
-
 /// Names under which samples of these metrics are found.
 fn sample_names(metrics: &str) -> BTreeSet<String> {
     let names = metrics.lines().filter(|line| !line.starts_with('#'));
@@ -224,7 +182,10 @@ fn every_metric_is_described_and_what_is_described_exists() {
     let shape = shape().with("bucket.url", &bucket.path().display().to_string());
     let Some(cluster) = Cluster::start(test, &shape) else { return };
     let Some(grpcurl) = Grpcurl::find(cluster.grpc(1), test) else { return };
-    let edge = Edge::start(&cluster);
+    let closed = "127.0.0.1:1".parse().expect("an address");
+    let edge = Edge::start(&cluster, &[[cluster.gateway_kafka(1), cluster.grpc(1), closed]]);
+    // Nobody takes this one, so there is something to count.
+    drop(TcpStream::connect(edge.http).expect("it is accepted"));
     use_it(&cluster, &grpcurl, &client);
 
     let parties =
@@ -232,7 +193,9 @@ fn every_metric_is_described_and_what_is_described_exists() {
     let end = Instant::now() + FIGURES_PATIENCE;
     let told = loop {
         let mut told: String = parties.iter().map(|party| cluster.metrics(*party)).collect();
-        told.push_str(&thalweg_testkit::cluster::get(edge.http, "/metrics").expect("it answers"));
+        told.push_str(
+            &thalweg_testkit::cluster::get(edge.operations, "/metrics").expect("it answers"),
+        );
         if told.contains("\nthalweg_gateway_group_lag_seconds{")
             && told.contains("\nthalweg_broker_compaction_last_round_seconds{")
             && told.contains("\nthalweg_edge_connections_unreachable_total{")

@@ -95,6 +95,21 @@ async fn assert_http_proxy(cluster: &mut Cluster, files: &Files) {
     wait_until("a login over HTTP fails", || {
         cluster.whole_log(Party::Gateway(1)).lines().any(is_named)
     });
+
+    // From another machine, only an edge's question is answered without TLS, and without reasons.
+    let gateway = cluster.listener_itself(Party::Gateway(1), "http");
+    let ask = async |path: &str| {
+        let mut socket = connect_from("127.0.0.1", gateway).await;
+        let mut request = proxy::header("10.1.2.3:4".parse().expect("an address"), gateway);
+        request.extend(format!("GET {path} HTTP/1.0\r\nauthorization: {login}\r\n\r\n").bytes());
+        socket.write_all(&request).await.expect("it is open");
+        let mut answer = Vec::new();
+        tokio::io::AsyncReadExt::read_to_end(&mut socket, &mut answer).await.ok();
+        String::from_utf8_lossy(&answer).into_owned()
+    };
+    let answer = ask("/readyz?local").await;
+    assert!(answer.starts_with("HTTP/1.0 200") && answer.ends_with("\r\n\r\nready\n"), "{answer}");
+    assert!(!ask("/metrics").await.starts_with("HTTP"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
