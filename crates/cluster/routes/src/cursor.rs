@@ -8,9 +8,12 @@
 //!
 //! The offsets are those of partitions 0, 1, 2 and so on, with -1 for a partition that is left out. Each is a zigzag varint of its
 //! difference from the one before. A difference of 0 is followed by the number of times that it occurs.
+//!
+//! It has an offset for every partition that the topic had. So a partition beyond them was added later, and its reader is owed offset 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use crc_fast::{CrcAlgorithm, checksum};
@@ -32,6 +35,8 @@ const PARTITIONS_MAX: i32 = 100_000;
 pub struct Cursor {
     /// `None` for the plain form, until [`Cursor::fit`].
     topic_id: Option<TopicId>,
+    /// The topic's partitions when the cursor last took up new ones. `None` as for `topic_id`.
+    partition_count: Option<i32>,
     /// The next offset of each partition. A partition that is missing is read from its first record.
     pub offsets: BTreeMap<i32, i64>,
 }
@@ -61,6 +66,7 @@ impl Cursor {
         };
         Some(Self {
             topic_id: None,
+            partition_count: None,
             offsets: text.split(',').map(position).collect::<Option<_>>()?,
         })
     }
@@ -83,7 +89,8 @@ impl Cursor {
             }
             partition = end;
         }
-        Some(Self { topic_id: Some(TopicId(Uuid::from_bytes(*id))), offsets })
+        let topic_id = Some(TopicId(Uuid::from_bytes(*id)));
+        Some(Self { topic_id, partition_count: Some(partition), offsets })
     }
 
     /// Ties the cursor to its topic, and drops the partitions that the reader has not `named`. Naming none means all.
@@ -99,6 +106,7 @@ impl Cursor {
                  deleted; start again without it"
             )));
         }
+        self.grow(topic);
         self.offsets.retain(|partition, _| named.is_empty() || named.contains(partition));
         let count = topic.partition_count;
         match named.iter().chain(self.offsets.keys()).find(|it| !(0..count).contains(*it)) {
@@ -108,6 +116,15 @@ impl Cursor {
             }
             None => Ok(()),
         }
+    }
+
+    /// Puts the cursor at the beginning of the partitions that have been added since it was made, and returns them.
+    pub fn grow(&mut self, topic: TopicShape) -> Range<i32> {
+        let known = self.partition_count.unwrap_or(topic.partition_count);
+        self.partition_count = Some(known.max(topic.partition_count));
+        let added = known..topic.partition_count;
+        self.offsets.extend(added.clone().map(|partition| (partition, 0)));
+        added
     }
 
     /// The partitions that the reader wants, and in which it has no position yet.
@@ -153,6 +170,8 @@ impl Cursor {
             }
             next = partition.saturating_add(1);
         }
+        let last_gap = self.partition_count.filter(|count| *count > next);
+        runs.extend(last_gap.map(|count| (LEFT_OUT, count.abs_diff(next).into())));
         runs
     }
 }
@@ -187,7 +206,9 @@ mod tests {
 
     fn cursor(offsets: impl IntoIterator<Item = (i32, i64)>) -> Cursor {
         let topic_id = Some(TopicId(Uuid::from_bytes([7; 16])));
-        Cursor { topic_id, offsets: offsets.into_iter().collect() }
+        let offsets = BTreeMap::from_iter(offsets);
+        let partition_count = offsets.keys().map(|it| it + 1).chain([4]).max();
+        Cursor { topic_id, partition_count, offsets }
     }
 
     #[test]

@@ -220,9 +220,9 @@ impl<'a> Read<'a> {
             return Err(Error { message, ..unknown_topic(topic) });
         };
         if *follows && partitions.is_empty() {
-            let question = Question::Start { start: OffsetQuery::Earliest, with_end: false };
-            for partition in self.shape.partition_count..shape.partition_count {
-                self.lookups.ask(partition, question);
+            for partition in self.cursor.grow(shape) {
+                self.is_cursor_new = true;
+                self.follow(partition, Offset(0));
             }
         }
         self.shape = shape;

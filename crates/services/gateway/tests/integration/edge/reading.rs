@@ -252,6 +252,31 @@ async fn a_cursor_behind_retention_fails_and_can_skip_what_is_gone() {
 }
 
 #[tokio::test]
+async fn a_cursor_notices_deleted_records_of_a_partition_that_was_added_later() {
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let (_, cursor) = read(&rig, orders()).await;
+    grow(&rig, 2).await;
+    produce(&rig, 1, &["a", "b", "c"]).await;
+    let records = Some(admin::delete_records_request::Records::BeforeOffset(2));
+    let (topic, partition) = ("orders".to_owned(), Some(1));
+    rig.admin()
+        .delete_records(admin::DeleteRecordsRequest { topic, partition, records })
+        .await
+        .unwrap();
+    for follow in [false, true] {
+        let error = refusal(&rig, proto::ReadRequest { follow, ..after(&cursor) }).await;
+        assert!(error.message.contains("2 records were deleted"), "{error}");
+    }
+    assert_eq!(
+        read(&rig, proto::ReadRequest { skip_deleted: true, ..after(&cursor) }).await.0,
+        ["1c"]
+    );
+    // A partition that the reader had only left out starts at its first record.
+    let (_, narrow) = read(&rig, proto::ReadRequest { partitions: vec![0], ..orders() }).await;
+    assert_eq!(read(&rig, after(&narrow)).await.0, ["1c"]);
+}
+
+#[tokio::test]
 async fn a_read_ends_at_its_deadline() {
     let rig = Rig::start(&[("orders", 1)]).await;
     let mut request = tonic::Request::new(proto::ReadRequest { follow: true, ..orders() });
