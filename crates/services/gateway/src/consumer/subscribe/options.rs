@@ -146,9 +146,20 @@ impl Options {
     }
 
     /// The topic of a stream that can never have another.
-    pub(super) fn only_topic(&self) -> Option<&str> {
+    fn only_topic(&self) -> Option<&str> {
         let (first, others) = self.topics.split_first()?;
         (self.regex.is_empty() && others.iter().all(|other| other == first)).then_some(first)
+    }
+
+    /// The partition that a message of the client means. It may leave the topic out if the stream has only one.
+    pub(super) fn name(&self, topic: String, partition: i32) -> Result<(String, i32), Error> {
+        match self.only_topic() {
+            _ if !topic.is_empty() => Ok((topic, partition)),
+            Some(topic) => Ok((topic.to_owned(), partition)),
+            None => Err(Error::invalid_request(
+                "the topic must be named, unless the stream subscribes to exactly one",
+            )),
+        }
     }
 
     /// Topics that match the pattern are checked when they are assigned.

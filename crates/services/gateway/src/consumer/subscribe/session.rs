@@ -262,7 +262,7 @@ impl Session {
             Some(Asked::Pause(refs)) => self.pause(refs, true),
             Some(Asked::Resume(refs)) => self.pause(refs, false),
             Some(Asked::Seek(positions)) => {
-                for (name, offset) in named_positions(positions)? {
+                for (name, offset) in self.positions(positions)? {
                     self.slots.seek(&name, offset);
                     self.search.keep(&name);
                 }
@@ -284,10 +284,23 @@ impl Session {
         }
     }
 
+    fn positions(&self, positions: proto::PartitionPositions) -> Result<Vec<(Name, i64)>, Error> {
+        let partitions = positions.partitions;
+        convert::at_most("the number of partitions", partitions.len(), fetch::PARTITIONS_MAX)?;
+        partitions.into_iter().map(|it| self.position(it.topic, it.partition, it.offset)).collect()
+    }
+
+    fn position(&self, topic: String, partition: i32, offset: i64) -> Result<(Name, i64), Error> {
+        if offset < 0 {
+            return Err(Error::invalid_request(format!("offset must not be negative: {offset}")));
+        }
+        Ok((self.options.name(topic, partition)?, offset))
+    }
+
     fn pause(&mut self, refs: proto::PartitionRefs, is_paused: bool) -> Result<(), Error> {
         convert::at_most("the number of partitions", refs.partitions.len(), fetch::PARTITIONS_MAX)?;
         for one in refs.partitions {
-            self.slots.pause(&(one.topic, one.partition), is_paused);
+            self.slots.pause(&self.options.name(one.topic, one.partition)?, is_paused);
         }
         self.fetching = None;
         Ok(())
@@ -566,14 +579,4 @@ async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {
 fn refs(names: impl IntoIterator<Item = Name>) -> Vec<proto::PartitionRef> {
     let one = |(topic, partition)| proto::PartitionRef { topic, partition };
     names.into_iter().map(one).collect()
-}
-
-fn named_positions(positions: proto::PartitionPositions) -> Result<Vec<(Name, i64)>, Error> {
-    let partitions = positions.partitions;
-    convert::at_most("the number of partitions", partitions.len(), fetch::PARTITIONS_MAX)?;
-    let named = |one: proto::PartitionPosition| match one.offset {
-        ..0 => Err(Error::invalid_request(format!("offset must not be negative: {}", one.offset))),
-        offset => Ok(((one.topic, one.partition), offset)),
-    };
-    partitions.into_iter().map(named).collect()
 }

@@ -47,7 +47,7 @@ async fn commits_reach_the_first_unfinished_record_also_with_acks_and_seeks() {
     let mut member = Member::enter(&rig, start()).await;
     member.records(8).await;
     let position = |offset| proto::PartitionPositions {
-        partitions: vec![proto::PartitionPosition { topic: "orders".into(), partition: 0, offset }],
+        partitions: vec![proto::PartitionPosition { topic: String::new(), partition: 0, offset }],
     };
     for (said, expected) in [
         (done(0, [3, 0, 3]), 1),

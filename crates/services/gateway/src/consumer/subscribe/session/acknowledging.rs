@@ -7,7 +7,7 @@ use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
 use tokio::time::Instant;
 
-use super::{Session, Told, named_positions};
+use super::{Session, Told};
 use crate::consumer::subscribe::slots::Slots;
 use crate::convert;
 use crate::decode::Form;
@@ -39,7 +39,7 @@ impl Session {
         &mut self,
         positions: proto::PartitionPositions,
     ) -> Result<(), Error> {
-        let positions = named_positions(positions)?;
+        let positions = self.positions(positions)?;
         self.apply(|slots| {
             positions.iter().try_for_each(|(name, next)| slots.acknowledge(name, *next))
         })?;
@@ -53,17 +53,7 @@ impl Session {
             return Err(Error::invalid_request("done requires FETCH_FORMAT_RECORDS"));
         }
         convert::at_most("the number of records", done.records.len(), DONE_RECORDS_MAX)?;
-        let only_topic = self.options.only_topic();
-        let named = |proto::RecordRef { topic, partition, offset }| match only_topic {
-            _ if offset < 0 => {
-                Err(Error::invalid_request(format!("offset must not be negative: {offset}")))
-            }
-            _ if !topic.is_empty() => Ok(((topic, partition), offset)),
-            Some(topic) => Ok(((topic.to_owned(), partition), offset)),
-            None => Err(Error::invalid_request(
-                "done needs each record's topic, unless the stream subscribes to exactly one",
-            )),
-        };
+        let named = |one: proto::RecordRef| self.position(one.topic, one.partition, one.offset);
         let records = done.records.into_iter().map(named).collect::<Result<_, _>>()?;
         self.apply(|slots| slots.finish(records))
     }
