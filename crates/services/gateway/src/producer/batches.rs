@@ -40,6 +40,14 @@ pub(super) struct Part {
     pub(super) record_indexes: Vec<u32>,
 }
 
+impl Part {
+    /// The positions of its records in the request.
+    pub(super) fn indexes(&self) -> impl Iterator<Item = u32> {
+        let all = if self.record_indexes.is_empty() { self.record_count } else { 0 };
+        (0..all).chain(self.record_indexes.iter().copied())
+    }
+}
+
 /// What decides a request's batches besides its records.
 #[derive(Clone, Copy)]
 pub(super) enum Route<'a> {
@@ -110,21 +118,37 @@ pub(super) async fn build(
     let (parts, recipe, records) =
         run(is_slow, move || Ok((pack(&recipe, &records)?, recipe, records))).await?;
     // A conditional append is all or nothing.
+    let has_id = order.request_id.is_some();
     let divisible = parts.iter().filter(|part| part.record_count > 1);
-    let largest = divisible.map(|part| part.batch.len()).max();
+    let largest = divisible.map(|part| size_of(part, &records, has_id)).max();
     let Some(largest) = largest.filter(|_| order.expected_offset.is_none()) else {
         return Ok(parts);
     };
     let limit = match topics::batch_limit_below(shared, &order.topic, largest).await {
         Ok(limit) => limit,
         // With a guess, a repeated request might be split differently, and the leader would not recognise its batches.
-        Err(error) if recipe.producer.is_some() || order.request_id.is_some() => return Err(error),
+        Err(error) if recipe.producer.is_some() || has_id => return Err(error),
         Err(_) => Some(topics::likely_batch_limit(shared, &order.topic)),
     };
-    match limit {
-        None => Ok(parts),
-        Some(bytes_max) => run(is_slow, move || split(&recipe, &records, parts, bytes_max)).await,
+    let bytes_max = limit.unwrap_or(usize::MAX);
+    if largest <= cut_at(bytes_max, has_id) {
+        return Ok(parts);
     }
+    run(is_slow, move || split(&recipe, &records, parts, bytes_max, has_id)).await
+}
+
+/// The size by which a part is split. A request with an id goes by its records alone, so that a repeat may be compressed differently.
+fn size_of(part: &Part, records: &Records, has_id: bool) -> usize {
+    if !has_id {
+        return part.batch.len();
+    }
+    let entries = part.indexes().map(|index| &records.entries[index as usize]);
+    HEADER_BYTES + entries.map(bytes_in_batch_max).sum::<usize>()
+}
+
+/// The size of the pieces. For a request with an id it stays the same when an operator raises the topic's limit above the default.
+fn cut_at(bytes_max: usize, has_id: bool) -> usize {
+    if has_id { bytes_max.min(topics::BATCH_LIMIT_DEFAULT) } else { bytes_max }
 }
 
 async fn run<T: Send + 'static>(
@@ -148,7 +172,7 @@ pub(super) fn pack_at(order: &Order, load: Load, partition_count: u32) -> Result
         Load::Records(records) => records,
     };
     let recipe = Recipe::new(order, partition_count, Timestamp(0));
-    split(&recipe, &records, pack(&recipe, &records)?, BATCH_BYTES_MAX)
+    split(&recipe, &records, pack(&recipe, &records)?, BATCH_BYTES_MAX, order.request_id.is_some())
 }
 
 /// Checks that a batch built by the client is exactly one whole batch. The log makes the other checks.
@@ -206,11 +230,12 @@ fn split(
     records: &Records,
     parts: Vec<Part>,
     bytes_max: usize,
+    has_id: bool,
 ) -> Result<Vec<Part>, Error> {
-    let mut all = Vec::new();
+    let (mut all, cut) = (Vec::new(), cut_at(bytes_max, has_id));
     for part in parts {
-        if part.batch.len() > bytes_max {
-            let pieces = pieces_of(recipe, records, &part, bytes_max)?;
+        if size_of(&part, records, has_id) > cut {
+            let pieces = pieces_of(recipe, records, &part, cut)?;
             if pieces.iter().all(|piece| piece.batch.len() <= bytes_max) {
                 all.extend(pieces);
                 continue;
@@ -229,11 +254,7 @@ fn pieces_of(
     bytes_max: usize,
 ) -> Result<Vec<Part>, Error> {
     let partition = whole.partition;
-    let indexes = if whole.record_indexes.is_empty() {
-        (0..whole.record_count).collect()
-    } else {
-        whole.record_indexes.clone()
-    };
+    let indexes: Vec<_> = whole.indexes().collect();
     // A codec makes random bytes a little longer.
     let room = (bytes_max - bytes_max / 64).saturating_sub(HEADER_BYTES);
     let (mut pieces, mut rest, mut earlier) = (Vec::new(), &indexes[..], 0);

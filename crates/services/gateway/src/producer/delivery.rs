@@ -99,7 +99,9 @@ pub(super) async fn deliver(
     if (is_all_or_nothing || results.iter().all(|(_, result)| result.is_err()))
         && let Some(error) = common_failure(&results, is_all_or_nothing)
     {
-        return Err(if has_id { repeats::with_id(error) } else { error });
+        let stored = results.iter().filter(|(_, result)| result.is_ok());
+        let stored = stored.flat_map(|(part, _)| part.indexes());
+        return Err(if has_id { repeats::with_id(error, stored) } else { error });
     }
     Ok(proto::ProduceResponse {
         topic: delivery.topic.as_str().to_owned(),
@@ -279,9 +281,15 @@ fn is_getting_ready(error: &Error) -> bool {
 
 /// A broker counts the records of its batch. `indexes` has their places in the request, unless that went to one partition.
 fn with_request_indexes(mut error: Error, indexes: &[u32]) -> Error {
+    let first =
+        |error: &Error| error.record_errors.first().map(|it| format!("(record {})", it.index));
+    let said = first(&error);
     for record in &mut error.record_errors {
         let place = usize::try_from(record.index).ok().and_then(|index| indexes.get(index));
         record.index = place.map_or(record.index, |place| place.cast_signed());
+    }
+    if let Some((said, meant)) = said.zip(first(&error)) {
+        error.message = error.message.replace(&said, &meant);
     }
     error
 }

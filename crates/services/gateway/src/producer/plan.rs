@@ -61,7 +61,8 @@ pub(super) async fn plan(
         (Some(id), Load::Records(records)) => {
             // Boxed, so that the future of every other request stays small.
             let routed = Box::pin(request_ids::route(shared, context, (&order, id), records));
-            let routed = routed.await.map_err(repeats::with_id)?;
+            let routed =
+                routed.await.map_err(|error| repeats::with_id(error, std::iter::empty()))?;
             (routed.parts, routed.found, Some(routed.partition_count))
         }
         (_, load) => {

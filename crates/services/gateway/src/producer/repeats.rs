@@ -21,6 +21,9 @@ use crate::shared::Shared;
 /// A new leader may need a moment before it shows the batch that it has just recognised.
 const READ_WAIT_MAX: Duration = Duration::from_secs(2);
 
+/// An error travels in a response's trailers, which clients limit to a few kilobytes.
+const RUNS_NAMED_MAX: usize = 50;
+
 /// Succeeds if the records of `original` have the keys, values and headers of `sent`. Timestamps may differ, because each gateway
 /// that sees a request gives them anew.
 pub(super) async fn confirm(
@@ -80,14 +83,31 @@ pub(super) async fn confirm(
 }
 
 /// The error of a request with an id. That is safe to repeat whatever the outcome, so every state that passes gets the status which
-/// gRPC's retry policies repeat.
-pub(super) fn with_id(error: Error) -> Error {
+/// gRPC's retry policies repeat. A lasting error names the records that are `stored`, because they must not be sent under another id.
+pub(super) fn with_id(error: Error, stored: impl Iterator<Item = u32>) -> Error {
     let is_lasting = matches!(error.grpc_code(), Code::NotFound | Code::InvalidArgument);
     if error.retriable && !is_lasting {
-        Error { status: Some(Code::Unavailable), ..error }
-    } else {
-        error
+        return Error { status: Some(Code::Unavailable), ..error };
     }
+    let mut stored: Vec<_> = stored.collect();
+    if stored.is_empty() {
+        return error;
+    }
+    stored.sort_unstable();
+    let run = |run: &[u32]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    };
+    let runs = stored.chunk_by(|one, next| one + 1 == *next);
+    let mut named: Vec<_> = runs.map(run).take(RUNS_NAMED_MAX + 1).collect();
+    named.iter_mut().skip(RUNS_NAMED_MAX).for_each(|last| "and more".clone_into(last));
+    let message = format!(
+        "{}. But {} of this request's records are stored, counting from 0: {}",
+        error.message,
+        stored.len(),
+        named.join(", ")
+    );
+    Error { message, ..error }
 }
 
 /// Whether the request has used a number that belongs to other records, or may have.

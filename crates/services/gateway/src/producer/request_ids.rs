@@ -46,10 +46,7 @@ pub(super) async fn route(
         let parts = build(shared, order, &request, records.clone(), former_count, &stored).await?;
         let looking = delivery::look_up(shared, context, order, partition_count, parts);
         for (part, produced) in Box::pin(looking).await? {
-            match &part.record_indexes[..] {
-                [] => stored.extend(0..part.record_count),
-                indexes => stored.extend(indexes),
-            }
+            stored.extend(part.indexes());
             found.push((part, produced));
         }
         stored.sort_unstable();

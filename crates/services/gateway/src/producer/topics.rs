@@ -15,7 +15,7 @@ const CREATE_TIME_MAX: Duration = Duration::from_secs(15);
 
 const BATCH_LIMIT: &str = "max.message.bytes";
 const BATCH_LIMIT_OF_BROKERS: &str = "message.max.bytes";
-const BATCH_LIMIT_DEFAULT: usize = 1_048_588;
+pub(super) const BATCH_LIMIT_DEFAULT: usize = 1_048_588;
 
 /// Partitions of the topic (at least 1), and whether it was created just now.
 pub(super) async fn partition_count(

@@ -1,3 +1,5 @@
+//! Request ids are remembered for their window, in memory and in snapshots.
+
 use proptest::prelude::*;
 use thalweg_types::LeaderEpoch;
 

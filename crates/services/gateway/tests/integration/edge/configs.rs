@@ -43,6 +43,11 @@ impl Rig {
         altered.into_iter().map(|one| one.error.map(|error| error.name)).collect()
     }
 
+    pub(super) async fn set_config(&self, topic: &str, name: &str, value: &str) {
+        let change = alteration(Resource::Topic(topic.to_owned()), &[(name, set(value))]);
+        assert_eq!(self.alter(vec![change]).await, [None]);
+    }
+
     async fn describe(&self, of: Resource) -> Vec<proto::DescribedConfig> {
         let request =
             proto::DescribeConfigsRequest { resources: resource(of).into_iter().collect() };

@@ -181,10 +181,23 @@ async fn a_call_with_an_id_fails_if_any_of_its_records_does() {
     let mut records: Vec<_> = (0..9).map(|key| record(Some(&key.to_string()), "v")).collect();
     records.push(record(Some("0"), &"x".repeat(2_000)));
     let status = rig.producer().produce(with_id("17", records)).await.unwrap_err();
-    assert_eq!(
-        (status.code(), Error::from(status).code),
-        (Code::InvalidArgument, ErrorCode::MessageTooLarge)
-    );
+    assert_eq!(status.code(), Code::InvalidArgument);
+    let error = Error::from(status);
+    assert_eq!(error.code, ErrorCode::MessageTooLarge);
+    let count = stored(&rig, 3).await.concat().len();
+    assert!(error.message.contains(&format!("But {count} of this request's records")), "{error}");
+}
+
+#[tokio::test]
+async fn a_repeat_is_recognised_with_a_higher_limit_or_another_compression() {
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let first = rig.produce(with_id("17", large(12_000))).await;
+    assert_eq!(first.partitions.len(), 2);
+    let compression = Compression::Lz4.into();
+    let compressed = proto::ProduceRequest { compression, ..with_id("17", large(12_000)) };
+    assert_eq!(rig.produce(compressed).await, as_duplicate(first.clone()));
+    rig.set_config("orders", "max.message.bytes", "4000000").await;
+    assert_eq!(rig.produce(with_id("17", large(12_000))).await, as_duplicate(first));
 }
 
 #[tokio::test]
