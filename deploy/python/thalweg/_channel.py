@@ -14,4 +14,6 @@ CHANNEL_OPTIONS: list[tuple[str, object]] = [
     ("grpc.http2.max_pings_without_data", 0),
     # By default, a client may wait for two minutes before it tries a restarted gateway again.
     ("grpc.max_reconnect_backoff_ms", 1000),
+    # By default, a client cannot receive a record above 4 MB.
+    ("grpc.max_receive_message_length", -1),
 ]

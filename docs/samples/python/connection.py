@@ -1,4 +1,4 @@
-"""How the samples connect. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE."""
+"""How the samples connect, apart from orders.py. Like the command line, they read THALWEG_CA, THALWEG_USER, THALWEG_PASSWORD_FILE and THALWEG_TOKEN_FILE."""
 
 import base64
 import os

@@ -1,11 +1,13 @@
 """An order service's three needs, with generated stubs alone: orders.py ADDRESS TOPIC write|work|export
 
 write stores each line NUMBER=TEXT of standard input once. work prints the orders as a member of a group, and export prints them all.
+For TLS and logins, see connection.py.
 """
 
 import os
 import sys
 import time
+import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from queue import SimpleQueue
@@ -41,12 +43,17 @@ def persist(attempt: Callable[[], object]) -> object:
 def write(line: bytes) -> None:
     number, _, text = line.strip().partition(b"=")
     request = p.ProduceRequest(topic=topic, request_id=number.decode(), records={"records": [{"key": number, "value": text}]})
-    persist(lambda: producer.Produce(request, timeout=float(os.getenv("DEADLINE_SECONDS", "10"))))
+    timeout = float(os.getenv("DEADLINE_SECONDS", "10"))
+    persist(lambda: producer.Produce(request, timeout=timeout) if number else sys.exit(f"{line!r} has no number"))
 
 
 def work(start: c.SubscribeStart) -> None:
     def handle(record: c.Record) -> None:
-        os.write(1, record.key + b"=" + record.value + b"\n")  # Your work goes here.
+        try:
+            os.write(1, record.key + b"=" + record.value + b"\n")  # Your work goes here.
+        except Exception:  # The pool would hide it. The next worker gets the record again.
+            traceback.print_exc()
+            os._exit(1)
         requests.put(c.SubscribeRequest(done={"records": [{"partition": record.partition, "offset": record.offset}]}))
 
     requests: SimpleQueue = SimpleQueue()
@@ -54,6 +61,8 @@ def work(start: c.SubscribeStart) -> None:
     stream = consumer.Subscribe(iter(requests.get, None))
     stream.add_callback(lambda: requests.put(None))
     for message in stream:
+        if message.missing.topics:
+            sys.exit(f"there is no topic {topic}")
         start.resume_member_id = message.joined.member_id or start.resume_member_id
         pool.map(handle, [record for part in message.records.partitions for record in part.records])
 

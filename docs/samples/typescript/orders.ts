@@ -39,6 +39,7 @@ async function write(): Promise<unknown> {
     for await (const line of lines) {
       const [requestId, ...rest] = line.trim().split("=");
       const records = [{ key: Buffer.from(requestId), value: Buffer.from(rest.join("=")) }];
+      if (!requestId && rest.length) fail(`${line} has no number`);
       if (requestId) await persist(() => producer.produce({ topic, requestId, payload: { case: "records", value: { records } } }, { timeoutMs }));
     }
   };
@@ -55,6 +56,7 @@ async function work(): Promise<void> {
   requests.write({ message: { case: "start", value: start } });
   for await (const { message } of consumer.subscribe(requests)) {
     if (message.case === "joined") start.resumeMemberId = message.value.memberId;
+    if (message.case === "missing") fail(`there is no topic ${topic}`);
     if (message.case === "records") message.value.partitions.flatMap((it) => it.records).forEach(handle);
   }
 }

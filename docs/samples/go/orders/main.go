@@ -63,8 +63,10 @@ func write(channel *grpc.ClientConn, topic string) {
 	deadline, _ := time.ParseDuration(cmp.Or(os.Getenv("DEADLINE_SECONDS"), "10") + "s")
 	input, turns := bufio.NewScanner(os.Stdin), make(chan bool, threads)
 	for input.Scan() {
-		number, text, _ := strings.Cut(strings.TrimSpace(input.Text()), "=")
-		if number == "" {
+		number, text, hasText := strings.Cut(strings.TrimSpace(input.Text()), "=")
+		if number == "" && hasText {
+			log.Fatal(input.Text(), " has no number")
+		} else if number == "" {
 			continue
 		}
 		records := &p.Records{Records: []*p.Record{{Key: []byte(number), Value: []byte(text)}}}
@@ -110,6 +112,9 @@ func work(channel *grpc.ClientConn, topic string) {
 			message, err := stream.Recv()
 			if err != nil {
 				return err
+			}
+			if message.GetMissing() != nil {
+				log.Fatal("there is no topic ", topic)
 			}
 			start.ResumeMemberId = cmp.Or(message.GetJoined().GetMemberId(), start.ResumeMemberId)
 			for _, part := range message.GetRecords().GetPartitions() {

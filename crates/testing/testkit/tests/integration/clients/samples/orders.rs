@@ -157,7 +157,7 @@ fn a_misspelt_topic_and_a_reused_id_end_the_program() {
         let attempt = |role, input: &str| {
             Some(finish(&mut orders(language, role, server.grpc(), TEST)?, input.as_bytes()))
         };
-        for role in ["write", "export"] {
+        for role in ["write", "work", "export"] {
             let Some(ended) = attempt(role, "1=tea\n") else { return };
             assert!(ended.expect_failure().contains("there is no topic"), "{language} {role}");
         }
@@ -166,6 +166,8 @@ fn a_misspelt_topic_and_a_reused_id_end_the_program() {
         attempt("write", "1=tea\r\n\n1=tea").expect("it was there").expect_success();
         let said = attempt("write", "1=coffee\n").expect("it was there").expect_failure();
         assert!(said.contains("other records are stored"), "{language}: {said}");
+        let said = attempt("write", "=coffee\n").expect("it was there").expect_failure();
+        assert!(said.contains("has no number"), "{language}: {said}");
         assert_eq!(attempt("export", "").expect("it was there").expect_success(), "1=tea\n");
     }
 }
