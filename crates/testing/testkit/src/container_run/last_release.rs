@@ -109,9 +109,40 @@ fn serves_and_is_upgraded(clone: &Checkout, old: &Release, image: &str) {
     clone.run("scripts/scale-brokers 3");
     eprintln!("{} runs under the new files, with its brokers, secrets and bucket", old.version);
 
-    clone.run(&format!("THALWEG_IMAGE={image} make up; docker compose run --rm test"));
+    clone.choose("THALWEG_IMAGE", image);
+    if old.version == LAST.version {
+        roll_under_load(clone);
+    } else {
+        clone.run("make up");
+    }
+    clone.run("docker compose run --rm test");
     assert_is_whole(env!("CARGO_PKG_VERSION"), 3);
     clone.run("scripts/cluster destroy");
     clone.assert_nothing_is_left();
     docker(&["rmi", &old.image()]);
+}
+
+/// Rolls the new image through the cluster as the manual says, and then a setting that only the gateways get.
+fn roll_under_load(clone: &Checkout) {
+    let roll = script("docs/guides/upgrading.md", "roll");
+    // SIGINT ends the load with its verdict.
+    clone.run(&format!(
+        "docker compose run --rm --name {PROJECT}-load test --for 1h & load=$!
+         trap 'docker kill --signal INT {PROJECT}-load' EXIT
+         {roll}
+         trap - EXIT; docker kill --signal INT {PROJECT}-load; wait $load"
+    ));
+    let before = clone.containers();
+    clone.run(&format!(
+        "echo 'services: {{gateway: {{environment: {{THALWEG__GATEWAY__REQUEST_ID_WINDOW_MS: \"60000\"}}}}}}' >compose.override.yaml
+         {roll}"
+    ));
+    let after = clone.containers();
+    assert_eq!(
+        after.iter().filter(|it| !before.contains(it)).count(),
+        2,
+        "only the gateways are new"
+    );
+    clone.run("docker compose up --detach --wait");
+    assert_eq!(clone.containers(), after, "the roll has left a container out of date");
 }
