@@ -112,9 +112,7 @@ where
 /// A caller may forbid moves that would change the number of replicas (KIP-860).
 fn check_factor(image: &Image, step: &Reassign) -> Option<Error> {
     let target = step.target.as_ref()?;
-    let partition = image.partition(&step.topic, step.partition)?;
-    // During a reassignment, this is the replication factor that the partition will have afterwards.
-    let factor = partition.replicas.len() - partition.removing.len();
+    let factor = image.partition(&step.topic, step.partition)?.replication_factor();
     (target.len() != factor).then(|| {
         let message =
             format!("the replication factor would change from {factor} to {}", target.len());

@@ -11,6 +11,7 @@ mod lineage;
 mod mirrors;
 mod parts;
 mod remote_logs;
+mod replicas;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -118,7 +119,7 @@ pub struct Topic {
 /// Always: leader in `isr`; `isr` and `elr` are disjoint and within `replicas`; `elr` is empty while `isr` has `min_isr` members.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Partition {
-    /// Assigned replicas; the first one is the preferred leader.
+    /// Assigned replicas; the first one is the preferred leader. To count them, use [`Self::replication_factor`].
     pub replicas: Vec<NodeId>,
     /// Replicas a reassignment is adding; also in `replicas`.
     pub adding: Vec<NodeId>,

@@ -111,9 +111,7 @@ impl Turns {
 
 /// A replica that is out of sync. Replicas that a reassignment adds do not count, and each of them that is in sync makes up for another.
 fn missing_replica(partition: &Partition) -> Option<NodeId> {
-    let Partition { replicas, adding, isr, .. } = partition;
-    let missing = replicas.iter().find(|id| !isr.contains(id) && !adding.contains(id));
-    missing.copied().filter(|_| isr.len() + adding.len() < replicas.len())
+    partition.out_of_sync().next().filter(|_| partition.is_under_replicated())
 }
 
 impl Stops {

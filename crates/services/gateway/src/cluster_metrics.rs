@@ -34,7 +34,7 @@ fn figures(image: &Image) -> [(&'static str, &'static str, i64); 11] {
         ),
         (
             "cluster_partitions_under_replicated",
-            "Partitions with at least one out-of-sync replica",
+            "Partitions that lack an in-sync replica, apart from those that a move is adding",
             health.under_replicated.into(),
         ),
         (

@@ -8,7 +8,7 @@
 //! ```text
 //!   Scope ──► Protocol: stateright's Model ──► every State that can be reached
 //!                 │ Step                          │
-//!                 └─► brokers, controller, network ┴─► oracle: I1 to I8, I12, I13, I15
+//!                 └─► brokers, controller, network ┴─► oracle: I1 to I8, I12, I13, I15, R15
 //! ```
 //!
 //! A state holds what decides the future and nothing else: metadata that everybody has learned is forgotten, and what the oracle keeps

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use thalweg_metadata_core::LeaderRecovery;
+use thalweg_metadata_core::{LeaderRecovery, Partition};
 use thalweg_types::{BrokerEpoch, Durability, LeaderEpoch, NodeId};
 
 use crate::broker::{Broker, Health};
@@ -30,6 +30,19 @@ pub(crate) struct Oracle {
 /// Whether the named invariant holds.
 fn hold(invariant: Broken, condition: bool) -> Result<(), Broken> {
     if condition { Ok(()) } else { Err(invariant) }
+}
+
+/// R15: a replica that has everything is taken out of the assignment only if enough others have everything too.
+pub(crate) fn keeps_copies(before: &Partition, after: &Partition) -> Result<(), Broken> {
+    let good = || before.isr.iter().chain(&before.elr);
+    let Some(gone) = good().find(|id| !after.replicas.contains(id)) else { return Ok(()) };
+    let is_good = |id: &&NodeId| after.isr.contains(id) || good().any(|it| it == *id);
+    let needed = if before.adding.contains(gone) {
+        before.min_isr as usize
+    } else {
+        good().filter(|id| !before.adding.contains(id)).count().min(after.replicas.len())
+    };
+    hold("R15", after.replicas.iter().filter(is_good).count() >= needed)
 }
 
 impl Oracle {

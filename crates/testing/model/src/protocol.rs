@@ -8,7 +8,7 @@ use thalweg_types::{Durability, NodeId};
 
 use crate::broker::{Broker, Health};
 use crate::log::Entry;
-use crate::oracle::Broken;
+use crate::oracle::{Broken, keeps_copies};
 use crate::scope::{Begin, Scope};
 use crate::state::{Loss, State};
 
@@ -54,7 +54,7 @@ pub enum Step {
 
 /// Every invariant that is looked at, as docs/internals/rules.md names it; and the assumption that the model left nothing out.
 const INVARIANTS: &[Broken] =
-    &["I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I12", "I13", "I15", "unexpected"];
+    &["I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I12", "I13", "I15", "R15", "unexpected"];
 
 impl Model for Protocol {
     type State = State;
@@ -93,6 +93,7 @@ impl Model for Protocol {
         let taken = catch_unwind(AssertUnwindSafe(|| {
             next.take(step, &self.scope);
             next.drop_stale();
+            keeps_copies(state.controller.partition(), next.controller.partition())?;
             next.oracle.check(&next.controller, &next.brokers())
         }));
         let checked = taken.unwrap_or_else(|panic| Err(invariant_of(&*panic)));
@@ -114,6 +115,7 @@ impl Model for Protocol {
             always::<9>(),
             always::<10>(),
             always::<11>(),
+            always::<12>(),
         ];
         always.into_iter().chain(sometimes()).collect()
     }

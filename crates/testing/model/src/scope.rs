@@ -329,6 +329,24 @@ pub const QUICK: &[Scope] = &[
         reaches: &[COMMITTED_LATER, MOVED, CANCELLED],
         ..Scope::NONE
     },
+    // The replication factor is lowered while a replica that is to stay is away.
+    Scope {
+        name: "fewer-replicas",
+        min_isr: 1,
+        moves: &[&[1, 3]],
+        begin: TWO_AND_ONE_OUT,
+        reaches: &[COMMITTED, MOVED],
+        ..Scope::NONE
+    },
+    // A move is cancelled, perhaps after its new replica has made up for a lost one.
+    Scope {
+        name: "move-cancelled-late",
+        replicas: 2,
+        moves: &[&[3, 2], &[]],
+        begin: [Begin::InSync, Begin::Gone, Begin::InSync],
+        reaches: &[COMMITTED, CANCELLED],
+        ..Scope::NONE
+    },
     // A replica is taken away and added again, perhaps before its leader hears of either.
     Scope {
         name: "removed-and-added",

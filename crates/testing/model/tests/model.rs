@@ -32,6 +32,8 @@ const BUGS: &[(Mutant, &str)] = &[
     (Mutant::M28, "failover"),
     (Mutant::M30, "damage-of-two"),
     (Mutant::M47, "restore"),
+    (Mutant::M107, "fewer-replicas"),
+    (Mutant::M108, "move-cancelled-late"),
 ];
 
 /// The same for transactions, with the invariant that each bug breaks first.

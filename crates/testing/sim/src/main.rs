@@ -257,7 +257,8 @@ fn mutants(seeds: u64, only: Option<&str>) -> ExitCode {
             || bug.is_of_queues()
             || bug.is_of_tiered_storage()
             || bug.is_of_mirrors()
-            || bug.is_of_balancing())
+            || bug.is_of_balancing()
+            || bug.is_of_reassignments())
     });
     for bug in simulated.filter(|bug| only.is_none_or(|only| only == bug.name())) {
         match seeds_to_find(*bug, seeds) {

@@ -3,6 +3,7 @@
 //! - A Rust file under `crates/` opens with its purpose (`//!`, after inner attributes at most).
 //! - A module `foo` is `foo.rs` with its children in `foo/`, never a `mod.rs`.
 //! - Unfinished code and debug output are not committed.
+//! - The product does not count a partition's list of replicas, which is longer during a move.
 //! - Nothing names a package registry's host or a path of one machine: both differ from reader to reader. The lock file names the
 //!   public index and nothing else.
 //! - The links, source files, scripts and make targets that a document names exist (`references`).
@@ -17,6 +18,9 @@ mod tests;
 
 /// Macros that are for the time before a commit.
 const LEFTOVERS: &[&str] = &["dbg", "todo", "unimplemented"];
+
+/// Names under which `.replicas` is not a partition's list. `self` is for the files that define the replication factor.
+const NOT_PARTITIONS: &[&str] = &["answer", "assignment", "broker", "request", "self"];
 
 /// First folders of paths that exist on one machine only.
 const MACHINE_FOLDERS: &[&str] = &["home", "root", "work", "Users"];
@@ -106,8 +110,10 @@ fn check(name: &Path, text: &str) -> Vec<String> {
         }
     }
     let is_lock = name.file_name().is_some_and(|file| file == "Cargo.lock");
+    let is_test = name.with_extension("").iter().any(|part| part == "tests" || part == "testing");
     for (number, line) in (1..).zip(text.lines()) {
         let verdict = if is_lock { check_locked(line) } else { check_line(line, is_rust) };
+        let verdict = verdict.or_else(|| check_count(line).filter(|_| is_rust && !is_test));
         if let Some(complaint) = verdict {
             found.push(format!("{}:{number}: {complaint}", name.display()));
         }
@@ -135,6 +141,12 @@ fn check_line(line: &str, is_rust: bool) -> Option<String> {
     }
     let host = REGISTRY_HOSTS.iter().find(|(front, back)| line.contains(&format!("{front}{back}")));
     host.map(|(front, back)| format!("names the registry host {front}{back}"))
+}
+
+fn check_count(line: &str) -> Option<String> {
+    let (before, _) = line.split_once(".replicas.len()")?;
+    let is_other = NOT_PARTITIONS.iter().any(|name| before.ends_with(name));
+    (!is_other).then(|| "a move makes `replicas` longer; use replication_factor()".to_owned())
 }
 
 fn check_locked(line: &str) -> Option<String> {

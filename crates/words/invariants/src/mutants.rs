@@ -50,6 +50,11 @@ macro_rules! catalogue {
                 (Self::M101..=Self::M102).contains(&self)
             }
 
+            /// Whether it is a bug in how a reassignment ends, which the model checker finds.
+            pub fn is_of_reassignments(self) -> bool {
+                matches!(self, Self::M107 | Self::M108)
+            }
+
             /// Whether it is a bug of a broker's or a controller's files, which only simulations with the real ones find.
             pub fn is_of_storage(self) -> bool {
                 matches!(self, Self::M36 | Self::M44 | Self::M105)
@@ -174,6 +179,8 @@ catalogue! {
     M104 "The active controller takes its own clock for the cluster's time.",
     M105 "A controller takes a stored state that is ahead of its log for a lost log.",
     M106 "A new leader forgets the request ids of its log.",
+    M107 "A lower replication factor drops a good replica and keeps one that is down.",
+    M108 "A cancelled reassignment drops a new replica that the minimum depends on.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -256,12 +256,10 @@ impl Resolver<'_> {
         }
     }
 
-    /// The default follows the replica count of the topic's first partition, or its target count during a reassignment.
+    /// The default follows the topic's replication factor.
     fn default_min_in_sync(&self, topic: TopicId) -> u32 {
-        let topic = self.image.topic_by_id(topic);
-        let first = topic.and_then(|topic| topic.partitions.values().next());
-        let count = first.map_or(0, |it| it.replicas.len().saturating_sub(it.removing.len()));
-        default_min_in_sync(count)
+        let factor = self.image.topic_by_id(topic).map_or(0, |topic| topic.replication_factor());
+        default_min_in_sync(factor.unsigned_abs().into())
     }
 }
 

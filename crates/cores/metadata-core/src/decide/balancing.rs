@@ -175,7 +175,7 @@ impl Image {
         let changed: BTreeSet<_> = changed.iter().map(Record::key).collect();
         let mut records = self.decide_elect_all_preferred().records;
         records.retain(|record| {
-            matches!(record, Record::PartitionChanged { state, .. } if state.isr.len() == state.replicas.len())
+            matches!(record, Record::PartitionChanged { state, .. } if state.is_in_sync_but_for_moves() && !state.is_copying())
                 && !changed.contains(&record.key())
         });
         records

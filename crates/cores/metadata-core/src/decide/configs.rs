@@ -255,7 +255,7 @@ impl Partition {
 
     /// At most the number of assigned replicas; those that a reassignment is only adding do not raise it yet.
     pub(super) fn effective_min_isr(&self, configured: Option<u32>) -> u32 {
-        effective_min_isr(configured, self.replicas.len() - self.adding.len())
+        effective_min_isr(configured, self.original_count())
     }
 }
 

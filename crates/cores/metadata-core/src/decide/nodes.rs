@@ -425,7 +425,7 @@ impl Image {
         self.partitions_without(node_id, |topic_id, partition, state| {
             let flushed =
                 state.durability == Durability::Fsync && !state.unproven.contains(&node_id);
-            let proven = clean || flushed || state.replicas.len() == 1 || mutant!(Mutant::M12);
+            let proven = clean || flushed || state.has_one_holder() || mutant!(Mutant::M12);
             let suspect = request.suspect.contains(&TopicIdPartition { topic_id, partition });
             is_current && proven && (!suspect || mutant!(Mutant::M30))
         })

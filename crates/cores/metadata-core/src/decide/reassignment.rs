@@ -7,9 +7,14 @@
 //!
 //! The controller never adds to the in-sync replicas. Whenever a replica leaves the assignment a new leader epoch begins: a replica deletes
 //! its data only once it knows of that epoch.
+//!
+//! No step trades a good copy for a bad one. Say that a partition on the brokers 1, 2, 3 is to keep 1 and 2, while 2 is down. Completing now
+//! would leave the records on one disk, so 3 stays until 2 has caught up. Likewise, a move is not cancelled while its new replica is all that
+//! keeps the partition at its minimum.
 
 use std::collections::BTreeMap;
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{NodeId, PartitionIndex, TopicName};
 
 use super::election::effective_min_isr;
@@ -82,10 +87,15 @@ impl Image {
             None if !old.is_reassigning() => return Err(Error::NoReassignmentInProgress),
             None => old.with_replicas(old.originals(), Default::default(), minimum, is_live),
         };
-        let next = next.ok_or_else(|| Error::InvalidAssignment {
-            partition: *partition,
-            reason: "no in-sync replica would remain".to_owned(),
-        })?;
+        let refusal = |reason| Error::InvalidAssignment { partition: *partition, reason };
+        let next = next.ok_or_else(|| refusal("no in-sync replica would remain".to_owned()))?;
+        if let Some(broker) = old.needed_copy_outside(target.as_deref().unwrap_or_default()) {
+            return Err(refusal(format!(
+                "without the new replica on broker {broker}, fewer than min.insync.replicas would \
+                 have all records; name that broker in the assignment, or bring the others back \
+                 first"
+            )));
+        }
         let (topic_id, partition) = (topic.id, *partition);
         let state = next.succeeding(old);
         Ok(state.map(|state| Record::PartitionChanged { topic_id, partition, state }))
@@ -121,30 +131,6 @@ impl Image {
 }
 
 impl Partition {
-    pub fn is_reassigning(&self) -> bool {
-        !self.adding.is_empty() || !self.removing.is_empty()
-    }
-
-    /// Whether a replica that is being added has yet to catch up.
-    pub(crate) fn is_copying(&self) -> bool {
-        self.adding.iter().any(|id| !self.isr.contains(id))
-    }
-
-    /// Whether every replica that is not just being added is in sync.
-    pub(crate) fn is_in_sync_but_for_moves(&self) -> bool {
-        self.replicas.iter().all(|id| self.adding.contains(id) || self.isr.contains(id))
-    }
-
-    /// Replicas that no reassignment is removing.
-    pub(crate) fn target(&self) -> Vec<NodeId> {
-        self.replicas.iter().copied().filter(|id| !self.removing.contains(id)).collect()
-    }
-
-    /// Replicas that no reassignment is adding.
-    pub(crate) fn originals(&self) -> Vec<NodeId> {
-        self.replicas.iter().copied().filter(|id| !self.adding.contains(id)).collect()
-    }
-
     /// The state while reassigning to `target`, which replaces any earlier target. `None` if no remaining replica would be in sync.
     fn reassigned_to(
         &self,
@@ -162,7 +148,16 @@ impl Partition {
         Some(next)
     }
 
-    /// R15: reduces the replicas to the target, once all added replicas and enough of the target's are in sync.
+    /// R15: an added replica that `target` would drop at once, although the minimum depends on it.
+    fn needed_copy_outside(&self, target: &[NodeId]) -> Option<NodeId> {
+        let (dropped, kept): (Vec<_>, Vec<_>) =
+            self.replicas.iter().partition(|id| self.adding.contains(id) && !target.contains(id));
+        let is_short = self.complete_count(&kept) < self.min_isr as usize && !mutant!(Mutant::M108);
+        dropped.into_iter().find(|id| is_short && self.complete_count(&[*id]) > 0)
+    }
+
+    /// R15: reduces the replicas to the target, once all added replicas and enough of the target's are in sync. The target must also have as
+    /// many good copies as the original replicas have, unless all of its own are good.
     pub(super) fn complete_reassignment(
         &mut self,
         minimum: Option<u32>,
@@ -171,7 +166,9 @@ impl Partition {
         let target = self.target();
         let in_sync = self.isr.iter().filter(|id| target.contains(id)).count();
         let enough = in_sync >= effective_min_isr(minimum, target.len()) as usize;
-        if !self.is_reassigning() || self.is_copying() || !enough {
+        let owed = self.complete_count(&self.originals()).min(target.len());
+        let loses_copy = self.complete_count(&target) < owed && !mutant!(Mutant::M107);
+        if !self.is_reassigning() || self.is_copying() || !enough || loses_copy {
             return;
         }
         let before = self.leader_epoch;

@@ -141,7 +141,7 @@ impl Image {
         }));
         self.take_in(&records);
         let config = TopicConfig::resolve(self, topic_id, None, &policy.settings);
-        let had = topic.partitions.values().map(|it| it.replicas.len() - it.adding.len()).max();
+        let had = topic.partitions.values().map(Partition::replication_factor).max();
         let factor = had.unwrap_or(1).min(placement.replication_factor_max()).max(1);
         let factor = i16::try_from(factor).unwrap_or(i16::MAX);
         let (count, minimum) = (topic.partitions.len(), config.min_in_sync_replicas);

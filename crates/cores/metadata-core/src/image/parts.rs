@@ -2,7 +2,7 @@
 
 use thalweg_types::{BrokerEpoch, ControllerEpoch, LogIndex, TopicIdPartition};
 
-use super::{Node, Position, Topic};
+use super::{Node, Partition, Position, Topic};
 use crate::key::Key;
 use crate::record::{Endpoint, Registration};
 
@@ -63,9 +63,9 @@ impl Topic {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
 
-    /// Assigned replicas of the first partition, whose number new partitions get too.
+    /// That of the first partition, which new partitions get too.
     pub fn replication_factor(&self) -> i16 {
-        let replicas = self.partitions.values().next().map_or(0, |first| first.replicas.len());
+        let replicas = self.partitions.values().next().map_or(0, Partition::replication_factor);
         i16::try_from(replicas).unwrap_or(i16::MAX)
     }
 

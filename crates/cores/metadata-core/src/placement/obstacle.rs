@@ -136,7 +136,8 @@ pub(super) fn of_staying(image: &Image, usage: &Usage, staying: &[Staying]) -> V
 /// Speaks of the topic that lacks most brokers, and of a user's topic before an internal one.
 fn too_few(image: &Image, staying: &[&Staying]) -> Option<String> {
     let worst = staying.iter().max_by_key(|it| (it.missing_count, !it.topic.is_internal()))?;
-    let (factor, missing) = (image.partition_by_id(worst.id)?.target().len(), worst.missing_count);
+    let (factor, missing) =
+        (image.partition_by_id(worst.id)?.replication_factor(), worst.missing_count);
     let left = format!("{} {} would be left", factor - missing, noun(factor - missing));
     Some(match image.trashed(worst.id.topic_id) {
         Some(trashed) => format!(

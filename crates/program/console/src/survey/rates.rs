@@ -181,16 +181,13 @@ impl Traffic {
             archived_bytes: described()
                 .filter_map(|it| Some(it.archive?.size_bytes))
                 .reduce(Add::add),
-            replica_count: described().next().map_or(0, |partition| partition.replicas.len()),
+            replica_count: described().next().map_or(0, |partition| partition.replication_factor()),
             rates,
             record_count: None,
             read_rates: None,
             partitions,
             without_leader: described().filter(|partition| partition.leader < 0).count(),
-            replicas_out_of_sync: described()
-                .map(|it| it.replicas.len().saturating_sub(it.in_sync_replicas.len()))
-                .max()
-                .unwrap_or(0),
+            replicas_out_of_sync: described().map(|it| it.missing_count()).max().unwrap_or(0),
         };
         self.topics.insert(topic.name.clone(), summed);
     }

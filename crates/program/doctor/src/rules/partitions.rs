@@ -1,7 +1,5 @@
 //! Partitions that cannot be read or written, or that one more failure would lose.
 
-use std::collections::BTreeSet;
-
 use thalweg_notation::amounts::counted;
 use thalweg_notation::balance;
 use thalweg_proto::admin::v1 as proto;
@@ -37,15 +35,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             "bring back the brokers that hold the other replicas",
         ));
     }
-    let is_short = |one: &proto::PartitionDescription| {
-        one.leader >= 0 && one.in_sync_replicas.len() < one.replicas.len()
-    };
-    let mut short = named_partitions(facts, is_short);
-    // The controller starts one move after another, so some began after the first sample.
-    let newest = facts.known_balance().map(balance::moves).unwrap_or_default().into_keys();
-    let newest = newest.map(|(topic, partition)| format!("{topic}:{partition}"));
-    let moving: BTreeSet<_> = facts.moves.iter().map(Watched::name).chain(newest).collect();
-    short.retain(|name| !moving.contains(name));
+    let short = named_partitions(facts, |one| one.leader >= 0 && one.missing_count() > 0);
     if !short.is_empty() {
         findings.push(Finding::warning(
             "under-replicated",
@@ -89,8 +79,8 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
     }
     let topics = |internal: bool| -> Vec<&str> {
         let of_kind = facts.topics.iter().filter(|topic| topic.internal == internal);
-        let alone =
-            of_kind.filter(|topic| topic.partitions.iter().any(|one| one.replicas.len() == 1));
+        let alone = of_kind
+            .filter(|topic| topic.partitions.iter().any(|one| one.replication_factor() == 1));
         alone.map(|topic| topic.name.as_str()).collect()
     };
     let (internal, others) = (topics(true), topics(false));
@@ -169,9 +159,13 @@ impl Watched {
         format!("{}:{}", partition.topic, partition.partition)
     }
 
-    /// Brokers whose new replica is not in sync yet.
+    /// Brokers that the move waits for: those of its new replicas, or else those that are to keep theirs.
     fn missing(&self) -> impl Iterator<Item = &i32> {
-        self.second.adding.iter().filter(|id| !self.second.in_sync_replicas.contains(id))
+        let proto::OngoingReassignment { replicas, adding, removing, in_sync_replicas, .. } =
+            &self.second;
+        let is_missing = |id: &&i32| !in_sync_replicas.contains(id) && !removing.contains(id);
+        let is_copying = adding.iter().any(|id| is_missing(&id));
+        (if is_copying { adding } else { replicas }).iter().filter(is_missing)
     }
 
     /// Whether the reassignment made no progress between the two samples. Unknown sizes do not count as a stall.
@@ -181,6 +175,6 @@ impl Watched {
             _ => true,
         };
         let has_joined = self.second.in_sync_replicas.len() > self.first.in_sync_replicas.len();
-        self.missing().next().is_some() && !has_grown && !has_joined
+        self.missing().any(|id| self.second.adding.contains(id)) && !has_grown && !has_joined
     }
 }

@@ -230,7 +230,11 @@ fn a_move_is_stuck_when_nothing_of_it_changes_or_its_broker_is_gone() {
     };
     let mut facts = well();
     // Its third replica is on its way, which is no trouble of its own.
-    facts.topics[0].partitions[1] = partition(1, 2, &[1, 2]);
+    facts.topics[0].partitions[1] = proto::PartitionDescription {
+        adding_replicas: vec![3],
+        removing_replicas: vec![1],
+        ..partition(1, 2, &[1, 2])
+    };
     let watched = |first_bytes, second_bytes| Watched {
         first: ongoing.clone(),
         second: ongoing.clone(),
@@ -245,6 +249,8 @@ fn a_move_is_stuck_when_nothing_of_it_changes_or_its_broker_is_gone() {
     assert_eq!(troubles(&facts), [(WARNING, "moves")]);
     facts.cluster.nodes[2].fenced = true;
     assert!(troubles(&facts).contains(&(ERROR, "moves")));
+    facts.moves[0].second.adding.clear();
+    assert!(troubles(&facts).contains(&(ERROR, "moves")), "a lower replication factor waits too");
 }
 
 #[test]

@@ -197,9 +197,16 @@ impl Partition {
     /// The log directory has failed, so this replica becomes suspect and lets the others go on. An only replica stays readable.
     pub(crate) fn handle_log_dir_failed(&self) {
         self.enter(|entered| {
-            let replica = &mut entered.inner.replica;
+            let inner = &mut *entered.inner;
+            let replica = &mut inner.replica;
             let has_others = match replica.role() {
-                Role::Leader(leader) => leader.partition().replicas.len() > 1,
+                // A copy that is not in sync yet cannot take over.
+                Role::Leader(leader) => {
+                    let state = leader.partition();
+                    let counts =
+                        |id: &&NodeId| !inner.adding.contains(id) || state.isr.contains(id);
+                    state.replicas.iter().filter(counts).count() > 1
+                }
                 Role::Follower(_) => true,
                 Role::Idle { .. } => false,
             };

@@ -111,7 +111,7 @@ pub(crate) fn count_partitions(
         health.total += 1;
         health.without_leader += u32::from(partition.leader.is_none());
         health.below_minimum += u32::from(in_sync < partition.min_isr as usize);
-        health.under_replicated += u32::from(in_sync < partition.replicas.len());
+        health.under_replicated += u32::from(partition.is_under_replicated());
         health.reassigning += u32::from(partition.is_reassigning());
         let preferred = partition.replicas.first().copied();
         health.not_led_by_preferred += u32::from(partition.leader != preferred);
@@ -121,9 +121,10 @@ pub(crate) fn count_partitions(
             shares.entry(leader).or_default().leaders += 1;
         }
         for replica in &partition.replicas {
-            let share = shares.entry(*replica).or_default();
-            share.replicas += 1;
-            share.out_of_sync += u32::from(!partition.isr.contains(replica));
+            shares.entry(*replica).or_default().replicas += 1;
+        }
+        for replica in partition.out_of_sync() {
+            shares.entry(replica).or_default().out_of_sync += 1;
         }
     }
     (health, shares)
@@ -197,6 +198,8 @@ fn described_partition(
         replicas: ids(&partition.replicas),
         in_sync_replicas: ids(&partition.isr),
         eligible_leader_replicas: ids(&partition.elr),
+        adding_replicas: ids(&partition.adding),
+        removing_replicas: ids(&partition.removing),
         archive: remote_log
             .map(|it| proto::ArchiveDescription { end_offset: it.end.0, size_bytes: it.bytes }),
     }

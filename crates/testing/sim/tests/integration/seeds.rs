@@ -97,6 +97,7 @@ fn every_planted_bug_is_found() {
             || bug.is_of_tiered_storage()
             || bug.is_of_mirrors()
             || bug.is_of_balancing()
+            || bug.is_of_reassignments()
     };
     for bug in Mutant::ALL.iter().filter(|bug| !is_elsewhere(bug)) {
         match seeds_to_find(*bug, BUG_SEEDS_MAX) {

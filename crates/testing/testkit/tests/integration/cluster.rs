@@ -12,6 +12,7 @@ mod every_node;
 mod failover;
 mod load;
 mod logs;
+mod moving;
 mod nearest;
 mod quorum;
 mod scaling;

@@ -78,3 +78,11 @@ fn a_package_locked_to_a_mirror_is_found() {
         1
     );
 }
+
+#[test]
+fn counting_a_partitions_replicas_is_found_in_the_product() {
+    assert_eq!(rust("let factor = partition.replicas.len();\n").len(), 1);
+    assert!(rust("let count = request.replicas.len();\n").is_empty());
+    let test = "//! A purpose.\nassert_eq!(partition.replicas.len(), 4);\n";
+    assert!(complaints("crates/words/types/src/a/tests.rs", test).is_empty());
+}

@@ -169,3 +169,54 @@ fn strangers_repetitions_and_unknown_partitions_are_refused() {
     let missing = cluster.reassign("u", Some(&[1])).unwrap_err();
     assert_eq!(missing.code(), ErrorCode::UnknownTopicOrPartition);
 }
+
+#[test]
+fn a_lower_replication_factor_waits_for_the_replicas_that_stay() {
+    // With 3 fenced too, it is out of sync but still has every record.
+    for fenced in [&[2][..], &[2, 3]] {
+        let mut cluster = Cluster::of_brokers(3);
+        cluster.create_on("t", &[1, 2, 3], &[]);
+        fenced.iter().for_each(|id| cluster.fence(NodeId(*id)));
+        cluster.reassign("t", Some(&[1, 2])).unwrap();
+        let waiting = cluster.partition("t");
+        assert_eq!((&waiting.removing, waiting.replication_factor()), (&nodes(&[3]), 2));
+        // An operator who has given broker 2 up can still say so.
+        cluster.reassign("t", Some(&[1])).unwrap();
+        assert_eq!(cluster.partition("t").replicas, nodes(&[1]));
+    }
+}
+
+#[test]
+fn a_lower_replication_factor_drops_a_dead_replica_at_once() {
+    let mut cluster = Cluster::of_brokers(3);
+    cluster.create_on("t", &[1, 2, 3], &[]);
+    cluster.fence(NodeId(2));
+    cluster.reassign("t", Some(&[1, 3])).unwrap();
+    assert_eq!(cluster.partition("t").replicas, nodes(&[1, 3]));
+}
+
+#[test]
+fn a_new_replica_that_the_minimum_depends_on_is_not_dropped() {
+    let mut cluster = cluster(&[("min.insync.replicas", "2")]);
+    cluster.reassign("t", Some(&[3, 4])).unwrap();
+    cluster.alter_partition(&cluster.proposal("t", &[1, 2, 3])).unwrap();
+    cluster.fence(NodeId(2));
+    for target in [None, Some(&[4, 5][..]), Some(&[1, 2][..])] {
+        let refused = cluster.reassign("t", target).unwrap_err();
+        assert!(refused.to_string().contains("new replica on broker 3"), "{refused}");
+    }
+    cluster.reassign("t", Some(&[1, 3])).unwrap();
+    assert_eq!(cluster.partition("t").replicas, nodes(&[1, 3]));
+}
+
+#[test]
+fn a_copy_under_way_is_not_one_more_replica() {
+    let mut cluster = cluster(&[]);
+    cluster.reassign("t", Some(&[1, 3])).unwrap();
+    assert_eq!(cluster.image.topic("t").unwrap().replication_factor(), 2);
+    assert!(!cluster.partition("t").is_under_replicated());
+    cluster.fence(NodeId(2));
+    let partition = cluster.partition("t");
+    assert!(partition.is_under_replicated());
+    assert_eq!(partition.out_of_sync().collect::<Vec<_>>(), nodes(&[2]));
+}

@@ -2,12 +2,14 @@
 
 mod configs;
 
+use std::collections::BTreeMap;
+
 use thalweg_client::admin::{
     Acl, AclFilter, Admin, ConfigResource, ConfigSource, GroupType, PatternType, Permission,
     QuotaName,
 };
 use thalweg_metadata_core::access::{self, QuotaKind, Rule};
-use thalweg_types::{ErrorCode, TopicName};
+use thalweg_types::{ErrorCode, PartitionIndex, TopicName, TopicPartition};
 
 use self::configs::{LeftOut, described};
 use super::arguments::Section;
@@ -86,6 +88,11 @@ impl Reader {
         let mut listed = self.admin.list_topics().await?;
         listed.retain(|topic| !topic.is_internal);
         listed.sort_by(|one, other| one.name.cmp(&other.name));
+        // Kafka's metadata lists the old and the new replicas of a partition that is being moved.
+        let moves = self.admin.list_reassignments().await.unwrap_or_else(|error| {
+            self.left_out.add(format!("moves in progress, which may count as replicas: {error}"));
+            BTreeMap::new()
+        });
         for topics in listed.chunks(TOPICS_PER_CALL) {
             let resources: Vec<_> =
                 topics.iter().map(|it| ConfigResource::topic(&it.name)).collect();
@@ -94,8 +101,12 @@ impl Reader {
                 let name = TopicName::new(&topic.name)
                     .map_err(|error| Failure::Protocol(error.to_string()))?;
                 let entries = described(found.remove(resource).unwrap_or_default());
-                // A partition that is being moved lists more replicas than it will have.
-                let counts = topic.partitions.iter().map(|it| it.replicas.len());
+                let counts = topic.partitions.iter().map(|it| {
+                    let partition = PartitionIndex(it.index);
+                    let moving = moves.get(&TopicPartition { topic: name.clone(), partition });
+                    let removing = moving.map_or(&[][..], |moving| &moving.removing);
+                    it.replicas.iter().filter(|id| !removing.contains(id)).count()
+                });
                 let (replicas, most) = (counts.clone().min(), counts.max());
                 if let Some(most) = most.filter(|_| most != replicas) {
                     self.left_out.add(format!(

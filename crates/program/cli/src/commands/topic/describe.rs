@@ -100,6 +100,8 @@ fn description_facts(topic: &proto::TopicDescription, logs: &Logs) -> serde_json
                 "leader_epoch": partition.leader_epoch,
                 "partition_epoch": partition.partition_epoch,
                 "replicas": partition.replicas,
+                "adding_replicas": partition.adding_replicas,
+                "removing_replicas": partition.removing_replicas,
                 "in_sync_replicas": partition.in_sync_replicas,
                 "eligible_leader_replicas": partition.eligible_leader_replicas,
                 "start_offset": logs.starts.get(&name),

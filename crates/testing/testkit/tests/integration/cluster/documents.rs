@@ -9,9 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Deserializer, Value, json};
 use thalweg_testkit::documents::{blocks, read};
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{
-    Client, Cluster, Grpcurl, Library, Shape, assert_in_time, finish, sample,
-};
+use thalweg_testkit::{Client, Cluster, Grpcurl, Library, Shape, assert_in_time, finish, sample};
 
 use super::edge::Edge;
 
