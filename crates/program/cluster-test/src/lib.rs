@@ -18,7 +18,7 @@
 //! | `topics` | creates the run's topics |
 //! | `records` | writes and reads by either protocol |
 //! | `checks` | each broker, a group, transactions, a queue and a schema |
-//! | `load` | keeps writing and reading, and then judges all records |
+//! | `load` | keeps writing and reading, also with request ids, in a group and in an added partition, and then judges all records |
 //! | `heartbeat`, `leftovers` | tell a killed run from a live one, and remove what it left |
 //! | `cleanup` | removes what a run has created |
 //!

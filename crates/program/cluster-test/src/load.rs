@@ -2,32 +2,40 @@
 //!
 //! Half of the partitions are written by gRPC, and half by Kafka's protocol. A consumer follows each partition by the other protocol.
 //! At the end a new reader gets every record again by the writer's protocol, and the checker compares all three accounts.
+//!
+//! Three further checks use the same records, where `scope` allows them: `request_ids`, a `group`, and that group in an added partition.
 
 mod followers;
+mod group;
+mod growth;
 mod ledger;
 mod plan;
+mod request_ids;
+mod scope;
 mod watch;
+mod writers;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::FutureExt as _;
 use thalweg_checker::history::Clock;
 use thalweg_notation::amounts::counted;
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
-use crate::log::Log;
+use crate::log::{Log, Timed, timed};
 use crate::names::Part;
-use crate::records::write::Writer;
 use crate::records::{Protocol, read};
 use crate::report::{Event, LoadReport, Violations, millis};
 use crate::run::Run;
-use crate::step::{BROKER, Problem, Steps};
+use crate::step::{BROKER, CONTROLLER, COORDINATOR, GATEWAY, Problem, Steps};
 use crate::topics;
+use group::Group;
 use ledger::Ledger;
 pub use plan::Load;
 use plan::Plan;
+use request_ids::RequestIds;
+use scope::Scope;
+use writers::Writers;
 
 /// One partition of the load.
 struct Partition {
@@ -35,93 +43,150 @@ struct Partition {
     ledger: RefCell<Ledger>,
 }
 
-pub(crate) async fn run(run: &Run<'_>, load: Load, log: &Log<'_>) -> Result<(), Problem> {
-    let plan = Plan::new(load, run.cluster.brokers().len());
-    topics::create(run, vec![topics::new(run, Part::Load, plan.partition_count)]).await?;
+/// The clients of a load whose topic exists.
+struct Clients<'a> {
+    run: &'a Run<'a>,
+    plan: &'a Plan,
+    /// With the one that is to be added.
+    partitions: &'a [Partition],
+    scope: Scope,
+    request_ids: RequestIds,
+    group: Group<'a>,
+}
+
+/// How the clients have ended.
+struct Outcome {
+    /// The partitions that exist.
+    partition_count: usize,
+    followed: Result<(), Problem>,
+    further_checks: [Timed<String>; 3],
+}
+
+/// Adds the check of the load to the log, and then the further checks.
+pub(crate) async fn run(run: &Run<'_>, load: Load, log: &Log<'_>) {
+    let mut further_checks = Vec::new();
+    let judged = Box::pin(run_and_judge(run, load, log, &mut further_checks));
+    log.add(timed("load", [GATEWAY, BROKER], judged).await);
+    for check in further_checks {
+        log.add(check);
+    }
+}
+
+async fn run_and_judge(
+    run: &Run<'_>,
+    load: Load,
+    log: &Log<'_>,
+    further_checks: &mut Vec<Timed<String>>,
+) -> Result<(), Problem> {
+    let scope = Scope::find(run).await;
+    let plan = Plan::new(load, run.cluster.brokers().len(), scope.added_partition.is_ok());
+    topics::create(run, vec![topics::new(run, Part::Load, plan.initial_count)]).await?;
     let writers = [Protocol::Grpc, Protocol::Kafka].into_iter().cycle();
     let partitions = (0..).zip(writers).take(plan.partition_count).map(|(index, writer)| {
         Partition { writer, ledger: Ledger::new(run.names.place(Part::Load, index)).into() }
     });
-    let partitions: Vec<_> = partitions.collect();
+    let mut partitions: Vec<_> = partitions.collect();
 
     // The first signal only ends the writing, so that there is still a verdict.
     let (stop, run) = (&run.steps, &Run { steps: run.steps.outlasting_a_signal(), ..run.clone() });
-    let clock = Clock::new();
-    let write = async {
+    let outcome = {
+        let (request_ids, group) = (RequestIds::default(), Group::new(&partitions));
+        let clients =
+            Clients { run, plan: &plan, partitions: &partitions, scope, request_ids, group };
         tokio::select! {
-            written = write_all(run, stop, &plan, &partitions, clock) => written?,
-            never = watch::report(run, &partitions, clock, log) => match never {},
+            outcome = Box::pin(clients.work(stop, log)) => outcome?,
+            never = Box::pin(clients.group.keep_reading(run)), if clients.scope.features.is_ok() => match never {},
         }
-        summarize(&partitions, clock, log);
-        followers::await_all(run, &partitions).await
     };
-    let followed = tokio::select! {
-        followed = Box::pin(write) => followed,
-        never = Box::pin(followers::follow(run, &partitions)) => match never {},
-    };
+    further_checks.extend(outcome.further_checks);
+    partitions.truncate(outcome.partition_count);
     if partitions.iter().all(|partition| partition.ledger.borrow().acknowledged == 0) {
-        followed?;
+        outcome.followed?;
         let errors = partitions.iter().find_map(|it| it.ledger.borrow().write_failure.clone());
         return Err(errors.unwrap_or_else(|| Problem::of(BROKER, "no record was acknowledged")));
     }
     verify(run, partitions, log).await?;
-    followed
+    outcome.followed
 }
 
-/// Returns when the time is over or `stop` is interrupted, and every write has ended.
-async fn write_all(
-    run: &Run<'_>,
-    stop: &Steps,
-    plan: &Plan,
-    partitions: &[Partition],
-    clock: Clock,
-) -> Result<(), Problem> {
-    let by_grpc = Writer::open(run, Protocol::Grpc).await?;
-    let by_kafka = Writer::open(run, Protocol::Kafka).await?;
-    let writing = partitions.iter().enumerate().map(|(index, partition)| {
-        let writer = if partition.writer == Protocol::Grpc { &by_grpc } else { &by_kafka };
-        let mut writer = writer.clone();
-        async move {
-            let mut ticks = interval_at(Instant::now() + plan.first_delay(index), plan.interval);
-            // Records that were due during a pause are not made up for, because a burst would burden a recovering cluster.
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            for turn in 0.. {
-                tokio::select! {
-                    biased;
-                    () = stop.interruption() => break,
-                    () = sleep(plan.duration.saturating_sub(clock.now())) => break,
-                    _ = ticks.tick() => {}
-                }
-                if clock.now() >= plan.duration {
-                    break;
-                }
-                write(run, &mut writer, &partition.ledger, plan.batch(turn), clock).await?;
-            }
-            Ok::<_, Problem>(())
+impl Clients<'_> {
+    /// Returns when the time is over or `stop` is interrupted, and the readers have caught up.
+    async fn work(&self, stop: &Steps, log: &Log<'_>) -> Result<Outcome, Problem> {
+        let Self { run, plan, partitions, scope, request_ids, group } = self;
+        let joined = match scope.features.clone() {
+            Ok(()) => group.await_assignment(run, 0..plan.initial_count).await,
+            lacking => lacking,
+        };
+        let ids = scope.features.is_ok().then_some(request_ids);
+        let writers = Writers::open(run, stop, plan, ids).await?;
+        let clock = writers.clock;
+        let (initial, extra) = partitions.split_at(plan.initial_count);
+        let grown = async {
+            scope.added_partition.clone()?;
+            watch::await_first_writes(initial).await;
+            growth::add_partition(run, plan.partition_count).await
+        };
+        let grown = Box::pin(grown).shared();
+        let existing = async || if grown.clone().await.is_ok() { *partitions } else { initial };
+        let write_extra = async {
+            if grown.clone().await.is_ok() { writers.write_all(extra).await } else { Ok(()) }
+        };
+        let write = async {
+            tokio::select! {
+                written = async { tokio::try_join!(writers.write_all(initial), write_extra) } => written?,
+                never = async { watch::report(run, existing().await, clock, log).await } => match never {},
+                never = request_ids.keep_repeating(run) => match never {},
+            };
+            let existing = existing().await;
+            summarize(existing, clock, log);
+            let followed = followers::await_all(run, existing).await;
+            // If the other consumers have got all records, the brokers have done their part.
+            let sender = if followed.is_ok() { GATEWAY } else { BROKER };
+            let further_checks = self.check_further(joined, grown.clone().await, sender).await;
+            Ok(Outcome { partition_count: existing.len(), followed, further_checks })
+        };
+        tokio::select! {
+            outcome = Box::pin(write) => outcome,
+            never = Box::pin(async { followers::follow(run, existing().await).await }) => match never {},
         }
-    });
-    try_join_all(writing).await.map(drop)
-}
+    }
 
-/// Fails only if it is interrupted. The ledger notes any other failure.
-async fn write(
-    run: &Run<'_>,
-    writer: &mut Writer,
-    ledger: &RefCell<Ledger>,
-    count: u64,
-    clock: Clock,
-) -> Result<(), Problem> {
-    if count == 0 {
-        return Ok(());
+    async fn check_further(
+        &self,
+        joined: Result<(), Problem>,
+        grown: Result<(), Problem>,
+        sender: &str,
+    ) -> [Timed<String>; 3] {
+        let Self { run, plan, scope, request_ids, group, .. } = self;
+        let of_ids = async {
+            scope.features.clone()?;
+            request_ids.check(run).await
+        };
+        let of_group = async {
+            joined.clone()?;
+            let read = group.check(run, 0..plan.initial_count, sender).await?;
+            let records = counted(read.record_count, "record");
+            Ok(format!(
+                "{records} read and committed, none skipped, {} read again",
+                read.repeated_count
+            ))
+        };
+        let of_added = async {
+            grown?;
+            joined.clone()?;
+            let read = group.check(run, plan.initial_count..plan.partition_count, sender).await?;
+            let (records, early) = (counted(read.record_count, "record"), read.early_count);
+            Ok(format!(
+                "{records}, none skipped, {early} written before the group had the partition"
+            ))
+        };
+        tokio::join!(
+            timed("request ids", [GATEWAY, BROKER], of_ids),
+            timed("group under load", [GATEWAY, COORDINATOR, BROKER], of_group),
+            timed("added partition", [GATEWAY, CONTROLLER, COORDINATOR, BROKER], of_added),
+        )
+        .into()
     }
-    let (place, begun) = (ledger.borrow().place.clone(), clock.now());
-    let values: Vec<Bytes> = ledger.borrow_mut().begin(count, begun);
-    match writer.write(run, BROKER, &place, &values).await {
-        Ok(offsets) => ledger.borrow_mut().acknowledge(&offsets, begun, clock.now()),
-        Err(Problem::Interrupted) => return Err(Problem::Interrupted),
-        Err(problem) => ledger.borrow_mut().fail(count, problem, begun, clock.now()),
-    }
-    Ok(())
 }
 
 fn summarize(partitions: &[Partition], clock: Clock, log: &Log<'_>) {

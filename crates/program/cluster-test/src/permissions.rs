@@ -25,11 +25,9 @@ struct Answer {
 }
 
 pub(crate) async fn check(run: &Run<'_>, has_load: bool) -> Result<String, Problem> {
-    let who = async || Ok(run.gateway.security().who_am_i(WhoAmIRequest {}).await?.into_inner());
-    let who = run.steps.retried(GATEWAY, "look up the user", who).await?;
-    if who.mode() != Mode::On {
+    let Some(principal) = restricted_user(run).await? else {
         return Ok("ACLs are not enforced".to_owned());
-    }
+    };
     let ask = async || {
         let mut questions = Vec::new();
         for (resource, _, operations) in NEEDED {
@@ -42,18 +40,44 @@ pub(crate) async fn check(run: &Run<'_>, has_load: bool) -> Result<String, Probl
     let mut answers = run.steps.retried(GATEWAY, "look up the permissions", ask).await?;
     answers.retain(|answer| !answer.decision.allowed);
     if answers.is_empty() {
-        Ok(who.principal)
+        Ok(principal)
     } else {
-        Err(Problem::Failed { service: None, text: advice(&who.principal, &answers) })
+        Err(Problem::Failed { service: None, text: advice(&principal, &answers) })
     }
+}
+
+/// Skips a check that needs a further permission on a topic, if the user lacks it.
+pub(crate) async fn require(
+    run: &Run<'_>,
+    operation: Operation,
+    part: Part,
+) -> Result<(), Problem> {
+    let Some(principal) = restricted_user(run).await? else { return Ok(()) };
+    let ask = async || explain(run, operation, Topic, part).await;
+    if run.steps.retried(GATEWAY, "look up the permissions", ask).await?.decision.allowed {
+        return Ok(());
+    }
+    let (who, word) = (shell_word(&principal), operation.to_string().to_lowercase());
+    Err(Problem::Skipped(format!(
+        "{principal} lacks a permission. An admin can grant it with:\n\
+         thalweg acl allow {who} {word} --topic {PREFIX} --prefix"
+    )))
+}
+
+/// The user's principal. `None` if ACLs are not enforced.
+async fn restricted_user(run: &Run<'_>) -> Result<Option<String>, Problem> {
+    let who = async || Ok(run.gateway.security().who_am_i(WhoAmIRequest {}).await?.into_inner());
+    let who = run.steps.retried(GATEWAY, "look up the user", who).await?;
+    Ok((who.mode() == Mode::On).then_some(who.principal))
 }
 
 /// The names that the run uses for this kind of resource.
 fn parts(run: &Run<'_>, resource: ResourceType, has_load: bool) -> Vec<Part> {
+    let load = has_load.then_some(Part::Load);
+    let queue = run.cluster.has(QUEUES).then_some(Part::Queue);
     match resource {
-        Topic => topics::parts(run).into_iter().chain(has_load.then_some(Part::Load)).collect(),
-        Group if run.cluster.has(QUEUES) => vec![Part::Group, Part::Queue],
-        Group => vec![Part::Group],
+        Topic => topics::parts(run).into_iter().chain(load).collect(),
+        Group => [Part::Group].into_iter().chain(queue).chain(load).collect(),
         _ if run.cluster.has(TRANSACTIONS) => vec![Part::Committed, Part::Aborted],
         _ => Vec::new(),
     }

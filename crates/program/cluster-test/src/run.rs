@@ -93,7 +93,7 @@ async fn create_and_check(run: &Run<'_>, load: Option<Load>, log: &Log<'_>) -> O
         }
         leftovers::remove(run, log).await;
         if let Some(load) = load {
-            log.add(timed("load", [GATEWAY, BROKER], Box::pin(load::run(run, load, log))).await);
+            Box::pin(load::run(run, load, log)).await;
         }
         (!log.is_interrupted()).then_some(())
     };

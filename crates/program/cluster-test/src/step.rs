@@ -195,6 +195,10 @@ impl Fault {
         self.code == Some(code)
     }
 
+    pub(crate) fn is_retriable(&self) -> bool {
+        self.is_retriable
+    }
+
     fn silence() -> Self {
         Self::not_yet("no response")
     }

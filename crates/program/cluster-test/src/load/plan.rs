@@ -32,6 +32,9 @@ pub struct Load {
 #[derive(Debug)]
 pub(super) struct Plan {
     pub(super) duration: Duration,
+    /// The partitions that the topic is created with. It is even, so an added partition is written by gRPC, which knows it at once.
+    pub(super) initial_count: usize,
+    /// With the added one.
     pub(super) partition_count: usize,
     /// Between two writes to one partition.
     pub(super) interval: Duration,
@@ -66,12 +69,20 @@ impl Load {
 }
 
 impl Plan {
-    pub(super) fn new(load: Load, broker_count: usize) -> Self {
+    pub(super) fn new(load: Load, broker_count: usize, adds_partition: bool) -> Self {
         let for_memory = load.record_count().div_ceil(PARTITION_RECORD_COUNT_MAX) as usize;
-        let partition_count = for_memory.max(PARTITIONS_PER_BROKER * broker_count);
+        let initial_count =
+            for_memory.next_multiple_of(2).max(PARTITIONS_PER_BROKER * broker_count);
+        let partition_count = initial_count + usize::from(adds_partition);
         let interval = Duration::from_secs(partition_count as u64) / WRITES_PER_SECOND_MAX;
         let Load { duration, rate } = load;
-        Self { duration, partition_count, interval: interval.max(INTERVAL_MIN), rate }
+        Self {
+            duration,
+            initial_count,
+            partition_count,
+            interval: interval.max(INTERVAL_MIN),
+            rate,
+        }
     }
 
     /// Spreads the partitions' writes over the interval.
@@ -102,7 +113,8 @@ mod tests {
             (10, RATE_MAX, 1),
             (500, RATE_MAX, 50),
         ] {
-            let plan = Plan::new(Load::new(Duration::from_secs(seconds), rate).unwrap(), brokers);
+            let load = Load::new(Duration::from_secs(seconds), rate).unwrap();
+            let plan = Plan::new(load, brokers, brokers > 1);
             let turns = (plan.duration.as_micros() / plan.interval.as_micros()) as u64;
             let batches: Vec<_> = (0..turns).map(|turn| plan.batch(turn)).collect();
             let in_partition: u64 = batches.iter().sum();

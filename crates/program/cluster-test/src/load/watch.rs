@@ -28,13 +28,7 @@ pub(super) async fn report(
     log: &Log<'_>,
 ) -> Infallible {
     let happened = |what: &str| log.tell(Event::Happened { at: clock.now(), what });
-    let is_untried = |partition: &Partition| {
-        let ledger = partition.ledger.borrow();
-        ledger.acknowledged + ledger.failed == 0
-    };
-    while partitions.iter().any(is_untried) {
-        sleep(INTERVAL / 20).await;
-    }
+    await_first_writes(partitions).await;
     let topic = run.names.of(Part::Load);
     log.tell(Event::LoadBegan { topic: &topic, partition_count: partitions.len() });
     let measuring = async {
@@ -53,6 +47,17 @@ pub(super) async fn report(
     tokio::select! {
         never = measuring => never,
         never = watch_nodes(run, &happened) => never,
+    }
+}
+
+/// Returns when every partition has acknowledged a record, or has failed to.
+pub(super) async fn await_first_writes(partitions: &[Partition]) {
+    let is_untried = |partition: &Partition| {
+        let ledger = partition.ledger.borrow();
+        ledger.acknowledged + ledger.failed == 0
+    };
+    while partitions.iter().any(is_untried) {
+        sleep(INTERVAL / 20).await;
     }
 }
 

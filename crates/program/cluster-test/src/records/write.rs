@@ -90,21 +90,32 @@ pub(crate) async fn produce(
     producer: Option<ProducerSequence>,
     values: &[Bytes],
 ) -> Result<Vec<i64>, Fault> {
+    send(run, ProduceRequest { producer, ..request(run, place, values) }, values.len()).await
+}
+
+pub(crate) fn request(run: &Run<'_>, place: &Place, values: &[Bytes]) -> ProduceRequest {
     let record = |value: &Bytes| Record { value: Some(value.clone()), ..Record::default() };
-    let request = ProduceRequest {
+    ProduceRequest {
         topic: place.topic.clone(),
         partition: Some(place.partition),
         timeout_ms: run.steps.request_time_ms(),
         payload: Some(Payload::Records(Records { records: values.iter().map(record).collect() })),
-        producer,
         ..ProduceRequest::default()
-    };
+    }
+}
+
+/// Returns the offset of each record.
+pub(crate) async fn send(
+    run: &Run<'_>,
+    request: ProduceRequest,
+    record_count: usize,
+) -> Result<Vec<i64>, Fault> {
     let mut offsets = Vec::new();
     for batch in run.gateway.producer().produce(request).await?.into_inner().partitions {
         Fault::check(batch.error)?;
         offsets.extend((batch.base_offset..).take(batch.record_count as usize));
     }
-    if offsets.len() == values.len() && offsets.iter().all(|offset| *offset >= 0) {
+    if offsets.len() == record_count && offsets.iter().all(|offset| *offset >= 0) {
         Ok(offsets)
     } else {
         Err(Fault::wrong("the acknowledgement lacks offsets"))

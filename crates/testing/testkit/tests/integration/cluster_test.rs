@@ -1,6 +1,7 @@
 //! `thalweg cluster test` on real clusters: sound ones, broken ones, secured ones, and while it is killed itself.
 
 mod faults;
+mod further;
 mod standalone;
 
 use std::fs::File;
@@ -19,6 +20,9 @@ const SMALL: [(&str, &str); 2] =
 
 /// For a run that must fail. It is still long enough for the steps that must pass.
 const IMPATIENT: &str = "--timeout 8s";
+
+/// The checks that follow that of the load.
+const FURTHER: [&str; 3] = ["request ids", "group under load", "added partition"];
 
 /// A run that has ended.
 struct Ended {

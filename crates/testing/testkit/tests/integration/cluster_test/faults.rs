@@ -4,7 +4,7 @@ use rustix::process::Signal;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Operator, Shape, reserve_port, wait_repeatable};
 
-use super::{IMPATIENT, SMALL, Started, listed, remains, run};
+use super::{FURTHER, IMPATIENT, SMALL, Started, listed, remains, run};
 
 fn shape(brokers: usize) -> Shape {
     let shape = Shape::new(1, brokers, 1).coordinators(1);
@@ -75,6 +75,9 @@ fn the_load_outlasts_a_killed_broker(cluster: &mut Cluster) {
 
     ended.expect_nothing_wrong();
     assert_eq!(ended.json()["load"]["failed"], 0);
+    for name in FURTHER {
+        assert_eq!(ended.check(name)["status"], "passed", "{}", ended.stdout);
+    }
     assert_eq!(remains(cluster), [""; 0]);
 }
 

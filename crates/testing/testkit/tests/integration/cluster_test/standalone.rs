@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use thalweg_testkit::documents::{Shell, repository, script};
 use thalweg_testkit::{Operator, Server, finish, reserve_port, skip};
 
-use super::{IMPATIENT, SMALL, Started, listed, remains, run};
+use super::{FURTHER, IMPATIENT, SMALL, Started, listed, remains, run};
 
 const TEST: &str = "cluster test";
 
@@ -29,8 +29,8 @@ fn a_later_run_removes_only_what_a_killed_run_has_left_and_a_vanished_record_fai
     };
     drop(killed);
     let killed_at = Instant::now();
-    // Eight topics, a group, a queue and a subject.
-    assert_eq!(of_run(&killed_topic), 11);
+    // Eight topics, two groups, a queue and a subject.
+    assert_eq!(of_run(&killed_topic), 12);
 
     // The time is the condition here. Two seconds more cover the gap between two heartbeats of the later run.
     std::thread::sleep((SILENCE + Duration::from_secs(2)).saturating_sub(killed_at.elapsed()));
@@ -40,7 +40,7 @@ fn a_later_run_removes_only_what_a_killed_run_has_left_and_a_vanished_record_fai
         later.check("other runs")["detail"],
         "removed the remains of 1 killed run, and spared 1 run with a heartbeat in the last 30 s"
     );
-    assert_eq!((of_run(&killed_topic), of_run(&living_topic)), (0, 11));
+    assert_eq!((of_run(&killed_topic), of_run(&living_topic)), (0, 12));
 
     server.ok(&format!("topic delete-records {living_topic} --partition 0 --before 2"));
     server.ok(&format!("topic delete-records {living_topic} --partition 1 --before 1"));
@@ -59,6 +59,7 @@ fn a_later_run_removes_only_what_a_killed_run_has_left_and_a_vanished_record_fai
 fn missing_permissions_are_named_as_the_commands_of_the_guide_which_then_suffice() {
     let Some(shell) = Shell::open(TEST) else { return };
     let grant = script("docs/guides/cross-service-tests.md", "test-user");
+    let grant_alter = script("docs/guides/cross-service-tests.md", "test-user-alter");
     let commands = format!(
         r#"
         export THALWEG__BROKER__OFFSETS_TOPIC_PARTITIONS=1 THALWEG__BROKER__TRANSACTIONS_TOPIC_PARTITIONS=1
@@ -72,6 +73,8 @@ fn missing_permissions_are_named_as_the_commands_of_the_guide_which_then_suffice
         echo secret-of-the-tester >tester.password
         {grant}
         thalweg cluster test --user tester --password-file tester.password --for 1s --rate 20
+        {grant_alter}
+        thalweg cluster test --user tester --password-file tester.password --for 1s --rate 20
         thalweg acl remove tester delete --group thalweg-test- --prefix
         if thalweg cluster test --user tester --password-file tester.password; then exit 1; fi
         "#
@@ -82,9 +85,11 @@ fn missing_permissions_are_named_as_the_commands_of_the_guide_which_then_suffice
     let advice = printed.lines().map(str::trim).filter(|line| line.starts_with("thalweg acl"));
     let granted = grant.lines().filter(|line| line.starts_with("thalweg acl"));
     let mut expected: Vec<_> = granted.map(|line| line.replace("tester", "User:nobody")).collect();
+    expected.push(grant_alter.trim().replace("tester", "User:tester"));
     expected.push("thalweg acl allow User:tester delete --group thalweg-test- --prefix".to_owned());
     assert_eq!(advice.collect::<Vec<_>>(), expected, "{printed}");
-    assert!(printed.contains("\n13 passed, 0 failed, 0 skipped"), "{printed}");
+    assert!(printed.contains("\n15 passed, 0 failed, 1 skipped"), "{printed}");
+    assert!(printed.contains("\n16 passed, 0 failed, 0 skipped"), "{printed}");
 }
 
 #[test]
@@ -101,10 +106,15 @@ fn checks_of_features_that_are_off_are_skipped_with_the_reason() {
     finish(unpack.current_dir(server.data_directory().parent().unwrap()), b"").expect_success();
     server.restart();
 
-    let ended = run(&server, "--output json").expect(0);
+    let ended = run(&server, "--for 1s --rate 20 --output json").expect(0);
 
+    ended.expect_nothing_wrong();
     let skipped = ["committed transaction", "aborted transaction", "queue", "schema"];
-    assert_eq!(ended.checks("skipped"), skipped);
+    assert_eq!(ended.checks("skipped"), [&skipped[..], &FURTHER].concat());
+    for name in FURTHER {
+        let reason = "the feature version thalweg.version is 0, and not 5";
+        assert_eq!(ended.check(name)["detail"], reason);
+    }
     assert_eq!(ended.check("queue")["detail"], "the feature version share.version is 0");
     assert_eq!(listed(&server, "topic list"), [""; 0]);
 
