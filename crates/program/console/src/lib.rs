@@ -3,7 +3,7 @@
 //! ```text
 //!  browser ─► server ─► admission: who is it? ─► pages ─► gateway's gRPC services, as that user
 //!                │                                 ▲
-//!                └─► live: server-sent events      └── survey: rates, findings and the last hour, gathered in the background
+//!                └─► live: server-sent events      └── survey: rates, findings, what is going on and the last hour, gathered in the background
 //! ```
 //!
 //! A page has no permissions of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a

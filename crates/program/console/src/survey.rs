@@ -2,11 +2,14 @@
 //!
 //! It uses the node's own permissions. All open pages share one survey, and it slows down while nobody is looking.
 
+mod counters;
 mod disks;
 mod history;
 mod orders;
 mod rates;
 mod readers;
+mod replicas;
+mod story;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,6 +31,8 @@ use orders::Orders;
 use rates::Rates;
 pub(crate) use rates::Traffic;
 pub(crate) use readers::Readers;
+pub(crate) use replicas::{OfBroker, Replicas, Standing, is_unwritable};
+pub(crate) use story::{Event, Filling, Repair, Story};
 
 /// Between rounds, while a page is open.
 const WATCHED_PAUSE: Duration = Duration::from_secs(3);
@@ -72,6 +77,8 @@ pub(crate) struct Snapshot {
     /// The worst first.
     pub(crate) findings: Vec<Finding>,
     pub(crate) traffic: Traffic,
+    pub(crate) replicas: Replicas,
+    pub(crate) story: Story,
     pub(crate) orders: Orders,
     /// Of the brokers that responded.
     pub(crate) disks: HashMap<i32, Disk>,
@@ -136,9 +143,7 @@ impl Snapshot {
     fn values(&self) -> impl Iterator<Item = (Subject<'_>, Values)> {
         let Self { traffic, readers, .. } = self;
         let real = |count: Option<u64>| count.map(|count| count as f64);
-        let written = |rates: Option<Rates>, third, fourth| {
-            [rates.map(|it| it.records), rates.map(|it| it.bytes), third, fourth]
-        };
+        let written = |rates: Rates, third, fourth| [rates.records, rates.bytes, third, fourth];
         let lag = readers.as_ref().and_then(|it| it.lag_records).map(|lag| lag as f64);
         let cluster = (Subject::Cluster, written(traffic.total, real(traffic.stored_bytes), lag));
         let brokers = self.facts.storage.brokers.iter().filter_map(move |broker| {
@@ -160,7 +165,7 @@ impl Snapshot {
                 .chain(jobs.map(|it| (Subject::Queue(name), it)))
         });
         let topics = traffic.topics.values().map(move |topic| {
-            let read = topic.read_rates.map(|it| it.bytes);
+            let read = topic.read_rates.bytes;
             (Subject::Topic(&topic.id), written(topic.rates, read, real(topic.size_bytes)))
         });
         [cluster].into_iter().chain(brokers).chain(groups).chain(topics)
@@ -176,8 +181,9 @@ async fn take(
         thalweg_doctor::gather(&mut gateway.admin(), &mut gateway.mirror(), MOVE_WATCH).await?;
     let mut findings = thalweg_doctor::judge(&facts);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
-    let topics = std::mem::take(&mut facts.topics);
-    let partitions = topics.iter().flat_map(|topic| {
+    let replicas = Replicas::of(&parts.feed.image());
+    let story = Story::tell(&replicas, facts.known_balance(), previous.map(|it| &it.story));
+    let partitions = facts.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.partition))
     });
     let at = Instant::now();
@@ -188,13 +194,13 @@ async fn take(
     let [starts, ends] =
         [starts, ends].map(|listed| listed.unwrap_or_default().into_iter().map(|it| it.offset));
     let earlier = previous.map(|previous| &previous.traffic);
-    let mut traffic = Traffic::new(&topics, ends, &facts.storage, at, earlier);
-    traffic.count_records(&topics, starts);
+    let mut traffic = Traffic::new(&facts, ends, at, earlier);
+    traffic.count_records(&std::mem::take(&mut facts.topics), starts);
     let brokers = facts.storage.brokers.iter_mut();
     let disks = brokers.filter_map(|broker| Some((broker.node_id, Disk::take(broker)?))).collect();
     let readers = Readers::gather(gateway, previous.and_then(|it| it.readers.as_ref())).await.ok();
     let (time_ms, orders) = (parts.clock.now().0, Orders::default());
-    Ok(Snapshot { time_ms, facts, findings, traffic, orders, disks, readers })
+    Ok(Snapshot { time_ms, facts, findings, traffic, replicas, story, orders, disks, readers })
 }
 
 /// The least time between two rounds.

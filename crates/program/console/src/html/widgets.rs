@@ -27,6 +27,8 @@ pub(crate) enum Column {
 pub(crate) enum Tone {
     Good,
     Neutral,
+    /// A planned change is under way.
+    Busy,
     Warning,
     Bad,
 }
@@ -43,6 +45,7 @@ impl Tone {
         match self {
             Self::Good => "good",
             Self::Neutral => "neutral",
+            Self::Busy => "busy",
             Self::Warning => "warning",
             Self::Bad => "bad",
         }

@@ -15,7 +15,7 @@ use crate::html::widgets::{self, PAGE_ROWS, Tone, badge, cell};
 use crate::html::{Page, findings, text};
 use crate::problem::Problem;
 use crate::route::Route;
-use crate::survey::{Snapshot, Subject};
+use crate::survey::{OfBroker, Snapshot, Standing, Subject};
 use crate::visit::Visit;
 
 const LINES: [(&str, Unit); 4] = [
@@ -41,10 +41,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let node = node.ok_or_else(|| Problem::not_found(format!("there is no broker {id}")))?;
     let storage = snapshot.facts.storage.brokers.iter().find(|it| it.node_id == id);
     let figures = [
-        ("State", state(node, storage)),
+        ("State", state(node, storage, change(snapshot, id))),
         ("Address", address(node)),
         ("Leaders", cell(text::number(node.leader_count.into()))),
-        ("Replicas", replicas(node)),
+        ("Replicas", replicas(snapshot.replicas.of_broker(id))),
         ("Disk", disk(storage)),
     ];
     let rack = Some(&node.rack).filter(|rack| !rack.is_empty()).map(|it| ("Rack", text::name(it)));
@@ -103,19 +103,19 @@ pub(super) fn table(snapshot: &Snapshot) -> Markup {
     let facts = &snapshot.facts;
     let row = |node: &proto::Node| {
         let storage = facts.storage.brokers.iter().find(|broker| broker.node_id == node.node_id);
-        let rates = snapshot.traffic.of_broker(node.node_id).filter(|_| !node.fenced);
+        let rates = snapshot.traffic.of_broker(node.node_id);
         let shares = shares(snapshot, node.node_id);
         [
             html! { (widgets::broker_link(node.node_id)) @if !node.rack.is_empty() { " in " (text::name(&node.rack)) } },
-            state(node, storage),
+            state(node, storage, change(snapshot, node.node_id)),
             address(node),
             disk(storage),
-            text::known(rates.map(|rates| text::record_rate(rates.records))),
-            text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
+            text::known(rates.records.map(text::record_rate)),
+            text::known(rates.bytes.map(text::byte_rate)),
             text::known(shares.bytes.map(amounts::percent)),
             text::known(shares.traffic.map(amounts::percent)),
             cell(text::number(node.leader_count.into())),
-            replicas(node),
+            replicas(snapshot.replicas.of_broker(node.node_id)),
         ]
     };
     let columns = [
@@ -137,11 +137,29 @@ pub(super) fn table(snapshot: &Snapshot) -> Markup {
     )
 }
 
+/// The controller counts a partition's traffic on all its replicas, but a broker that is down has none.
 fn shares(snapshot: &Snapshot, id: i32) -> Shares {
-    snapshot.facts.known_balance().map(|it| Shares::of(id, &it.brokers)).unwrap_or_default()
+    let Some(balance) = snapshot.facts.known_balance() else { return Shares::default() };
+    let mut live = balance.brokers.clone();
+    live.retain(|it| snapshot.replicas.of_broker(it.node_id).standing != Standing::Down);
+    Shares { traffic: Shares::of(id, &live).traffic, ..Shares::of(id, &balance.brokers) }
 }
 
-fn state(node: &proto::Node, storage: Option<&proto::BrokerStorage>) -> Markup {
+/// A broker's part in a scaling.
+fn change(snapshot: &Snapshot, id: i32) -> Option<&'static str> {
+    let Snapshot { story, replicas, .. } = snapshot;
+    match replicas.of_broker(id) {
+        OfBroker { standing: Standing::Decommissioning, count: 1.., .. } => Some("leaving"),
+        _ if story.is_stopping(id) => Some("stopping"),
+        _ => story.has_joined(id).then_some("new"),
+    }
+}
+
+fn state(
+    node: &proto::Node,
+    storage: Option<&proto::BrokerStorage>,
+    change: Option<&str>,
+) -> Markup {
     match storage {
         // A broker that has stopped in order has both flags.
         _ if node.fenced => badge(Tone::Bad, "down"),
@@ -149,8 +167,11 @@ fn state(node: &proto::Node, storage: Option<&proto::BrokerStorage>) -> Markup {
         _ if !node.degraded.is_empty() => badge(Tone::Bad, &node.degraded),
         Some(storage) if storage.error.is_some() => badge(Tone::Bad, "not responding"),
         Some(storage) if storage.failed => badge(Tone::Bad, "disk failed"),
-        _ if node.cordoned => badge(Tone::Neutral, "cordoned"),
-        _ => badge(Tone::Good, "up"),
+        _ => match change {
+            Some(change) => badge(Tone::Busy, change),
+            None if node.cordoned => badge(Tone::Neutral, "cordoned"),
+            None => badge(Tone::Good, "up"),
+        },
     }
 }
 
@@ -179,10 +200,11 @@ fn is_container_id(host: &str) -> bool {
     host.len() == 12 && host.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-fn replicas(node: &proto::Node) -> Markup {
+fn replicas(held: OfBroker) -> Markup {
     html! {
-        (text::number(node.replica_count.into()))
-        @if node.out_of_sync_count > 0 { " " (badge(Tone::Warning, &format!("{} out of sync", node.out_of_sync_count))) }
+        (text::number(held.count as i64))
+        @if held.copying_count > 0 { " " (badge(Tone::Busy, &format!("{} copying", held.copying_count))) }
+        @if held.out_of_sync_count > 0 { " " (badge(Tone::Warning, &format!("{} out of sync", held.out_of_sync_count))) }
     }
 }
 
@@ -203,8 +225,8 @@ mod tests {
             }
         };
         let (stopped, stopping) = (node("3f2a9c41d07e", true), node("broker-1.lan", false));
-        assert_eq!(state(&stopped, None).0, badge(Tone::Bad, "down").0);
-        assert!(state(&stopping, None).0.contains("shutting down"));
+        assert_eq!(state(&stopped, None, None).0, badge(Tone::Bad, "down").0);
+        assert!(state(&stopping, None, None).0.contains("shutting down"));
         assert!(address(&stopped).0.contains("container"));
         assert!(!address(&stopping).0.contains("container"));
     }

@@ -1,12 +1,14 @@
-//! The first screen: whether all is well, the last hour, brokers, groups that are behind, moves and controllers.
+//! The first screen: what is going on, whether all is well, the last hour, brokers, groups that are behind, moves and controllers.
 
+mod health;
 mod moves;
+mod story;
 
 use std::cmp::Reverse;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use thalweg_doctor::{Finding, Severity};
+use thalweg_doctor::Finding;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
@@ -15,8 +17,8 @@ use tokio::time::timeout;
 use super::{broker, group, groups};
 use crate::html::chart::{Unit, charts};
 use crate::html::widgets::Column::{Number, Text};
-use crate::html::widgets::{self, LAG_MS_BAD, PAGE_ROWS, Tone, badge, cell};
-use crate::html::{Page, findings, text};
+use crate::html::widgets::{self, Tone, badge, cell};
+use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::survey::{Snapshot, Subject};
 use crate::visit::Visit;
@@ -46,7 +48,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                 None => p.quiet role="status" { "Examining the cluster…" },
                 Some(snapshot) => {
                     @let behind = behind(visit, snapshot).await;
-                    @if report.failure.is_none() { (health(&findings_for(visit, snapshot), behind.as_deref())) }
+                    @if report.failure.is_none() { (health::section(snapshot, &findings_for(visit, snapshot), behind.as_deref())) }
                     (summary(snapshot))
                     (charts(&LINES, &history))
                     @if !snapshot.has_all_groups() { p.quiet { "The lag leaves out some groups." } }
@@ -100,49 +102,6 @@ fn behind_table(lags: &[proto::GroupLag]) -> Markup {
     widgets::table("Groups that are behind", columns, lags.iter().take(GROUPS_SHOWN_MAX).map(row))
 }
 
-/// One line, which unfolds to the findings.
-fn health(all: &[&Finding], behind: Option<&[proto::GroupLag]>) -> Markup {
-    let count = |severity| all.iter().filter(|finding| finding.severity == severity).count();
-    let late = behind.into_iter().flatten().filter(|lag| lag.lag_ms >= Some(LAG_MS_BAD)).count();
-    let (notable, fine) = all.split_at(all.len() - count(Severity::Ok));
-    let worst = notable.first().filter(|finding| finding.severity > Severity::Note);
-    let (tone, verdict, reason) = match worst {
-        Some(it) if it.severity == Severity::Error => {
-            (Tone::Bad, "Something is wrong.", text::sentence(&it.what))
-        }
-        _ if late > 0 => {
-            let groups = text::counted(late, "group");
-            (Tone::Warning, "The cluster works.", html! { "Over an hour behind: " (groups) "." })
-        }
-        Some(it) => (Tone::Warning, "The cluster works.", text::sentence(&it.what)),
-        None if behind.is_none() => (
-            Tone::Neutral,
-            "The cluster works.",
-            html! { "How far groups are behind could not be read in time." },
-        ),
-        None => (Tone::Good, "All is well.", html! {}),
-    };
-    let counts =
-        [(Severity::Error, "error"), (Severity::Warning, "warning"), (Severity::Note, "note")];
-    let counts = counts.iter().filter(|(severity, _)| count(*severity) > 0);
-    let list = |all: &[&Finding]| {
-        html! {
-            ul.findings { @for finding in all.iter().take(PAGE_ROWS) { (findings::of_doctor(finding)) } }
-            @if all.len() > PAGE_ROWS { p.quiet { code { "thalweg doctor" } " lists " (all.len() - PAGE_ROWS) " more." } }
-        }
-    };
-    html! {
-        details #findings .verdict.(tone.class()) {
-            summary {
-                strong { (verdict) } " " (reason)
-                @for (severity, noun) in counts { " " span.quiet.amount { "· " (text::counted(count(*severity), noun)) } }
-            }
-            @if !notable.is_empty() { (list(notable)) }
-            details #passed { summary { (text::counted(fine.len(), "check")) " passed" } (list(fine)) }
-        }
-    }
-}
-
 fn summary(snapshot: &Snapshot) -> Markup {
     let cluster = &snapshot.facts.cluster;
     let serving = |role: &str| {
@@ -157,20 +116,20 @@ fn summary(snapshot: &Snapshot) -> Markup {
             }
         })
     };
-    let health = cluster.partitions.unwrap_or_default();
-    let partitions = match (health.without_leader, text::number(health.total.into())) {
-        (0, total) => cell(total),
-        (offline, total) => widgets::alarming(
-            Tone::Bad,
-            format!("{} of {total}", text::number((health.total - offline).into())),
-        ),
+    let total = snapshot.replicas.partition_count as i64;
+    let partitions = match snapshot.replicas.unwritable_count as i64 {
+        0 => cell(text::number(total)),
+        unwritable => {
+            let [writable, total] = [total - unwritable, total].map(text::number);
+            widgets::alarming(Tone::Bad, format!("{writable} of {total}"))
+        }
     };
     let all = [
         ("Brokers", serving("broker")),
         ("Coordinators", serving("coordinator")),
         ("Gateways", serving("gateway")),
         ("Topics", Some(cell(text::number(snapshot.traffic.topic_count as i64)))),
-        ("Partitions online", Some(partitions)),
+        ("Writable partitions", Some(partitions)),
     ];
     widgets::figures(all.into_iter().filter_map(|(name, value)| Some((name, value?))))
 }

@@ -4,8 +4,10 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use maud::{Markup, html};
+use thalweg_metadata_core::Partition;
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_types::PartitionIndex;
 use thalweg_types::access::Operation;
 
 use super::change;
@@ -17,7 +19,7 @@ use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::reading;
 use crate::route::{Action, Route};
-use crate::survey::{Snapshot, Subject};
+use crate::survey::{Snapshot, Subject, is_unwritable};
 use crate::visit::Visit;
 
 const TABS: [(Route, &str); 5] = [
@@ -41,14 +43,14 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let snapshot = report.snapshot.as_deref();
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
     let history = visit.shared.survey.history(Subject::Topic(&topic.topic_id)).await;
-    let reads = traffic.and_then(|traffic| traffic.read_rates);
+    let reads = traffic.and_then(|traffic| traffic.read_rates.records);
     let figures = [
         ("Partitions", cell(text::number(topic.partitions.len() as i64))),
         (
             "Records",
             text::known(traffic.and_then(|traffic| traffic.record_count).map(text::number)),
         ),
-        ("Records read", text::known(reads.map(|rates| text::record_rate(rates.records)))),
+        ("Records read", text::known(reads.map(text::record_rate))),
         (
             "On disk",
             text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)),
@@ -145,6 +147,10 @@ async fn partitions(
     let bounds = reading::bounds(&visit.gateway, &topic.name, indexes).await;
     let bounds = bounds.unwrap_or_else(|problem| vec![Err(problem); slice.items.len()]);
     let failure = bounds.iter().find_map(|bounds| bounds.as_ref().err());
+    let image = visit.shared.parts.feed.image();
+    let state = |index| image.partition(&topic.name, PartitionIndex(index));
+    let is_copying =
+        slice.items.iter().filter_map(|it| state(it.partition)).any(|it| !it.adding.is_empty());
     let row = |(partition, bounds): (
         &proto::PartitionDescription,
         &Result<Range<i64>, Problem>,
@@ -154,18 +160,14 @@ async fn partitions(
         let bounds = bounds.as_ref().ok();
         [
             html! { a href=(Route::Records.of_topic(&topic.name).with("partition", index)) { (index) } },
-            replicas(partition),
+            state(index).map(replicas).unwrap_or_default(),
             text::known(bounds.map(|bounds| bounds.start.to_string())),
             text::known(bounds.map(|bounds| bounds.end.to_string())),
             html! {
                 (text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)))
                 @if let Some(archive) = partition.archive { div.quiet.minor { (amounts::bytes(archive.size_bytes)) " in the bucket" } }
             },
-            text::known(
-                traffic
-                    .and_then(|traffic| traffic.rates)
-                    .map(|rates| text::record_rate(rates.records)),
-            ),
+            text::known(traffic.and_then(|it| it.record_rate).map(text::record_rate)),
         ]
     };
     let columns = [
@@ -180,6 +182,7 @@ async fn partitions(
         @if let Some(failure) = failure { (widgets::problem(failure)) }
         p.legend aria-hidden="true" {
             "Brokers: " span.replica.leader { "n" } " leader " span.replica.follower { "n" } " in sync " span.replica.behind { "n" } " out of sync"
+            @if is_copying { " " span.replica.copying { "n" } " being copied" }
         }
         (widgets::table("Partitions", columns, slice.items.iter().zip(&bounds).map(row)))
         (slice.links)
@@ -187,16 +190,22 @@ async fn partitions(
 }
 
 /// A box for each broker. Shape tells the states apart as well as colour.
-fn replicas(partition: &proto::PartitionDescription) -> Markup {
+fn replicas(partition: &Partition) -> Markup {
     html! {
-        @for broker in &partition.replicas {
-            @let (class, state) = match partition.in_sync_replicas.contains(broker) {
-                _ if *broker == partition.leader => ("leader", "leader"),
+        @for id in &partition.replicas {
+            @let broker = id.0;
+            @let (class, state) = match partition.isr.contains(id) {
+                _ if partition.leader == Some(*id) => ("leader", "leader"),
                 true => ("follower", "in sync"),
+                false if partition.adding.contains(id) => ("copying", "being copied"),
                 false => ("behind", "out of sync"),
             };
             span.replica.(class) role="img" aria-label={ "broker " (broker) ", " (state) } { (broker) } " "
         }
-        @if partition.leader < 0 { (badge(Tone::Bad, "no leader")) }
+        @if partition.leader.is_none() {
+            (badge(Tone::Bad, "no leader"))
+        } @else if is_unwritable(partition) {
+            (badge(Tone::Bad, "no writes"))
+        }
     }
 }

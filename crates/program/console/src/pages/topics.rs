@@ -141,31 +141,35 @@ pub(super) fn table(
 
 fn row(visit: &Visit, topic: &proto::TopicListing, snapshot: Option<&Snapshot>) -> [Markup; 9] {
     let traffic = snapshot.and_then(|snapshot| snapshot.traffic.topics.get(&topic.name));
-    let rates = traffic.and_then(|traffic| traffic.rates);
+    let replicas = snapshot.and_then(|snapshot| snapshot.replicas.topics.get(&topic.name));
     let readers = topic::readers(visit, snapshot, &topic.name);
     let may_read = visit.may(Operation::Read.on_topic(&topic.name));
     let first_tab = if may_read { Route::Records } else { Route::Topic };
     [
         html! {
             a href=(first_tab.of_topic(&topic.name)) { (text::dotted(&topic.name)) }
-            @if traffic.is_some_and(|it| it.without_leader > 0) { " " (badge(Tone::Bad, "no leader")) }
+            @match replicas {
+                Some(it) if it.is_leaderless => { " " (badge(Tone::Bad, "no leader")) }
+                Some(it) if it.is_unwritable => { " " (badge(Tone::Bad, "no writes")) }
+                _ => {}
+            }
         },
         cell(text::number(topic.partition_count.into())),
-        match (traffic.map_or(0, |it| it.replicas_out_of_sync), topic.replication_factor as usize) {
-            (0, all) => cell(all),
-            (missing, all) => widgets::alarming(
-                Tone::Warning,
-                format!("{} of {all}", all.saturating_sub(missing)),
-            ),
+        match replicas.map(|it| (it.in_sync_count, it.out_of_sync_count)) {
+            None => cell(topic.replication_factor),
+            Some((all, 0)) => cell(all),
+            Some((in_sync, missing)) => {
+                widgets::alarming(Tone::Warning, format!("{in_sync} of {}", in_sync + missing))
+            }
         },
         text::known(traffic.and_then(|traffic| traffic.record_count).map(text::number)),
         html! {
             (text::known(traffic.and_then(|traffic| traffic.size_bytes).map(amounts::bytes)))
             @if let Some(bytes) = traffic.and_then(|it| it.archived_bytes) { div.quiet.minor { (amounts::bytes(bytes)) " in the bucket" } }
         },
-        text::known(rates.map(|rates| text::record_rate(rates.records))),
-        text::known(rates.map(|rates| text::byte_rate(rates.bytes))),
-        text::known(traffic.and_then(|it| it.read_rates).map(|rates| text::byte_rate(rates.bytes))),
+        text::known(traffic.and_then(|it| it.rates.records).map(text::record_rate)),
+        text::known(traffic.and_then(|it| it.rates.bytes).map(text::byte_rate)),
+        text::known(traffic.and_then(|it| it.read_rates.bytes).map(text::byte_rate)),
         html! {
             @for (group, lag) in readers.iter().take(READERS_MAX) {
                 div.minor { (widgets::group_link(group)) span.quiet { ", " span.amount { (text::number(*lag)) " behind" } } }

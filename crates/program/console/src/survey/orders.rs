@@ -15,9 +15,9 @@ const FIGURES: [(&str, Figure); 8] = [
     ("Replicas", |topic| Some(topic.replica_count as f64)),
     ("Records", |topic| Some(topic.record_count? as f64)),
     ("Size", |topic| Some(topic.size_bytes? as f64)),
-    ("Record rate", |topic| Some(topic.rates?.records)),
-    ("Byte rate", |topic| Some(topic.rates?.bytes)),
-    ("Read rate", |topic| Some(topic.read_rates?.bytes)),
+    ("Record rate", |topic| topic.rates.records),
+    ("Byte rate", |topic| topic.rates.bytes),
+    ("Read rate", |topic| topic.read_rates.bytes),
 ];
 
 /// For each column, its order and the reverse of that.

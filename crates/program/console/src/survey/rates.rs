@@ -1,33 +1,35 @@
-//! Sizes and rates of partitions, topics and brokers, from two samples of end offsets, replica sizes and the brokers' counters.
+//! Sizes and rates of partitions, topics and brokers, from two samples of the brokers' counters, end offsets and replica sizes.
 
 use std::collections::HashMap;
+use std::iter::Sum;
 use std::ops::Add;
 
+use thalweg_doctor::Facts;
 use thalweg_proto::admin::v1 as proto;
 use tokio::time::Instant;
 
-/// For each second.
+use super::counters::{Counters, Flow};
+
+/// For each second. The default is unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Rates {
-    pub(crate) records: f64,
-    /// Growth of the leader's log. It is too low while retention or compaction shrinks the log.
-    pub(crate) bytes: f64,
+    pub(crate) records: Option<f64>,
+    pub(crate) bytes: Option<f64>,
 }
 
-/// Unknown values are `None`. A sum is known if any of its parts is.
+/// Unknown values are `None`. A sum is known only if all its parts are.
 #[derive(Debug)]
 pub(crate) struct Traffic {
     at: Instant,
     pub(crate) topics: HashMap<String, TopicTraffic>,
-    /// Of the partitions that each broker leads.
+    /// What each broker has appended as a leader.
     brokers: HashMap<i32, Rates>,
     /// These two leave out the internal topics.
     pub(crate) topic_count: usize,
-    pub(crate) total: Option<Rates>,
-    /// Of all replicas. Unknown if a broker does not respond.
+    pub(crate) total: Rates,
+    /// Of all replicas on live brokers. Unknown if one does not respond.
     pub(crate) stored_bytes: Option<u64>,
-    /// What each broker that responded has counted.
-    counters: HashMap<i32, Vec<proto::TopicTraffic>>,
+    counters: Counters,
 }
 
 #[derive(Debug)]
@@ -40,96 +42,63 @@ pub(crate) struct TopicTraffic {
     pub(crate) size_bytes: Option<u64>,
     /// In the bucket. `None` unless the topic is tiered.
     pub(crate) archived_bytes: Option<u64>,
-    pub(crate) rates: Option<Rates>,
+    pub(crate) rates: Rates,
     /// What all consumers together fetch.
-    pub(crate) read_rates: Option<Rates>,
+    pub(crate) read_rates: Rates,
     /// Offsets between the logs' starts and ends, so also the markers of transactions and what compaction has removed.
     pub(crate) record_count: Option<i64>,
-    pub(crate) without_leader: usize,
-    /// In the partition that has most.
-    pub(crate) replicas_out_of_sync: usize,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PartitionTraffic {
-    leader: i32,
     end: Option<i64>,
     pub(crate) size_bytes: Option<u64>,
-    pub(crate) rates: Option<Rates>,
+    pub(crate) record_rate: Option<f64>,
 }
 
 impl Traffic {
-    /// `ends` has an end offset for each partition of `topics`, in their order.
+    /// `ends` has an end offset for each partition of the facts' topics, in their order, as of `at`.
     pub(super) fn new(
-        topics: &[proto::TopicDescription],
+        facts: &Facts,
         mut ends: impl Iterator<Item = Option<i64>>,
-        storage: &proto::DescribeStorageResponse,
         at: Instant,
         previous: Option<&Self>,
     ) -> Self {
-        let sizes = replica_sizes(storage);
-        let is_complete = storage.brokers.iter().all(|broker| broker.error.is_none());
-        let stored_bytes = is_complete.then(|| sizes.values().sum());
+        let sizes = replica_sizes(&facts.storage);
+        let is_complete = facts.storage.brokers.iter().all(|broker| broker.error.is_none());
         let seconds = previous.map_or(0.0, |previous| (at - previous.at).as_secs_f64());
-        let responding = storage.brokers.iter().filter(|broker| broker.error.is_none());
+        let counters = Counters::new(facts);
+        let nothing = if previous.is_some() { Rates::ZERO } else { Rates::default() };
         let mut traffic = Self {
             at,
             topics: HashMap::new(),
-            brokers: HashMap::new(),
+            brokers: counters.responding().map(|id| (id, nothing)).collect(),
             topic_count: 0,
-            total: previous.map(|_| Rates::default()),
-            stored_bytes,
-            counters: responding.map(|broker| (broker.node_id, broker.topics.clone())).collect(),
+            total: nothing,
+            stored_bytes: is_complete.then(|| sizes.values().sum()),
+            counters,
         };
-        for topic in topics {
+        for topic in &facts.topics {
             let before = previous.and_then(|previous| previous.topics.get(&topic.name));
-            let before = before.filter(|before| before.id == topic.topic_id);
+            let is_recreated = before.is_some_and(|before| before.id != topic.topic_id);
+            let before = before.filter(|_| !is_recreated);
             let partitions = topic.partitions.iter().enumerate().map(|(index, partition)| {
-                let leader = partition.leader;
-                let size_bytes =
-                    sizes.get(&(topic.name.as_str(), partition.partition, leader)).copied();
-                let now = PartitionTraffic {
-                    leader,
-                    end: ends.next().flatten(),
-                    size_bytes,
-                    rates: None,
-                };
-                let before = before.and_then(|before| before.partitions.get(index));
-                PartitionTraffic {
-                    rates: before.and_then(|before| now.since(before, seconds)),
-                    ..now
-                }
+                let replica = (topic.name.as_str(), partition.partition, partition.leader);
+                let end = ends.next().flatten();
+                let end_before = before.and_then(|before| before.partitions.get(index)?.end);
+                let records = end.zip(end_before).map(|(end, before)| (end - before).max(0));
+                let record_rate = records.map(|records| records as f64 / seconds);
+                PartitionTraffic { end, size_bytes: sizes.get(&replica).copied(), record_rate }
             });
-            traffic.add(topic, partitions.collect());
-        }
-        if let Some(previous) = previous {
-            traffic.add_reads(previous, seconds);
+            let earlier = previous.map(|previous| &previous.counters);
+            let mut flows = earlier.map(|it| traffic.counters.since(it, &topic.name));
+            if is_recreated {
+                // The brokers count by name, so they may or may not have begun again.
+                flows.iter_mut().flatten().for_each(|(_, flow)| *flow = None);
+            }
+            traffic.add(topic, partitions.collect(), flows.as_deref());
         }
         traffic
-    }
-
-    fn add_reads(&mut self, previous: &Self, seconds: f64) {
-        self.topics.values_mut().for_each(|topic| topic.read_rates = Some(Rates::default()));
-        for (broker, topics) in &self.counters {
-            let Some(earlier) = previous.counters.get(broker) else { continue };
-            for now in topics {
-                let before = earlier
-                    .binary_search_by(|it| it.topic.cmp(&now.topic))
-                    .ok()
-                    .map(|at| &earlier[at]);
-                // A broker's counters start from zero when it restarts.
-                let since = |count: fn(&proto::TopicTraffic) -> u64| {
-                    count(now).saturating_sub(before.map_or(0, count)) as f64 / seconds
-                };
-                let rates =
-                    Rates { records: since(|it| it.records_out), bytes: since(|it| it.bytes_out) };
-                if let Some(sum) =
-                    self.topics.get_mut(&now.topic).and_then(|it| it.read_rates.as_mut())
-                {
-                    *sum = *sum + rates;
-                }
-            }
-        }
     }
 
     /// `starts` has a start offset for each partition of `topics`, in their order.
@@ -149,57 +118,67 @@ impl Traffic {
         }
     }
 
-    /// Of the partitions that it leads. Unknown in the first round.
-    pub(crate) fn of_broker(&self, id: i32) -> Option<Rates> {
-        self.total.map(|_| self.brokers.get(&id).copied().unwrap_or_default())
+    pub(crate) fn of_broker(&self, id: i32) -> Rates {
+        self.brokers.get(&id).copied().unwrap_or_default()
     }
 
     pub(crate) fn partition(&self, topic: &str, partition: i32) -> Option<&PartitionTraffic> {
         self.topics.get(topic)?.partitions.get(usize::try_from(partition).ok()?)
     }
 
-    fn add(&mut self, topic: &proto::TopicDescription, partitions: Vec<PartitionTraffic>) {
-        for partition in &partitions {
-            if let Some(rates) = partition.rates {
-                let of_broker = self.brokers.entry(partition.leader).or_default();
-                *of_broker = *of_broker + rates;
-            }
+    /// `flows` is `None` in the first round.
+    fn add(
+        &mut self,
+        topic: &proto::TopicDescription,
+        partitions: Vec<PartitionTraffic>,
+        flows: Option<&[(i32, Option<Flow>)]>,
+    ) {
+        let by_offsets: Option<f64> = partitions.iter().map(|it| it.record_rate).sum();
+        // If no end offset has moved, a counter that is missing has counted nothing.
+        let written = |flow: Option<Flow>| match flow {
+            None if by_offsets == Some(0.0) => Rates::ZERO,
+            _ => Rates::written(flow),
+        };
+        for (id, flow) in flows.into_iter().flatten() {
+            self.brokers.entry(*id).and_modify(|sum| *sum = *sum + written(*flow));
         }
-        let rates = partitions.iter().filter_map(|partition| partition.rates).reduce(Add::add);
+        let sum = |part: &dyn Fn(Option<Flow>) -> Rates| -> Rates {
+            flows.map(|all| all.iter().map(|(_, flow)| part(*flow)).sum()).unwrap_or_default()
+        };
+        // The end offsets outlast a leader, but say nothing about bytes.
+        let counted = sum(&written);
+        let rates = Rates { records: counted.records.or(by_offsets), ..counted };
         if !topic.internal {
             self.topic_count += 1;
-            self.total = self.total.map(|total| total + rates.unwrap_or_default());
+            self.total = self.total + rates;
         }
         let described = || topic.partitions.iter();
         let summed = TopicTraffic {
             id: topic.topic_id.clone(),
             is_internal: topic.internal,
-            size_bytes: partitions
-                .iter()
-                .filter_map(|partition| partition.size_bytes)
-                .reduce(Add::add),
+            size_bytes: partitions.iter().map(|partition| partition.size_bytes).sum(),
             archived_bytes: described()
                 .filter_map(|it| Some(it.archive?.size_bytes))
                 .reduce(Add::add),
-            replica_count: described().next().map_or(0, |partition| partition.replication_factor()),
+            replica_count: described().next().map_or(0, |it| it.replication_factor()),
             rates,
+            read_rates: sum(&Rates::read),
             record_count: None,
-            read_rates: None,
             partitions,
-            without_leader: described().filter(|partition| partition.leader < 0).count(),
-            replicas_out_of_sync: described().map(|it| it.missing_count()).max().unwrap_or(0),
         };
         self.topics.insert(topic.name.clone(), summed);
     }
 }
 
-impl PartitionTraffic {
-    fn since(&self, before: &Self, seconds: f64) -> Option<Rates> {
-        let records = (self.end? - before.end?).max(0);
-        // Another leader's replica can have another size.
-        let sizes = self.size_bytes.zip(before.size_bytes).filter(|_| self.leader == before.leader);
-        let bytes = sizes.map_or(0, |(now, before)| now.saturating_sub(before));
-        Some(Rates { records: records as f64 / seconds, bytes: bytes as f64 / seconds })
+impl Rates {
+    const ZERO: Self = Self { records: Some(0.0), bytes: Some(0.0) };
+
+    fn written(flow: Option<Flow>) -> Self {
+        Self { records: flow.map(|it| it[0]), bytes: flow.map(|it| it[1]) }
+    }
+
+    fn read(flow: Option<Flow>) -> Self {
+        Self { records: flow.map(|it| it[2]), bytes: flow.map(|it| it[3]) }
     }
 }
 
@@ -207,7 +186,14 @@ impl Add for Rates {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { records: self.records + other.records, bytes: self.bytes + other.bytes }
+        let add = |one: Option<f64>, other: Option<f64>| Some(one? + other?);
+        Self { records: add(self.records, other.records), bytes: add(self.bytes, other.bytes) }
+    }
+}
+
+impl Sum for Rates {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        parts.fold(Self::ZERO, Add::add)
     }
 }
 
@@ -226,53 +212,4 @@ fn replica_sizes(storage: &proto::DescribeStorageResponse) -> HashMap<(&str, i32
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    /// One partition on broker 1, two seconds after `previous`.
-    fn look(id: &str, end: Option<i64>, size_bytes: u64, previous: Option<&Traffic>) -> Traffic {
-        let partitions = vec![proto::PartitionDescription { leader: 1, ..Default::default() }];
-        let topic = proto::TopicDescription {
-            name: "t".into(),
-            topic_id: id.into(),
-            partitions,
-            ..Default::default()
-        };
-        let partition = Some(proto::TopicPartition { topic: "t".into(), partition: 0 });
-        let replicas = vec![proto::ReplicaSize { partition, size_bytes }];
-        let topics = vec![proto::TopicTraffic {
-            topic: "t".into(),
-            bytes_out: 3 * size_bytes,
-            ..Default::default()
-        }];
-        let brokers =
-            vec![proto::BrokerStorage { node_id: 1, replicas, topics, ..Default::default() }];
-        let storage = proto::DescribeStorageResponse { brokers, ..Default::default() };
-        let at =
-            previous.map_or_else(Instant::now, |previous| previous.at + Duration::from_secs(2));
-        Traffic::new(&[topic], [end].into_iter(), &storage, at, previous)
-    }
-
-    #[test]
-    fn a_rate_needs_two_looks_at_the_same_topic() {
-        let first = look("a", Some(10), 1000, None);
-        assert_eq!(
-            (first.total, first.topics["t"].rates, first.stored_bytes),
-            (None, None, Some(1000))
-        );
-        let second = look("a", Some(30), 5000, Some(&first));
-        let rates = Rates { records: 10.0, bytes: 2000.0 };
-        assert_eq!((second.total, second.brokers[&1]), (Some(rates), rates));
-        assert_eq!(second.topics["t"].read_rates, Some(Rates { records: 0.0, bytes: 6000.0 }));
-        assert_eq!(look("recreated", Some(90), 9000, Some(&second)).topics["t"].rates, None);
-        assert_eq!(look("a", None, 9000, Some(&second)).topics["t"].rates, None);
-    }
-
-    #[test]
-    fn a_log_that_shrinks_has_no_negative_rate() {
-        let first = look("a", Some(10), 1000, None);
-        assert_eq!(look("a", Some(4), 10, Some(&first)).total, Some(Rates::default()));
-    }
-}
+mod tests;

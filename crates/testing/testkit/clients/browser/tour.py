@@ -216,7 +216,8 @@ def abort_a_transaction(person: Visitor) -> None:
 
 def read_the_first_screen(person: Visitor) -> None:
     verdict, findings = person.page.locator("#findings > summary"), person.page.get_by_role("listitem")
-    expect(verdict).to_contain_text(re.compile(r"^Something is wrong\. Broker \d+ is offline"))
+    story = re.compile(r"^\d+ of \d+ partitions take no writes\..* Start broker (\d+) again\.Broker \1 is down\.")
+    expect(person.page.locator("#story")).to_contain_text(story)
     expect(person.figure("Brokers").filter(has=person.page.get_by_role("img", name="bad"))).to_have_text("2 of 3")
     expect(findings).to_have_count(0)
     expect(person.page.get_by_role("table", name="Brokers")).to_be_in_viewport()

@@ -1,17 +1,17 @@
 //! The console in a real browser. The steps are in `clients/browser`; these tests start the servers for them.
 //!
-//! The ignored test `gallery` leaves pictures of the pages in `target/tmp/console`. With `UPDATE_DOCS=1`, it replaces those of the manual.
+//! The ignored test `gallery` leaves pictures of the pages in `target/tmp/console`. With `UPDATE_DOCS=1`, it and the test of a scaling replace those of the manual.
 
 mod cost;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::json;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, Issuer, SecureServer};
-use thalweg_testkit::{Cluster, Server, Shape, browser, finish_within, too_slow};
+use thalweg_testkit::{Cluster, Operator, Server, Shape, browser, finish, finish_within, too_slow};
 
 /// A visit has hundreds of steps, and each wait for a page has its own deadline. Their sum depends on what else the machine runs.
 const VISIT_TIME_MAX: Duration = Duration::from_secs(1200);
@@ -50,15 +50,54 @@ fn gallery_of_a_shop_with_a_dead_broker() {
     let bucket = tempfile::tempdir().expect("a temporary directory");
     let shape = three_brokers().with("bucket.url", &bucket.path().display().to_string());
     let Some(mut cluster) = Cluster::start(test, &shape) else { return };
-    let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
-    let manual = match std::env::var_os("UPDATE_DOCS") {
-        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/console"),
-        None => pictures.join("manual"),
-    };
-    script.arg("--pictures").arg(pictures).arg("--manual").arg(manual);
+    script.arg("--pictures").arg(pictures()).arg("--manual").arg(manual_pictures());
     run(script, &cluster.command(&[]), &cluster_arguments(&cluster));
     // The script has killed it.
     cluster.wait_end(Party::Broker(3));
+}
+
+#[test]
+fn the_first_line_tells_of_a_new_broker_and_of_a_dead_one() {
+    let test = "console::scaling";
+    let Some(script) = browser("scaling.py", test) else { return };
+    let shape = three_brokers().returning_leaders();
+    let Some(mut cluster) = Cluster::prepare(test, &shape) else { return };
+    let (old, new) = (Party::Broker(1), Party::Broker(3));
+    let first: Vec<_> = cluster.parties().into_iter().filter(|it| *it != new).collect();
+    cluster.start_together(&first);
+    cluster.ok(
+        "topic create orders --partitions 6 --replication-factor 2 --config min.insync.replicas=2",
+    );
+    let records = [&[b'x'; 10_000][..], b"\n"].concat().repeat(40);
+    for partition in 0..6 {
+        let mut produce = cluster.command_of(&format!("produce orders --partition {partition}"));
+        finish(&mut produce, &records).expect_success();
+    }
+    // So the moves outlast the test.
+    cluster.ok("config set cluster leader.replication.throttled.rate=1000");
+    cluster.restart(new);
+    let arguments = [
+        format!("--console=http://{}", cluster.http(Party::Gateway(1))),
+        format!("--grpc={}", cluster.grpc(1)),
+        format!("--new-broker={}", cluster.id_of_broker(3)),
+        format!("--old-broker={}", cluster.id_of_broker(1)),
+        format!("--old-broker-pid={}", cluster.process_id(old)),
+        format!("--picture={}", manual_pictures().join("scaling.png").display()),
+    ];
+    run(script, &cluster.command(&[]), &arguments);
+    // The script has killed it.
+    cluster.wait_end(old);
+}
+
+fn pictures() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).join("console")
+}
+
+fn manual_pictures() -> PathBuf {
+    match std::env::var_os("UPDATE_DOCS") {
+        Some(_) => Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/guides/console"),
+        None => pictures().join("manual"),
+    }
 }
 
 fn three_brokers() -> Shape {

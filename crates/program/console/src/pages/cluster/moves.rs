@@ -30,7 +30,7 @@ pub(super) fn section(snapshot: &Snapshot) -> Markup {
     let rows = all.iter().take(PAGE_ROWS).map(|one| row(one, &facts.moves));
     html! {
         @if progress.is_some() || !known.obstacles.is_empty() {
-            section {
+            section #moves {
                 h2 { "Moves" }
                 @if let Some(progress) = &progress { p { (text::sentence(progress)) } }
                 @for obstacle in known.obstacles.iter().take(PAGE_ROWS) {
