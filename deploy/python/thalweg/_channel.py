@@ -11,6 +11,8 @@ CHANNEL_OPTIONS: list[tuple[str, object]] = [
     ("grpc.service_config", SERVICE_CONFIG),
     # Without pings, a stream waits for ever on a connection that has gone silent.
     ("grpc.keepalive_time_ms", 5000),
+    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.ping_timeout_ms", 5000),
     ("grpc.http2.max_pings_without_data", 0),
     # By default, a client may wait for two minutes before it tries a restarted gateway again.
     ("grpc.max_reconnect_backoff_ms", 1000),

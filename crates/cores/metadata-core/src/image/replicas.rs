@@ -14,7 +14,7 @@ impl Partition {
     }
 
     /// The number of replicas that it had before the reassignment, if one is under way.
-    pub(crate) fn original_count(&self) -> usize {
+    pub fn original_count(&self) -> usize {
         self.replicas.len() - self.adding.len()
     }
 

@@ -87,7 +87,6 @@ impl Replicas {
     }
 
     fn count_on_brokers(&mut self, partition: &Partition, is_deleted: bool, live_count: usize) {
-        let kept_count = partition.replicas.len().saturating_sub(partition.adding.len());
         self.moving_count += usize::from(partition.is_reassigning());
         for id in &partition.replicas {
             let broker = self.brokers.entry(id.0).or_default();
@@ -97,7 +96,7 @@ impl Replicas {
             broker.out_of_sync_count += usize::from(is_behind && !is_new);
             let is_missed = !is_new && (is_behind || partition.leader.is_none());
             broker.is_needed |= is_missed && !is_deleted && is_unwritable(partition);
-            broker.is_irreplaceable |= kept_count > live_count;
+            broker.is_irreplaceable |= partition.original_count() > live_count;
         }
     }
 
@@ -107,9 +106,8 @@ impl Replicas {
         self.leaderless_count += usize::from(partition.leader.is_none());
         topic.is_unwritable |= is_unwritable(partition);
         topic.is_leaderless |= partition.leader.is_none();
-        let kept = || partition.replicas.iter().filter(|id| !partition.adding.contains(id));
-        let in_sync_count = kept().filter(|id| partition.isr.contains(id)).count();
-        let out_of_sync_count = kept().count() - in_sync_count;
+        let out_of_sync_count = partition.out_of_sync().count();
+        let in_sync_count = partition.original_count() - out_of_sync_count;
         if out_of_sync_count >= topic.out_of_sync_count {
             (topic.in_sync_count, topic.out_of_sync_count) = (in_sync_count, out_of_sync_count);
         }
