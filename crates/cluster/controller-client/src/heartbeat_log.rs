@@ -8,25 +8,31 @@ use tokio::time::Instant;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Logs the first failure, a reminder at intervals, and the recovery.
+/// A heartbeat may fail while a stopping controller hands over to another. The next ones succeed within this time.
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Logs failures that last, a reminder at intervals, and the recovery.
 #[derive(Debug)]
 pub struct HeartbeatLog {
     role: NodeRole,
     /// Since the last success.
     failures: u64,
+    failing_since: Option<Instant>,
     warned_at: Option<Instant>,
 }
 
 impl HeartbeatLog {
     pub fn new(role: NodeRole) -> Self {
-        Self { role, failures: 0, warned_at: None }
+        Self { role, failures: 0, failing_since: None, warned_at: None }
     }
 
     pub fn failed(&mut self, error: &dyn Display) {
         self.failures += 1;
-        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+        let Self { role, failures, .. } = *self;
+        if self.failing_since.get_or_insert_with(Instant::now).elapsed() < HAND_OVER_TIME_MAX {
+            tracing::debug!(%role, failures, %error, "heartbeat to the controller is repeated");
+        } else if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned_at = Some(Instant::now());
-            let Self { role, failures, .. } = *self;
             tracing::warn!(%role, failures, %error, "heartbeat to the controller failed");
         }
     }
@@ -36,8 +42,9 @@ impl HeartbeatLog {
     }
 
     pub fn succeeded(&mut self) {
+        let failures = std::mem::take(&mut self.failures);
+        self.failing_since = None;
         if self.warned_at.take().is_some() {
-            let failures = std::mem::take(&mut self.failures);
             tracing::info!(role = %self.role, failures, "heartbeats to the controller resumed");
         }
     }

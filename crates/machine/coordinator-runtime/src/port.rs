@@ -35,11 +35,14 @@ pub struct Condition {
     pub opens_chain: bool,
 }
 
+/// How the text of [`PortError::Refused`] begins.
+pub(crate) const REFUSED: &str = "rejected: ";
+
 /// Why the log did not do what it was asked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PortError {
     /// Surely nothing was appended.
-    #[error("rejected: {0}")]
+    #[error("{REFUSED}{0}")]
     Refused(String),
     /// Surely nothing was appended, because a later coordinator is known.
     #[error("the partition was assigned to another coordinator: {0}")]

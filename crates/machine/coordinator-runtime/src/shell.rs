@@ -25,7 +25,7 @@ use tracing::{debug, info, warn};
 
 use crate::core::{Core, Now, Refusal, Token};
 use crate::machine::{Action, Limits, Machine, Report, Ticket};
-use crate::port::{Condition, LogEnds, LogPort, OrderPort, PortError};
+use crate::port::{Condition, LogEnds, LogPort, OrderPort, PortError, REFUSED};
 
 /// How many inputs are processed before their records are sent, so that the records share batches.
 const INPUTS_AT_ONCE: usize = 256;
@@ -35,6 +35,9 @@ const DRIVER_TRIES: u32 = 40;
 const PAUSES_PER_TRY: u32 = 8;
 
 const FAILURES_PER_WARNING: u32 = 10;
+
+/// When a cluster starts, loads fail until enough brokers have come. They are not worth a warning for this long.
+const QUIET_MS: u64 = 30_000;
 
 /// A deadline that is this late shows that the process was paused, or starved for as long.
 const LATE_MS: u64 = 2_000;
@@ -139,6 +142,8 @@ struct Driver<C: Core> {
     wakes_for: Moment,
     /// Loads that failed since the last one that did not.
     failures: u32,
+    /// When the first of them failed.
+    failing_since: Moment,
 }
 
 /// Work that only the task can start.
@@ -185,6 +190,7 @@ where
             jobs: Vec::new(),
             wakes_for: now.moment,
             failures: 0,
+            failing_since: now.moment,
         };
         let shared = Arc::new(Shared {
             inputs: Mutex::new(Inputs { waiting: VecDeque::new(), is_closed: false }),
@@ -563,9 +569,13 @@ impl<C: Core> Driver<C> {
             }
             Report::LoadFailed(why) => {
                 add(&counts.loads_failed, 1);
+                let now = self.options.clock.moment();
+                if self.failures == 0 {
+                    self.failing_since = now;
+                }
                 self.failures += 1;
-                // A few failures are normal for a new topic or leader. After that, warn at intervals.
-                if self.failures.is_multiple_of(FAILURES_PER_WARNING) {
+                let has_lasted = now.ms_since(self.failing_since) >= QUIET_MS;
+                if has_lasted && self.failures.is_multiple_of(FAILURES_PER_WARNING) {
                     let failures = self.failures;
                     warn!(
                         partition = %name, %epoch, failures, why,
@@ -581,10 +591,13 @@ impl<C: Core> Driver<C> {
             Report::Dropped(why) => {
                 set(Standing::Loading);
                 add(&counts.dropped, 1);
-                warn!(
-                    partition = %name, %epoch, why,
-                    "coordinator discarded uncommitted state and is reloading the partition"
-                );
+                let what = "coordinator discarded uncommitted state and is reloading the partition";
+                // Every planned change of the leader refuses an append. If a refusal lasts, the load fails and warns.
+                if why.starts_with(REFUSED) {
+                    info!(partition = %name, %epoch, why, "{what}");
+                } else {
+                    warn!(partition = %name, %epoch, why, "{what}");
+                }
             }
             Report::Deposed(why) => {
                 set(Standing::Stopped);

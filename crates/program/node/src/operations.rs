@@ -131,14 +131,21 @@ fn may_watch_edge(caller: &Caller) -> Result<(), String> {
 
 /// Logs a line when the process is not ready for a while, one when other conditions fail, and one when it is ready again.
 async fn tell_of_trouble(readiness: Readiness) {
-    let mut trouble = Trouble::default();
+    let (mut trouble, began, mut was_ready) = (Trouble::default(), Instant::now(), false);
     loop {
         sleep(LOOK_PAUSE).await;
         let failing = readiness.report().into_iter().filter_map(|(name, outcome)| {
             let reason = outcome.err()?;
             Some((name, reason))
         });
-        match trouble.look(Instant::now(), failing.collect()) {
+        let failing: Vec<_> = failing.collect();
+        was_ready |= failing.is_empty();
+        // A start takes its time. If it takes too long, the first reminder is a warning.
+        let is_starting = !was_ready && began.elapsed() < REMINDER_PAUSE;
+        match trouble.look(Instant::now(), failing) {
+            Some(Told::Trouble(reasons)) if is_starting => {
+                tracing::info!(%reasons, "process is not ready yet");
+            }
             Some(Told::Trouble(reasons)) => tracing::warn!(%reasons, "process is not ready"),
             Some(Told::Over) => tracing::info!("process is ready again"),
             None => {}

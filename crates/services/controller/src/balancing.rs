@@ -225,7 +225,7 @@ fn log_step(done: &Balanced) {
                 let replicas: Vec<_> = target.iter().map(|id| id.0).collect();
                 tracing::info!(%topic, %partition, ?replicas, reason, "reassignment started");
             }
-            None => tracing::warn!(
+            None => tracing::info!(
                 %topic, %partition, reason,
                 "reassignment cancelled: a repair goes first, or its target broker is full, degraded, down or leaving"
             ),

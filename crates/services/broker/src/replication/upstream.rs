@@ -68,7 +68,10 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
         let error = following.exchange(&upstream).await;
         let lived = began.elapsed();
         let leader = upstream.leader;
-        if wait == RETRY_WAIT_FIRST {
+        let ends = [leader, following.hub.me().node];
+        if following.feed.with_image(|image| ends.iter().any(|id| has_shut_down(image, *id))) {
+            tracing::debug!(%leader, %error, "replication stream ended with a broker's shutdown");
+        } else if wait == RETRY_WAIT_FIRST {
             tracing::warn!(
                 %leader, code = %error.code, error = %error.message,
                 "replication stream to the leader failed; reconnecting"
@@ -90,6 +93,11 @@ async fn follow_leader(following: Arc<Following>, upstream: Arc<Upstream>) {
             until_followed(&upstream).await;
         }
     }
+}
+
+/// The controller lets a broker stop only when the live brokers have seen this.
+fn has_shut_down(image: &Image, id: NodeId) -> bool {
+    image.node(id).is_none_or(|node| node.shutting_down_at.is_some())
 }
 
 /// Waits until a partition follows this leader again, which may have left the cluster for good. Drops the others from its list.
