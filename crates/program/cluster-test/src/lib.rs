@@ -12,7 +12,7 @@
 //! | `step` | the time limit and the retries of one call, and the service that a failure names |
 //! | `gateway` | the gRPC connection |
 //! | `names` | the names that belong to a run |
-//! | `survey` | finds the nodes and the feature versions |
+//! | `survey` | finds the nodes and the feature versions, and that every partition takes writes |
 //! | `kafka` | chooses the Kafka address, and tries all that are advertised |
 //! | `permissions` | names those that the user lacks |
 //! | `topics` | creates the run's topics |

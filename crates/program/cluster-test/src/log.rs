@@ -63,6 +63,13 @@ impl<'a> Log<'a> {
         found
     }
 
+    /// For a check that repeats an earlier one, and so needs no line if it passes.
+    pub(crate) fn add_if_failed(&self, timed: Timed<()>) {
+        if timed.result.is_err() {
+            self.add(timed);
+        }
+    }
+
     /// Notes that the run ends before all its checks have run.
     pub(crate) fn stop(&self) {
         let (status, detail) = if self.is_interrupted.get() {

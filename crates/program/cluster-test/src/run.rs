@@ -14,7 +14,7 @@ use crate::log::{Log, timed};
 use crate::names::Names;
 use crate::report::{Event, Report};
 use crate::step::{BROKER, CONTROLLER, GATEWAY, Steps};
-use crate::survey::Survey;
+use crate::survey::{Survey, await_writable};
 use crate::{checks, heartbeat, kafka, leftovers, permissions, topics};
 
 /// The cluster to test, and how.
@@ -80,6 +80,11 @@ async fn prepare_and_run(test: &Test<'_>, log: &Log<'_>) -> Option<()> {
         log.stop();
     }
     log.add(cleanup::check(&run).await);
+    if !log.has_failed() && !run.steps.is_interrupted() {
+        // A broker may have gone since the survey, with the only replica of a partition that the run does not use.
+        let writable = async { await_writable(run.gateway, &run.steps).await.map(drop) };
+        log.add_if_failed(timed("partitions", [GATEWAY, BROKER], writable).await);
+    }
     Some(())
 }
 

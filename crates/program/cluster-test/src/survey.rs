@@ -23,12 +23,38 @@ const REPLICATION_FACTOR_MAX: usize = 3;
 pub(crate) struct Survey {
     pub(crate) id: String,
     pub(crate) nodes: Vec<Node>,
-    pub(crate) leaderless_count: u32,
     pub(crate) feature_levels: BTreeMap<String, i32>,
 }
 
 pub(crate) async fn describe(gateway: &Gateway) -> Result<DescribeClusterResponse, Fault> {
     Ok(gateway.admin().describe_cluster(DescribeClusterRequest {}).await?.into_inner())
+}
+
+/// Waits until every partition of the cluster takes writes. The run's own topics say nothing about that, because they avoid brokers that
+/// are down.
+pub(crate) async fn await_writable(
+    gateway: &Gateway,
+    steps: &Steps,
+) -> Result<DescribeClusterResponse, Problem> {
+    let look = async || {
+        let cluster = describe(gateway).await?;
+        let partitions = cluster.partitions.unwrap_or_default();
+        let count = partitions.without_leader.max(partitions.below_minimum);
+        if count == 0 {
+            return Ok(cluster);
+        }
+        let mut reasons = vec![format!("{} cannot be written", counted(count, "partition"))];
+        reasons.extend(missing_brokers(&cluster.nodes));
+        Err(Fault::not_yet(format!("{}; see `thalweg doctor`", reasons.join("; "))))
+    };
+    steps.retried(BROKER, "find all partitions writable", look).await
+}
+
+fn missing_brokers(nodes: &[Node]) -> impl Iterator<Item = String> {
+    let down = nodes.iter().filter(|node| node.fenced && node.replica_count > 0);
+    down.map(|Node { node_id, replica_count, .. }| {
+        format!("broker {node_id} is down, and holds {}", counted(replica_count, "replica"))
+    })
 }
 
 pub(crate) fn live<'a>(nodes: &'a [Node], role: &'a str) -> impl Iterator<Item = &'a Node> {
@@ -66,11 +92,11 @@ impl Survey {
                 Err(Fault::not_yet("every broker is down, cordoned or shutting down"))
             }
         };
-        let cluster = steps.retried(BROKER, "find a live broker", with_brokers).await?;
+        steps.retried(BROKER, "find a live broker", with_brokers).await?;
+        let cluster = await_writable(gateway, steps).await?;
         Ok(Self {
             id: cluster.cluster_id,
             nodes: cluster.nodes,
-            leaderless_count: cluster.partitions.unwrap_or_default().without_leader,
             feature_levels: features.into_iter().map(|it| (it.name, it.level)).collect(),
         })
     }
@@ -102,15 +128,7 @@ impl Survey {
 
     /// These do not fail the run, because it shall show that a cluster works without one of its brokers.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let down = self.nodes.iter().filter(|node| node.fenced && node.replica_count > 0);
-        let down = down.map(|Node { node_id, replica_count, .. }| {
-            format!("broker {node_id} is down, and holds {}", counted(replica_count, "replica"))
-        });
-        let leaderless = (self.leaderless_count > 0).then(|| {
-            let partitions = counted(self.leaderless_count, "partition");
-            format!("the cluster has {partitions} without a leader; see `thalweg doctor`")
-        });
-        down.chain(leaderless).collect()
+        missing_brokers(&self.nodes).collect()
     }
 }
 
