@@ -59,6 +59,9 @@ x-edge: &edge
   THALWEG__EDGE__HTTP__ADDRESS: 0.0.0.0:8080
   # Its own metrics and health.
   THALWEG__OPERATIONS__ADDRESS: 0.0.0.0:8090
+  # An edge is healthy only while every partition takes writes, so `up --wait` waits for that. It serves either way, and no node depends on it.
+  # This is no setting but a variable of `thalweg health`, which older images ignore.
+  THALWEG_HEALTH_CLUSTER: "true"
 
 x-voters: &voters
   <<: *private

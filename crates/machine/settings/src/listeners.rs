@@ -118,6 +118,21 @@ impl Settings {
         std::iter::once(main).chain(others).collect()
     }
 
+    /// Lets the system choose the port of each listener of a broker, so that it can run beside another with the same settings.
+    pub fn free_broker_ports(&mut self) {
+        let (kafka, internal) = (&mut self.broker.kafka, &mut self.broker.internal);
+        let others = kafka.listeners.0.iter_mut();
+        let listeners = others.map(|it| (&mut it.address, &mut it.advertised_port)).chain([
+            (&mut kafka.address, &mut kafka.advertised_port),
+            (&mut internal.address, &mut internal.advertised_port),
+        ]);
+        for (address, advertised_port) in listeners {
+            address.set_port(0);
+            *advertised_port = 0;
+        }
+        self.operations.address.set_port(0);
+    }
+
     /// The name of each listener of `service` that clients connect to, and its protocol.
     pub fn client_protocols(&self, service: Service) -> Vec<(String, Protocol)> {
         let has_grpc = matches!(service, Service::Standalone | Service::Gateway);

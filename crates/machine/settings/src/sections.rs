@@ -113,6 +113,8 @@ pub struct Broker {
     pub data_dir: PathBuf,
     pub accept_empty_dir: bool,
     pub turn_wait_ms: u64,
+    /// 0 = never.
+    pub stand_in_after_ms: u64,
     /// Empty = none.
     pub rack: String,
     pub heartbeat_interval_ms: u64,

@@ -52,7 +52,7 @@ pub(crate) const FROM_JOURNAL_DIR: &str = "from-journal";
 pub(crate) const APART_FOLDER_SUFFIX: &str = "-apart";
 pub(crate) const NEW_FOLDER_SUFFIX: &str = "-new";
 pub(crate) const DELETED_FOLDER_SUFFIX: &str = "-delete";
-pub(crate) const STRAY_FOLDER_SUFFIX: &str = "-stray";
+pub const STRAY_FOLDER_SUFFIX: &str = "-stray";
 /// Appended to the names of files on their way out.
 pub(crate) const DELETED_FILE_SUFFIX: &str = "deleted";
 

@@ -72,6 +72,6 @@ pub use dir::{
 pub use error::{
     AppendError, DirFailed, OpenError, ReadError, RewriteError, StorageError, WriteError,
 };
-pub use layout::{NOTES_DIR, StorageMeta};
+pub use layout::{NOTES_DIR, STRAY_FOLDER_SUFFIX, StorageMeta};
 pub use log::{Appended, Log, Repair, Retained, TimedOffset};
 pub use scrub::{ScrubConfig, ScrubStatus};

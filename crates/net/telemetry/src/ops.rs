@@ -6,6 +6,7 @@
 //! | `/healthz` | 200 while the process runs at all |
 //! | `/readyz` | 200 when every condition of readiness holds, else 503; one line per condition with its reason |
 //! | `/readyz?local` | the same without the conditions on other nodes, once the process has been ready |
+//! | `/readyz?cluster` | the same as `/readyz`, with the conditions on the whole cluster |
 //! | any other | the routes that [`serve`] was given, then what [`OpsHandle::mount`] was given, or 404 |
 //!
 //! With [`Security`], the metrics and the reasons are only for clients that it admits.
@@ -39,6 +40,10 @@ pub use security::{Client, MayWatch, Security};
 
 /// How an edge's question to a gateway begins. An edge has no certificates, so even a listener with TLS answers this in plain HTTP.
 pub const PROBE: &str = "GET /readyz?local ";
+
+/// Every answer of `/readyz` has this header while a condition on the whole cluster fails. So one [`PROBE`] tells an edge both whether to
+/// use a gateway, and whether the cluster serves. The value is the reason, or the condition's name for a client that may see no reasons.
+pub const CLUSTER_HEADER: &str = "thalweg-cluster-waiting";
 
 /// How long open requests may take after a shutdown was asked for; none of ours takes longer than a moment.
 const DRAIN: Duration = Duration::from_secs(1);
@@ -198,8 +203,15 @@ async fn readyz(
         Some(security) => security.tells_reasons(&client, &headers).await,
         None => true,
     };
+    let whole = shared.readiness.report_whole();
+    let waiting = whole.iter().find_map(|(name, outcome)| {
+        let reason = outcome.as_ref().err()?;
+        let told = HeaderValue::from_str(reason).ok().filter(|_| tells_reasons);
+        Some([(CLUSTER_HEADER, told.unwrap_or_else(|| HeaderValue::from_static(name)))])
+    });
     let report = match uri.query() {
         Some("local") => shared.readiness.report_local(),
+        Some("cluster") => [shared.readiness.report(), whole].concat(),
         _ => shared.readiness.report(),
     };
     let ready = report.iter().all(|(_, outcome)| outcome.is_ok());
@@ -211,5 +223,5 @@ async fn readyz(
             Err(reason) => body.extend(["waiting ", name, ": ", &reason, "\n"]),
         }
     }
-    (status, body).into_response()
+    (status, waiting, body).into_response()
 }

@@ -13,9 +13,17 @@ pub type Check = dyn Fn() -> Result<(), String> + Send + Sync;
 #[derive(Clone)]
 struct Condition {
     name: &'static str,
-    /// Other nodes can make it fail.
-    is_about_cluster: bool,
+    scope: Scope,
     check: Arc<Check>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Own,
+    /// Other nodes can make it fail.
+    Cluster,
+    /// It says whether the whole cluster serves, and nothing about this process.
+    Whole,
 }
 
 /// Each condition with its present outcome, in the order they were added.
@@ -39,7 +47,7 @@ impl Readiness {
         name: &'static str,
         check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     ) {
-        self.add(Condition { name, is_about_cluster: false, check: Arc::new(check) });
+        self.add(Condition { name, scope: Scope::Own, check: Arc::new(check) });
     }
 
     /// The same for a condition that depends on other nodes.
@@ -48,18 +56,32 @@ impl Readiness {
         name: &'static str,
         check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     ) {
-        self.add(Condition { name, is_about_cluster: true, check: Arc::new(check) });
+        self.add(Condition { name, scope: Scope::Cluster, check: Arc::new(check) });
+    }
+
+    /// Adds a condition that only [`Self::report_whole`] has. The process is ready without it.
+    pub fn check_whole(
+        &self,
+        name: &'static str,
+        check: impl Fn() -> Result<(), String> + Send + Sync + 'static,
+    ) {
+        self.add(Condition { name, scope: Scope::Whole, check: Arc::new(check) });
     }
 
     pub fn report(&self) -> Report {
-        self.report_of(|_| true)
+        self.noted(self.report_of(|scope| scope != Scope::Whole))
+    }
+
+    /// Only the conditions on the whole cluster.
+    pub fn report_whole(&self) -> Report {
+        self.report_of(|scope| scope == Scope::Whole)
     }
 
     /// Once the process has been ready, this leaves out the conditions on the cluster. When the quorum is lost they fail everywhere at once,
     /// and a load balancer would drop every node.
     pub fn report_local(&self) -> Report {
         let was_ready = self.was_ready.load(Ordering::Relaxed);
-        self.report_of(|condition| !(was_ready && condition.is_about_cluster))
+        self.noted(self.report_of(|it| it == Scope::Own || (it == Scope::Cluster && !was_ready)))
     }
 
     fn add(&self, condition: Condition) {
@@ -70,10 +92,14 @@ impl Readiness {
         }
     }
 
-    fn report_of(&self, is_wanted: impl Fn(&Condition) -> bool) -> Report {
+    fn report_of(&self, is_wanted: impl Fn(Scope) -> bool) -> Report {
         let conditions = self.conditions.lock().clone();
-        let report: Report =
-            conditions.into_iter().filter(is_wanted).map(|it| (it.name, (it.check)())).collect();
+        let wanted = conditions.into_iter().filter(|it| is_wanted(it.scope));
+        wanted.map(|it| (it.name, (it.check)())).collect()
+    }
+
+    /// Remembers if the process is ready.
+    fn noted(&self, report: Report) -> Report {
         if !report.is_empty() && report.iter().all(|(_, outcome)| outcome.is_ok()) {
             self.was_ready.store(true, Ordering::Relaxed);
         }

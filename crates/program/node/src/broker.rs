@@ -27,11 +27,12 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::audit;
-use super::data_dir::{BrokerDir, Slot, report_missing_brokers};
+use super::data_dir::{BrokerDir, Slot, free_retired_dirs, report_missing_brokers};
 use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
+use super::stand_in::{StandIns, cancel_leaving};
 use super::{bucket, kafka, log_dir, nodes, rack_metrics};
 
 /// How long a stopping broker waits for other brokers to take over leadership of its partitions.
@@ -49,7 +50,9 @@ pub(super) struct Broker {
     turn_wait: Duration,
     /// The lock on its data directory, if that is one of several. It is held until the broker is closed.
     slot: Slot,
-    _missing_brokers: JoinSet<()>,
+    stand_ins: StandIns,
+    /// They look after the shared disk, if there is one.
+    _tasks: [JoinSet<()>; 3],
 }
 
 const SERVICE: Service = Service::Broker;
@@ -61,7 +64,9 @@ impl Composition for Broker {
         let machine = Machine::new(settings, SERVICE)?;
         nodes::report_open_listeners(settings, SERVICE, &machine.registry);
         let bucket = bucket::open(settings, SERVICE)?;
-        let logs = BrokerDir::examine(&*machine.fs, &settings.broker.data_dir)?;
+        let data_dir = &settings.broker.data_dir;
+        let has_stand_ins = settings.broker.stand_in_after_ms > 0;
+        let logs = BrokerDir::examine(&*machine.fs, data_dir, has_stand_ins).await?;
         // A node's own key lies in its directory, which is not settled yet.
         let visitor = Dialer::new(nodes::load_node_tls(settings, SERVICE, None)?);
         let kafka = kafka::Listeners::bind(settings, SERVICE, Bound::new)?;
@@ -75,7 +80,7 @@ impl Composition for Broker {
 
         let configs = StaticConfigs::new(loaded.broker_configs())?;
         let controllers = controllers_through(visitor, endpoints(settings))?;
-        let logs = logs.or_more_needed(&settings.broker.data_dir, controllers, &machine).await?;
+        let logs = logs.or_more_needed(data_dir, controllers, &machine).await?;
         let nodes = nodes::start(settings, SERVICE, Some(&logs.path), &machine.registry)?;
         let events = LogEvents::new();
         let dialer = rack_metrics::dialer(nodes.clone(), &settings.broker.rack, &machine.registry);
@@ -119,6 +124,12 @@ impl Composition for Broker {
         let audit = audit::start(&machine, node, &feed, &controller, brokers);
         Operations::started(&machine);
         Ok(Self {
+            stand_ins: StandIns::start(settings, &feed, &controller),
+            _tasks: [
+                cancel_leaving(&logs.slot, broker.node_id(), &controller),
+                report_missing_brokers(data_dir, &feed),
+                free_retired_dirs(data_dir, &feed),
+            ],
             kafka,
             streams,
             internal,
@@ -128,7 +139,6 @@ impl Composition for Broker {
             operations,
             turn_wait: Duration::from_millis(settings.broker.turn_wait_ms),
             slot: logs.slot,
-            _missing_brokers: report_missing_brokers(&settings.broker.data_dir, &feed),
         })
     }
 
@@ -142,21 +152,26 @@ impl Composition for Broker {
     }
 
     async fn wait_for_turn(&self) {
+        // They go first, because none of them would get a turn while this broker has it.
+        self.stand_ins.stop_in_turn().await;
         if !self.turn_wait.is_zero() {
             self.broker.wait_until_spared(self.turn_wait, false).await;
         }
     }
 
     async fn wait_for_moves(&self) {
-        if !self.turn_wait.is_zero() {
-            self.broker.wait_until_spared(self.turn_wait, true).await;
-        }
+        let own = async {
+            if !self.turn_wait.is_zero() {
+                self.broker.wait_until_spared(self.turn_wait, true).await;
+            }
+        };
+        tokio::join!(own, self.stand_ins.stop_after_moves());
     }
 
     async fn shutdown(self: Box<Self>) {
         self.operations.stopping();
         // The listeners stay open meanwhile, so that clients can learn the new leaders.
-        self.broker.hand_over(HAND_OVER_TIME_MAX).await;
+        tokio::join!(self.broker.hand_over(HAND_OVER_TIME_MAX), self.stand_ins.stop());
         tracing::debug!("leadership handover ended");
         // Close the audit log while this broker can still accept its own events.
         self.audit.close().await;

@@ -4,8 +4,10 @@
 //! none. A start on it would create a second cluster, or serve empty partitions in place of the lost ones. So a missing
 //! or foreign half ends the start, with a message for the operator who mounted the wrong disk.
 
+mod left_behind;
 mod missing;
 mod needed;
+mod retired;
 mod slot;
 
 use std::fs::{DirBuilder, File};
@@ -18,7 +20,9 @@ use thalweg_metadata_feed::Feed;
 use thalweg_storage::{LogDir, OpenError, StorageMeta};
 use thalweg_types::{ClusterId, NodeId};
 
+pub(super) use left_behind::{LeftBehind, Reservation, forget_leaving};
 pub(super) use missing::report_missing_brokers;
+pub(super) use retired::free_retired_dirs;
 pub(super) use slot::Slot;
 
 /// Folder of the metadata log in the data directory.
@@ -156,7 +160,15 @@ pub(super) fn private(folder: PathBuf) -> Result<PathBuf, DataDirError> {
 impl BrokerDir {
     /// Creates the directory if it is missing, and reads its identity. If `path` has the
     /// placeholder `{n}`, it takes the first free directory. Blocks on the disk.
-    pub(super) fn examine(fs: &dyn Fs, path: &Path) -> Result<Self, DataDirError> {
+    pub(super) async fn examine(
+        fs: &dyn Fs,
+        path: &Path,
+        has_stand_ins: bool,
+    ) -> Result<Self, DataDirError> {
+        let _turn = slot::wait_for_turn(path).await;
+        if has_stand_ins {
+            left_behind::mark_if_all_stopped(path)?;
+        }
         Self::in_slot(fs, Slot::claim(path)?)
     }
 

@@ -122,6 +122,8 @@ fn keep_asking(
                 .ok_or_else(|| format!("no gateway of edge.{name}.gateways is ready"))
         });
     }
+    let asked = Arc::clone(&probes);
+    machine.readiness.check_whole("cluster", move || asked.check_cluster());
     let mut task = JoinSet::new();
     task.spawn(essential("the task that asks the gateways", async move {
         loop {

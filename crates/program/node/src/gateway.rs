@@ -107,6 +107,7 @@ impl Composition for Gateway {
         let node = format!("gateway-{}", registered.node_id);
         let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers) as _);
         machine.check_session(&session);
+        machine.check_partitions(&feed);
         super::clock::check_gateway(&machine, &feed);
         machine.authorizer(&feed).require_contact(session.contact());
         let parts = KafkaParts {

@@ -5,6 +5,7 @@
 //! | `process`, `signals` | what a process adds to a node: settings, logs, signals, exit code |
 //! | `standalone`, `controller`, `broker`, `coordinator`, `gateway`, `edge` | which parts run in it, in which order they start and stop |
 //! | `data_dir` | who owns a data directory; `data_dir::slot` for brokers that share a volume |
+//! | `stand_in` | further brokers in one container, after a start with too few |
 //! | `tls` | loading and reloading certificates |
 //! | the others | the parts: a machine, listeners, logins |
 
@@ -34,8 +35,10 @@ mod operations;
 pub mod process;
 mod rack_metrics;
 pub mod signals;
+mod stand_in;
 mod standalone;
 mod tls;
+mod unwritable;
 
 pub use data_dir::{DataDirError, LOGS_DIR, METADATA_DIR};
 pub use error::StartError;

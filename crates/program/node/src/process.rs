@@ -15,6 +15,7 @@ use tokio::runtime;
 use super::error::StartError;
 use super::node::Node;
 use super::signals::{HANGUP_EXIT_CODE, StopSignal, StopSignals};
+use super::stand_in::adapt_if_stand_in;
 
 /// Why the process failed to start, to keep running or to shut down in time.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +45,8 @@ pub fn run(service: Service, layers: Layers, print_config: bool) -> ExitCode {
 }
 
 fn load_and_serve(service: Service, layers: Layers, print_config: bool) -> Result<(), Error> {
-    let Some(loaded) = load(service, layers, print_config)? else { return Ok(()) };
+    let Some(mut loaded) = load(service, layers, print_config)? else { return Ok(()) };
+    adapt_if_stand_in(&mut loaded.settings)?;
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(serve(service, &loaded));
     // Any remaining task has already had its time to finish.

@@ -89,4 +89,5 @@ pub use options::BrokerOptions;
 pub use partition::{Condition, CoordinatorCondition, Partition, Pending};
 pub use replication::ReplicationService;
 pub use start::{Parts, StartError};
+pub use strays::is_redundant_dir;
 pub use tasks::remembered_voters;

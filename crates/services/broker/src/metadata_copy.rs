@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use prost::Message as _;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Change;
@@ -30,14 +31,16 @@ impl MetadataCopy {
     /// Reads the stored image, or the default if there is none. Waits for the disk.
     pub(crate) fn read(log_dir: &LogDir) -> Result<Image, StorageError> {
         let mut image = Image::default();
-        for entry in log_dir.read_note(Note::Metadata)? {
-            let facts = Facts::decode(entry).ok();
-            if facts.is_none_or(|facts| apply_facts(&mut image, facts).is_err()) {
-                tracing::warn!("this release cannot read all of the broker's copy of the metadata");
-                break;
-            }
+        if !Self::replay(log_dir.read_note(Note::Metadata)?, &mut image) {
+            tracing::warn!("this release cannot read all of the broker's copy of the metadata");
         }
         Ok(image)
+    }
+
+    /// Applies the entries of the note. Returns whether all of them could be read.
+    pub(crate) fn replay(entries: Vec<Bytes>, image: &mut Image) -> bool {
+        let mut entries = entries.into_iter().map(Facts::decode);
+        entries.all(|facts| facts.is_ok_and(|facts| apply_facts(image, facts).is_ok()))
     }
 
     pub(crate) fn new(log_dir: Arc<LogDir>, events: Arc<LogEvents>) -> Self {

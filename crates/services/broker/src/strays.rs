@@ -8,6 +8,8 @@
 //! A released stray is kept too after a recovery of the metadata or an unclean election, because it may then have records that no replica
 //! has.
 
+mod retired;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
@@ -27,6 +29,7 @@ use thalweg_types::{
 use crate::blocking::blocking;
 use crate::metrics::Metrics;
 use crate::partition::PartitionHub;
+pub use retired::is_redundant_dir;
 
 /// Time between two sweeps while a stray is released, and otherwise.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,9 +73,7 @@ impl Strays {
     /// Reads the note. Call it before any log is moved aside, which could get the name of a released one that is gone. Waits for the disk.
     pub(crate) fn open(hub: Arc<PartitionHub>, log_dir: Arc<LogDir>, metrics: Metrics) -> Self {
         // Whatever cannot be read is not released.
-        let note = log_dir.read_note(Note::Strays).unwrap_or_default().concat();
-        let noted: BTreeMap<_, _> =
-            String::from_utf8_lossy(&note).lines().filter_map(Release::from_line).collect();
+        let noted = Release::all_in(&log_dir.read_note(Note::Strays).unwrap_or_default().concat());
         let folders = log_dir.stray_folders().unwrap_or_default();
         let released = folders.into_iter().filter_map(|it| noted.get(&it).map(|why| (it, *why)));
         let known = Known { released: released.collect(), noted, bytes: BTreeMap::new() };
@@ -206,6 +207,10 @@ impl Release {
             "{folder} {} {} {} {recoveries} {tenure} {} {}\n",
             id.topic_id, id.partition.0, at.0, index.0, unclean_epoch.0
         )
+    }
+
+    fn all_in(note: &[u8]) -> BTreeMap<String, Self> {
+        String::from_utf8_lossy(note).lines().filter_map(Self::from_line).collect()
     }
 
     fn from_line(line: &str) -> Option<(String, Self)> {

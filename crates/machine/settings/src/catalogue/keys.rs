@@ -363,7 +363,19 @@ pub const KEYS: &[Key] = &[
         "Directory of the partition logs. Created if missing. To run several brokers on one disk, \
          put `{n}` in the path: it is replaced by the lowest number, from 1, whose directory is \
          not in use by another process. Directories of brokers that hold replicas come first, and \
-         then those of other registered brokers.",
+         then those of other registered brokers. The directory of a removed broker is \
+         [emptied](../internals/disk.md#a-shared-disk) once the cluster needs nothing in it.",
+    )
+    .in_cluster_only(),
+    Key::integer(
+        "broker.stand_in_after_ms",
+        0,
+        0,
+        HOUR_MS,
+        "With `{n}` in `broker.data_dir`: when all brokers of the disk have stopped and fewer start \
+         again, how long those wait before they run \
+         [stand-ins](../guides/compose.md#start-with-fewer-brokers) for the others. 0 means never. \
+         The image sets 5000.",
     )
     .in_cluster_only(),
     Key::integer(

@@ -54,7 +54,8 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/CheckMoves", &[Gateway]),
     ("controller.v1.Controller/DescribeBalance", &[Gateway]),
     ("controller.v1.Controller/Rebalance", &[Gateway]),
-    ("controller.v1.Controller/Decommission", &[Gateway]),
+    // A broker asks this for the stand-ins that it runs.
+    ("controller.v1.Controller/Decommission", &[Broker, Gateway]),
     ("controller.v1.Controller/ListClients", &[Gateway]),
     ("controller.v1.Controller/Recover", &[Gateway]),
     ("controller.v1.Controller/DescribeMirrors", &[Gateway]),

@@ -21,6 +21,7 @@ pub(crate) fn run(arguments: &Health) -> ExitCode {
     let path = match (arguments.live, arguments.local) {
         (true, _) => "/healthz",
         (false, true) => "/readyz?local",
+        (false, false) if arguments.cluster => "/readyz?cluster",
         (false, false) => "/readyz",
     };
     let patience = Duration::from_secs(u64::from(arguments.timeout));

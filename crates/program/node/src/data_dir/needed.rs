@@ -3,8 +3,8 @@
 //! The directory of a removed broker stays on the disk. If a process took it for its low number, a broker that holds replicas would
 //! stay down. Only the metadata tells the two apart.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use thalweg_storage::{LogDir, StorageMeta};
 use thalweg_types::{LogIndex, NodeId};
 use tokio::time::{sleep, timeout};
 
-use super::{BrokerDir, DataDirError, LOGS_DIR, Slot};
+use super::slot::{is_pattern, wait_for_lock, wait_for_turn};
+use super::{BrokerDir, DataDirError, LOGS_DIR, Slot, left_behind, unusable};
 use crate::machine::Machine;
 
 /// After this time the controllers are asked again, because another one may have become active.
@@ -38,8 +39,25 @@ enum Need {
 }
 
 impl BrokerDir {
-    /// Exchanges this directory for a free one of `pattern` that the cluster needs more. If there are others, it waits for the metadata.
+    /// Settles which directory of `pattern` this process serves: this one, or one that the cluster needs more.
     pub(crate) async fn or_more_needed(
+        self,
+        pattern: &Path,
+        controllers: LeaderChannel,
+        machine: &Machine,
+    ) -> Result<Self, DataDirError> {
+        if !is_pattern(pattern) {
+            return Ok(self);
+        }
+        let chosen = self.choose(pattern, controllers, machine).await?;
+        let path = &chosen.slot.path;
+        left_behind::unmark(path).map_err(|error| unusable(path, error))?;
+        tracing::info!(path = %path.display(), "numbered data directory selected and locked");
+        Ok(chosen)
+    }
+
+    /// If there are other directories, it waits for the metadata.
+    async fn choose(
         self,
         pattern: &Path,
         controllers: LeaderChannel,
@@ -47,7 +65,8 @@ impl BrokerDir {
     ) -> Result<Self, DataDirError> {
         let fs = &*machine.fs;
         let others = Slot::existing(pattern).filter(|path| *path != self.slot.path);
-        let others: Vec<_> = others.filter_map(|path| Some((meta_in(fs, &path)?, path))).collect();
+        let mut others: Vec<_> =
+            others.filter_map(|path| Some((meta_in(fs, &path)?, path))).collect();
         if others.is_empty() {
             return Ok(self);
         }
@@ -58,43 +77,42 @@ impl BrokerDir {
         machine.check_metadata(&feed);
         catch_up(&feed, &ControllerClient::new(controllers)).await;
 
-        let turn = wait_for_turn(pattern).await;
-        let image = feed.image();
-        let needs = needs(&image);
-        let need = |meta: StorageMeta| {
-            let id = image.node_id_of(meta.dir_id);
-            id.and_then(|id| needs.get(&id).copied()).unwrap_or(Need::None)
-        };
-        let own = self.meta.map_or(Need::None, need);
-        let descending = [Need::CanLead, Need::HoldsReplicas, Need::Registered];
-        for wanted in descending.into_iter().filter(|it| *it > own) {
-            for (_, path) in others.iter().filter(|(meta, _)| need(*meta) == wanted) {
+        loop {
+            let turn = wait_for_turn(pattern).await;
+            let image = feed.image();
+            let needs = needs(&image);
+            let rank = |meta: Option<StorageMeta>, path: &Path| {
+                let id = meta.and_then(|meta| image.node_id_of(meta.dir_id));
+                let need = id.and_then(|id| needs.get(&id).copied()).unwrap_or(Need::None);
+                // A directory that was left behind can get a stand-in, so any other with replicas comes first.
+                (need >= Need::HoldsReplicas && !left_behind::is_marked(path), need)
+            };
+            let own = rank(self.meta, &self.slot.path);
+            others.sort_by_cached_key(|(meta, path)| Reverse(rank(Some(*meta), path)));
+            let better = others.iter().filter(|(meta, path)| rank(Some(*meta), path) > own);
+            for (_, path) in better.clone() {
                 if let Some(slot) = Slot::try_claim(path)? {
                     let passed_over = self.slot.path.display();
-                    tracing::info!(%passed_over, "the cluster needs this data directory more");
+                    tracing::info!(%passed_over, "the cluster needs another data directory more");
                     // The next process must find this one free.
                     drop(self);
                     drop(turn);
                     return Self::in_slot(fs, slot);
                 }
             }
+            let mut wanted = better.filter(|_| own.1 < Need::HoldsReplicas);
+            let Some(recalled) = wanted.find_map(|(_, path)| left_behind::recall(path)) else {
+                return Ok(self);
+            };
+            drop(turn);
+            tracing::info!("waiting for a stand-in to give up its data directory");
+            wait_for_lock(&recalled).await;
         }
-        Ok(self)
     }
-}
-
-/// Lets the processes choose one at a time, until the result is dropped. Otherwise one could pass over a directory that another is
-/// about to give up. Where directories cannot be locked, they choose without turns.
-async fn wait_for_turn(pattern: &Path) -> Option<File> {
-    let first = File::open(Slot::existing(pattern).next()?).ok()?;
-    while matches!(first.try_lock(), Err(TryLockError::WouldBlock)) {
-        sleep(ASK_PAUSE).await;
-    }
-    Some(first)
 }
 
 /// A directory that cannot be read is left to the process that takes it for its number, which then says what is wrong.
-fn meta_in(fs: &dyn Fs, directory: &Path) -> Option<StorageMeta> {
+pub(super) fn meta_in(fs: &dyn Fs, directory: &Path) -> Option<StorageMeta> {
     LogDir::meta_at(fs, &directory.join(LOGS_DIR)).ok().flatten()
 }
 

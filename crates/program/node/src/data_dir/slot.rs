@@ -8,6 +8,9 @@
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::time::sleep;
 
 use super::DataDirError;
 
@@ -20,11 +23,14 @@ const LOCK_FILE: &str = "in-use";
 /// More processes than anybody runs on one disk.
 const NUMBER_MAX: u32 = 1000;
 
+/// The pause between two attempts to get a lock.
+const LOCK_PAUSE: Duration = Duration::from_millis(50);
+
 /// A data directory that belongs to this process for as long as the value lives.
 #[derive(Debug)]
 pub(crate) struct Slot {
     pub(crate) path: PathBuf,
-    _lock: Option<File>,
+    lock: Option<File>,
 }
 
 impl Slot {
@@ -32,7 +38,7 @@ impl Slot {
     /// creates one if none is free. Blocks on the disk.
     pub(crate) fn claim(path: &Path) -> Result<Self, DataDirError> {
         let Some(paths) = numbered(path) else {
-            return Ok(Self { path: path.to_owned(), _lock: None });
+            return Ok(Self { path: path.to_owned(), lock: None });
         };
         for path in paths {
             if let Some(slot) = Self::try_claim(&path)? {
@@ -45,15 +51,31 @@ impl Slot {
     /// Takes one numbered directory, unless another process has it.
     pub(super) fn try_claim(path: &Path) -> Result<Option<Self>, DataDirError> {
         let lock = lock(path).map_err(|error| super::unusable(path, error))?;
-        Ok(lock.map(|lock| {
-            tracing::info!(path = %path.display(), "numbered data directory selected and locked");
-            Self { path: path.to_owned(), _lock: Some(lock) }
-        }))
+        Ok(lock.map(|lock| Self { path: path.to_owned(), lock: Some(lock) }))
+    }
+
+    /// Whether this process has chosen the directory among several. A stand-in has not.
+    pub(super) fn is_chosen(&self) -> bool {
+        self.lock.is_some()
     }
 
     /// The directories that `pattern` stands for, free or not. There are none if it has no placeholder.
     pub(super) fn existing(pattern: &Path) -> impl Iterator<Item = PathBuf> {
         numbered(pattern).into_iter().flatten().filter(|path| path.is_dir())
+    }
+}
+
+/// Lets the processes choose one at a time, until the result is dropped. Otherwise one could pass over a directory that another is
+/// about to give up. Where directories cannot be locked, they choose without turns.
+pub(super) async fn wait_for_turn(pattern: &Path) -> Option<File> {
+    let first = File::open(Slot::existing(pattern).next()?).ok()?;
+    wait_for_lock(&first).await;
+    Some(first)
+}
+
+pub(super) async fn wait_for_lock(file: &File) {
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
+        sleep(LOCK_PAUSE).await;
     }
 }
 

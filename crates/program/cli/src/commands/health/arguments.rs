@@ -24,6 +24,10 @@ pub(crate) struct Health {
     /// quorum.
     #[arg(long, conflicts_with = "live")]
     pub(crate) local: bool,
+    /// For a gateway or an edge, also require that every partition takes writes. --live and --local
+    /// take precedence.
+    #[arg(long, env = "THALWEG_HEALTH_CLUSTER")]
+    pub(crate) cluster: bool,
     /// Seconds to wait for the response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub(crate) timeout: u32,

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use thalweg_auth::proxy;
 use thalweg_settings::HostPort;
-use thalweg_telemetry::ops::PROBE;
+use thalweg_telemetry::ops::{CLUSTER_HEADER, PROBE};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -41,11 +41,13 @@ pub(in crate::edge) struct Probes {
     /// Each connection begins with a PROXY header.
     names_client: bool,
     verdicts: Mutex<HashMap<SocketAddr, Verdict>>,
+    /// Why the whole cluster does not serve, as a ready gateway has said in the last round.
+    cluster_trouble: Mutex<Option<String>>,
 }
 
 impl Probes {
     pub(in crate::edge) fn new(hosts: Vec<HostPort>, names_client: bool) -> Self {
-        Self { hosts, names_client, verdicts: Mutex::default() }
+        Self { hosts, names_client, ..Self::default() }
     }
 
     /// Asks every gateway once. A slow one does not delay the others' verdicts.
@@ -56,14 +58,21 @@ impl Probes {
         found.dedup();
         self.verdicts.lock().retain(|address, _| found.contains(address));
         let asking = found.iter().map(async |address| {
-            let verdict = match timeout(ANSWER_TIME_MAX, self.ask(*address)).await {
-                Ok(Ok(verdict)) => verdict,
-                Ok(Err(error)) if error.kind() != io::ErrorKind::TimedOut => Verdict::Unknown,
-                Ok(Err(_)) | Err(_) => Verdict::Silent,
+            let (verdict, trouble) = match timeout(ANSWER_TIME_MAX, self.ask(*address)).await {
+                Ok(Ok(answer)) => (verdict_in(&answer), cluster_trouble_in(&answer)),
+                Ok(Err(it)) if it.kind() != io::ErrorKind::TimedOut => (Verdict::Unknown, None),
+                Ok(Err(_)) | Err(_) => (Verdict::Silent, None),
             };
             self.verdicts.lock().insert(*address, verdict);
+            trouble.filter(|_| verdict == Verdict::Ready)
         });
-        join_all(asking).await;
+        let troubles = join_all(asking).await;
+        *self.cluster_trouble.lock() = troubles.into_iter().flatten().next();
+    }
+
+    /// Whether the whole cluster serves, as far as the gateways know. It has no bearing on which of them get clients.
+    pub(in crate::edge) fn check_cluster(&self) -> Result<(), String> {
+        self.cluster_trouble.lock().clone().map_or(Ok(()), Err)
     }
 
     /// Of the gateway whose HTTP listener is at `address`.
@@ -71,7 +80,7 @@ impl Probes {
         self.verdicts.lock().get(&address).copied().unwrap_or(Verdict::Unknown)
     }
 
-    async fn ask(&self, address: SocketAddr) -> io::Result<Verdict> {
+    async fn ask(&self, address: SocketAddr) -> io::Result<Vec<u8>> {
         let mut stream = dial(address).await?;
         let mut request = Vec::new();
         if self.names_client {
@@ -81,10 +90,20 @@ impl Probes {
         stream.write_all(&request).await?;
         let mut answer = Vec::new();
         stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-        Ok(match answer.strip_prefix(b"HTTP/1.").and_then(|rest| rest.get(2..5)) {
-            Some(b"200") => Verdict::Ready,
-            Some(b"503") => Verdict::NotReady,
-            _ => Verdict::Unknown,
-        })
+        Ok(answer)
     }
+}
+
+fn verdict_in(answer: &[u8]) -> Verdict {
+    match answer.strip_prefix(b"HTTP/1.").and_then(|rest| rest.get(2..5)) {
+        Some(b"200") => Verdict::Ready,
+        Some(b"503") => Verdict::NotReady,
+        _ => Verdict::Unknown,
+    }
+}
+
+fn cluster_trouble_in(answer: &[u8]) -> Option<String> {
+    let answer = String::from_utf8_lossy(answer);
+    let mut head = answer.lines().take_while(|line| !line.is_empty());
+    head.find_map(|line| Some(line.strip_prefix(CLUSTER_HEADER)?.strip_prefix(": ")?.to_owned()))
 }
