@@ -9,7 +9,7 @@ use super::compose::CLI;
 use crate::assert_in_time;
 use crate::containers::Checkout;
 use crate::scaling::{Moves, Spread, Traffic, seed};
-use crate::wait::{wait_repeatable, wait_until};
+use crate::wait::wait_repeatable;
 
 const PROJECT: &str = "thalweg-test-scaling";
 const BYTES_PER_SECOND: u64 = 400_000;
@@ -110,12 +110,12 @@ impl Trial {
         self.assert_records_are_kept();
     }
 
-    /// Compose forgets `--scale`, so a plain `up` starts three of the six.
+    /// Compose forgets `--scale`, so a plain `up` starts three of the six, whose stand-ins hand over the rest.
     fn start_too_few(&self) {
         self.clone.run("docker compose down; docker compose up --detach --wait");
-        wait_until("the log says how many brokers to run", || {
-            self.clone.run("docker compose logs broker").contains("run 6 brokers instead of 3")
-        });
+        self.assert_records_are_kept();
+        self.clone.run("docker compose run --rm test");
+        Spread::wait_at_rest(self.grpc, 3);
         self.scale(6);
         Spread::wait_at_rest(self.grpc, 6);
         self.assert_records_are_kept();

@@ -18,8 +18,10 @@ mod quorum;
 mod scaling;
 mod shared_disk;
 mod slow_controllers;
+mod stand_ins;
 mod start;
 mod supervised;
+mod verdicts;
 mod zones;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
