@@ -145,7 +145,9 @@ fn check_line(line: &str, is_rust: bool) -> Option<String> {
 
 fn check_count(line: &str) -> Option<String> {
     let (before, _) = line.split_once(".replicas.len()")?;
-    let is_other = NOT_PARTITIONS.iter().any(|name| before.ends_with(name));
+    // The two dots of a range are followed by a variable, and not by a field.
+    let is_other =
+        before.ends_with('.') || NOT_PARTITIONS.iter().any(|name| before.ends_with(name));
     (!is_other).then(|| "a move makes `replicas` longer; use replication_factor()".to_owned())
 }
 
