@@ -204,7 +204,11 @@ async fn a_group_starts_at_the_beginning_of_a_partition_that_is_added_during_the
     let site = World::new().source().await;
     let (begun, at) = (site.image(), site.partition_id("orders"));
     let growth = GrowTopic { name: "orders".into(), partition_count: 2, assignments: Vec::new() };
-    let request = CreatePartitions { topics: vec![growth], validate_only: false };
+    let request = CreatePartitions {
+        topics: vec![growth],
+        now: thalweg_types::Timestamp(0),
+        validate_only: false,
+    };
     site.nodes.apply(begun.decide_create_partitions(&request, 7, &policy()).records);
     let mut offsets = vec![GroupOffset { at, offset: Offset(4), metadata: String::new() }];
     crate::take::start_late_partitions(&mut offsets, &begun, &site.image());
