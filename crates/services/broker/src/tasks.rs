@@ -98,7 +98,20 @@ impl ControllerSession {
             log_dir_failed: self.events.log_dir_failed(),
             want_shutdown: self.shutdown.is_wanted.load(Ordering::Acquire),
         };
-        let answer = self.controller.heartbeat(beat).await?;
+        let is_stopping = beat.want_shutdown;
+        let answer = match self.controller.heartbeat(beat).await {
+            // The controller unregisters an emptied broker as soon as it has let it go, perhaps before the broker has heard that.
+            Err(error) if is_stopping && error.code == ErrorCode::BrokerIdNotRegistered => {
+                let (fenced, may_shut_down, shutdown_requested) = (true, true, false);
+                return Ok(BeatAnswer {
+                    index: applied,
+                    fenced,
+                    may_shut_down,
+                    shutdown_requested,
+                });
+            }
+            answer => answer?,
+        };
         self.feed.expect(answer.index);
         if !answer.fenced {
             self.hub.lease.confirm(sent_at);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use thalweg_testkit::network::Party::{self, Broker};
-use thalweg_testkit::{Cluster, Operator as _, Shape, finish, wait_until};
+use thalweg_testkit::{Cluster, Operator as _, Shape, assert_in_time, finish, wait_until};
 
 use super::alone;
 
@@ -96,7 +96,9 @@ fn starting_with_fewer_brokers_scales_down_but_a_killed_broker_stays_dead() {
     scene.assert_nothing_is_lost();
     for party in scene.cluster.parties() {
         let log = scene.cluster.whole_log(party);
-        assert!(!log.contains(" WARN ") && !log.contains(" ERROR "), "{party}:\n{log}");
+        assert!(!log.contains(" ERROR "), "{party}:\n{log}");
+        // A starved node is right to warn of a slow disk or a late heartbeat.
+        assert_in_time!(!log.contains(" WARN "), "{party}:\n{log}");
     }
 
     scene.cluster.kill(Broker(2));
