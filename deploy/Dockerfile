@@ -30,8 +30,8 @@ ENV THALWEG__OPERATIONS__ADDRESS=0.0.0.0:8080 \
     THALWEG__GATEWAY__KAFKA__ADDRESS=0.0.0.0:9092 \
     THALWEG__STANDALONE__DATA_DIR=/var/lib/thalweg \
     THALWEG__CONTROLLER__DATA_DIR=/var/lib/thalweg/controller \
-    THALWEG__BROKER__DATA_DIR=/var/lib/thalweg/broker-{n} \
-    THALWEG__BROKER__STAND_IN_AFTER_MS=5000
+    THALWEG__BROKER__DATA_DIR=/var/lib/thalweg/broker-{n}
+ENV THALWEG__BROKER__STAND_IN_AFTER_MS=5000
 
 USER 65532:65532
 # Kafka, public gRPC, operations (metrics, health), gRPC between services.
