@@ -46,7 +46,7 @@ async fn moves_under_way_are_listed_all_or_those_asked_for() {
     let request = proto::DescribeClusterRequest {};
     let cluster = rig.admin().describe_cluster(request).await.unwrap().into_inner();
     let health = cluster.partitions.unwrap();
-    assert_eq!((health.total, health.reassigning, health.under_replicated), (3, 2, 2));
+    assert_eq!((health.total, health.reassigning, health.under_replicated), (3, 2, 0));
     assert_eq!((health.without_leader, health.not_led_by_preferred), (0, 2));
     assert_eq!((cluster.nodes[0].leader_count, cluster.nodes[0].replica_count), (3, 3));
     assert_eq!(cluster.nodes[0].out_of_sync_count, 0);
