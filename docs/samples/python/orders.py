@@ -51,7 +51,8 @@ def work(start: c.SubscribeStart) -> None:
     def handle(record: c.Record) -> None:
         try:
             os.write(1, record.key + b"=" + record.value + b"\n")  # Your work goes here.
-        except Exception:  # The pool would hide it. The next worker gets the record again.
+        except Exception:  # noqa: BLE001
+            # The pool would hide the failure. The next worker gets the record again.
             traceback.print_exc()
             os._exit(1)
         requests.put(c.SubscribeRequest(done={"records": [{"partition": record.partition, "offset": record.offset}]}))
