@@ -133,6 +133,9 @@ fn roll_under_load(clone: &Checkout) {
          trap - EXIT; docker kill --signal INT {PROJECT}-load; wait $load"
     ));
     let before = clone.containers();
+    clone.run("echo 'services: {broker: {environment: {THALWEG__BROKER__RAK: a}}}' >compose.override.yaml");
+    let said = clone.try_in(clone.path(), &roll).expect_failure();
+    assert!(said.contains("unknown key `broker.rak`") && clone.containers() == before, "{said}");
     clone.run(&format!(
         "echo 'services: {{gateway: {{environment: {{THALWEG__GATEWAY__REQUEST_ID_WINDOW_MS: \"60000\"}}}}}}' >compose.override.yaml
          {roll}"
