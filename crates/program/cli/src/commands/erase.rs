@@ -156,7 +156,7 @@ impl Erasure {
             let request = proto::DeleteTopicsRequest { names: Vec::new(), topic_ids, now: true };
             server.answer(server.admin().delete_topics(request).await)?;
         }
-        let uncompacted = compact_all(server, self.end).await?;
+        let uncompacted = compact_all(server, &self.arguments.topics, self.end).await?;
         let mut pause = PAUSE_MIN;
         loop {
             let left = erase_deleted(server, true).await?.remainders;
@@ -229,16 +229,43 @@ fn unread(topic: &TopicName, failure: &Failure) -> Remainder {
 }
 
 /// Returns the topics whose old values may be left.
-async fn compact_all(server: &Server, end: Instant) -> Result<Vec<Remainder>, Failure> {
-    let mut left = Vec::new();
-    for name in all_topics(server).await? {
-        let timeout = Span(end.saturating_duration_since(Instant::now()));
-        let selection = Selection { name, partition: None, timeout };
-        if let Err(failure) = compact::if_compacted(server, &selection).await {
-            left.push(in_topic(&selection.name, failure.to_string()));
+///
+/// If a move has copied only a part of a topic, this comes back to it until the copy is whole. With `named` topics, it waits only for those,
+/// because the erasure then claims nothing of the others.
+async fn compact_all(
+    server: &Server,
+    named: &[TopicName],
+    end: Instant,
+) -> Result<Vec<Remainder>, Failure> {
+    let (mut names, mut left, mut pause) = (all_topics(server).await?, Vec::new(), PAUSE_MIN);
+    loop {
+        let mut copied = Vec::new();
+        for name in std::mem::take(&mut names) {
+            let timeout = Span(end.saturating_duration_since(Instant::now()));
+            let selection = Selection { name, partition: None, timeout };
+            match compact::if_compacted(server, &selection).await {
+                Ok(Some(copy)) if named.is_empty() || named.contains(&selection.name) => {
+                    copied.push(in_topic(&selection.name, partly_copied(&copy)));
+                    names.push(selection.name);
+                }
+                Ok(_) => {}
+                Err(failure) => left.push(in_topic(&selection.name, failure.to_string())),
+            }
         }
+        let Some(first) = copied.first().filter(|_| Instant::now() + pause < end) else {
+            return Ok([left, copied].concat());
+        };
+        eprintln!("thalweg: waiting for {}: {}", first.place, first.reason);
+        sleep(pause).await;
+        pause = (pause * 2).min(PAUSE_MAX);
     }
-    Ok(left)
+}
+
+fn partly_copied(proto::ReplicaStatus { partition, node_id, .. }: &proto::ReplicaStatus) -> String {
+    format!(
+        "a move is copying partition {partition} to broker {node_id}, which may not have learnt of \
+         all deletions; see `thalweg cluster reassignments`"
+    )
 }
 
 fn report(

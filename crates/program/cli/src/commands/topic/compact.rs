@@ -8,7 +8,7 @@ use thalweg_proto::compaction::{has_failed, is_off};
 
 use super::advice;
 use super::arguments::{Compact, Selection};
-use super::job::{Job, Replica, State, incomplete};
+use super::job::{Job, Replica, State, incomplete, key};
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
@@ -18,9 +18,10 @@ pub(super) async fn run(server: &Server, arguments: &Compact) -> Result<(), Fail
     let (topic, statuses) = (job.topic(), job.describe().await?);
     check_policy(&topic, &statuses)?;
     if arguments.status {
-        return status::write(format, &statuses);
+        return status::write(format, &job.without_copies(statuses).await?);
     }
-    let mut replicas = start(&job).await?;
+    let statuses = job.without_copies(request(&job).await?).await?;
+    let mut replicas: Vec<_> = statuses.into_iter().map(started).collect();
     if !arguments.no_wait {
         job.wait("compacting", &mut replicas, judge).await?;
     }
@@ -32,22 +33,31 @@ pub(super) async fn run(server: &Server, arguments: &Compact) -> Result<(), Fail
     Ok(())
 }
 
-/// Compacts the topic if its policy says so, and prints only the progress.
-pub(crate) async fn if_compacted(server: &Server, selection: &Selection) -> Result<(), Failure> {
+/// Compacts the topic if its policy says so, and prints only the progress. This includes the copies of moves.
+///
+/// Returns a copy that has only part of its partition, if there is one. A tombstone or a deletion may not have reached it yet.
+pub(crate) async fn if_compacted(
+    server: &Server,
+    selection: &Selection,
+) -> Result<Option<ReplicaStatus>, Failure> {
     let job = Job::new(server, selection);
-    if job.describe().await?.iter().all(|status| status.compaction.is_none()) {
-        return Ok(());
+    let (mut copies, mut statuses) = (job.copies().await?, job.describe().await?);
+    if statuses.iter().any(|status| status.compaction.is_some()) {
+        let mut replicas: Vec<_> = request(&job).await?.into_iter().map(started).collect();
+        job.wait("compacting", &mut replicas, judge).await?;
+        check_failures(&replicas)?;
+        // A copy may have begun meanwhile. One that has caught up meanwhile was compacted too early, and still counts.
+        copies.extend(job.copies().await?);
+        statuses = job.describe().await?;
     }
-    let mut replicas = start(&job).await?;
-    job.wait("compacting", &mut replicas, judge).await?;
-    check_failures(&replicas)
+    let may_have_records = |it: &ReplicaStatus| it.size_bytes > 0 || it.error.is_some();
+    Ok(statuses.into_iter().find(|it| copies.contains(&key(it)) && may_have_records(it)))
 }
 
-async fn start(job: &Job<'_>) -> Result<Vec<Replica>, Failure> {
+async fn request(job: &Job<'_>) -> Result<Vec<ReplicaStatus>, Failure> {
     let request =
         proto::CompactTopicRequest { topic: job.topic(), partition: job.selection.partition };
-    let response = job.call(job.server.admin().compact_topic(request)).await?;
-    Ok(response.replicas.into_iter().map(started).collect())
+    Ok(job.call(job.server.admin().compact_topic(request)).await?.replicas)
 }
 
 fn check_policy(topic: &str, statuses: &[ReplicaStatus]) -> Result<(), Failure> {

@@ -4,6 +4,7 @@
 
 mod progress;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use thalweg_proto::admin::v1::{self as proto, ReplicaStatus};
@@ -71,6 +72,29 @@ impl<'a> Job<'a> {
         let (topic, partition) = (self.topic(), self.selection.partition);
         let request = proto::DescribeReplicasRequest { topic, partition };
         Ok(self.call(self.server.admin().describe_replicas(request)).await?.replicas)
+    }
+
+    /// The replicas that moves are still copying, each as its [`key`].
+    pub(super) async fn copies(&self) -> Result<BTreeSet<(i32, i32)>, Failure> {
+        let request =
+            proto::DescribeTopicsRequest { names: vec![self.topic()], topic_ids: Vec::new() };
+        let topics = self.call(self.server.admin().describe_topics(request)).await?.topics;
+        let copies = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| {
+            let behind = one.adding_replicas.iter().filter(|id| !one.in_sync_replicas.contains(id));
+            behind.map(|id| (one.partition, *id))
+        });
+        Ok(copies.collect())
+    }
+
+    /// A copy has only the beginning of its partition, and a throttle can keep it so for hours. Its broker gets each request too, but the
+    /// result does not depend on it.
+    pub(super) async fn without_copies(
+        &self,
+        mut statuses: Vec<ReplicaStatus>,
+    ) -> Result<Vec<ReplicaStatus>, Failure> {
+        let copies = self.copies().await?;
+        statuses.retain(|status| !copies.contains(&key(status)));
+        Ok(statuses)
     }
 
     pub(super) async fn call<T>(
@@ -150,7 +174,6 @@ impl Replica {
 
     /// This replica among sorted `statuses`.
     pub(super) fn find<'a>(&self, statuses: &'a [ReplicaStatus]) -> Option<&'a ReplicaStatus> {
-        let key = |status: &ReplicaStatus| (status.partition, status.node_id);
         statuses.get(statuses.binary_search_by_key(&key(&self.first), key).ok()?)
     }
 
@@ -187,6 +210,11 @@ impl Replica {
             state => state,
         };
     }
+}
+
+/// The partition and the broker.
+pub(super) fn key(status: &ReplicaStatus) -> (i32, i32) {
+    (status.partition, status.node_id)
 }
 
 /// A summary, and below it each distinct hint.

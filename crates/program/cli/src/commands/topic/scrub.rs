@@ -15,7 +15,13 @@ pub(super) async fn run(server: &Server, arguments: &Scrub) -> Result<(), Failur
     let request =
         proto::ScrubTopicRequest { topic: job.topic(), partition: job.selection.partition };
     let response = job.call(server.admin().scrub_topic(request)).await?;
-    let mut replicas: Vec<_> = response.replicas.into_iter().map(Replica::new).collect();
+    // Records are dropped only if no broker has them, and a copy may.
+    let statuses = if arguments.accept_data_loss {
+        response.replicas
+    } else {
+        job.without_copies(response.replicas).await?
+    };
+    let mut replicas: Vec<_> = statuses.into_iter().map(Replica::new).collect();
     job.wait("scrubbing", &mut replicas, judge).await?;
     if arguments.accept_data_loss {
         let partitions =
