@@ -96,9 +96,16 @@ async fn cancel(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let back =
         ongoing.map(|one| proto::Reassignment { partition: one.partition, replicas: Vec::new() });
     let mut results = reassign::begin(server, &back.collect::<Vec<_>>()).await?;
-    let has_finished =
-        |error| Error::from_detail(error).code == ErrorCode::NoReassignmentInProgress;
-    results.retain(|result| !result.error.clone().is_some_and(has_finished));
+    let code =
+        |result: &proto::PartitionResult| Some(Error::from_detail(result.error.clone()?).code);
+    results.retain(|result| code(result) != Some(ErrorCode::NoReassignmentInProgress));
+    if results.iter().any(|result| code(result) == Some(ErrorCode::InvalidReplicaAssignment)) {
+        eprintln!(
+            "thalweg: the rebalance is cancelled, but a move whose new replica is needed goes on; run \
+             this again when the partition's other brokers are back, or keep that replica with \
+             `thalweg cluster reassign TOPIC:PARTITION=BROKER,BROKER,...`"
+        );
+    }
     let state = balance::glance(server).await.unwrap_or_default();
     for id in state.brokers.iter().filter(|it| it.decommissioning).map(|it| it.node_id) {
         eprintln!(
