@@ -1,5 +1,6 @@
 //! Gathers the state of a running cluster through a gateway.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use thalweg_proto::admin::v1 as proto;
@@ -93,7 +94,7 @@ pub async fn gather(
         bucket: bucket(admin, &features).await,
         mirrors,
         cluster,
-        topics: topics(admin).await?,
+        topics: topics_with_moves(admin).await?,
         quorum: match quorum {
             Ok(quorum) => Ok(quorum.into_inner()),
             Err(status) => Err(thalweg_rpc::Error::from(status).message),
@@ -189,6 +190,33 @@ fn added_bytes(
     let sizes = adding.flat_map(|broker| &broker.replicas);
     let sizes = sizes.filter(|size| size.partition == ongoing.partition);
     sizes.map(|size| size.size_bytes).reduce(u64::saturating_add)
+}
+
+/// A gateway of release 0.5.0 or earlier describes a move's copy like a replica that is out of sync. Its list of moves tells the two apart.
+async fn topics_with_moves(
+    admin: &mut AdminClient<impl Transport>,
+) -> Result<Vec<proto::TopicDescription>, Status> {
+    let mut topics = topics(admin).await?;
+    if topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.missing_count() > 0) {
+        add_moves(&mut topics, moves(admin).await?);
+    }
+    Ok(topics)
+}
+
+fn add_moves(topics: &mut [proto::TopicDescription], moves: Vec<proto::OngoingReassignment>) {
+    let named = |mut one: proto::OngoingReassignment| {
+        one.partition.take().map(|name| ((name.topic, name.partition), one))
+    };
+    let mut moves: BTreeMap<_, _> = moves.into_iter().filter_map(named).collect();
+    for topic in topics {
+        for one in &mut topic.partitions {
+            let ongoing = moves.remove(&(topic.name.clone(), one.partition));
+            // With other replicas, it is a move that began after the description.
+            if let Some(ongoing) = ongoing.filter(|it| it.replicas == one.replicas) {
+                (one.adding_replicas, one.removing_replicas) = (ongoing.adding, ongoing.removing);
+            }
+        }
+    }
 }
 
 /// Every topic with its partitions.
