@@ -5,6 +5,7 @@
 //! all of them stay where they are, and the message says where.
 
 mod http;
+mod restless;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,6 +26,8 @@ use crate::network::{Network, Party, Proxy};
 use crate::node::{Node, PATIENCE, program, variable};
 use crate::skip::skip;
 use crate::wait::too_slow;
+use restless::Unrest;
+pub(crate) use restless::is_switched_on as are_all_restless;
 
 /// How many processes of each kind, and what is set for all of them.
 #[derive(Debug, Clone)]
@@ -39,6 +42,8 @@ pub struct Shape {
     pub own_settings: Vec<(Party, String, String)>,
     /// Brokers are told to others by their own addresses, and not by those of the proxies before them.
     pub is_direct: bool,
+    /// See [`Self::restless`].
+    pub is_restless: bool,
 }
 
 /// Running, until it is dropped.
@@ -52,6 +57,9 @@ pub struct Cluster {
     settings: Vec<(String, String)>,
     own_settings: Vec<(Party, String, String)>,
     is_direct: bool,
+    is_restless: bool,
+    /// `Some` from the first start of a restless cluster on.
+    unrest: Option<Unrest>,
 }
 
 #[derive(Debug)]
@@ -88,7 +96,9 @@ impl Shape {
             settings: Vec::new(),
             own_settings: Vec::new(),
             is_direct: false,
+            is_restless: false,
         };
+        let shape = if are_all_restless() { shape.restless() } else { shape };
         shape
             .for_all_nodes("session_timeout_ms", "20000")
             .for_all_nodes("heartbeat_interval_ms", "500")
@@ -117,6 +127,13 @@ impl Shape {
     #[must_use]
     pub fn direct(mut self) -> Self {
         self.is_direct = true;
+        self
+    }
+
+    /// A further broker has departed, and every partition is being moved to yet another, for ever. The test fails if that does not hold at its end.
+    #[must_use]
+    pub fn restless(mut self) -> Self {
+        self.is_restless = true;
         self
     }
 
@@ -203,13 +220,25 @@ impl Cluster {
         let network = Network::new();
         let member = |party| (party, Member::new(party, &network, program.clone(), &directory));
         let members = shape.parties().into_iter().map(member).collect();
-        let Shape { settings, own_settings, is_direct, .. } = shape.clone();
-        let retired = BTreeMap::new();
-        Some(Self { members, retired, network, directory, settings, own_settings, is_direct })
+        Some(Self {
+            members,
+            retired: BTreeMap::new(),
+            network,
+            directory,
+            settings: shape.settings.clone(),
+            own_settings: shape.own_settings.clone(),
+            // The proxies hold the moves.
+            is_direct: shape.is_direct && !shape.is_restless,
+            is_restless: shape.is_restless,
+            unrest: None,
+        })
     }
 
     /// Starts all processes, none of which runs, and waits until each is ready.
     pub fn start_all(&mut self) {
+        if self.is_restless && self.unrest.is_none() {
+            return self.start_restless();
+        }
         self.start_together(&self.parties());
     }
 
@@ -242,6 +271,11 @@ impl Cluster {
     /// Another setting of one process, by its dotted name, from its next start on.
     pub fn set(&mut self, party: Party, key: &str, value: &str) {
         self.own_settings.push((party, key.to_owned(), value.to_owned()));
+    }
+
+    /// The same for all processes that read it.
+    pub(crate) fn set_for_all(&mut self, key: &str, value: &str) {
+        self.settings.push((key.to_owned(), value.to_owned()));
     }
 
     /// Sets or removes an environment variable of one process, from its next start on.
@@ -435,7 +469,7 @@ impl Cluster {
 impl Cluster {
     /// All processes, running or not.
     pub fn parties(&self) -> Vec<Party> {
-        self.members.keys().copied().collect()
+        self.members.keys().copied().filter(|party| *party != restless::TARGET).collect()
     }
 
     /// Their numbers, from 1; a controller's is its node id.
@@ -453,7 +487,7 @@ impl Cluster {
             Party::Broker(number) => Some(*number),
             _ => None,
         };
-        self.members.keys().filter_map(number).collect()
+        self.parties().iter().filter_map(number).collect()
     }
 
     /// A broker's Kafka listener as clients are told; the same in every life.
@@ -692,11 +726,11 @@ impl Cluster {
         member.unwrap_or_else(|| panic!("there is no {party}"))
     }
 
-    fn node(&self, party: Party) -> &Node {
+    pub(crate) fn node(&self, party: Party) -> &Node {
         &self.member(party).node
     }
 
-    fn node_mut(&mut self, party: Party) -> &mut Node {
+    pub(crate) fn node_mut(&mut self, party: Party) -> &mut Node {
         let member = self.members.get_mut(&party);
         &mut member.unwrap_or_else(|| panic!("there is no {party}")).node
     }
@@ -716,7 +750,12 @@ async fn leader_as_told_by(address: SocketAddr) -> Option<usize> {
 impl Drop for Cluster {
     fn drop(&mut self) {
         // The nodes are judged as they are dropped, and the files must stay if that fails the test.
-        let judged = catch_unwind(AssertUnwindSafe(|| self.members.clear()));
+        let judged = catch_unwind(AssertUnwindSafe(|| {
+            if self.is_restless && !thread::panicking() {
+                self.unrest.take().expect("only `start_all` makes a cluster restless").prove();
+            }
+            self.members.clear();
+        }));
         if thread::panicking() || judged.is_err() {
             self.directory.disable_cleanup(true);
             eprintln!(

@@ -129,7 +129,9 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
         }
         wait_until("the preferred leaders have returned", || {
             let none = "\nthalweg_cluster_partitions_not_led_by_preferred 0\n";
-            breaker.cluster.metrics(Party::Gateway(1)).contains(none)
+            // The controller changes no leader of a partition that is being copied, and a restless cluster has no others.
+            breaker.cluster.target_of_moves().is_some()
+                || breaker.cluster.metrics(Party::Gateway(1)).contains(none)
         });
         breaker.round(Trouble::KillAll, crowd);
     });

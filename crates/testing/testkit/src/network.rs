@@ -57,6 +57,8 @@ pub struct Network(Arc<Shared>);
 struct Shared {
     faults: Mutex<BTreeMap<(Party, Party), Fault>>,
     links: Mutex<BTreeMap<Party, Link>>,
+    /// The broker that gets no replication, if any.
+    unreplicated: Mutex<Option<Party>>,
     /// Changed with every fault that begins or ends.
     version: watch::Sender<u64>,
     /// Processes by number, to tell who connects.
@@ -84,6 +86,7 @@ impl Network {
         Self(Arc::new(Shared {
             faults: Mutex::default(),
             links: Mutex::default(),
+            unreplicated: Mutex::default(),
             version: watch::channel(0).0,
             processes: Mutex::default(),
             runtime: Some(runtime.expect("a runtime of one thread")),
@@ -127,6 +130,18 @@ impl Network {
         self.0.links.lock().insert(party, Link { bytes_per_second, free_at: [Instant::now(); 2] });
     }
 
+    /// No leader answers the replication streams that this broker opens from now on. Its other calls pass, and [`Self::heal`] does not end this.
+    pub(crate) fn withhold_replication(&self, broker: Party) {
+        *self.0.unreplicated.lock() = Some(broker);
+    }
+
+    /// Includes [`Party::Clients`], because a connection counts as theirs if its owner was not found.
+    fn withholds_replication(&self, source: Party, target: Party) -> bool {
+        let broker = *self.0.unreplicated.lock();
+        matches!(target, Party::Broker(_))
+            && broker.is_some_and(|broker| [broker, Party::Clients].contains(&source))
+    }
+
     /// Books bytes on the links of both ends, and returns when they will have passed. `None`: neither is limited.
     fn book(&self, (from, to): (Party, Party), count: usize) -> Option<Instant> {
         let mut links = self.0.links.lock();
@@ -164,7 +179,7 @@ impl Network {
         source::owner(peer, proxy, &processes).unwrap_or(Party::Clients)
     }
 
-    fn runtime(&self) -> &Runtime {
+    pub(crate) fn runtime(&self) -> &Runtime {
         self.0.runtime.as_ref().expect("it is taken by the end only")
     }
 }

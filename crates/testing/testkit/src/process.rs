@@ -26,7 +26,8 @@ impl Finished {
     /// # Panics
     /// When it failed, with what it said.
     pub fn expect_success(self) -> String {
-        assert!(self.status.success(), "{}: {}", self.status, self.stderr);
+        let Self { status, stdout, stderr } = &self;
+        assert!(status.success(), "{status}: {stderr}{}", end_of(&String::from_utf8_lossy(stdout)));
         String::from_utf8(self.stdout).expect("programs of the test kit write UTF-8")
     }
 

@@ -29,7 +29,7 @@ fn a_topic_shrinks_to_its_last_values_and_status_and_metrics_follow() {
     assert_eq!(done[0]["bytes_before"], dirty[1]["size_bytes"]);
     assert!(size("bytes_after") < size("bytes_before") / 4, "{done}");
     shell.until("topic compact prices --status", " ago, ");
-    let metrics = get(server.http(), "/metrics").unwrap();
+    let metrics = get(server.broker_http(), "/metrics").unwrap();
     for (name, partition, value) in [
         ("dirty_ratio", 0, 1),
         ("dirty_bytes", 1, 0),
@@ -53,7 +53,7 @@ fn only_the_dirtiest_partitions_have_series_and_a_deleted_one_has_none() {
     let Some((server, shell)) = Shell::standalone(&[]) else { return };
     create_prices(&shell, "--partitions 103");
     shell.fill("prices --partition 102");
-    let metrics = get(server.http(), "/metrics").unwrap();
+    let metrics = get(server.broker_http(), "/metrics").unwrap();
     assert_eq!(metrics.matches("compaction_dirty_bytes{").count(), 100);
     assert_says(&metrics, r#"partition="102",state="active_segment"} 1"#);
     assert_says(&metrics, "compaction_left_out 3\n");
@@ -61,7 +61,7 @@ fn only_the_dirtiest_partitions_have_series_and_a_deleted_one_has_none() {
     shell.ok("topic delete prices");
     // Returns once the broker has applied all changes so far.
     shell.ok("topic create orders");
-    assert!(!get(server.http(), "/metrics").unwrap().contains("prices"));
+    assert!(!get(server.broker_http(), "/metrics").unwrap().contains("prices"));
 }
 
 #[test]

@@ -181,7 +181,7 @@ def look_around(person: Visitor) -> None:
     person.submit("Filter", {"Name": "nobody"})
     person.sees("No such client")
     person.follow("Cluster")
-    expect(person.row("Brokers", "records/s")).to_have_count(3)
+    expect(person.row("Brokers", "records/s")).to_have_count(int(person.arguments.broker_count))
     expect(person.row("Groups that are behind", "billing")).to_be_visible()
     person.check()
     person.follow(person.page.get_by_role("table", name="Brokers").get_by_role("rowheader").first.inner_text())
@@ -199,7 +199,7 @@ def watch_a_move(person: Visitor) -> None:
     person.run("thalweg config set cluster follower.replication.throttled.rate=300000")
     person.run(f"thalweg cluster reassign archive:0={target}")
     expect(person.row("Moves", "archive / 0")).to_contain_text(re.compile(r"manual.* of 8\.\d+ MB\d.*s$"))
-    expect(person.row("Brokers", "%")).to_have_count(3)
+    expect(person.row("Brokers", "%")).to_have_count(len(brokers))
     person.check()
     person.run("thalweg cluster reassign --cancel archive:0; thalweg topic delete archive")
 
@@ -218,7 +218,8 @@ def read_the_first_screen(person: Visitor) -> None:
     verdict, findings = person.page.locator("#findings > summary"), person.page.get_by_role("listitem")
     story = re.compile(r"^\d+ of \d+ partitions take no writes\..* Start broker (\d+) again\.Broker \1 is down\.")
     expect(person.page.locator("#story")).to_contain_text(story)
-    expect(person.figure("Brokers").filter(has=person.page.get_by_role("img", name="bad"))).to_have_text("2 of 3")
+    count = int(person.arguments.broker_count)
+    expect(person.figure("Brokers").filter(has=person.page.get_by_role("img", name="bad"))).to_have_text(f"{count - 1} of {count}")
     expect(findings).to_have_count(0)
     expect(person.page.get_by_role("table", name="Brokers")).to_be_in_viewport()
     verdict.press("Enter")
@@ -257,7 +258,7 @@ def lose_a_broker(person: Visitor) -> None:
 
 
 def main() -> None:
-    with visit("--kafka", "--broker-pid") as person:
+    with visit("--kafka", "--broker-pid", "--broker-count") as person:
         first_minute(person)
         for width in (WIDE, NARROW):
             person.resize(width)

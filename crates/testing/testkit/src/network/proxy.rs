@@ -24,6 +24,9 @@ const PACKET_BYTES: usize = 9000;
 /// Connections that may wait to be accepted.
 const BACKLOG: u32 = 1024;
 
+/// How a follower begins its stream to a leader (`rpc/src/frames.rs`).
+const REPLICATION_PREFACE: &[u8; 16] = b"THALWEG-FRAMES/1";
+
 /// The address that others are told. Closed when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Proxy(Arc<Shared>);
@@ -162,6 +165,11 @@ async fn carry(
         if network.fault(source, party) == Some(Fault::Cut) {
             return Err(Broken::Cut);
         }
+        if network.withholds_replication(source, party) && is_replication(&near).await {
+            // The follower gives up by itself. After a refusal, it would try gRPC.
+            let ignored = tokio::io::copy(&mut near, &mut tokio::io::sink()).await;
+            return ignored.map(|_| ()).map_err(|_| Broken::Io);
+        }
         let mut far = TcpStream::connect(target).await.map_err(|_| Broken::Io)?;
         let _ = far.set_nodelay(true);
         let outcome = {
@@ -180,6 +188,12 @@ async fn carry(
     if outcome.await.is_err() {
         reset(&near);
     }
+}
+
+/// A follower writes its preface in one piece.
+async fn is_replication(stream: &TcpStream) -> bool {
+    let mut first = [0; REPLICATION_PREFACE.len()];
+    stream.peek(&mut first).await.is_ok() && first == *REPLICATION_PREFACE
 }
 
 /// The next close says that the connection is broken, not that it is over.

@@ -37,8 +37,10 @@ fn run(mut script: Command, program: &Command, arguments: &[String]) {
 #[test]
 fn a_person_goes_through_every_page_of_a_cluster() {
     let test = "console::tour";
-    let Some(script) = browser("tour.py", test) else { return };
+    let Some(mut script) = browser("tour.py", test) else { return };
     let Some(cluster) = Cluster::start(test, &three_brokers()) else { return };
+    let broker_count = cluster.brokers().len() + usize::from(cluster.target_of_moves().is_some());
+    script.arg(format!("--broker-count={broker_count}"));
     run(script, &cluster.command(&[]), &cluster_arguments(&cluster));
 }
 

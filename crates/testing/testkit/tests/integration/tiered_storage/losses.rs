@@ -49,7 +49,7 @@ fn lost_records_are_named_and_left_out_only_on_request_and_a_lost_manifest_loses
     assert!(verified.contains("offsets 10 to 19 of orders-0"), "{verified}");
     assert!(doctor(&source).contains("offsets 10 to 19 of orders-0"));
     assert!(
-        thalweg_testkit::cluster::get(source.http(), "/metrics")
+        thalweg_testkit::cluster::get(source.broker_http(), "/metrics")
             .unwrap()
             .contains("thalweg_backup_missing_objects 2")
     );
