@@ -42,6 +42,8 @@ pub struct Leader {
     epoch: LeaderEpoch,
     /// The log end when this leader began.
     epoch_start_offset: Offset,
+    /// No follower joins the ISR with a lower log start.
+    required_log_start: Offset,
     ends: LogEnds,
     durable: DurableRule,
     partition: Partition,
@@ -74,6 +76,7 @@ impl Leader {
             timing,
             epoch: partition.leader_epoch,
             epoch_start_offset: ends.log_end,
+            required_log_start: Offset::NONE,
             ends: LogEnds { high_watermark, ..ends },
             durable,
             isr: Isr::new(partition.isr.clone(), partition.partition_epoch, now),
@@ -89,6 +92,10 @@ impl Leader {
     }
 
     // ---- Inputs ----
+
+    pub(crate) fn require_log_start(&mut self, log_start: Offset) {
+        self.required_log_start = self.required_log_start.max(log_start);
+    }
 
     /// The local log was appended to or flushed.
     pub(crate) fn handle_local(
@@ -255,9 +262,13 @@ impl Leader {
     }
 
     /// Kafka's low watermark: the lowest log start of all live or in-sync replicas. [`Offset::NONE`] while one of them has not reported.
-    pub fn low_watermark(&self) -> Offset {
+    ///
+    /// The replicas that a move is `adding` count only once they are in sync, because a throttle can hold their pushes back for hours. See
+    /// [`Replica::require_log_start`](crate::Replica::require_log_start).
+    pub fn low_watermark(&self, adding: &[NodeId]) -> Offset {
         let counts = |follower: &&Follower| {
-            follower.peer.is_some_and(|peer| peer.live) || self.isr.is_in_maximal(follower.node)
+            (follower.peer.is_some_and(|peer| peer.live) && !adding.contains(&follower.node))
+                || self.isr.is_in_maximal(follower.node)
         };
         let log_start = |follower: &Follower| {
             follower.reported().map_or(Offset::NONE, |reported| reported.log_start)

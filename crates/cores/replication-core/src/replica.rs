@@ -437,6 +437,14 @@ impl Replica {
         self.as_leader()?.next_push(node)
     }
 
+    /// As the leader: a client will be told that the records below `log_start` are deleted. So a follower that is not waited for must have
+    /// dropped them before it joins the ISR, or it could serve them again as the next leader (R5).
+    pub fn require_log_start(&mut self, log_start: Offset) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.require_log_start(log_start);
+        }
+    }
+
     /// The push of `cursor` was sent with batches up to `end`.
     pub fn pushed(&mut self, node: NodeId, cursor: &PushCursor, end: Offset) {
         if let Role::Leader(leader) = &mut self.role {

@@ -86,6 +86,7 @@ impl Leader {
             && durable_end >= self.ends.high_watermark
             && (durable_end >= self.epoch_start_offset || mutant!(Mutant::M1))
             && !self.is_lagging(follower, now)
+            && follower.reported().is_some_and(|it| it.log_start >= self.required_log_start)
     }
 
     /// The conditions of R5 other than progress. A leader that has not recovered adds no replica (R14).

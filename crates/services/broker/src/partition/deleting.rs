@@ -1,16 +1,15 @@
 //! DeleteRecords: the leader moves its log start. The caller then waits until no live replica has the records, because any of them may lead
-//! next.
+//! next. A move's copy cannot until it is in sync, so it is not waited for.
 
 use std::sync::Arc;
 
 use tokio::sync::{Notify, oneshot};
 
-use thalweg_replication_core::Leader;
 use thalweg_storage::StorageError;
 use thalweg_types::{LeaderEpoch, Offset};
 
-use super::Partition;
 use super::settle::Entered;
+use super::{Partition, PartitionInner};
 use crate::error::{DeleteRecordsError, NotCurrent, NotLeading};
 
 /// The waiting callers, each with the low watermark that it needs.
@@ -87,18 +86,24 @@ impl Partition {
     ) -> Result<Option<oneshot::Receiver<()>>, NotLeading> {
         let mut inner = self.lock(self.hub.now());
         inner.leading()?;
-        let low_watermark = inner.replica.as_leader().map(Leader::low_watermark);
-        if low_watermark >= Some(log_start) {
+        inner.replica.require_log_start(log_start);
+        if inner.low_watermark() >= Some(log_start) {
             return Ok(None);
         }
         Ok(Some(inner.deletions.add(log_start)))
     }
 }
 
+impl PartitionInner {
+    fn low_watermark(&self) -> Option<Offset> {
+        Some(self.replica.as_leader()?.low_watermark(&self.adding))
+    }
+}
+
 impl Entered<'_> {
     /// Wakes the waiters that the low watermark has reached, or all of them if this broker no longer leads.
     pub(super) fn answer_deletions(&mut self) {
-        let low_watermark = self.inner.replica.as_leader().map(Leader::low_watermark);
+        let low_watermark = self.inner.low_watermark();
         let is_due = |log_start: Offset| low_watermark.is_none_or(|reached| reached >= log_start);
         let waiters = &mut self.inner.deletions.0;
         self.due.deletions(

@@ -19,7 +19,7 @@ fn begins_at(session: u32, log_start: i64) -> Report {
 }
 
 fn low_watermark(bench: &Bench) -> i64 {
-    bench.replica.as_leader().expect("it leads").low_watermark().0
+    bench.replica.as_leader().expect("it leads").low_watermark(&[]).0
 }
 
 #[test]
@@ -50,6 +50,24 @@ fn the_low_watermark_does_not_wait_for_the_dead() {
     assert_eq!(low_watermark(&bench), 0, "it is still in sync");
     bench.change(|partition| partition.isr = nodes(&[1, 2]));
     assert_eq!(low_watermark(&bench), 6);
+}
+
+#[test]
+fn a_moves_copy_is_not_waited_for_but_joins_only_without_the_deleted_records() {
+    let (mut bench, [two, three]) = leading();
+    let adding = |bench: &Bench| bench.replica.as_leader().unwrap().low_watermark(&nodes(&[3])).0;
+    bench.ends.log_start = Offset(6);
+    bench.local();
+    bench.replica.require_log_start(Offset(6));
+    bench.report(2, &begins_at(two, 6)).unwrap();
+    assert_eq!(adding(&bench), 0, "it is in sync");
+    bench.change(|partition| partition.isr = nodes(&[1, 2]));
+    assert_eq!((adding(&bench), low_watermark(&bench)), (6, 0));
+
+    for (log_start, isr_size) in [(5, 2), (6, 3)] {
+        bench.report(3, &begins_at(three, log_start)).unwrap();
+        assert_eq!(bench.replica.as_leader().unwrap().maximal_isr().count(), isr_size);
+    }
 }
 
 #[test]

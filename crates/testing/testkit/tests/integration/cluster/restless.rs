@@ -22,6 +22,19 @@ fn compacting_and_scrubbing_leave_an_unfinished_copy_out() {
     assert!(told.contains("compacted 1 replica of t"), "{told}");
 }
 
+#[test]
+fn deleting_records_does_not_wait_for_an_unfinished_copy() {
+    let Some(cluster) = Cluster::start("restless", &Shape::new(1, 1, 1).restless()) else { return };
+    cluster.ok("topic create t");
+    finish(&mut cluster.command_of("produce t"), b"old\nnew\n").expect_success();
+    let target = cluster.target_of_moves().unwrap();
+    wait_until("it is being moved", || cluster.partition("t", 0)["adding_replicas"][0] == target);
+
+    cluster.ok("topic delete-records t --partition 0 --before 1");
+
+    assert_eq!(cluster.ok("consume t --from earliest"), "new\n");
+}
+
 /// That release does not say in a topic's description which replicas are being added.
 #[test]
 fn doctor_misses_no_replica_of_a_move_on_release_0_5_0() {
