@@ -412,6 +412,14 @@ impl Log {
         Ok(())
     }
 
+    /// Has what was appended flushed now. Under `fsync` that happens anyway.
+    pub fn flush_soon(&self) {
+        if self.config().durability == Durability::Replicated {
+            self.shared.journal().want_flush();
+            self.shared.wake_flusher();
+        }
+    }
+
     /// Writes one frame about this log, after its deferred batches. `end_offset` is the log end that a flush of it covers.
     fn write_journal(
         &self,

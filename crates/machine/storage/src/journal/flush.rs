@@ -63,6 +63,11 @@ impl Inner {
 }
 
 impl Journal {
+    /// What has gathered can no longer wait.
+    pub(crate) fn want_flush(&self) {
+        self.inner.lock().gathering.wanted = true;
+    }
+
     /// Takes what has gathered since the last flush began; `None` when there is nothing, or, with `only_wanted`, it can wait. A group
     /// must be synced before the next is begun.
     pub(crate) fn begin_flush(&self, only_wanted: bool) -> Option<Group> {

@@ -231,6 +231,15 @@ impl SegmentWrite<'_> {
 // ---- Choosing ----
 
 impl Log {
+    /// Says that `bytes` are about to be appended at once, and that more will follow, as in the copy of a move. If they are worth a flush
+    /// of their own, they bypass the journal from the start.
+    pub fn expect_bulk(&self, bytes: usize) {
+        if self.shared.bypass_bytes_min.is_some_and(|bytes_min| bytes as u64 >= bytes_min) {
+            let bypass = &mut self.state.lock().bypass;
+            (bypass.is_on, bypass.needs_saturation) = (true, false);
+        }
+    }
+
     /// Decides whether the next batches bypass the journal, based on those that the segment writer is about to write. A log keeps bypassing
     /// the journal down to half of what it takes to begin, so that it does not change back and forth.
     pub(super) fn choose_way(&self) {

@@ -10,6 +10,7 @@
 //! An invalid message ends its own stream with a typed error and changes nothing else (B52).
 
 mod deferred;
+mod disk_window;
 mod pace;
 mod stream;
 mod throttle;
@@ -266,10 +267,12 @@ impl Serving {
         for handshake in request.handshakes {
             let (id, handshake) =
                 wire::handshake_from_proto(stream.node(), stream.number().0, handshake)?;
+            stream.forget_copies(id);
             self.answer(id, &handshake, stream)?;
         }
         for report in request.reports {
             let (id, report) = wire::report_from_proto(report)?;
+            stream.copies_flushed(id, report.flushed_end);
             let Some(partition) = self.hosted.get(id) else { continue };
             partition.handle_report(&report, stream.node()).map_err(|refusal| {
                 Error::invalid_request(format!("{}: {refusal}", partition.name()))

@@ -54,6 +54,7 @@ fn hello(rig: &Rig) -> proto::Hello {
         window_bytes: 1 << 20,
         partition_window_bytes: 1 << 20,
         takes_parts: false,
+        flushes_parts: false,
         cluster_id: Bytes::copy_from_slice(rig.image().cluster_id().unwrap().0.as_bytes()),
     }
 }

@@ -95,6 +95,15 @@ impl Pace {
         self.credit_bytes = self.credit_bytes.min(0);
     }
 
+    pub(super) fn has_credit(&self) -> bool {
+        self.credit_bytes >= PART_BYTES_MIN.cast_signed()
+    }
+
+    /// It is 0 during the lull.
+    pub(super) fn usual_round_trip_us(&self) -> u64 {
+        self.usual_us.unwrap_or(0)
+    }
+
     /// How many of the `wanted` bytes go into the response with this number. They count as sent.
     pub(super) fn take(&mut self, wanted: usize, response: u64, now: Now) -> Option<usize> {
         let period = Some(now.wall_ms.div_euclid(PERIOD_MS));

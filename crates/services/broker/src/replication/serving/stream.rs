@@ -63,6 +63,10 @@ pub(super) struct FollowerStream {
     budget: Arc<CopyBudget>,
     /// A follower of release 0.4.0 or earlier does not. Its copies are throttled, but not paced.
     takes_parts: bool,
+    /// A follower of release 0.5.0 or earlier does not, so its copies do not wait for its disk.
+    flushes_parts: bool,
+    /// Spares the reports a lock while nothing is copied.
+    has_unflushed_copies: AtomicBool,
     /// As the follower last asked.
     defers_commits: AtomicBool,
     /// There may be something to send.
@@ -150,6 +154,8 @@ impl FollowerStream {
             hub,
             budget,
             takes_parts: hello.takes_parts,
+            flushes_parts: hello.flushes_parts,
+            has_unflushed_copies: AtomicBool::new(false),
             defers_commits: AtomicBool::new(false),
             filled: Notify::new(),
             closing: Notify::new(),

@@ -114,6 +114,7 @@ impl Following {
             partition_window_bytes: PARTITION_WINDOW_BYTES,
             cluster_id: cluster,
             takes_parts: true,
+            flushes_parts: true,
         }
     }
 
@@ -139,11 +140,12 @@ impl Following {
         // The leader times the acknowledgement of a part, so that is due at once.
         let mut bytes = if response.part.is_some() { ACKNOWLEDGE_AFTER_BYTES } else { 0 };
         let completed = response.part.map(|part| parts.add(part)).transpose()?.flatten();
-        for push in response.pushes.into_iter().chain(completed) {
+        let live = response.pushes.into_iter().map(|push| (push, false));
+        for (push, is_copy) in live.chain(completed.map(|push| (push, true))) {
             // Count as the leader does. Otherwise its window could fill up before an acknowledgement is due.
             bytes += (PUSH_BYTES + push.batches.iter().map(Bytes::len).sum::<usize>()) as u64;
             let id = wire::id_from_proto(push.partition.clone())?;
-            self.take_push(id, push).await?;
+            self.take_push(id, push, is_copy).await?;
         }
         for closing in response.closings {
             let id = wire::id_from_proto(closing.partition)?;
@@ -160,9 +162,17 @@ impl Following {
         Ok(())
     }
 
-    async fn take_push(&self, id: TopicIdPartition, push: proto::Push) -> Result<(), Error> {
+    async fn take_push(
+        &self,
+        id: TopicIdPartition,
+        push: proto::Push,
+        is_copy: bool,
+    ) -> Result<(), Error> {
         // The replica was just moved away or deleted.
         let Some(partition) = self.hosted.get(id) else { return Ok(()) };
+        if is_copy {
+            partition.log().expect_bulk(push.batches.iter().map(Bytes::len).sum());
+        }
         let push = ReceivedPush::new(
             push.session,
             LeaderEpoch(push.leader_epoch),
@@ -186,6 +196,10 @@ impl Following {
                 Err(error) => return Err(Error::new(error.code(), error.to_string())),
             }
         };
+        if is_copy {
+            // The leader waits for the flush before it sends much more.
+            partition.log().flush_soon();
+        }
         match pushed {
             Ok(()) => Ok(()),
             Err(PushError::Refused(refusal)) => Err(bad_push(id, &refusal)),

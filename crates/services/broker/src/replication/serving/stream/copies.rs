@@ -13,12 +13,14 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use thalweg_panics::Critical;
 use thalweg_proto::internal::replication::v1 as proto;
+use thalweg_types::{Offset, TopicIdPartition};
 
 use super::{
     FinishedRead, FollowerStream, PUSH_BYTES, PendingRead, READS_MAX, ResponseBuilder, StreamState,
 };
 use crate::blocking::spawn_blocking;
 use crate::partition::{NextPush, Partition};
+use crate::replication::serving::disk_window::DiskWindow;
 use crate::replication::serving::pace::{Now, Pace};
 use crate::replication::serving::throttle::Throttle;
 use crate::replication::wire;
@@ -44,6 +46,7 @@ pub(super) struct Copies {
     /// The follower's rate limit.
     throttle: Throttle,
     pub(super) pace: Pace,
+    disk: DiskWindow,
     /// Bytes of copies sent lately, less those of other pushes.
     lead_bytes: isize,
 }
@@ -63,6 +66,12 @@ impl Copies {
     pub(super) fn clear(&mut self) {
         self.waiting.clear();
         self.loaded.clear();
+    }
+
+    /// A push reaches the disk only with its last part, so one that has begun goes on. So does one on credit, or its move might never end.
+    fn disk_wait_ms(&mut self, now: Now) -> Option<u64> {
+        let may_go = self.is_first_begun || self.pace.has_credit();
+        self.disk.wait_ms(now.monotonic_us).filter(|_| !may_go)
     }
 }
 
@@ -104,8 +113,38 @@ impl FollowerStream {
             return None;
         }
         match self.throttle_wait_ms(&mut state.copies) {
-            0 => state.copies.pace.wait_ms(self.pace_time()),
+            0 => {
+                let (copies, now) = (&mut state.copies, self.pace_time());
+                copies.disk_wait_ms(now).or_else(|| copies.pace.wait_ms(now))
+            }
             wait_ms => Some(wait_ms),
+        }
+    }
+
+    /// The follower has flushed a partition up to `end`.
+    pub(in crate::replication::serving) fn copies_flushed(
+        &self,
+        id: TopicIdPartition,
+        end: Offset,
+    ) {
+        self.update_disk_window(|copies| {
+            let (round_trip_us, now) = (copies.pace.usual_round_trip_us(), self.pace_time());
+            copies.disk.flushed(id, end, round_trip_us, now.monotonic_us);
+        });
+    }
+
+    /// The follower begins a new session for a partition.
+    pub(in crate::replication::serving) fn forget_copies(&self, id: TopicIdPartition) {
+        self.update_disk_window(|copies| copies.disk.forget(id));
+    }
+
+    fn update_disk_window(&self, update: impl FnOnce(&mut Copies)) {
+        if self.has_unflushed_copies.load(Relaxed) {
+            let mut state = self.state.lock();
+            update(&mut state.copies);
+            self.has_unflushed_copies.store(!state.copies.disk.is_empty(), Relaxed);
+            drop(state);
+            self.filled.notify_one();
         }
     }
 
@@ -176,15 +215,24 @@ impl FollowerStream {
             copies.pace.forfeit_credit();
             return None;
         }
+        let now = self.pace_time();
+        if copies.disk_wait_ms(now).is_some() {
+            return None;
+        }
         if let LoadedCopy { read, unsent: Some(unsent) } = copies.loaded.front_mut()? {
             let wanted = unsent.len().min(self.part_bytes_max());
-            response.bytes = copies.pace.take(wanted, window.sent_count() + 1, self.pace_time())?;
+            response.bytes = copies.pace.take(wanted, window.sent_count() + 1, now)?;
             response.sizes.push((read.partition.id(), response.bytes));
             let bytes = unsent.split_to(response.bytes);
             response.message.part = Some(proto::PushPart { bytes, is_last: unsent.is_empty() });
             copies.is_first_begun = !unsent.is_empty();
             if copies.is_first_begun {
                 return None;
+            }
+            if self.flushes_parts {
+                let bytes = read.batches.iter().flatten().map(Bytes::len).sum();
+                copies.disk.sent(read.partition.id(), read.cursor.from, bytes, now.monotonic_us);
+                self.has_unflushed_copies.store(true, Relaxed);
             }
         }
         copies.loaded.pop_front().map(|copy| copy.read)
