@@ -22,6 +22,13 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "{{ $value }} partitions are under-replicated" }
 
+      # A partition that is larger than a broker's share puts nothing at risk.
+      - alert: ThalwegBalancerBlocked
+        expr: max by (kind) (thalweg_balancer_obstacles{kind!="large partition"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "replicas cannot move as they should: {{ $labels.kind }}" }
+
       - alert: ThalwegReplicasLinger
         expr: thalweg_broker_lingering_replicas > 0
         for: 2m

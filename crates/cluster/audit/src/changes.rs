@@ -1,4 +1,4 @@
-//! Describes changes of users, ACLs, roles, quotas and the mode, and unclean leader elections. No part of a credential is recorded (S8).
+//! Describes changes of users, ACLs, roles, quotas and the mode, requests about brokers, and unclean leader elections. No part of a credential is recorded (S8).
 
 use thalweg_controller_client::ChangeObserver;
 use thalweg_metadata_core::access::{Altered, Membership, SecurityChange};
@@ -40,6 +40,10 @@ impl ChangeObserver for Recorder {
             }
             Err(error) => self.record_refusal(caller, action, &error.message),
         }
+    }
+
+    fn administered(&self, caller: &Caller, action: &str, detail: &str) {
+        self.record_change_if_secured(caller, false, action, detail);
     }
 
     /// An election alone does not start an audit log. In a secured cluster, its client's authentication or permission was recorded earlier.

@@ -4,7 +4,8 @@ use thalweg_metadata_core::{FeatureUpdate, PartitionReference, Reassign};
 use thalweg_proto::admin::v1 as admin;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
-use thalweg_types::{BrokerEpoch, Caller, LogIndex, NodeId};
+use thalweg_types::{BrokerEpoch, Caller, LogIndex, NodeId, Outcome};
+use tonic::{Response, Status};
 
 use crate::{Answer, ControllerClient, outcome};
 
@@ -30,17 +31,51 @@ impl ControllerClient {
     }
 
     /// Requests or cancels a rebalance. Returns the metadata log index at which that is stored.
-    pub async fn rebalance(&self, request: admin::RebalanceRequest) -> Result<LogIndex, Error> {
-        Ok(LogIndex(self.client.clone().rebalance(self.timed(request)).await?.into_inner().index))
+    pub async fn rebalance(
+        &self,
+        caller: &Caller,
+        request: admin::RebalanceRequest,
+    ) -> Result<LogIndex, Error> {
+        let detail = if request.cancel { "cancelled" } else { "requested" };
+        let (mut client, request) = (self.client.clone(), self.timed(request));
+        let call = async move { client.rebalance(request).await };
+        Ok(LogIndex(self.observed(caller, "rebalance", detail.to_owned(), call).await?.index))
     }
 
     /// Has the controller empty brokers. Returns the metadata log index at which the request is stored.
     pub async fn decommission(
         &self,
+        caller: &Caller,
         request: admin::DecommissionRequest,
     ) -> Result<LogIndex, Error> {
-        let answer = self.client.clone().decommission(self.timed(request)).await?;
-        Ok(LogIndex(answer.into_inner().index))
+        let brokers: Vec<_> = request.node_ids.iter().map(|id| format!("broker {id}")).collect();
+        let goal = if request.remove { "empty and remove" } else { "empty" };
+        let detail = format!("{goal} {}", brokers.join(", "));
+        let (mut client, request) = (self.client.clone(), self.timed(request));
+        let call = async move { client.decommission(request).await };
+        Ok(LogIndex(self.observed(caller, "decommission", detail, call).await?.index))
+    }
+
+    /// Makes a call, and tells the observer unless it surely changed nothing.
+    async fn observed<T: Send + 'static>(
+        &self,
+        caller: &Caller,
+        action: &'static str,
+        detail: String,
+        call: impl Future<Output = Result<Response<T>, Status>> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (observer, caller) = (self.observer.clone(), caller.clone());
+        crate::observer::to_the_end(async move {
+            let result = call.await.map(Response::into_inner).map_err(Error::from);
+            let doubt = match &result {
+                Ok(_) => "",
+                Err(error) if error.outcome == Outcome::Unknown => "outcome unknown: ",
+                Err(_) => return result,
+            };
+            observer.inspect(|it| it.administered(&caller, action, &format!("{doubt}{detail}")));
+            result
+        })
+        .await
     }
 
     /// The moves that would empty the `leaving` brokers, or balance the cluster if there are none. Changes nothing.
@@ -161,17 +196,31 @@ impl ControllerClient {
     }
 
     /// Asks a broker to stop; returns the epoch of the session that was asked.
-    pub async fn request_shutdown(&self, node_id: NodeId) -> Result<BrokerEpoch, Error> {
-        let request = proto::RequestShutdownRequest { node_id: node_id.0 };
-        let answer = self.client.clone().request_shutdown(self.timed(request)).await?.into_inner();
-        Ok(BrokerEpoch(answer.broker_epoch))
+    pub async fn request_shutdown(
+        &self,
+        caller: &Caller,
+        node_id: NodeId,
+    ) -> Result<BrokerEpoch, Error> {
+        let request = self.timed(proto::RequestShutdownRequest { node_id: node_id.0 });
+        let mut client = self.client.clone();
+        let call = async move { client.request_shutdown(request).await };
+        let answer = self.observed(caller, "shutdown-broker", format!("broker {node_id}"), call);
+        Ok(BrokerEpoch(answer.await?.broker_epoch))
     }
 
-    /// Forgets a node that is gone.
-    pub async fn unregister_node(&self, node_id: NodeId) -> Result<LogIndex, Error> {
-        let request = proto::UnregisterNodeRequest { node_id: node_id.0 };
-        let answer = self.client.clone().unregister_node(self.timed(request)).await?.into_inner();
-        Ok(LogIndex(answer.index))
+    /// Unregisters a node that is gone. A broker stays known as departed, unless its disk is gone too.
+    pub async fn unregister_node(
+        &self,
+        caller: &Caller,
+        node_id: NodeId,
+        disk_gone: bool,
+    ) -> Result<LogIndex, Error> {
+        let request = self.timed(proto::UnregisterNodeRequest { node_id: node_id.0, disk_gone });
+        let detail =
+            format!("broker {node_id}{}", if disk_gone { "; its disk is gone" } else { "" });
+        let mut client = self.client.clone();
+        let call = async move { client.unregister_node(request).await };
+        Ok(LogIndex(self.observed(caller, "unregister-broker", detail, call).await?.index))
     }
 
     /// The quorum, as its active voter sees it.

@@ -90,7 +90,8 @@ pub struct Beat {
     /// Of the node's latest image.
     pub seen: Seen,
     pub health: HealthReport,
-    pub log_dir_failed: bool,
+    /// The broker is stopping, and none of its files has a record.
+    pub is_disk_empty: bool,
     /// The node wants to stop, so the controller moves its leaderships to other nodes (R12).
     pub want_shutdown: bool,
 }
@@ -301,7 +302,8 @@ impl ControllerClient {
             disk_wait_ms: beat.health.disk_wait_ms,
             flush: beat.health.flush.map(|Flush { ms, bytes }| proto::Flush { ms, bytes }),
             unreachable: beat.health.unreachable.iter().map(|id| id.0).collect(),
-            log_dir_failed: beat.log_dir_failed,
+            log_dir_failed: beat.health.log_dir_failed,
+            disk_empty: beat.is_disk_empty,
             seen: Some(codec::seen_to_proto(beat.seen)),
             clock_ms: self.clock.as_ref().map(|clock| clock.machine_now().0),
             disk_filling: beat.health.disk_filling,

@@ -12,6 +12,9 @@ use thalweg_types::{Caller, ErrorCode};
 pub trait ChangeObserver: Debug + Send + Sync {
     fn altered(&self, caller: &Caller, change: &SecurityChange, result: Result<&Altered, &Error>);
 
+    /// A request about brokers that was carried out, or may have been. The action's name is stored, so it must not change.
+    fn administered(&self, caller: &Caller, action: &str, detail: &str);
+
     /// Only for an election that took place.
     fn elected_unclean(&self, caller: &Caller, election: &UncleanElection);
 

@@ -407,7 +407,7 @@ impl<C: Calls> Keeper<C> {
             applied: seen.index,
             seen,
             health: HealthReport::default(),
-            log_dir_failed: false,
+            is_disk_empty: false,
             want_shutdown,
         }
     }

@@ -138,7 +138,8 @@ pub(crate) async fn unregister_broker(
     call: &Call<'_>,
     request: &UnregisterBrokerRequest,
 ) -> UnregisterBrokerResponse {
-    match call.member.controller().unregister_node(NodeId(request.broker_id)).await {
+    let (caller, node_id) = (&call.context.caller, NodeId(request.broker_id));
+    match call.member.controller().unregister_node(caller, node_id, false).await {
         Ok(index) => {
             call.member.served(index).await;
             UnregisterBrokerResponse { error_message: None, ..Default::default() }

@@ -94,6 +94,8 @@ pub struct BrokerStorage {
     pub usable_bytes: Option<u64>,
     /// Records are refused once less than this is usable.
     pub reserve_bytes: Option<u64>,
+    /// The same for all brokers that share the file system; `None`: not known.
+    pub file_system: Option<u64>,
     /// By topic and partition, damaged replicas included. Empty unless requested.
     pub replicas: Vec<(TopicPartition, ReplicaUsage)>,
     /// Logs that were moved aside, and their size.

@@ -11,6 +11,7 @@ mod meter;
 mod progress;
 mod roster;
 mod schedule;
+mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ pub use meter::{DiskSpace, ReplicaReport, StorageReport};
 use progress::Speeds;
 pub use progress::{MoveProgress, Progress};
 use roster::Roster;
-use schedule::Schedule;
+use schedule::{BARRED_MS_MAX, Schedule};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -158,7 +159,7 @@ impl Balancer {
         self.notice_request(found, now);
         let mut rebalance = found.filter(|it| is_automatic || !it.is_automatic);
         self.roster.count_replicas(image, now);
-        if self.schedule.review(image, now) {
+        if self.schedule.review(image, self.meter.usage(), now) {
             self.is_even = true;
         }
         let acts = is_automatic && (is_check || rebalance.is_some());
@@ -172,7 +173,8 @@ impl Balancer {
             self.plan_evening(image, rebalance, now);
         }
         let usage = self.meter.usage();
-        let mut changes = self.schedule.cancel(image, usage, &self.roster, now);
+        let barred_until = now.saturating_add_ms(self.settings.repair_delay_ms.min(BARRED_MS_MAX));
+        let mut changes = self.schedule.cancel(image, usage, &self.roster, barred_until, now);
         changes.extend(self.schedule.start(
             image,
             usage,
@@ -225,11 +227,11 @@ impl Balancer {
         now: Moment,
     ) {
         let may_move = rebalance.is_some_and(|it| it.limits.moves != Some(0));
-        let (mut goal, many_down) = self.repair_goal(image, acts, now);
+        let (mut goal, obstacles) = self.repair_goal(image, acts, now);
         goal.mends = if rebalance.is_some() { may_move } else { acts };
         self.repairs =
             if goal == Goal::default() { Plan::default() } else { image.plan(self.usage(), &goal) };
-        self.repairs.obstacles.extend(many_down);
+        self.repairs.obstacles.extend(obstacles);
         let moves = std::mem::take(&mut self.repairs.moves);
         if !moves.is_empty() {
             self.is_even = false;
@@ -237,12 +239,13 @@ impl Balancer {
         }
     }
 
+    /// Also returns the obstacles that the planner cannot see.
     fn repair_goal(
         &self,
         image: &Image,
         replaces_lost: bool,
         now: Moment,
-    ) -> (Goal, Option<Obstacle>) {
+    ) -> (Goal, Vec<Obstacle>) {
         let (lost, many_down) = if replaces_lost {
             self.roster.lost(image, self.settings.repair_delay_ms, now)
         } else {
@@ -250,7 +253,12 @@ impl Balancer {
         };
         let (leaving, stopping) =
             (image.leaving_brokers().collect(), self.roster.stopping().clone());
-        (Goal { leaving, lost, stopping, mends: true, ..Goal::default() }, many_down)
+        let barred = self.schedule.barred();
+        let obstacles = many_down.into_iter().chain(Obstacle::of_stuck_moves(image, self.usage()));
+        (
+            Goal { leaving, lost, stopping, mends: true, barred, ..Goal::default() },
+            obstacles.collect(),
+        )
     }
 
     fn plan_evening(&mut self, image: &Image, rebalance: Option<Rebalance>, now: Moment) {
@@ -272,6 +280,7 @@ impl Balancer {
         let goal = Goal {
             evening: if rebalance.is_some() { Evening::Always } else { Evening::IfUneven },
             resting: self.schedule.resting(),
+            barred: self.schedule.barred(),
             held: if is_requested { BTreeSet::new() } else { self.held(image) },
             ..Goal::default()
         };
@@ -293,7 +302,7 @@ impl Balancer {
     /// The moves that the cluster calls for, whether or not the balancer may make them now. It leaves out those that must rest for a day.
     pub fn advise(&mut self, image: &Image, now: Moment) -> Plan {
         self.roster.count_replicas(image, now);
-        let (goal, many_down) = self.repair_goal(image, true, now);
+        let (goal, obstacles) = self.repair_goal(image, true, now);
         let (resting, held) = (self.schedule.resting(), self.schedule.held().collect());
         let mut goal = Goal { evening: Evening::IfUneven, ..goal };
         // Without the switch, the advice is to request a rebalance, which ends all rests.
@@ -301,7 +310,7 @@ impl Balancer {
             goal = Goal { resting, held, ..goal };
         }
         let mut plan = image.plan(self.usage(), &goal);
-        plan.obstacles.extend(many_down);
+        plan.obstacles.extend(obstacles);
         plan
     }
 

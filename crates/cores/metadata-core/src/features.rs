@@ -77,7 +77,7 @@ pub const SHARE_VERSION: &str = "share.version";
 /// | 2 | a `max.message.bytes` above the fixed limit, and `thalweg.log.dir.lost`; see also [`LINEAGE_LEVEL`] and [`STAND_IN_LEVEL`] |
 /// | 3 | see [`HEALTH_LEVEL`] |
 /// | 4 | the configs `group.share.*`; see also [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
-/// | 5 | see [`ADDED_PARTITIONS_LEVEL`] and [`REQUEST_ID_LEVEL`] |
+/// | 5 | see [`ADDED_PARTITIONS_LEVEL`], [`DEAD_DISK_LEVEL`] and [`REQUEST_ID_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -104,6 +104,9 @@ pub const CLOCK_LEVEL: i16 = 4;
 /// The level of [`THALWEG_VERSION`] at which a group stores how many partitions a topic had when the group first used it. A coordinator of
 /// release 0.5.0 would skip that record, and never delete it.
 pub const ADDED_PARTITIONS_LEVEL: i16 = 5;
+
+/// The level of [`THALWEG_VERSION`] at which a broker is degraded for a dead disk. Release 0.5.0 cannot read that cause.
+pub const DEAD_DISK_LEVEL: i16 = 5;
 
 /// The level of [`THALWEG_VERSION`] at which brokers remember request ids. Release 0.5.0 would take them for ordinary producers.
 pub const REQUEST_ID_LEVEL: i16 = 5;
@@ -312,6 +315,13 @@ impl Record {
                 level: LINEAGE_LEVEL,
                 subject: "recording the history of the metadata",
             }),
+            Self::BrokerDegraded { cause: Some(Degradation::DiskDead), .. } => {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: DEAD_DISK_LEVEL,
+                    subject: "replacing a broker with a dead disk",
+                })
+            }
             Self::BrokerDegraded { cause: Some(Degradation::ClockWrong), .. } => {
                 Some(RequiredLevel {
                     feature: THALWEG_VERSION,

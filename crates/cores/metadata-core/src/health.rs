@@ -4,6 +4,10 @@
 //!  well ── a symptom ──► suspected ── it lasts ──► degraded ── no symptom for the probation ──► well
 //! ```
 //!
+//! Say that broker 1's disk fills up at noon. A second later it is degraded, and brokers 2 and 3 lead its partitions. An operator frees
+//! space at 12:10, and nine seconds later it may join the in-sync replicas again. Had the disk filled once more, it would have had to be
+//! well for 18 seconds. [`disk`] says when a disk is slow or hangs.
+//!
 //! Only the verdict is stored as a fact. No safety rule depends on it: a wrong verdict costs an election. A broker is judged only when its
 //! heartbeat arrives; [`Sessions`](crate::Sessions) deals with silent brokers. All durations derive from the session timeout.
 
@@ -13,13 +17,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_types::{Moment, NodeId};
 
-use crate::features::{CLOCK_LEVEL, HEALTH_LEVEL, THALWEG_VERSION};
+use crate::features::{CLOCK_LEVEL, DEAD_DISK_LEVEL, HEALTH_LEVEL, THALWEG_VERSION};
 use crate::image::Image;
 use crate::record::{Degradation, NodeRole, Record};
 use disk::DiskWaits;
 
 /// The probation is a session timeout, and doubles with each relapse up to this many.
 const PROBATION_TIMEOUTS_MAX: u64 = 64;
+
+/// A disk that hangs is dead once one wait has lasted for this many session timeouts.
+const DEAD_TIMEOUTS: u64 = 10;
 
 /// What a heartbeat shows of its node. All but the clock concerns only brokers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,6 +36,8 @@ pub struct HealthReport {
     /// See [`JumpGrace`](crate::JumpGrace).
     pub disk_filling: bool,
     pub disk_full: bool,
+    /// A write or a flush has failed, so it stores nothing until it is restarted (D1).
+    pub log_dir_failed: bool,
     /// How long it has been waiting for one write to its disk.
     pub disk_wait_ms: u64,
     /// What its flushes take at present. `None` if it has not flushed lately.
@@ -174,14 +183,30 @@ impl Health {
         if image.node(broker)?.role != NodeRole::Broker || image.live_brokers().count() == 1 {
             return of_clock;
         }
-        let others = self.brokers(image, now).filter(|(id, _)| *id != broker);
-        let others: Vec<_> = others.map(|(_, it)| &it.disk).collect();
-        match disk.symptom(&others, self.timeout_ms, now) {
+        let may_be_dead = image.feature_level(THALWEG_VERSION) >= DEAD_DISK_LEVEL;
+        let has_hung = report.disk_wait_ms / DEAD_TIMEOUTS >= self.timeout_ms;
+        match self.disk_symptom(image, broker, now) {
+            _ if may_be_dead && report.log_dir_failed => Some(Degradation::DiskDead),
+            Some(Degradation::DiskHangs) if may_be_dead && has_hung => Some(Degradation::DiskDead),
             hangs @ Some(Degradation::DiskHangs) if disk.has_waited(0, now) => hangs,
             _ if report.disk_full => Some(Degradation::DiskFull),
             _ if self.cut_off(image, now).contains(&broker) => Some(Degradation::CutOff),
             of_disk => of_clock.or(of_disk),
         }
+    }
+
+    /// At most half of the brokers are blamed for their waits, so that the others can take over. A disk that hangs goes before a slow one,
+    /// and then the blame stays where it is.
+    fn disk_symptom(&self, image: &Image, broker: NodeId, now: Moment) -> Option<Degradation> {
+        let disks: Vec<_> = self.brokers(image, now).map(|(id, it)| (id, &it.disk)).collect();
+        let blame = |&(id, disk): &(NodeId, &DiskWaits)| {
+            let others = disks.iter().filter(|(other, _)| *other != id).map(|(_, it)| *it);
+            let symptom = disk.symptom(&Vec::from_iter(others), self.timeout_ms, now)?;
+            Some((symptom, (symptom == Degradation::DiskHangs, !image.is_healthy(id), id)))
+        };
+        let (symptom, rank) = blame(disks.iter().find(|(id, _)| *id == broker)?)?;
+        let worse = disks.iter().filter_map(blame).filter(|(_, other)| *other > rank);
+        (worse.count() < disks.len() / 2).then_some(symptom)
     }
 
     /// Whether a broker can take over from one whose symptom has lasted `ill_ms`. If its own disk has stalled lately, it may be about to

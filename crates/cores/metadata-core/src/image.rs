@@ -6,6 +6,7 @@
 mod balancing;
 mod coordinators;
 mod defaults;
+mod departed;
 mod features;
 mod lineage;
 mod mirrors;
@@ -38,6 +39,8 @@ pub(crate) use balancing::{DECOMMISSION_CONFIG, REBALANCE_CONFIG};
 pub use balancing::{Decommission, Rebalance, RebalanceLimits};
 pub use defaults::Defaults;
 pub(crate) use defaults::REPLICATION_FACTOR;
+pub(crate) use departed::DISK_CONFIG;
+pub use departed::Departed;
 use remote_logs::RemoteLogs;
 use security::Security;
 pub(crate) use trash::ALIAS_PREFIX;

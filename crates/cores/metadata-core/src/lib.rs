@@ -76,13 +76,13 @@ pub use decide::{
 pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
     ADDED_PARTITIONS_LEVEL, ARCHIVE_VERSION, CHECKPOINT_LEVEL, CLOCK_LEVEL, COMPACTION_LEVEL,
-    FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, LINEAGE_LEVEL, MIRROR_VERSION,
-    REGISTRY_VERSION, REQUEST_ID_LEVEL, RequiredLevel, SECURITY_VERSION, SHARE_VERSION,
-    STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    DEAD_DISK_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, LINEAGE_LEVEL,
+    MIRROR_VERSION, REGISTRY_VERSION, REQUEST_ID_LEVEL, RequiredLevel, SECURITY_VERSION,
+    SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
-    Coordinator, Decommission, Defaults, Image, Node, Partition, Position, Rebalance,
+    Coordinator, Decommission, Defaults, Departed, Image, Node, Partition, Position, Rebalance,
     RebalanceLimits, Topic, Trashed, aliased_topic,
 };
 pub use key::Key;

@@ -185,6 +185,8 @@ pub enum Degradation {
     DiskHangs,
     /// Far slower than the disks of the other brokers.
     DiskSlow,
+    /// Its log directory has failed, or one write has hung for ten session timeouts. The balancer takes the broker for down.
+    DiskDead,
     /// It and other brokers cannot reach each other.
     CutOff,
     /// Its clock is far from the cluster's time. This is the only cause for a node that is no broker.
@@ -294,8 +296,14 @@ impl NodeRole {
 }
 
 impl Degradation {
-    pub const ALL: [Self; 5] =
-        [Self::DiskFull, Self::DiskHangs, Self::DiskSlow, Self::CutOff, Self::ClockWrong];
+    pub const ALL: [Self; 6] = [
+        Self::DiskFull,
+        Self::DiskHangs,
+        Self::DiskSlow,
+        Self::DiskDead,
+        Self::CutOff,
+        Self::ClockWrong,
+    ];
 
     /// As operators read it in the API, metrics and logs.
     pub fn name(self) -> &'static str {
@@ -303,6 +311,7 @@ impl Degradation {
             Self::DiskFull => "disk full",
             Self::DiskHangs => "disk hangs",
             Self::DiskSlow => "disk slow",
+            Self::DiskDead => "disk dead",
             Self::CutOff => "cut off",
             Self::ClockWrong => "clock wrong",
         }

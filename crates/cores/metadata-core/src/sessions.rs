@@ -217,11 +217,13 @@ impl Sessions {
     }
 
     /// R12: the metadata log entry that every live broker but `node` has applied. `None`: there is no other. A broker that was not heard
-    /// of yet may have applied nothing. One whose disk hangs applies nothing, and is not waited for.
+    /// of yet may have applied nothing. One whose disk hangs or is dead may never apply it, and is not waited for.
     pub fn others_applied(&self, image: &Image, node: NodeId) -> Option<LogIndex> {
         let others = image.live_brokers().filter(|other| other.id != node);
         others
-            .filter(|other| other.degraded != Some(Degradation::DiskHangs))
+            .filter(|it| {
+                !matches!(it.degraded, Some(Degradation::DiskHangs | Degradation::DiskDead))
+            })
             .map(|other| {
                 let session = self.by_node.get(&other.id);
                 session

@@ -8,6 +8,7 @@ mod mirrors;
 mod nodes;
 mod partitions;
 mod quorum;
+mod racks;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -20,6 +21,7 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
     quorum::judge(facts, &mut findings);
     nodes::judge(facts, &mut findings);
+    racks::judge(facts, &mut findings);
     partitions::judge(facts, &mut findings);
     logs::judge(facts, &mut findings);
     transactions::judge(facts, &mut findings);

@@ -128,7 +128,7 @@ impl Composition for Broker {
             _tasks: [
                 cancel_leaving(&logs.slot, broker.node_id(), &controller),
                 report_missing_brokers(data_dir, &feed),
-                free_retired_dirs(data_dir, &feed),
+                free_retired_dirs(data_dir, &feed, &controller),
             ],
             kafka,
             streams,
@@ -149,6 +149,10 @@ impl Composition for Broker {
 
     async fn failed(&self) -> String {
         self.controller.outlived().await.message
+    }
+
+    async fn unregistered(&self) {
+        self.broker.unregistered().await;
     }
 
     async fn wait_for_turn(&self) {

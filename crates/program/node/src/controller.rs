@@ -21,6 +21,7 @@ use thalweg_settings::{InternalTls, Loaded, SecretError, SecretSource, Service, 
 use thalweg_types::{NodeId, ScramMechanism};
 use tokio::net::TcpListener;
 
+use super::balancer_metrics;
 use super::data_dir;
 use super::error::StartError;
 use super::machine::Machine;
@@ -63,6 +64,7 @@ impl Composition for Controller {
         options.dialer = Dialer::new(nodes.clone());
         let controller = thalweg_controller::Controller::start(options).await?;
         machine.check_quorum(controller.standing());
+        balancer_metrics::register(controller.balancer(), &machine.registry);
         machine.know_users(&controller.feed());
         let routes = Routes::new().with(controller.service()).with(controller.peer_service());
         let internal = Server::new(ServerOptions {

@@ -10,6 +10,7 @@
 //! | the others | the parts: a machine, listeners, logins |
 
 mod audit;
+mod balancer_metrics;
 mod broker;
 mod broker_port;
 mod bucket;

@@ -31,6 +31,10 @@ pub(super) trait Composition {
         std::future::pending().await
     }
 
+    async fn unregistered(&self) {
+        std::future::pending().await
+    }
+
     async fn wait_for_turn(&self) {}
 
     async fn wait_for_moves(&self) {}
@@ -115,6 +119,11 @@ impl Node {
             failure = self.services.failed() => failure,
             task = thalweg_panics::ended() => format!("{task} has ended unexpectedly"),
         }
+    }
+
+    /// Resolves when the cluster has removed this broker while it was out of reach. To join again, it must be shut down and started anew.
+    pub async fn unregistered(&self) {
+        self.services.unregistered().await;
     }
 
     /// Resolves when the node can stop without disturbing clients. It serves meanwhile.

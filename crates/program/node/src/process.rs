@@ -2,12 +2,15 @@
 //!
 //! Standard output carries one line for each listener and then `ready`, for scripts that start it. Logs go to standard error.
 
+use std::env;
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use thalweg_settings::{Layers, Loaded, LogFormat, Service, SettingsError, memory_limit};
 use thalweg_telemetry::{InitLogsError, init_logs};
 use tokio::runtime;
@@ -95,6 +98,7 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
         signal = signals.recv() => (Some(signal), Ok(signal.name())),
         who = node.stop_requested() => (None, Ok(who)),
         failure = node.failed() => (None, Err(Error::Failed(failure))),
+        () = node.unregistered() => return start_again(node, loaded, &mut signals).await,
     };
     if let Some(signal) = signal {
         let takes_turn = matches!(signal, StopSignal::Terminate | StopSignal::Hangup);
@@ -112,6 +116,19 @@ async fn serve(service: Service, loaded: &Loaded) -> Result<(), Error> {
     shut_down(node, loaded).await?;
     why?;
     signal.map_or(Ok(()), outcome_after)
+}
+
+/// Replaces the process with a new run of its program. It keeps its id, so this needs no supervisor, and disturbs none.
+async fn start_again(node: Node, loaded: &Loaded, signals: &mut StopSignals) -> Result<(), Error> {
+    tracing::warn!("broker was unregistered while it was out of reach; starting again to rejoin");
+    shut_down(node, loaded).await?;
+    if let Some(signal) = signals.recv().now_or_never() {
+        return outcome_after(signal);
+    }
+    let error = Command::new(env::current_exe()?).args(env::args_os().skip(1)).exec();
+    Err(Error::Failed(format!(
+        "the broker must be started again, and cannot do that itself: {error}"
+    )))
 }
 
 fn outcome_after(signal: StopSignal) -> Result<(), Error> {

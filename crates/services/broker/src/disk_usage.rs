@@ -1,6 +1,7 @@
 //! File system queries about a log directory. They may block.
 
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use thalweg_storage::LogDir;
@@ -38,4 +39,11 @@ pub(crate) fn room(path: &Path) -> Option<(i64, i64)> {
     let bytes =
         |blocks: u64| i64::try_from(blocks.saturating_mul(system.f_frsize)).unwrap_or(i64::MAX);
     Some((bytes(system.f_blocks), bytes(system.f_bavail)))
+}
+
+/// Tells the file system that holds `path` from all others, also across containers. Its own id would not, because cloned machines share that.
+pub(crate) fn file_system(path: &Path) -> Option<u64> {
+    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let boot_id = u128::from_str_radix(&boot_id.trim().replace('-', ""), 16).ok()?;
+    Some(boot_id as u64 ^ std::fs::metadata(path).ok()?.dev())
 }

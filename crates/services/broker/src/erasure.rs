@@ -1,4 +1,5 @@
 //! This broker's part of `thalweg erase`: removes deleted records from its disk and the remote logs it leads, and reports what remains.
+//! A broker that stops without replicas does the same, so that it leaves no record behind (BAL9).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,28 +62,53 @@ impl Broker {
         problems.into_iter().flatten().collect()
     }
 
-    async fn erase_files(&self, end: Instant) -> std::io::Result<Vec<Reason>> {
-        let (erasure, dir) = (self.log_dir.begin_erasure(), || Arc::clone(&self.log_dir));
-        let is_done = || {
-            let dir = dir();
-            blocking(move || dir.has_erased(erasure))
+    /// Returns whether no file has a record any more. It gives up at `end`, also if the disk hangs.
+    pub(crate) async fn empty_disk(&self, end: Instant) -> bool {
+        if self.feed.image().has_replicas(self.node_id) || self.log_dir.failure().is_some() {
+            return false;
+        }
+        let emptying = async {
+            let dir = Arc::clone(&self.log_dir);
+            let keeps_logs = move || {
+                dir.suspects().iter().any(|it| it.folder.exists())
+                    || !dir.stray_folders().is_ok_and(|it| it.is_empty())
+            };
+            if blocking(keeps_logs).await {
+                return false;
+            }
+            // The last replica may have moved away only just now.
+            while !self.log_dir.logs().is_empty() {
+                sleep(LOOK_INTERVAL).await;
+            }
+            self.erase_deleted(end).await.unwrap_or(false)
         };
-        let mut reasons = Vec::new();
-        while !is_done().await? {
-            if end <= Instant::now() {
-                reasons.push((
-                    "it is still overwriting its journal or deleting files".to_owned(),
-                    true,
-                ));
-                break;
+        timeout_at(end, emptying).await.unwrap_or(false)
+    }
+
+    /// Returns whether the journal and the files of deleted logs have lost all deleted records by `end`.
+    async fn erase_deleted(&self, end: Instant) -> std::io::Result<bool> {
+        let erasure = self.log_dir.begin_erasure();
+        loop {
+            let dir = Arc::clone(&self.log_dir);
+            let is_done = blocking(move || dir.has_erased(erasure)).await?;
+            if is_done || end <= Instant::now() {
+                return Ok(is_done);
             }
             sleep(LOOK_INTERVAL).await;
+        }
+    }
+
+    async fn erase_files(&self, end: Instant) -> std::io::Result<Vec<Reason>> {
+        let mut reasons = Vec::new();
+        if !self.erase_deleted(end).await? {
+            let reason = "it is still overwriting its journal or deleting files";
+            reasons.push((reason.to_owned(), true));
         }
         let (strays, feed, now) =
             (Arc::clone(&self.strays), self.feed.clone(), self.clock.agreed());
         // A stray that cannot be deleted is named below.
         let _ = timeout_at(end, blocking(move || strays.sweep(|| feed.image(), now, 0))).await;
-        let dir = dir();
+        let dir = Arc::clone(&self.log_dir);
         let strays = blocking(move || dir.stray_folders()).await?.into_iter();
         reasons.extend(
             strays.map(|it| (format!("the directory {it} stays until you remove it"), false)),
@@ -110,7 +136,9 @@ fn drop_deleted(partition: &Partition) -> Option<Reason> {
     if start > before {
         return Some((format!("records of {name} have only just expired"), true));
     }
-    if partition.remote_log().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
+    // A move's copy may have received nothing yet.
+    let is_empty = partition.log().size_bytes() == 0;
+    if !is_empty && partition.remote_log().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
         return Some((format!("{name} has not dropped what its remote log no longer has"), true));
     }
     (first.base_offset < start && !first.is_empty()).then(|| {

@@ -45,6 +45,13 @@ impl Broker {
         }
     }
 
+    /// Resolves when the controller has unregistered this broker, which then has to start again to get a new session (R13).
+    pub async fn unregistered(&self) {
+        if self.session.unregistered().wait_for(|is_so| *is_so).await.is_err() {
+            std::future::pending().await
+        }
+    }
+
     /// Goes on serving until the controller says that this broker can be spared, for at most `patience`. With `skips_turn`, it waits only
     /// for the moves of partitions that would take no writes without it.
     pub async fn wait_until_spared(&self, patience: Duration, skips_turn: bool) {
@@ -88,7 +95,7 @@ impl Broker {
         while Instant::now() < drained && self.hosted.all().iter().any(|it| it.has_waiters()) {
             sleep(DRAIN_INTERVAL).await;
         }
-        self.session.want_shutdown();
+        self.session.want_shutdown(self.empty_disk(Instant::now() + patience / 2).await);
         let may_go = || async {
             let applied = *self.tasks.reconciled().borrow();
             self.session.heartbeat(applied).await.map(|answer| answer.may_shut_down)

@@ -58,6 +58,7 @@ impl Broker {
                 total_bytes,
                 usable_bytes,
                 reserve_bytes: Some(log_dir.disk_space().reserve_bytes),
+                file_system: disk_usage::file_system(log_dir.path()),
                 replicas,
                 stray_count,
                 stray_bytes,

@@ -69,13 +69,16 @@ pub(crate) struct ControllerSession {
     pub(crate) beat_now: Arc<Notify>,
 }
 
-/// The two sources of a request to stop this broker.
+/// Why this broker stops, and what it tells the controller about that.
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
     /// The broker itself wants to stop, and says so in every heartbeat.
     is_wanted: AtomicBool,
+    is_disk_empty: AtomicBool,
     /// An operator has requested the stop through the controller.
     requested: watch::Sender<bool>,
+    /// The controller has unregistered it while it was out of reach.
+    unregistered: watch::Sender<bool>,
 }
 
 impl ControllerSession {
@@ -91,12 +94,13 @@ impl ControllerSession {
                 is_clock_wrong: false,
                 disk_filling: self.events.is_disk_filling.load(Ordering::Relaxed),
                 disk_full: *self.events.disk_low().borrow(),
+                log_dir_failed: self.events.log_dir_failed(),
                 disk_wait_ms: self.events.disk.wait_ms(),
                 flush: self.events.disk.usual_flush(),
                 unreachable: self.pings.unreachable(),
             },
-            log_dir_failed: self.events.log_dir_failed(),
             want_shutdown: self.shutdown.is_wanted.load(Ordering::Acquire),
+            is_disk_empty: self.shutdown.is_disk_empty.load(Ordering::Acquire),
         };
         let is_stopping = beat.want_shutdown;
         let answer = match self.controller.heartbeat(beat).await {
@@ -134,12 +138,17 @@ impl ControllerSession {
     }
 
     /// From now on every heartbeat says that this broker wants to stop.
-    pub(crate) fn want_shutdown(&self) {
+    pub(crate) fn want_shutdown(&self, is_disk_empty: bool) {
+        self.shutdown.is_disk_empty.store(is_disk_empty, Ordering::Release);
         self.shutdown.is_wanted.store(true, Ordering::Release);
     }
 
     pub(crate) fn shutdown_requested(&self) -> watch::Receiver<bool> {
         self.shutdown.requested.subscribe()
+    }
+
+    pub(crate) fn unregistered(&self) -> watch::Receiver<bool> {
+        self.shutdown.unregistered.subscribe()
     }
 }
 
@@ -417,6 +426,10 @@ async fn beat(
                     "broker epoch is stale: another process has registered with this broker's log \
                      directory id"
                 );
+                continue;
+            }
+            Ok(Err(error)) if error.code == ErrorCode::BrokerIdNotRegistered => {
+                session.shutdown.unregistered.send_replace(true);
                 continue;
             }
             Ok(Err(error)) => log.failed(&error),

@@ -7,6 +7,7 @@
 //!
 //! Only the last part uses the decision task, which also serves heartbeats.
 
+mod figures;
 mod reports;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use thalweg_env::Clock;
-use thalweg_metadata_core::{Balanced, Balancer, Balancing, Image, Obstacle, Plan, Policy, Stops};
+use thalweg_metadata_core::{
+    Balanced, Balancer, Balancing, Image, Obstacle, Plan, Policy, Reassign, Stops,
+};
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::contain;
 use thalweg_raft::Leadership;
@@ -27,6 +30,7 @@ use crate::brokers::Brokers;
 use crate::drain;
 use crate::error::CallError;
 use crate::task::DecisionQueue;
+pub use figures::{BalancerFigures, BalancerState, BalancerWatch};
 use reports::Reporters;
 
 /// The pauses between two rounds.
@@ -36,6 +40,9 @@ const IDLE_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// After work that took long, as in a large cluster, it is not repeated for this many times as long.
 const PAUSE_FACTOR: u32 = 10;
 
+/// An obstacle is logged once it has lasted this long. While a cluster starts, brokers are missing that are about to come.
+const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(60);
+
 /// What the balancer's task shares with the calls that ask about it.
 pub(crate) struct Balance {
     pub(crate) settings: Balancing,
@@ -44,6 +51,7 @@ pub(crate) struct Balance {
     pub(crate) stop_requests: Mutex<BTreeMap<NodeId, BrokerEpoch>>,
     /// Starts a round without delay.
     pub(crate) wake: Notify,
+    pub(crate) figures: BalancerWatch,
     /// The balancer, and the leadership that it belongs to.
     core: Arc<tokio::sync::Mutex<Option<(Leadership, Balancer)>>>,
     /// Held from the calls until their answers are recorded, because counters must be recorded in order.
@@ -69,6 +77,7 @@ impl Balance {
             stops: Mutex::default(),
             stop_requests: Mutex::default(),
             wake: Notify::new(),
+            figures: BalancerWatch::default(),
             core: Arc::default(),
             reporters: Reporters::new(brokers).into(),
             crowded: Mutex::default(),
@@ -87,6 +96,7 @@ impl Balance {
         let leadership = *self.leadership.borrow();
         core.take_if(|(known, _)| *known != leadership);
         if !matches!(leadership, Leadership::Leading { .. }) {
+            self.figures.set(BalancerState::default());
             return Err(CallError::NotActive);
         }
         Ok(tokio::sync::OwnedMutexGuard::map(core, |core| {
@@ -165,11 +175,11 @@ impl Rounds {
         let idle_pause =
             Duration::from_millis(self.balance.settings.interval_ms).min(IDLE_PAUSE_MAX);
         let rounds = async {
-            let (mut pause, mut logged) = (idle_pause, Vec::new());
+            let (mut pause, mut seen) = (idle_pause, Vec::new());
             loop {
                 let _woken = tokio::time::timeout(pause, self.balance.wake.notified()).await;
                 // After an error this controller is probably not the active one.
-                pause = self.round(idle_pause, &mut logged).await.unwrap_or(idle_pause);
+                pause = self.round(idle_pause, &mut seen).await.unwrap_or(idle_pause);
             }
         };
         tokio::select! {
@@ -183,7 +193,7 @@ impl Rounds {
     async fn round(
         &self,
         idle_pause: Duration,
-        logged: &mut Vec<Obstacle>,
+        seen: &mut Vec<SeenObstacle>,
     ) -> Result<Duration, CallError> {
         let balance = &self.balance;
         let stopping = || balance.stops.lock().gathered(&balance.feed.image(), balance.now());
@@ -192,15 +202,18 @@ impl Rounds {
         }
         let measuring = balance.measure(0).await?;
         let (stopping, began) = (stopping(), Instant::now());
-        let stepped = balance.work(|core, image, now| {
+        let figures = balance.figures.clone();
+        let stepped = balance.work(move |core, image, now| {
             // Brokers may have come or gone during the calls.
             core.observe(image, stopping, now);
-            (core.step(image, now), core.stranded(), core.obstacles().to_vec(), core.is_busy(image))
+            let step = core.step(image, now);
+            figures.set(BalancerState::of(core, image, now));
+            (step, core.stranded(), core.obstacles().to_vec(), core.is_busy(image))
         });
         let (step, stranded, obstacles, is_busy) = stepped.await?;
         let pause_min = (measuring + began.elapsed()) * PAUSE_FACTOR;
         balance.stops.lock().set_stranded(stranded);
-        log_obstacles(logged, obstacles);
+        log_obstacles(seen, obstacles);
 
         let (policy, before) = (Arc::clone(&self.policy), step.rebalance.0);
         let decide = move |image: &Image| Ok(image.decide_balance(&step, &policy));
@@ -209,6 +222,7 @@ impl Rounds {
         let to_stop =
             done.to_stop.iter().filter_map(|id| Some((*id, image.node(*id)?.broker_epoch)));
         balance.stop_requests.lock().extend(to_stop);
+        balance.figures.count(&done);
         log_step(&done);
         if before.is_some() && image.rebalance().is_none() {
             tracing::info!("rebalance ended");
@@ -218,18 +232,15 @@ impl Rounds {
 }
 
 fn log_step(done: &Balanced) {
-    for (request, reason) in &done.changed {
-        let (topic, partition, reason) = (&request.topic, request.partition, reason.name());
-        match &request.target {
-            Some(target) => {
-                let replicas: Vec<_> = target.iter().map(|id| id.0).collect();
-                tracing::info!(%topic, %partition, ?replicas, reason, "reassignment started");
-            }
-            None => tracing::info!(
-                %topic, %partition, reason,
-                "reassignment cancelled: a repair goes first, or its target broker is full, degraded, down or leaving"
-            ),
-        }
+    for (Reassign { topic, partition, target }, reason) in &done.started {
+        let replicas: Vec<_> = target.iter().flatten().map(|id| id.0).collect();
+        tracing::info!(%topic, %partition, ?replicas, reason = reason.name(), "reassignment started");
+    }
+    for (Reassign { topic, partition, .. }, reason) in &done.cancelled {
+        tracing::info!(
+            %topic, %partition, reason = reason.name(),
+            "reassignment cancelled: a repair goes first, or its target broker is full or leaving, or stays down or degraded"
+        );
     }
     if done.elected_count > 0 {
         tracing::info!(
@@ -242,12 +253,20 @@ fn log_step(done: &Balanced) {
     }
 }
 
-/// Logs each obstacle when it appears. Its figures may change with every round.
-fn log_obstacles(logged: &mut Vec<Obstacle>, obstacles: Vec<Obstacle>) {
-    for new in &obstacles {
-        if !logged.iter().any(|old| (old.kind, &old.brokers) == (new.kind, &new.brokers)) {
+/// An obstacle of the last round, and when to log it. That is `None` once it was logged.
+type SeenObstacle = (Obstacle, Option<Instant>);
+
+/// Logs each obstacle that lasts, once. Its figures may change with every round.
+fn log_obstacles(seen: &mut Vec<SeenObstacle>, obstacles: Vec<Obstacle>) {
+    let now = Instant::now();
+    let each = obstacles.into_iter().map(|new| {
+        let known =
+            seen.iter().find(|(old, _)| (old.kind, &old.brokers) == (new.kind, &new.brokers));
+        let mut due = known.map_or(Some(now + OBSTACLE_TIME_MIN), |(_, due)| *due);
+        if due.take_if(|at| *at <= now).is_some() {
             tracing::warn!(cause = new.message, "replicas cannot be moved as needed");
         }
-    }
-    *logged = obstacles;
+        (new, due)
+    });
+    *seen = each.collect();
 }

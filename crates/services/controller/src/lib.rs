@@ -38,6 +38,7 @@ mod time;
 mod transport;
 mod trash;
 
+pub use balancing::{BalancerFigures, BalancerState, BalancerWatch};
 #[cfg(feature = "fuzzing")]
 pub use server::fuzzing;
 pub use service::{Controller, ControllerOptions, Handle, Standing, StandingWatch, StartError};

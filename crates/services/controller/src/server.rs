@@ -76,7 +76,7 @@ pub struct Server {
     full: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Brokers whose last heartbeat reported a failed log directory.
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
-    balance: Arc<Balance>,
+    pub(crate) balance: Arc<Balance>,
     /// The brokers' turns to shut down. Kept only in memory, because a turn lasts for seconds.
     turns: Arc<Mutex<Turns>>,
     stocks: recovery::Stocks,
@@ -272,6 +272,7 @@ impl Controller for Server {
         health.is_clock_wrong = clocks.is_some_and(|(clock, time)| clock.is_far_from(time.now));
         let seen = translate::seen(request.seen.as_ref())?;
         recovery::check_seen(self, seen).await.map_err(|error| self.status(error))?;
+        let is_disk_empty = request.disk_empty && request.want_shutdown;
         let decided = self.calls.decide_in_session(move |image, sessions, now| {
             image.check_certificate(node_id, sender)?;
             let others_applied = sessions.others_applied(image, heartbeat.node_id);
@@ -282,6 +283,9 @@ impl Controller for Server {
             decision.response.fenced |= !may_rely;
             if decision.records.is_empty() {
                 decision.records = sessions.judge_health(image, node_id, health, now);
+            }
+            if is_disk_empty {
+                decision.records.extend(image.disk_emptied(node_id));
             }
             Ok(decision)
         });
@@ -372,10 +376,10 @@ impl Controller for Server {
         &self,
         request: Request<proto::UnregisterNodeRequest>,
     ) -> Result<Response<proto::UnregisterNodeResponse>, Status> {
-        let node_id = NodeId(request.into_inner().node_id);
-        let decided = self.calls.decide(move |image| image.decide_unregister_node(node_id)).await;
-        let (index, ()) = decided.map_err(|error| self.status(error))?;
-        tracing::info!(%node_id, "node unregistered");
+        let proto::UnregisterNodeRequest { node_id, disk_gone } = request.into_inner();
+        let decide = move |image: &Image| image.decide_unregister_node(NodeId(node_id), disk_gone);
+        let (index, ()) = self.calls.decide(decide).await.map_err(|error| self.status(error))?;
+        tracing::info!(%node_id, disk_gone, "node unregistered");
         Ok(Response::new(proto::UnregisterNodeResponse { index: index.0 }))
     }
 

@@ -19,7 +19,7 @@ use thalweg_types::{ClusterId, DirId, NodeId, Uuid};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::balancing::{Balance, Rounds};
+use crate::balancing::{Balance, BalancerWatch, Rounds};
 use crate::brokers::Brokers;
 use crate::contact;
 use crate::fingerprints;
@@ -287,6 +287,10 @@ fn milliseconds(time: Duration) -> u64 {
 }
 
 impl Handle {
+    pub fn balancer(&self) -> BalancerWatch {
+        self.server.balance.figures.clone()
+    }
+
     /// Tells a standalone node's controller how to call its broker.
     pub fn connect_own_broker(&self, channel: tonic::transport::Channel) {
         self.server.brokers.connect_own(channel);

@@ -40,6 +40,8 @@ mod server;
 mod skip;
 mod small_disk;
 mod steady;
+#[cfg(target_os = "linux")]
+mod throttle;
 mod transaction_loop;
 mod upgrade;
 mod wait;
@@ -70,6 +72,8 @@ pub use skip::skip;
 pub use small_disk::{FileSystem, Frozen, SmallDisk};
 pub use steady::SteadyLoad;
 pub use thalweg_checker::{self as checker, history, incompressible};
+#[cfg(target_os = "linux")]
+pub use throttle::Throttle;
 pub use transaction_loop::{Program, TransactionReport, transaction_loop};
 pub use upgrade::{Extent, Release, WayBack, rolling_upgrade};
 pub use wait::{too_slow, wait_repeatable, wait_until};

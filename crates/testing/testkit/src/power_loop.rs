@@ -6,7 +6,6 @@
 mod caller;
 mod drive;
 mod machines;
-mod throttle;
 mod workload;
 
 use std::thread::sleep;

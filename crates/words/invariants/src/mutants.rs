@@ -45,9 +45,9 @@ macro_rules! catalogue {
                 (Self::M88..=Self::M100).contains(&self)
             }
 
-            /// Whether it is a bug of the planner of moves, whose seeded clusters find it.
+            /// Whether it is a bug of the balancer or its planner, whose seeded clusters find it.
             pub fn is_of_balancing(self) -> bool {
-                (Self::M101..=Self::M102).contains(&self)
+                matches!(self, Self::M101 | Self::M102) || (Self::M109..=Self::M115).contains(&self)
             }
 
             /// Whether it is a bug in how a reassignment ends, which the model checker finds.
@@ -181,6 +181,13 @@ catalogue! {
     M106 "A new leader forgets the request ids of its log.",
     M107 "A lower replication factor drops a good replica and keeps one that is down.",
     M108 "A cancelled reassignment drops a new replica that the minimum depends on.",
+    M109 "A broker with a dead disk counts as up, so it is never replaced.",
+    M110 "A broker that was unregistered while it ran does not register again.",
+    M111 "A move is cancelled as soon as its target is degraded.",
+    M112 "Brokers on one file system each count all of its free space as their own.",
+    M113 "No move counts as stuck, so others wait for one that never ends.",
+    M114 "A partition whose move is stuck is not repaired.",
+    M115 "A cancelled move is tried again at once.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -129,6 +129,7 @@ fn degradation(cause: i32) -> Result<Option<Degradation>, DecodeError> {
         proto::Degradation::DiskFull => Some(Degradation::DiskFull),
         proto::Degradation::DiskHangs => Some(Degradation::DiskHangs),
         proto::Degradation::DiskSlow => Some(Degradation::DiskSlow),
+        proto::Degradation::DiskDead => Some(Degradation::DiskDead),
         proto::Degradation::ClockWrong => Some(Degradation::ClockWrong),
         proto::Degradation::CutOff => Some(Degradation::CutOff),
     })

@@ -143,6 +143,7 @@ fn degradation(cause: Option<Degradation>) -> proto::Degradation {
         Some(Degradation::DiskFull) => proto::Degradation::DiskFull,
         Some(Degradation::DiskHangs) => proto::Degradation::DiskHangs,
         Some(Degradation::DiskSlow) => proto::Degradation::DiskSlow,
+        Some(Degradation::DiskDead) => proto::Degradation::DiskDead,
         Some(Degradation::ClockWrong) => proto::Degradation::ClockWrong,
         Some(Degradation::CutOff) => proto::Degradation::CutOff,
     }

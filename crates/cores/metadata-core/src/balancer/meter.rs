@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
 
 use super::MINUTE_MS;
+use super::stuck::Advances;
 use crate::image::{Image, Partition};
 use crate::placement::{Disk, PartitionUsage, Usage};
 
@@ -30,6 +32,8 @@ pub struct DiskSpace {
     pub total_bytes: u64,
     pub usable_bytes: u64,
     pub reserve_bytes: u64,
+    /// The same for all brokers that share the file system.
+    pub file_system: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,6 +56,7 @@ pub(super) struct Meter {
     /// When each broker answered last, if that was lately.
     answered_at: BTreeMap<NodeId, Moment>,
     rates: BTreeMap<TopicIdPartition, Rates>,
+    advances: Advances,
     measured_at: Option<Moment>,
 }
 
@@ -73,7 +78,8 @@ impl Meter {
         self.answered_at.retain(|_, at| now.ms_since(*at) < SILENT_MS);
         self.answered_at.extend(reports.keys().map(|id| (*id, now)));
         // If none answers, the way to the brokers is closed, and that says nothing about them.
-        let is_silent = |id: &NodeId| !reports.is_empty() && !self.answered_at.contains_key(id);
+        let is_heard = !reports.is_empty();
+        let is_silent = |id: &NodeId| is_heard && !self.answered_at.contains_key(id);
         let silent = image.live_brokers().map(|node| node.id).filter(is_silent).collect();
         self.reports.extend(reports);
         self.reports.retain(|id, _| image.node(*id).is_some());
@@ -81,6 +87,9 @@ impl Meter {
             self.reports.iter().filter(|(_, it)| it.has_failed).map(|(id, _)| *id).collect();
         self.usage =
             Usage { silent, failed, has_steady_rates: self.is_steady(), ..self.sizes(image) };
+        if is_heard {
+            self.usage.stuck = self.advances.record(image, &self.usage, now);
+        }
     }
 
     /// The bytes written and read since the last reports. `None` if no replica's broker has two reports to compare.
@@ -129,15 +138,36 @@ impl Meter {
                     .insert(id, PartitionUsage { size_bytes, copy_bytes, write_rate, read_rate });
             }
         }
-        let disks = self.reports.iter().filter_map(|(id, report)| {
-            let DiskSpace { total_bytes, usable_bytes, reserve_bytes } = report.space?;
-            let used_bytes = used.get(id).copied().unwrap_or(0);
-            let capacity_bytes =
-                used_bytes.saturating_add(usable_bytes).saturating_sub(reserve_bytes);
-            Some((*id, Disk { total_bytes, used_bytes, capacity_bytes }))
-        });
+        self.add_disks(&mut usage, &used);
         let watched_ms = self.rates.values().map(|it| it.watched_ms).max().unwrap_or(0);
-        Usage { disks: disks.collect(), watched_ms, ..usage }
+        Usage { watched_ms, ..usage }
+    }
+
+    /// `used` has the bytes of each broker's replicas.
+    fn add_disks(&self, usage: &mut Usage, used: &BTreeMap<NodeId, u64>) {
+        let spaces = self.reports.iter().filter_map(|(id, report)| Some((*id, report.space?)));
+        let own_bytes = |id: &NodeId| used.get(id).copied().unwrap_or(0);
+        for (id, space) in spaces.clone() {
+            // Folders with quotas are on one file system, but report sizes of their own.
+            let is_shared = |other: &DiskSpace| {
+                (other.file_system, other.total_bytes) == (space.file_system, space.total_bytes)
+                    && space.file_system.is_some()
+                    && !mutant!(Mutant::M112)
+            };
+            let sharers = spaces.clone().filter(|(other, it)| *other == id || is_shared(it));
+            let sharers: Vec<_> = sharers.map(|(other, _)| other).collect();
+            let used_bytes: u64 = sharers.iter().map(own_bytes).sum();
+            let disk = Disk {
+                total_bytes: space.total_bytes / sharers.len() as u64,
+                used_bytes,
+                others_bytes: used_bytes - own_bytes(&id),
+                capacity_bytes: used_bytes
+                    .saturating_add(space.usable_bytes)
+                    .saturating_sub(space.reserve_bytes),
+            };
+            usage.disks.insert(id, disk);
+            usage.file_systems.insert(id, sharers[0]);
+        }
     }
 
     fn is_steady(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Which brokers have come, gone and returned, and when. The image knows no times.
+//! Which brokers have come, gone and returned, and when. The image knows no times. A broker with a dead disk counts as down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,10 +60,10 @@ impl Roster {
             if was_away && standing.is_healthy && self.has_replicas(node.id) {
                 self.returned_at = Some(now);
             }
-            if node.is_live() {
+            if image.is_up(node.id) {
                 self.down_since.remove(&node.id);
             } else if known.is_none_or(|it| it.epoch != standing.epoch) {
-                // A broker that has just registered is starting, and would not survive being unregistered.
+                // A broker that has just registered is starting, and would have to start again if it were unregistered.
                 self.down_since.insert(node.id, now);
             } else {
                 self.down_since.entry(node.id).or_insert(now);
@@ -150,8 +150,8 @@ impl Roster {
     /// Whether a broker that may take replicas has fewer than half of its share. A restart is not the cause of that.
     pub(super) fn has_newcomer(&self, image: &Image) -> bool {
         let total: usize = self.replica_counts.values().sum();
-        let mut counts =
-            image.placeable_brokers().map(|it| self.replica_counts.get(&it.id).unwrap_or(&0));
+        let takers = image.placeable_brokers().filter(|it| image.is_healthy(it.id));
+        let mut counts = takers.map(|it| self.replica_counts.get(&it.id).unwrap_or(&0));
         counts.any(|count| 2 * count * self.brokers.len() < total)
     }
 }

@@ -1,9 +1,13 @@
-//! Which moves of a plan start now, and which in progress are cancelled (BAL1 to BAL3).
+//! Which moves of a plan start now, and which in progress are cancelled (BAL1 to BAL3, BAL8).
 //!
 //! Disks and brokers change while a move waits, so each is checked again when its turn comes.
+//!
+//! A cancellation throws a copy away, so it is the last resort. A move that is merely [stuck](super::stuck) goes on, but takes no slot, and
+//! nothing waits for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
 
 use super::MINUTE_MS;
@@ -32,13 +36,23 @@ const PLAN_AGE_MS_MAX: u64 = 60 * MINUTE_MS;
 /// How long a move waits for a replica that is out of sync, or for a target that is down.
 const PATIENCE_MS: u64 = MINUTE_MS;
 
+/// How long a stuck move waits for a degraded target. The copy itself may have been the cause, and the longest probation is shorter.
+const DEGRADED_PATIENCE_MS: u64 = 15 * MINUTE_MS;
+
+/// A move that was cancelled because of its target is not tried again for the repair delay, but at most for this time.
+pub(super) const BARRED_MS_MAX: u64 = 5 * MINUTE_MS;
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Schedule {
     /// The plan's moves that have not reached their targets, and whether each has begun.
     waiting: Vec<(Move, bool)>,
     /// The balancer's own reassignments in progress.
     running: BTreeMap<TopicIdPartition, Reason>,
+    /// Whether any of those is not stuck.
+    is_moving: bool,
     resting: BTreeMap<(TopicIdPartition, NodeId), Moment>,
+    /// Until when.
+    barred: BTreeMap<(TopicIdPartition, NodeId), Moment>,
     held: BTreeMap<TopicIdPartition, Moment>,
     planned_at: Moment,
     moved_at: Moment,
@@ -63,6 +77,7 @@ impl Schedule {
 
     pub(super) fn end_rests(&mut self) {
         self.resting.clear();
+        self.barred.clear();
     }
 
     pub(super) fn hold(&mut self, partitions: &BTreeSet<TopicIdPartition>, now: Moment) {
@@ -72,7 +87,7 @@ impl Schedule {
     }
 
     /// Forgets what has ended. Returns whether it gave up a plan of which nothing could start.
-    pub(super) fn review(&mut self, image: &Image, now: Moment) -> bool {
+    pub(super) fn review(&mut self, image: &Image, usage: &Usage, now: Moment) -> bool {
         // A move that has nothing left to copy, or no leader, waits for other brokers. Nothing should wait for it in turn.
         let moving =
             image.stored_partitions().filter(|(_, it)| it.is_copying() && it.leader.is_some());
@@ -92,14 +107,16 @@ impl Schedule {
         });
         self.resting.retain(|_, since| now.ms_since(*since) < REST_MS);
         self.held.retain(|_, since| now.ms_since(*since) < REST_MS);
-        if !self.running.is_empty() {
+        self.barred.retain(|_, until| now < *until);
+        self.is_moving = self.running.keys().any(|id| !usage.stuck.contains_key(id));
+        if self.is_moving {
             self.moved_at = now;
         }
-        let is_stuck = self.has_waiting() && now.ms_since(self.moved_at) >= PATIENCE_MS;
-        if is_stuck || now.ms_since(self.planned_at) >= PLAN_AGE_MS_MAX {
+        let is_given_up = self.has_waiting() && now.ms_since(self.moved_at) >= PATIENCE_MS;
+        if is_given_up || now.ms_since(self.planned_at) >= PLAN_AGE_MS_MAX {
             self.drop_waiting();
         }
-        is_stuck
+        is_given_up
     }
 
     /// Why a partition is being reassigned. If an earlier controller started that, the stored requests tell.
@@ -113,7 +130,7 @@ impl Schedule {
                 Reason::Decommission
             }
             None if image.rebalance().is_none() => Reason::Manual,
-            None if state.removing.iter().any(|it| !image.is_live(*it)) => Reason::Lost,
+            None if state.removing.iter().any(|it| !image.is_up(*it)) => Reason::Lost,
             None => Reason::Balance,
         }
     }
@@ -125,39 +142,44 @@ impl Schedule {
         image: &Image,
         usage: &Usage,
         roster: &Roster,
+        barred_until: Moment,
         now: Moment,
     ) -> Vec<ReplicaChange> {
-        let is_full = |id| usage.disks.get(&id).is_some_and(|disk| disk.is_above(FULL_PERCENT));
-        let unfit = image.brokers().filter(|node| {
-            node.degraded.is_some() || node.shutting_down_at.is_some() || is_full(node.id)
-        });
-        let mut unfit: BTreeSet<_> = unfit.map(|node| node.id).collect();
-        unfit.extend(roster.down_for(PATIENCE_MS, now).chain(roster.stopping().iter().copied()));
-        unfit.extend(&usage.failed);
+        let full =
+            usage.disks.iter().filter(|(_, it)| it.is_above(FULL_PERCENT)).map(|(id, _)| *id);
+        let mut unfit: BTreeSet<_> = full.chain(roster.down_for(PATIENCE_MS, now)).collect();
+        unfit.extend(usage.failed.iter().chain(roster.stopping()));
         let is_urgent = self.waiting().any(|it| it.reason <= Reason::Lost);
-        let cancelled = image.stored_partitions().filter_map(|(id, state)| {
-            let gives_way = self.running.get(&id).is_some_and(|reason| reason.is_optional())
-                && (is_urgent || state.isr.iter().any(|it| roster.stopping().contains(it)));
-            let is_hopeless = |broker: &NodeId| {
-                gives_way
-                    || image.decommission(*broker).is_some()
-                    || (unfit.contains(broker) && self.running.contains_key(&id))
+        let mut cancelled = Vec::new();
+        let moving = image.stored_partitions().filter(|(_, it)| it.is_copying());
+        for (id, state) in moving.filter(|(_, it)| it.leader.is_some()) {
+            let own = self.running.get(&id);
+            let is_awaited = state.isr.iter().any(|it| roster.stopping().contains(it));
+            let gives_way = own.is_some_and(|it| it.is_optional()) && (is_urgent || is_awaited);
+            let has_waited = usage.stuck.get(&id).is_some_and(|ms| *ms >= DEGRADED_PATIENCE_MS)
+                || mutant!(Mutant::M111);
+            let is_unfit = |it: &NodeId| {
+                unfit.contains(it)
+                    || (is_awaited && !image.is_up(*it))
+                    || (has_waited && !image.is_healthy(*it))
             };
-            let (copied, hopeless) = state.adding.iter().fold((0, 0), |(copied, hopeless), it| {
-                let is_in_sync = state.isr.contains(it);
-                (
-                    copied + usize::from(is_in_sync),
-                    hopeless + usize::from(!is_in_sync && is_hopeless(it)),
-                )
-            });
-            (hopeless > 0 && state.leader.is_some()).then(|| ReplicaChange {
-                id,
-                partition_epoch: state.partition_epoch,
-                target: (copied > 0).then(|| without_unfinished_copies(state)),
-                reason: self.reason(image, id, state),
-            })
-        });
-        let cancelled: Vec<_> = cancelled.collect();
+            let is_hopeless =
+                |it: &NodeId| image.decommission(*it).is_some() || (own.is_some() && is_unfit(it));
+            let (complete, partial): (Vec<_>, Vec<_>) =
+                state.adding.iter().partition(|it| state.complete_count(&[**it]) > 0);
+            let hopeless: Vec<_> = partial.iter().copied().filter(is_hopeless).collect();
+            if !hopeless.is_empty() || (gives_way && !partial.is_empty()) {
+                cancelled.push(ReplicaChange {
+                    id,
+                    partition_epoch: state.partition_epoch,
+                    target: (!complete.is_empty()).then(|| without(state, &partial)),
+                    reason: self.reason(image, id, state),
+                    is_cancellation: true,
+                });
+            }
+            let barred = hopeless.into_iter().filter(|_| !mutant!(Mutant::M115));
+            self.barred.extend(barred.map(|broker| ((id, broker), barred_until)));
+        }
         if !cancelled.is_empty() {
             self.drop_waiting();
         }
@@ -188,7 +210,8 @@ impl Schedule {
                 reason.is_optional() && !is_requested && !state.is_in_sync_but_for_moves();
             let may_start = state.leader.is_some()
                 || state.replicas.iter().any(|id| image.decommission(*id).is_some());
-            if !may_start || state.is_copying() || is_held_back {
+            let overtakes = reason < Reason::Racks && usage.stuck.contains_key(&id);
+            if !may_start || (state.is_copying() && !overtakes) || is_held_back {
                 return true;
             }
             // Waiting for a slot is no reason to give the plan up.
@@ -200,11 +223,19 @@ impl Schedule {
             let added: Vec<_> =
                 target.iter().copied().filter(|it| !state.replicas.contains(it)).collect();
             let bytes = usage.of(id).size_bytes;
-            let takes = |it: &NodeId| {
-                image.is_open(*it, usage) && room.fits(*it, bytes, reason.percent_max())
-            };
-            if !added.iter().all(takes) {
+            if !added.iter().all(|it| image.is_open(*it, usage)) {
                 return false;
+            }
+            let givers = state.target().into_iter().filter(|it| !target.contains(it));
+            let freed: Vec<_> =
+                givers.filter(|it| image.is_up(*it)).map(|it| usage.file_system(it)).collect();
+            let has_room = |it: &NodeId| {
+                let is_within = freed.contains(&usage.file_system(*it));
+                room.fits(*it, bytes, if is_within { FULL_PERCENT } else { reason.percent_max() })
+            };
+            if !added.iter().all(has_room) {
+                // The moves in progress may free the room.
+                return self.is_moving;
             }
             let copying = state.leader.map(|it| copying(usage, id, it, &added)).unwrap_or_default();
             if !slots.are_free(&copying) {
@@ -220,8 +251,14 @@ impl Schedule {
             }
             *has_begun = true;
             self.running.insert(id, reason);
-            let partition_epoch = state.partition_epoch;
-            started.push(ReplicaChange { id, partition_epoch, target: Some(target), reason });
+            self.is_moving = true;
+            started.push(ReplicaChange {
+                id,
+                partition_epoch: state.partition_epoch,
+                target: Some(target),
+                reason,
+                is_cancellation: false,
+            });
             true
         });
         started
@@ -232,7 +269,7 @@ impl Schedule {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.running.is_empty()
+        self.waiting.is_empty() && !self.is_moving
     }
 
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Move> {
@@ -241,6 +278,10 @@ impl Schedule {
 
     pub(super) fn resting(&self) -> BTreeSet<(TopicIdPartition, NodeId)> {
         self.resting.keys().copied().collect()
+    }
+
+    pub(super) fn barred(&self) -> BTreeSet<(TopicIdPartition, NodeId)> {
+        self.barred.keys().copied().collect()
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = TopicIdPartition> {
@@ -253,9 +294,10 @@ impl Slots {
         let tenth = (image.stored_partitions().count() / 10).clamp(MOVES_MIN, MOVES_MAX);
         let (moves_left, copies_left) = (limit.unwrap_or(tenth), limit.unwrap_or(COPIES_MAX));
         let mut slots = Self { moves_left, copies_left, copies: BTreeMap::new() };
-        for (id, state) in image.stored_partitions().filter(|(_, it)| it.is_copying()) {
+        let moving = image.stored_partitions().filter(|(_, it)| it.is_copying());
+        for (id, state) in moving.filter(|(id, _)| !usage.stuck.contains_key(id)) {
             let added: Vec<_> =
-                state.adding.iter().copied().filter(|it| image.is_live(*it)).collect();
+                state.adding.iter().copied().filter(|it| image.is_up(*it)).collect();
             if let Some(leader) = state.leader.filter(|_| !added.is_empty()) {
                 slots.take(&copying(usage, id, leader, &added));
             }
@@ -300,7 +342,7 @@ fn next_replicas(
             let mut after = replicas.clone();
             after[slot] = id;
             let loses_rack = image.rack_count(&after) < image.rack_count(&replicas);
-            (loses_rack, state.isr.contains(&replicas[slot]), slots.copies_of(id))
+            (loses_rack, state.complete_count(&[replicas[slot]]), slots.copies_of(id))
         });
         let Some((slot, id)) = best.filter(|_| arriving().count() > 1) else {
             return target.to_vec();
@@ -316,13 +358,12 @@ fn next_replicas(
     }
 }
 
-/// Cancelling outright would delete the copies that are in sync already, which the partition may depend on.
-fn without_unfinished_copies(state: &Partition) -> Vec<NodeId> {
+/// The target without these copies. Cancelling outright would also delete the complete ones, which the partition may depend on.
+fn without(state: &Partition, copies: &[NodeId]) -> Vec<NodeId> {
     let mut former = state.removing.clone();
     former.sort_by_key(|id| state.isr.contains(id));
-    let is_unfinished = |id| state.adding.contains(&id) && !state.isr.contains(&id);
     let replicas = state.target().into_iter();
-    replicas.filter_map(|id| if is_unfinished(id) { former.pop() } else { Some(id) }).collect()
+    replicas.filter_map(|id| if copies.contains(&id) { former.pop() } else { Some(id) }).collect()
 }
 
 impl Image {

@@ -32,15 +32,18 @@ pub struct BalanceStep {
 pub struct ReplicaChange {
     pub id: TopicIdPartition,
     pub partition_epoch: PartitionEpoch,
-    /// `None` cancels.
+    /// `None` returns to the original replicas.
     pub target: Option<Vec<NodeId>>,
     pub reason: Reason,
+    /// A cancellation has a target if it keeps some of the new replicas.
+    pub is_cancellation: bool,
 }
 
 /// What came of a step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Balanced {
-    pub changed: Vec<(Reassign, Reason)>,
+    pub started: Vec<(Reassign, Reason)>,
+    pub cancelled: Vec<(Reassign, Reason)>,
     pub elected_count: usize,
     /// Decommissioned brokers that must be asked to stop.
     pub to_stop: Vec<NodeId>,
@@ -72,12 +75,10 @@ impl Image {
 
     /// Whether nothing is left of a former node, so that a repeated request to remove it is done.
     pub fn is_removed(&self, id: NodeId) -> bool {
-        (1..self.next_node_id().0).contains(&id.0)
-            && self.node(id).is_none()
-            && !self.has_replicas(id)
+        self.has_allocated(id) && self.node(id).is_none() && !self.has_replicas(id)
     }
 
-    fn has_replicas(&self, id: NodeId) -> bool {
+    pub fn has_replicas(&self, id: NodeId) -> bool {
         self.stored_partitions().any(|(_, state)| state.replicas.contains(&id))
     }
 
@@ -140,7 +141,9 @@ impl Image {
                 && let Ok(record) = self.reassign(&request, policy)
             {
                 decision.records.extend(record);
-                decision.response.changed.push((request, change.reason));
+                let Balanced { started, cancelled, .. } = &mut decision.response;
+                let done = if change.is_cancellation { cancelled } else { started };
+                done.push((request, change.reason));
             }
         }
         if step.elects {
@@ -190,8 +193,7 @@ impl Image {
         match self.decommission(id) {
             Some(Decommission::Empty) => decision.records.extend(self.decommission_set(id, None)),
             _ if is_down => {
-                decision.records.extend(self.decommission_set(id, None));
-                decision.records.push(Record::NodeUnregistered { node_id: id });
+                decision.records.extend(self.unregistration(id, false));
                 decision.response.unregistered.push(id);
             }
             Some(Decommission::Remove) => decision.response.to_stop.push(id),

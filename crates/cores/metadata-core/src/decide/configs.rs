@@ -9,7 +9,7 @@ use super::election::effective_min_isr;
 use super::{Decision, ItemResult, Policy};
 use crate::config::{self, Definition, InvalidConfig, Kind, Scope, TopicConfig};
 use crate::error::Error;
-use crate::image::{DECOMMISSION_CONFIG, Image, Partition, REBALANCE_CONFIG, Topic};
+use crate::image::{DECOMMISSION_CONFIG, DISK_CONFIG, Image, Partition, REBALANCE_CONFIG, Topic};
 use crate::record::{ConfigResource, Record};
 
 /// The longest group name that Kafka's messages can encode.
@@ -133,7 +133,7 @@ impl Image {
             }
         }
         if alteration.replace {
-            names.extend([REBALANCE_CONFIG, DECOMMISSION_CONFIG]);
+            names.extend([REBALANCE_CONFIG, DECOMMISSION_CONFIG, DISK_CONFIG]);
             let others = self.configs(&resource).filter(|(name, _)| !names.contains(name));
             records.extend(others.map(|(name, _)| {
                 let (resource, name) = (resource.clone(), name.to_owned());

@@ -1,14 +1,21 @@
 //! R21: takes leadership and ISR membership from a degraded broker, except where healthy replicas cannot replace it.
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::NodeId;
 
 use crate::image::{Image, Partition};
-use crate::record::Record;
+use crate::record::{Degradation, Record};
 
 impl Image {
     /// Whether the node is live and not degraded.
     pub fn is_healthy(&self, id: NodeId) -> bool {
         self.node(id).is_some_and(|node| node.is_live() && node.degraded.is_none())
+    }
+
+    /// Whether the broker is live and has a disk that works, however badly. To the balancer, every other broker is down.
+    pub fn is_up(&self, id: NodeId) -> bool {
+        let is_dead = |cause| cause == Some(Degradation::DiskDead) && !mutant!(Mutant::M109);
+        self.node(id).is_some_and(|node| node.is_live() && !is_dead(node.degraded))
     }
 
     /// Whether a replica may not join the ISR, because its broker is degraded and healthy replicas meet the minimum without it. Its leader

@@ -194,7 +194,9 @@ impl Image {
             }
         };
         // The operator's confirmation covers one new disk. It is also removed if the old disk comes back.
-        let vouched = self.predecessor(request).map_or(node_id, |lost| lost.node_id);
+        let lost = self.predecessor(request).map(|lost| lost.node_id);
+        records.extend(lost.and_then(|lost| self.disk_emptied(lost)));
+        let vouched = lost.unwrap_or(node_id);
         if self.is_disk_lost(vouched) {
             let (resource, name) = (ConfigResource::Broker(vouched), DISK_LOST_CONFIG.to_owned());
             records.push(Record::ConfigRemoved { resource, name });
@@ -305,15 +307,24 @@ impl Image {
         })
     }
 
-    /// Forgets a node that is gone. Its replicas stay assigned to it.
-    pub fn decide_unregister_node(&self, node_id: NodeId) -> Result<Decision<()>, Error> {
-        let node = self.node(node_id).ok_or(Error::UnknownNode(node_id))?;
-        if node.is_live() {
+    /// Unregisters a node that is gone. Its replicas stay assigned to it. A broker stays known as departed, unless its disk is gone too.
+    pub fn decide_unregister_node(
+        &self,
+        node_id: NodeId,
+        is_disk_gone: bool,
+    ) -> Result<Decision<()>, Error> {
+        if self.is_live(node_id) {
             return Err(Error::NodeIsLive(node_id));
         }
-        let mut records = self.with_coordinators(vec![Record::NodeUnregistered { node_id }]);
-        records.extend(self.decommission_set(node_id, None));
+        if self.node(node_id).is_none() && !(is_disk_gone && self.has_allocated(node_id)) {
+            return Err(Error::UnknownNode(node_id));
+        }
+        let records = self.with_coordinators(self.unregistration(node_id, is_disk_gone));
         Ok(Decision { records, response: () })
+    }
+
+    pub(super) fn has_allocated(&self, id: NodeId) -> bool {
+        (1..self.next_node_id().0).contains(&id.0)
     }
 
     /// Fences a node whose heartbeats have stopped. Its flushed data remains, so it stays eligible where it was in sync. A node that keeps

@@ -1,7 +1,31 @@
-//! Judges a broker's disk by the share of the time that the broker spends waiting for it.
+//! Judges a broker's disk by how much of the time it keeps the broker waiting, compared with the other brokers' disks.
 //!
-//! Each heartbeat says how long the current wait has lasted. A healthy disk under load is waited for all the time too, so a wait counts only
-//! for what neither its bytes nor the other brokers' flushes explain.
+//! Think of three tills in a shop. On a Saturday all have long queues, and none is to blame. Nor is a cashier who takes long over a full
+//! trolley, or who changes the paper roll once. A till is closed only if it keeps holding customers up while the others do not.
+//!
+//! Each heartbeat says how long the broker's current wait has lasted. Two things excuse a part of a wait: its bytes, at 20 MB/s (the full
+//! trolley), and 15 of the other brokers' usual flushes (the Saturday). What is left is a *delay*, if it is at least 250 ms. Delays are added
+//! up over a window of three session timeouts, which is 27 s by default.
+//!
+//! Here the other two disks flush in 2 ms:
+//!
+//! | the disk | delays in the window | verdict |
+//! |---|---|---|
+//! | flushes 64 MB in 800 ms, again and again | none, because the bytes excuse it | well |
+//! | flushes 1 kB in 200 ms, again and again | none, because each wait is too short | well |
+//! | stalls once for 2 s | 2 s, under an eighth of the window | well |
+//! | stalls for 1 s in every 4 s | about 6 s | slow |
+//! | has not answered for 5 s | 5 s, and that one wait is over half a session timeout | hangs |
+//!
+//! An eighth of the window is always needed. If the other disks have delays too, more is needed, unless chance cannot explain the difference:
+//!
+//! | the disk | its delays must also reach |
+//! |---|---|
+//! | has been slow in every flush for a session timeout, unlike the others | nothing more |
+//! | is in a wait that is three times the others' longest | three times the worst window that they have had lately, but at most a third of a window |
+//! | any other | that, and three times their present delays |
+//!
+//! "The others" is their median, so one more bad disk among many changes nothing.
 
 use std::collections::VecDeque;
 
@@ -83,51 +107,50 @@ impl DiskWaits {
         self.waits.iter().any(|wait| wait.seen_at >= since && wait.ms >= ms)
     }
 
-    /// Compares with the upper median of the others, so each comparison blames at most half of the brokers.
+    /// `None` if its delays are too few, or if there is no other disk to compare with.
     pub(super) fn symptom(
         &self,
         others: &[&Self],
         timeout_ms: u64,
         now: Moment,
     ) -> Option<Degradation> {
-        let longest_ms = self.longest_ms()?;
-        let flushes = sorted(others.iter().filter_map(|it| it.usual_flush_ms));
-        let usual = flushes.get(flushes.len().saturating_sub(1) / 2);
+        let longest_ms = self.longest_ms().filter(|_| !others.is_empty())?;
+        let flushes = others.iter().filter_map(|it| it.usual_flush_ms);
         // Idle disks may be as slow as this one, so beside them only a long wait counts.
-        let allowed_ms = usual.map_or(timeout_ms / 3, |ms| ms.saturating_mul(USUAL_FLUSHES));
+        let allowed_ms =
+            lower_median(flushes).map_or(timeout_ms / 3, |ms| ms.saturating_mul(USUAL_FLUSHES));
         let window_ms = timeout_ms.saturating_mul(WINDOW_TIMEOUTS);
         let delay_ms = |disk: &Self| disk.delay_ms(allowed_ms, window_ms, now);
-        let of_others = *sorted(others.iter().map(|it| delay_ms(it))).get(others.len() / 2)?;
-        // Many short stalls of other disks must not excuse one that has stopped.
-        let has_stopped = {
-            let longest = sorted(others.iter().map(|it| it.longest_ms().unwrap_or(0)));
-            let far_longer_ms = longest[others.len() / 2].saturating_mul(SHARE_FACTOR);
-            self.has_waited(far_longer_ms.max(timeout_ms / 2), now)
-        };
-        let worst_ms = sorted(others.iter().map(|it| it.worst.0))[(others.len() - 1) / 2];
-        let by_chance_ms =
-            worst_ms.saturating_mul(SHARE_FACTOR).max(CHANCE_MS).min(window_ms / CHANCE_DIVISOR);
         let beyond_others_ms = if self.is_always_slow(others, timeout_ms, now) {
             0
-        } else if has_stopped {
-            by_chance_ms
+        } else if self.has_stopped(others, timeout_ms, now) {
+            Self::by_chance_ms(others, window_ms)
         } else {
-            by_chance_ms.max(of_others.saturating_mul(SHARE_FACTOR))
+            let of_others = upper_median(others.iter().map(|it| delay_ms(it)));
+            Self::by_chance_ms(others, window_ms).max(of_others.saturating_mul(SHARE_FACTOR))
         };
-        let bad_ms = beyond_others_ms.max(window_ms / SHARE_DIVISOR);
+        let is_bad = delay_ms(self) >= beyond_others_ms.max(window_ms / SHARE_DIVISOR);
         let hangs = longest_ms >= timeout_ms / 2;
-        (delay_ms(self) >= bad_ms).then_some(if hangs {
-            Degradation::DiskHangs
-        } else {
-            Degradation::DiskSlow
-        })
+        is_bad.then_some(if hangs { Degradation::DiskHangs } else { Degradation::DiskSlow })
+    }
+
+    /// The delays that a disk like the others may have in a bad spell.
+    fn by_chance_ms(others: &[&Self], window_ms: u64) -> u64 {
+        let worst_ms = lower_median(others.iter().map(|it| it.worst.0)).unwrap_or(0);
+        worst_ms.saturating_mul(SHARE_FACTOR).max(CHANCE_MS).min(window_ms / CHANCE_DIVISOR)
+    }
+
+    /// Whether it is in a wait that is far longer than any of the others'. Their many short stalls do not excuse that.
+    fn has_stopped(&self, others: &[&Self], timeout_ms: u64, now: Moment) -> bool {
+        let longest_ms = upper_median(others.iter().map(|it| it.longest_ms().unwrap_or(0)));
+        self.has_waited(longest_ms.saturating_mul(SHARE_FACTOR).max(timeout_ms / 2), now)
     }
 
     /// Whether its usual flush has been slow for a session timeout, unlike the others'. That is no chance, so their stalls do not excuse it.
     /// Half a timeout counts for them, because disks that slow down together do not report it at the same moment.
     fn is_always_slow(&self, others: &[&Self], timeout_ms: u64, now: Moment) -> bool {
         let slow_ms = |disk: &Self| disk.slow_since.map_or(0, |since| now.ms_since(since));
-        let of_others = sorted(others.iter().map(|it| slow_ms(it)))[others.len() / 2];
+        let of_others = upper_median(others.iter().map(|it| slow_ms(it)));
         slow_ms(self) >= timeout_ms && of_others < timeout_ms / 2
     }
 
@@ -142,6 +165,18 @@ impl DiskWaits {
         });
         delays.filter(|ms| *ms >= DELAY_MS_MIN).fold(0, u64::saturating_add)
     }
+}
+
+/// Of two values, the greater. A disk that exceeds it is worse than most. It is 0 without values.
+fn upper_median(values: impl Iterator<Item = u64>) -> u64 {
+    let values = sorted(values);
+    values.get(values.len() / 2).copied().unwrap_or(0)
+}
+
+/// Of two values, the smaller, so that a second bad disk does not set the standard.
+fn lower_median(values: impl Iterator<Item = u64>) -> Option<u64> {
+    let values = sorted(values);
+    values.get(values.len().saturating_sub(1) / 2).copied()
 }
 
 fn sorted(values: impl Iterator<Item = u64>) -> Vec<u64> {

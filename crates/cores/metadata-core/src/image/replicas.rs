@@ -37,7 +37,11 @@ impl Partition {
 
     /// Whether a replica that is being added has yet to catch up.
     pub(crate) fn is_copying(&self) -> bool {
-        self.adding.iter().any(|id| !self.isr.contains(id))
+        self.unfinished_copies().next().is_some()
+    }
+
+    pub(crate) fn unfinished_copies(&self) -> impl Iterator<Item = NodeId> {
+        self.adding.iter().copied().filter(|id| !self.isr.contains(id))
     }
 
     /// Whether every replica that is not just being added is in sync.

@@ -229,7 +229,8 @@ impl Search<'_, '_> {
         self.subject == Subject::Leaders
             || (!placed.target.contains(&broker)
                 && layout.keeps_racks(placed, slot, broker)
-                && layout.has_room(placed, broker, TARGET_PERCENT)
+                && layout.has_room(placed, slot, broker, TARGET_PERCENT)
+                && !layout.is_barred(placed, broker)
                 && (is_planned || !layout.goal.resting.contains(&(placed.id, giver.id))))
     }
 

@@ -8,7 +8,7 @@ use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::{NodeId, TopicIdPartition};
 
 use super::plan::{Goal, Move, Reason};
-use super::usage::{FILLING_PERCENT, PartitionUsage, Room, Usage};
+use super::usage::{FILLING_PERCENT, FULL_PERCENT, PartitionUsage, Room, Usage};
 use crate::config::BALANCE_CONFIG;
 use crate::image::{Image, Partition, Topic};
 use crate::record::ConfigResource;
@@ -25,7 +25,7 @@ pub(super) struct Layout<'a> {
     pub(super) topics: Vec<&'a Topic>,
     /// The partitions of one topic are adjacent.
     pub(super) partitions: Vec<Placed<'a>>,
-    room: Room,
+    room: Room<'a>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -33,8 +33,9 @@ pub(super) struct Broker {
     pub(super) id: NodeId,
     /// A broker that names no rack is in one of its own.
     pub(super) rack: usize,
+    pub(super) file_system: NodeId,
     pub(super) is_registered: bool,
-    pub(super) is_live: bool,
+    pub(super) is_up: bool,
     pub(super) is_open: bool,
     /// Why it gives up replicas.
     pub(super) departure: Option<Reason>,
@@ -115,25 +116,52 @@ impl<'a> Layout<'a> {
             || self.shares_rack(placed, slot, placed.target[slot])
     }
 
-    /// BAL1. A broker that has the replica already may keep it, unless its disk needs relief.
-    pub(super) fn has_room(&self, placed: &Placed<'_>, broker: usize, percent: u64) -> bool {
-        let id = self.brokers[broker].id;
-        if placed.source.contains(&broker) {
-            self.room.fits(id, 0, FILLING_PERCENT)
+    /// BAL1: whether `broker` has room for the replica in `slot`. A broker that has it already may keep it, unless its disk needs relief.
+    pub(super) fn has_room(
+        &self,
+        placed: &Placed<'_>,
+        slot: usize,
+        broker: usize,
+        percent: u64,
+    ) -> bool {
+        let (giver, taker) = (&self.brokers[placed.target[slot]], &self.brokers[broker]);
+        let is_within = giver.file_system == taker.file_system;
+        if is_within && !placed.source.contains(&placed.target[slot]) {
+            // The plan has found room on this file system before.
+            true
+        } else if placed.source.contains(&broker) {
+            self.room.fits(taker.id, 0, FILLING_PERCENT)
+        } else if placed.state.removing.contains(&taker.id) {
+            // A move that has not ended was to take its replica away.
+            true
         } else {
-            self.room.fits(id, placed.usage.size_bytes, percent)
+            let percent = if is_within && giver.is_up { FULL_PERCENT } else { percent };
+            self.room.fits(taker.id, placed.usage.size_bytes, percent)
         }
     }
 
+    /// BAL8: whether a move of the partition to this broker was cancelled lately.
+    pub(super) fn is_barred(&self, placed: &Placed<'_>, broker: usize) -> bool {
+        self.goal.barred.contains(&(placed.id, self.brokers[broker].id))
+    }
+
     pub(super) fn replace(&mut self, partition: usize, slot: usize, broker: usize) {
-        let placed = &mut self.partitions[partition];
-        let former = std::mem::replace(&mut placed.target[slot], broker);
-        if !placed.source.contains(&former) {
-            self.room.release(self.brokers[former].id, placed.usage.size_bytes);
-        }
-        if !placed.source.contains(&broker) {
-            self.room.book(self.brokers[broker].id, placed.usage.size_bytes);
-        }
+        let ends = [self.partitions[partition].target[slot], broker];
+        let [from, to] = ends.map(|it| self.brokers[it].file_system);
+        let changed = std::iter::once(from).chain((to != from).then_some(to));
+        changed.clone().for_each(|it| self.room.release(it, self.growth(partition, it)));
+        self.partitions[partition].target[slot] = broker;
+        changed.for_each(|it| self.room.book(it, self.growth(partition, it)));
+    }
+
+    /// The bytes that the partition's move adds to a file system for good. A broker that is down deletes nothing.
+    fn growth(&self, partition: usize, file_system: NodeId) -> u64 {
+        let Placed { source, target, usage, .. } = &self.partitions[partition];
+        let is_on = |broker: &&usize| self.brokers[**broker].file_system == file_system;
+        let arriving = target.iter().filter(is_on).filter(|it| !source.contains(it));
+        let leaving = source.iter().filter(is_on).filter(|it| !target.contains(it));
+        let deleted = leaving.filter(|it| self.brokers[**it].is_up);
+        usage.size_bytes * arriving.count().saturating_sub(deleted.count()) as u64
     }
 
     /// Puts each replica that stays back into its slot, so that no preferred leader changes by accident.
@@ -188,8 +216,9 @@ fn brokers(image: &Image, usage: &Usage, goal: &Goal) -> Vec<Broker> {
         Broker {
             id,
             rack: rack.map_or(at, |name| *racks.entry(name).or_insert(at)),
+            file_system: usage.file_system(id),
             is_registered: node.is_some(),
-            is_live: image.is_live(id),
+            is_up: image.is_up(id),
             is_open: departure.is_none() && image.is_open(id, usage),
             departure,
         }

@@ -40,6 +40,8 @@ pub enum StayReason {
     NoLeader,
     #[error("it is already being reassigned; plan again when that has finished")]
     BeingMoved,
+    #[error("its last move was cancelled, and is tried again within five minutes")]
+    Cancelled,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +60,7 @@ pub enum ObstacleKind {
     NoLeader,
     ManyDown,
     LargePartition,
+    StuckMove,
 }
 
 impl Obstacle {
@@ -80,9 +83,44 @@ impl Obstacle {
         );
         Self { kind: ObstacleKind::ManyDown, message, brokers }
     }
+
+    pub(crate) fn of_stuck_moves(image: &Image, usage: &Usage) -> Option<Self> {
+        let (mut names, mut targets, mut brokers) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for id in usage.stuck.keys() {
+            let state = image.partition_by_id(*id).filter(|state| state.is_copying());
+            let Some((topic, state)) = image.stored_topic(id.topic_id).zip(state) else { continue };
+            names.push((&topic.name, *id));
+            targets.extend(state.unfinished_copies());
+            // Otherwise the target recovers, or the move is given another.
+            if state.unfinished_copies().all(|it| image.is_healthy(it)) {
+                brokers.extend(&state.removing);
+            }
+        }
+        if names.is_empty() {
+            return None;
+        }
+        let message = format!(
+            "the copy of {} to {} has not advanced for over a minute; look for the cause in the logs \
+             of the target and the leader, or cancel the move with `thalweg cluster reassign \
+             --cancel TOPIC:PARTITION`",
+            named_partitions(names.into_iter()),
+            named_brokers(&Vec::from_iter(targets))
+        );
+        Some(Self { kind: ObstacleKind::StuckMove, message, brokers: Vec::from_iter(brokers) })
+    }
 }
 
 impl ObstacleKind {
+    pub const ALL: [Self; 7] = [
+        Self::TooFewBrokers,
+        Self::NoRoom,
+        Self::Racks,
+        Self::NoLeader,
+        Self::ManyDown,
+        Self::LargePartition,
+        Self::StuckMove,
+    ];
+
     /// As operators read it in the API.
     pub fn name(self) -> &'static str {
         match self {
@@ -92,11 +130,12 @@ impl ObstacleKind {
             Self::NoLeader => "no leader",
             Self::ManyDown => "many brokers down",
             Self::LargePartition => "large partition",
+            Self::StuckMove => "stuck move",
         }
     }
 }
 
-/// One obstacle for each reason, except for the one that passes by itself.
+/// One obstacle for each reason, except for those that pass by themselves.
 pub(super) fn of_staying(image: &Image, usage: &Usage, staying: &[Staying]) -> Vec<Obstacle> {
     let mut by_reason: BTreeMap<_, Vec<_>> = BTreeMap::new();
     staying.iter().for_each(|it| by_reason.entry(it.reason).or_default().push(it));
@@ -106,7 +145,7 @@ pub(super) fn of_staying(image: &Image, usage: &Usage, staying: &[Staying]) -> V
         let partitions = named_partitions(staying.iter().map(|it| (&it.topic, it.id)));
         let stuck = format!("{partitions} cannot leave {}", named_brokers(&brokers));
         let (kind, message) = match reason {
-            StayReason::BeingMoved => return None,
+            StayReason::BeingMoved | StayReason::Cancelled => return None,
             StayReason::NoOtherBroker => (ObstacleKind::TooFewBrokers, too_few(image, &staying)?),
             StayReason::OthersDown => (ObstacleKind::TooFewBrokers, format!("{stuck}: {reason}")),
             StayReason::Racks => (ObstacleKind::Racks, format!("{stuck}: {reason}")),

@@ -16,7 +16,7 @@ use crate::image::Image;
 pub struct Goal {
     /// Brokers that an operator wants empty.
     pub leaving: BTreeSet<NodeId>,
-    /// Brokers that have been down for too long.
+    /// Brokers that have been down, or have had a dead disk, for too long.
     pub lost: BTreeSet<NodeId>,
     /// Brokers that are about to stop. They give up only what would take no writes without them.
     pub stopping: BTreeSet<NodeId>,
@@ -25,6 +25,8 @@ pub struct Goal {
     pub evening: Evening,
     /// Replicas that do not move for evenness (BAL3).
     pub resting: BTreeSet<(TopicIdPartition, NodeId)>,
+    /// Replicas that are not made now, because a move to there was cancelled lately (BAL8).
+    pub barred: BTreeSet<(TopicIdPartition, NodeId)>,
     /// Partitions that neither move nor change their preferred leader for evenness.
     pub held: BTreeSet<TopicIdPartition>,
 }
@@ -102,12 +104,13 @@ impl Image {
         Plan { moves: layout.into_moves(), staying, obstacles }
     }
 
-    /// What each broker carries now.
+    /// What each broker carries now. One that is down has no traffic.
     pub fn loads(&self, usage: &Usage) -> BTreeMap<NodeId, BrokerLoad> {
         let mut loads = self.no_loads();
         for (id, state) in self.stored_partitions() {
             count(&mut loads, &state.originals(), state.leader, usage.of(id));
         }
+        loads.iter_mut().filter(|(id, _)| !self.is_up(**id)).for_each(|(_, it)| it.write_rate = 0);
         loads
     }
 
@@ -157,6 +160,17 @@ impl Move {
 }
 
 impl Reason {
+    /// Those for which the balancer starts moves.
+    pub const PLANNED: [Self; 7] = [
+        Self::Stopping,
+        Self::Lost,
+        Self::Decommission,
+        Self::Racks,
+        Self::DiskFilling,
+        Self::Balance,
+        Self::Leaders,
+    ];
+
     /// As operators read it in the API and in logs.
     pub fn name(self) -> &'static str {
         match self {

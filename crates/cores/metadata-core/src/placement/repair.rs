@@ -1,14 +1,16 @@
 //! The moves that are needed: off brokers that go, into racks that lack a replica, and off disks that fill.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_types::NodeId;
 
 use super::layout::{Layout, Placed};
 use super::obstacle::{Obstacle, StayReason, Staying};
 use super::plan::Reason;
 use super::scales::{Scales, Subject};
-use super::usage::{FILLING_PERCENT, RELIEVED_PERCENT, TARGET_PERCENT};
+use super::usage::{Disk, FILLING_PERCENT, RELIEVED_PERCENT, TARGET_PERCENT};
 
 struct Repair<'a, 'b> {
     layout: &'a mut Layout<'b>,
@@ -72,40 +74,49 @@ pub(super) fn spread_over_racks(layout: &mut Layout<'_>) {
 
 /// Moves replicas off disks that are filling. Returns what is missing if some stay too full.
 pub(super) fn relieve_disks(layout: &mut Layout<'_>) -> Option<Obstacle> {
-    let (mut overfull, mut missing_bytes) = (Vec::new(), 0);
-    for broker in 0..layout.brokers.len() {
-        let id = layout.brokers[broker].id;
-        let disk = layout.usage.disks.get(&id).filter(|disk| disk.is_above(FILLING_PERCENT));
-        let Some(mut disk) = disk.copied().filter(|_| layout.brokers[broker].is_live) else {
-            continue;
-        };
-        let leaves =
-            |it: &&Placed<'_>| it.state.replicas.contains(&id) && !it.target.contains(&broker);
-        let leaving_bytes =
-            layout.partitions.iter().filter(leaves).map(|it| it.usage.size_bytes).sum();
-        disk.used_bytes = disk.used_bytes.saturating_sub(leaving_bytes);
-        let mut partitions = largest_first(layout, |it| {
-            it.is_movable && it.usage.size_bytes > 0 && it.source.contains(&broker)
-        });
-        // A partition moves one replica at a time, so each disk is relieved sooner by partitions of its own.
-        partitions.sort_by_key(|at| layout.partitions[*at].need.is_some());
-        let mut repair = Repair::new(layout);
-        for partition in partitions {
-            let placed = &repair.layout.partitions[partition];
-            if disk.is_above(RELIEVED_PERCENT)
-                && let Some(slot) = placed.target.iter().position(|it| *it == broker)
-                && let Ok(successor) = repair.successor(partition, slot, Reason::DiskFilling)
-            {
-                disk.used_bytes = disk.used_bytes.saturating_sub(placed.usage.size_bytes);
-                repair.replace(partition, slot, successor, Reason::DiskFilling);
-            }
+    let mut filling = BTreeMap::new();
+    for broker in layout.brokers.iter().filter(|it| it.is_up) {
+        let disk = layout.usage.disks.get(&broker.id).filter(|it| it.is_above(FILLING_PERCENT));
+        if let Some(disk) = disk {
+            filling.entry(broker.file_system).or_insert((*disk, Vec::new())).1.push(broker.id);
         }
+    }
+    let (mut overfull, mut missing_bytes) = (Vec::new(), 0);
+    for (mut disk, brokers) in filling.into_values() {
+        relieve_disk(layout, &mut disk, &brokers);
         if disk.is_above(FILLING_PERCENT) {
-            overfull.push(id);
+            overfull.extend(brokers);
             missing_bytes += disk.used_bytes - disk.bytes_at(RELIEVED_PERCENT);
         }
     }
     (!overfull.is_empty()).then(|| Obstacle::overfull(overfull, missing_bytes))
+}
+
+/// Takes what the plan moves off the `disk` of these brokers, and then moves more.
+fn relieve_disk(layout: &mut Layout<'_>, disk: &mut Disk, brokers: &[NodeId]) {
+    let is_on: Vec<_> = layout.brokers.iter().map(|it| brokers.contains(&it.id)).collect();
+    let leaving_bytes = layout.partitions.iter().map(|it| {
+        let before = it.state.replicas.iter().filter(|id| brokers.contains(id)).count();
+        let after = it.target.iter().filter(|broker| is_on[**broker]).count();
+        it.usage.size_bytes * before.saturating_sub(after) as u64
+    });
+    disk.used_bytes = disk.used_bytes.saturating_sub(leaving_bytes.sum());
+    let mut partitions = largest_first(layout, |it| {
+        it.is_movable && it.usage.size_bytes > 0 && it.source.iter().any(|broker| is_on[*broker])
+    });
+    // A partition moves one replica at a time, so each disk is relieved sooner by partitions of its own.
+    partitions.sort_by_key(|at| layout.partitions[*at].need.is_some());
+    let mut repair = Repair::new(layout);
+    for partition in partitions {
+        let placed = &repair.layout.partitions[partition];
+        if disk.is_above(RELIEVED_PERCENT)
+            && let Some(slot) = placed.target.iter().position(|it| is_on[*it])
+            && let Ok(successor) = repair.successor(partition, slot, Reason::DiskFilling)
+        {
+            disk.used_bytes = disk.used_bytes.saturating_sub(placed.usage.size_bytes);
+            repair.replace(partition, slot, successor, Reason::DiskFilling);
+        }
+    }
 }
 
 /// Large replicas are placed first, while there is most room.
@@ -161,7 +172,7 @@ impl<'a, 'b> Repair<'a, 'b> {
             match broker.departure {
                 Some(Reason::Stopping) => stopping.push(slot),
                 Some(reason) => departing.push((slot, reason)),
-                None if !broker.is_live => down.push(slot),
+                None if !broker.is_up => down.push(slot),
                 None => {}
             }
         }
@@ -179,7 +190,9 @@ impl<'a, 'b> Repair<'a, 'b> {
     fn hindrance(&self, placed: &Placed<'_>) -> Option<StayReason> {
         let mut brokers = placed.target.iter().map(|it| &self.layout.brokers[*it]);
         let staying =
-            brokers.clone().filter(|it| it.is_live && it.departure != Some(Reason::Stopping));
+            brokers.clone().filter(|it| it.is_up && it.departure != Some(Reason::Stopping));
+        // A move that is stuck, even an operator's, may wait for the very broker that must be replaced.
+        let is_stuck = self.layout.usage.stuck.contains_key(&placed.id) && !mutant!(Mutant::M114);
         if placed.state.leader.is_none() {
             // The operator may give the records up, and an unclean election then needs a live replica, even an empty one.
             let is_wanted =
@@ -187,7 +200,7 @@ impl<'a, 'b> Repair<'a, 'b> {
             let starts =
                 is_wanted && !placed.state.is_copying() && brokers.all(|it| it.is_registered);
             (!starts).then_some(StayReason::NoLeader)
-        } else if placed.state.is_copying() {
+        } else if placed.state.is_copying() && !is_stuck {
             Some(StayReason::BeingMoved)
         } else if staying.count() < (placed.state.min_isr as usize).min(placed.target.len())
             || !brokers.all(|it| it.is_registered)
@@ -198,7 +211,7 @@ impl<'a, 'b> Repair<'a, 'b> {
         }
     }
 
-    /// The best broker for `slot`: in a new rack, with room to spare, and lightly loaded, in that order.
+    /// The best broker for `slot`: in a new rack, with the records already, with room to spare, and lightly loaded, in that order.
     fn successor(
         &self,
         partition: usize,
@@ -219,14 +232,21 @@ impl<'a, 'b> Repair<'a, 'b> {
             Reason::Decommission if self.gives_up_rack(placed, slot) => {}
             _ => narrow(&|it| layout.keeps_racks(placed, slot, it), StayReason::Racks)?,
         }
-        brokers.retain(|broker| layout.has_room(placed, *broker, reason.percent_max()));
+        let file_system = |broker: usize| layout.brokers[broker].file_system;
+        let relieves = |it| file_system(it) != file_system(placed.target[slot]);
+        narrow(&|it| reason != Reason::DiskFilling || relieves(it), StayReason::NoRoom)?;
+        narrow(&|it| layout.has_room(placed, slot, it, reason.percent_max()), StayReason::NoRoom)?;
+        // A stopping broker cannot wait.
+        let may_try = |it| reason == Reason::Stopping || !layout.is_barred(placed, it);
+        narrow(&may_try, StayReason::Cancelled)?;
         let best = brokers.into_iter().min_by_key(|&broker| {
-            let is_tight = !layout.has_room(placed, broker, TARGET_PERCENT);
+            let is_tight = !layout.has_room(placed, slot, broker, TARGET_PERCENT);
             // Positive numbers sort like their bits.
             let cost = self.scales.cost_of_adding(partition, broker).to_bits();
-            (layout.shares_rack(placed, slot, broker), is_tight, cost)
+            let needs_copy = !placed.state.removing.contains(&layout.brokers[broker].id);
+            (layout.shares_rack(placed, slot, broker), needs_copy, is_tight, cost)
         });
-        best.ok_or(StayReason::NoRoom)
+        best.ok_or(StayReason::NoOtherBroker)
     }
 
     /// BAL2's exception: the operator removes the last brokers that could keep the partition in as many racks.

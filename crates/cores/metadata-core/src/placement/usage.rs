@@ -1,4 +1,7 @@
 //! What partitions and disks measure, and how full a move may make a disk (BAL1).
+//!
+//! Brokers that share a file system, as in Compose, have one disk between them. A move from one of them to another leaves it as full as it
+//! was, but needs room for the copy meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +15,7 @@ pub(super) const RELIEVED_PERCENT: u64 = 70;
 pub(super) const TARGET_PERCENT: u64 = 75;
 pub(super) const FILLING_PERCENT: u64 = 80;
 
-/// The limit for a repair. A move is cancelled if its target passes it.
+/// The limit for a repair, and for a move within one file system. A move is cancelled if its target passes it.
 pub(crate) const FULL_PERCENT: u64 = 90;
 
 /// The measurements that a plan is made from. Where they are missing, it goes by counts.
@@ -20,8 +23,12 @@ pub(crate) const FULL_PERCENT: u64 = 90;
 pub struct Usage {
     pub partitions: BTreeMap<TopicIdPartition, PartitionUsage>,
     pub disks: BTreeMap<NodeId, Disk>,
+    /// For a broker on a known file system, the lowest id of the brokers on it.
+    pub file_systems: BTreeMap<NodeId, NodeId>,
     /// The size of each replica that is being added.
     pub copied_bytes: BTreeMap<(TopicIdPartition, NodeId), u64>,
+    /// The moves that are stuck, and for how many milliseconds they have not advanced (BAL8).
+    pub stuck: BTreeMap<TopicIdPartition, u64>,
     /// Live brokers that gave no report.
     pub silent: BTreeSet<NodeId>,
     /// Brokers whose log directory has failed.
@@ -46,17 +53,23 @@ pub struct PartitionUsage {
 /// Other programs' files make a disk smaller, not fuller. Otherwise a trial cluster on a well-filled laptop would never move a replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Disk {
-    /// Of the file system. A broker's fair share of bytes follows it.
+    /// The broker's part of the file system's size. Its fair share of bytes follows it.
     pub total_bytes: u64,
-    /// By the broker's replicas.
+    /// By the replicas of all brokers on the file system.
     pub used_bytes: u64,
+    /// The part of `used_bytes` that belongs to other brokers.
+    pub others_bytes: u64,
     /// The value of `used_bytes` at which the broker would refuse records.
     pub capacity_bytes: u64,
 }
 
 /// The disks, with the bytes that moves will bring. Bytes that will leave are not credited, because they may leave last.
 #[derive(Debug, Clone)]
-pub(crate) struct Room(BTreeMap<NodeId, Disk>);
+pub(crate) struct Room<'a> {
+    usage: &'a Usage,
+    /// By file system.
+    booked_bytes: BTreeMap<NodeId, u64>,
+}
 
 impl Usage {
     pub fn of(&self, id: TopicIdPartition) -> PartitionUsage {
@@ -65,6 +78,11 @@ impl Usage {
 
     pub(crate) fn copied(&self, id: TopicIdPartition, broker: NodeId) -> u64 {
         self.copied_bytes.get(&(id, broker)).copied().unwrap_or(0)
+    }
+
+    /// The same for all brokers that share one.
+    pub(crate) fn file_system(&self, broker: NodeId) -> NodeId {
+        self.file_systems.get(&broker).copied().unwrap_or(broker)
     }
 
     /// The brokers whose disks are too full to be given more.
@@ -83,11 +101,13 @@ impl Disk {
     }
 }
 
-impl Room {
-    pub(crate) fn new(image: &Image, usage: &Usage) -> Self {
-        let mut room = Self(usage.disks.clone());
+impl<'a> Room<'a> {
+    pub(crate) fn new(image: &Image, usage: &'a Usage) -> Self {
+        let mut room = Self { usage, booked_bytes: BTreeMap::new() };
         for (id, state) in image.stored_partitions().filter(|_| !mutant!(Mutant::M101)) {
-            for broker in &state.adding {
+            // A copy that is stuck on a broker that is down must not keep the room from the repairs.
+            let may_grow = |it: &&NodeId| image.is_up(**it) || !usage.stuck.contains_key(&id);
+            for broker in state.adding.iter().filter(may_grow) {
                 room.book(
                     *broker,
                     usage.of(id).size_bytes.saturating_sub(usage.copied(id, *broker)),
@@ -99,20 +119,20 @@ impl Room {
 
     /// A disk of unknown size is taken to have room.
     pub(crate) fn fits(&self, broker: NodeId, bytes: u64, percent: u64) -> bool {
-        let disk = self.0.get(&broker);
+        let booked = self.booked_bytes.get(&self.usage.file_system(broker));
+        let bytes = bytes.saturating_add(booked.copied().unwrap_or(0));
+        let disk = self.usage.disks.get(&broker);
         disk.is_none_or(|disk| disk.used_bytes.saturating_add(bytes) <= disk.bytes_at(percent))
     }
 
     pub(crate) fn book(&mut self, broker: NodeId, bytes: u64) {
-        if let Some(disk) = self.0.get_mut(&broker) {
-            disk.used_bytes = disk.used_bytes.saturating_add(bytes);
-        }
+        let booked = self.booked_bytes.entry(self.usage.file_system(broker)).or_default();
+        *booked = booked.saturating_add(bytes);
     }
 
     /// Takes a booking back.
     pub(super) fn release(&mut self, broker: NodeId, bytes: u64) {
-        if let Some(disk) = self.0.get_mut(&broker) {
-            disk.used_bytes = disk.used_bytes.saturating_sub(bytes);
-        }
+        let booked = self.booked_bytes.entry(self.usage.file_system(broker)).or_default();
+        *booked = booked.saturating_sub(bytes);
     }
 }

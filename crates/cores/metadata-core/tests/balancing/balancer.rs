@@ -269,19 +269,135 @@ fn progress_has_a_reason_and_the_time_left() {
 }
 
 #[test]
-fn a_move_is_cancelled_if_its_target_fills_degrades_or_stays_down() {
+fn a_move_is_cancelled_if_its_target_fills_or_stays_down_or_degraded() {
     let mishaps: [fn(&mut Cluster); 3] =
-        [|it| it.disks.extend([(NodeId(4), 105 * MB)]), |it| it.degrade(4), |it| it.kill(4)];
-    for mishap in mishaps {
+        [|it| it.disks.extend([(NodeId(4), 105 * MB)]), |it| it.kill(4), |it| it.degrade(4)];
+    for (mishap, minutes) in mishaps.into_iter().zip([0, 1, 15]) {
         let mut cluster = busy("---", AUTOMATIC);
         cluster.add("-");
-        cluster.arrived_bytes = 50 * MB;
         (0..3).for_each(|_| drop(cluster.tick(30)));
-        assert_eq!(cluster.moving(), 2);
+        let moving = cluster.image.stored_partitions().filter(|(_, it)| it.is_reassigning());
+        cluster.copied_bytes = moving.map(|(id, _)| ((id, NodeId(4)), 50 * MB)).collect();
         mishap(&mut cluster);
-        (0..4).for_each(|_| drop(cluster.tick(30)));
+        (0..2 * minutes).for_each(|_| drop(cluster.tick(30)));
+        assert_eq!(cluster.moving(), 2, "after {minutes} minutes");
+        cluster.tick(30);
         assert_eq!(cluster.replicas("t"), [12, 12, 12, 0]);
     }
+}
+
+#[test]
+fn a_restart_of_its_target_does_not_throw_a_copy_away() {
+    let mut cluster = busy("---", AUTOMATIC);
+    cluster.add("-");
+    (0..3).for_each(|_| drop(cluster.tick(30)));
+    cluster.stop(4);
+    assert_eq!((cluster.tick(1).cancelled, cluster.tick(30).cancelled), (vec![], vec![]));
+    cluster.start_again(4);
+    assert_eq!((cluster.tick(30).cancelled, cluster.moving()), (vec![], 2));
+}
+
+#[test]
+fn a_stuck_move_is_named_and_holds_up_no_other() {
+    let mut cluster = busy("---", Balancing { moves_max: Some(1), ..AUTOMATIC });
+    cluster.add("-");
+    (0..3).for_each(|_| drop(cluster.tick(30)));
+    let (stuck, _) = cluster.image.stored_partitions().find(|(_, it)| it.is_reassigning()).unwrap();
+    cluster.copied_bytes.insert((stuck, NodeId(4)), MB);
+    for _ in 0..30 {
+        cluster.tick(30);
+        cluster.join(|id, _| id != stuck, || true);
+    }
+    assert_eq!((cluster.moving(), cluster.replicas("t")[3]), (1, 9));
+    assert!(!cluster.balancer.is_busy(&cluster.image));
+    let [Obstacle { kind, message, .. }] = cluster.balancer.obstacles() else { panic!() };
+    let named = format!("t:{} to broker 4", stuck.partition);
+    assert!(*kind == ObstacleKind::StuckMove && message.contains(&named), "{message}");
+}
+
+#[test]
+fn a_throttled_move_is_not_taken_for_stuck_between_two_batches() {
+    let mut cluster = busy("---", AUTOMATIC);
+    cluster.configure(ConfigTarget::Cluster, "leader.replication.throttled.rate", Some("10000"));
+    cluster.add("-");
+    cluster.copied_bytes = cluster.loads.keys().map(|id| ((*id, NodeId(4)), 0)).collect();
+    (0..50).for_each(|_| drop(cluster.tick(30)));
+    assert_eq!((cluster.moving(), cluster.balancer.obstacles()), (2, &[][..]));
+    (0..20).for_each(|_| drop(cluster.tick(30)));
+    assert_eq!(cluster.balancer.obstacles()[0].kind, ObstacleKind::StuckMove);
+}
+
+#[test]
+fn an_operators_move_that_waits_for_a_lost_broker_is_given_another() {
+    for target in [&[1, 2, 5][..], &[1, 5]] {
+        let mut cluster = Cluster::of("-----");
+        cluster.create("t", 3, &[MB]);
+        let first = if target.len() == 3 { [1, 2, 3] } else { [1, 2, 5] };
+        cluster.reassign(&[move_to("t", 0, &first)]);
+        cluster.catch_up(|| true);
+        cluster.kill(5);
+        cluster.balancer.hold(&cluster.loads.keys().copied().collect(), cluster.now);
+        cluster.reassign(&[move_to("t", 0, target)]);
+        cluster.copied_bytes = cluster.loads.keys().map(|id| ((*id, NodeId(5)), 0)).collect();
+        cluster.run(29);
+        assert_eq!(cluster.moving(), 1, "{target:?}");
+        cluster.run(3);
+        let (_, state) = cluster.image.stored_partitions().next().unwrap();
+        assert_eq!((state.isr.len(), cluster.moving()), (target.len(), 0), "{target:?}");
+        assert!(cluster.image.is_removed(NodeId(5)));
+    }
+}
+
+#[test]
+fn brokers_on_one_file_system_even_out_and_leave_with_room_for_one_copy() {
+    let mut cluster = busy("---", AUTOMATIC);
+    cluster.add("---");
+    cluster.is_disk_shared = true;
+    cluster.disks.values_mut().for_each(|size| *size = 4_200 * MB);
+    let run = |cluster: &mut Cluster| {
+        for _ in 0..200 {
+            cluster.tick(5);
+            assert!(cluster.image.reassignments().filter(|it| !it.adding.is_empty()).count() <= 1);
+            cluster.catch_up(|| true);
+        }
+    };
+    run(&mut cluster);
+    assert_eq!(cluster.replicas("t"), [6; 6]);
+    cluster.image.check_decommission(&ids(&[4, 5, 6]), &cluster.usage()).unwrap();
+    cluster
+        .commit(cluster.image.decide_decommission(&ids(&[4, 5, 6]), Decommission::Remove).unwrap());
+    run(&mut cluster);
+    assert_eq!(cluster.replicas("t"), [12; 3]);
+}
+
+#[test]
+fn a_removed_broker_is_departed_until_it_returns_or_its_disk_is_known_to_be_empty() {
+    let departed = |it: &Cluster| Vec::from_iter(it.image.departed_brokers().map(|it| it.id.0));
+    let mut cluster = busy("------", AUTOMATIC);
+    let disk = cluster.image.node(NodeId(4)).unwrap().dir_id;
+    cluster.apply(&[cluster.image.disk_emptied(NodeId(5)).unwrap()]);
+    cluster.start_again(5);
+    cluster.apply(&[cluster.image.disk_emptied(NodeId(6)).unwrap()]);
+    (4..=6).for_each(|id| cluster.stop(id));
+    cluster.run(35);
+    assert_eq!(departed(&cluster), [4, 5], "only an empty disk of the last session counts");
+    assert_eq!(
+        Image::restore(cluster.image.position(), &cluster.image.to_records()),
+        cluster.image
+    );
+
+    cluster.register(disk, None);
+    assert_eq!(departed(&cluster), [5]);
+    cluster.commit(cluster.image.decide_unregister_node(NodeId(4), false).unwrap());
+    for _ in 0..2 {
+        cluster.commit(cluster.image.decide_unregister_node(NodeId(5), true).unwrap());
+        assert_eq!(departed(&cluster), [4]);
+    }
+    let refused = |id| cluster.image.decide_unregister_node(NodeId(id), true).unwrap_err();
+    assert_eq!(
+        (refused(1), refused(7)),
+        (Error::NodeIsLive(NodeId(1)), Error::UnknownNode(NodeId(7)))
+    );
 }
 
 #[test]
@@ -356,6 +472,6 @@ fn a_step_is_dropped_if_the_cluster_has_changed_since_it_was_worked_out() {
         let step = cluster.balancer.step(&cluster.image, cluster.now);
         assert!(!step.changes.is_empty());
         change(&mut cluster);
-        assert_eq!(cluster.image.decide_balance(&step, &Policy::default()).response.changed, []);
+        assert_eq!(cluster.image.decide_balance(&step, &Policy::default()).response.started, []);
     }
 }

@@ -25,11 +25,15 @@ pub(crate) struct Cluster {
     pub(crate) balancer: Balancer,
     pub(crate) now: Moment,
     pub(crate) disks: BTreeMap<NodeId, u64>,
+    /// All brokers are on one file system, of the size that `disks` gives for each.
+    pub(crate) is_disk_shared: bool,
+    pub(crate) dead_disks: BTreeSet<NodeId>,
     pub(crate) loads: BTreeMap<TopicIdPartition, PartitionUsage>,
     pub(crate) silent: BTreeSet<NodeId>,
     pub(crate) stopping: BTreeSet<NodeId>,
-    /// The size of every new replica.
+    /// The size of every new replica that `copied_bytes` lacks.
     pub(crate) arrived_bytes: u64,
+    pub(crate) copied_bytes: BTreeMap<(TopicIdPartition, NodeId), u64>,
     /// The reason and size of each copy that the balancer has started.
     pub(crate) copies: Vec<(Reason, u64)>,
     traffic: BTreeMap<(TopicIdPartition, NodeId), (u64, u64)>,
@@ -43,10 +47,13 @@ impl Cluster {
             balancer: Balancer::new(AUTOMATIC, Moment(0)),
             now: Moment(0),
             disks: BTreeMap::new(),
+            is_disk_shared: false,
+            dead_disks: BTreeSet::new(),
             loads: BTreeMap::new(),
             silent: BTreeSet::new(),
             stopping: BTreeSet::new(),
             arrived_bytes: 0,
+            copied_bytes: BTreeMap::new(),
             copies: Vec::new(),
             traffic: BTreeMap::new(),
         };
@@ -98,7 +105,7 @@ impl Cluster {
         self.commit(self.image.decide_register_node(&request).unwrap()).node_id
     }
 
-    fn heartbeat(&mut self, node_id: NodeId, want_shutdown: bool) {
+    pub(crate) fn heartbeat(&mut self, node_id: NodeId, want_shutdown: bool) {
         let (broker_epoch, applied) =
             (self.image.node(node_id).unwrap().broker_epoch, self.image.position().index);
         let request =
@@ -126,6 +133,15 @@ impl Cluster {
             node_id: NodeId(id),
             cause: Some(Degradation::DiskSlow),
         }]);
+    }
+
+    /// The broker's log directory fails, and it gives up its replicas.
+    pub(crate) fn fail_disk(&mut self, id: NodeId) {
+        let held = self.image.stored_partitions().filter(|(_, it)| it.replicas.contains(&id));
+        let (held, epoch) =
+            (held.map(|(id, _)| id).collect(), self.image.node(id).unwrap().broker_epoch);
+        self.commit(self.image.decide_replicas_unfit(id, epoch, &held).unwrap());
+        self.dead_disks.insert(id);
     }
 
     pub(crate) fn fail_over(&mut self, settings: Balancing) {
@@ -184,11 +200,21 @@ impl Cluster {
     /// The replicas on healthy brokers join the ISR, in the partitions that `is_done` picks.
     pub(crate) fn catch_up(&mut self, mut is_done: impl FnMut() -> bool) {
         let image = self.image.clone();
+        self.join(|_, broker| image.is_healthy(broker), &mut is_done);
+    }
+
+    /// The replicas that `has_all` join the ISR, in the partitions that `is_done` picks.
+    pub(crate) fn join(
+        &mut self,
+        has_all: impl Fn(TopicIdPartition, NodeId) -> bool,
+        mut is_done: impl FnMut() -> bool,
+    ) {
+        let image = self.image.clone();
         let behind = image.stored_partitions().filter(|(_, it)| it.isr.len() < it.replicas.len());
         let proposals = behind.filter_map(|(id, state)| {
             let session = |id: &NodeId| (*id, image.node(*id).unwrap().broker_epoch);
             let isr =
-                state.replicas.iter().filter(|it| state.isr.contains(it) || image.is_healthy(**it));
+                state.replicas.iter().filter(|it| state.isr.contains(it) || has_all(id, **it));
             let (isr, (leader, broker_epoch)) =
                 (isr.map(session).collect::<Vec<_>>(), session(&state.leader?));
             (isr.len() > state.isr.len() && is_done()).then_some(AlterPartition {
@@ -212,11 +238,14 @@ impl Cluster {
         let answering = self.image.live_brokers().filter(|it| !self.silent.contains(&it.id));
         let mut reports: BTreeMap<_, _> =
             answering.map(|it| (it.id, StorageReport::default())).collect();
+        let mut used_bytes = BTreeMap::<NodeId, u64>::new();
+        let disk_of = |broker| if self.is_disk_shared { NodeId(1) } else { broker };
         for (id, state) in self.image.stored_partitions() {
             for broker in &state.replicas {
                 let is_new = state.adding.contains(broker) && !state.isr.contains(broker);
-                let size_bytes =
-                    if is_new { self.arrived_bytes } else { self.loads[&id].size_bytes };
+                let copied = self.copied_bytes.get(&(id, *broker)).unwrap_or(&self.arrived_bytes);
+                let size_bytes = if is_new { *copied } else { self.loads[&id].size_bytes };
+                *used_bytes.entry(disk_of(*broker)).or_default() += size_bytes;
                 let (bytes_in, bytes_out) =
                     self.traffic.get(&(id, *broker)).copied().unwrap_or_default();
                 if let Some(report) = reports.get_mut(broker) {
@@ -228,10 +257,16 @@ impl Cluster {
             }
         }
         for (id, report) in &mut reports {
-            let total_bytes = self.disks[id];
-            let usable_bytes =
-                total_bytes.saturating_sub(report.replicas.values().map(|it| it.size_bytes).sum());
-            report.space = Some(DiskSpace { total_bytes, usable_bytes, reserve_bytes: 0 });
+            let (total_bytes, disk) = (self.disks[id], disk_of(*id));
+            report.space = Some(DiskSpace {
+                total_bytes,
+                usable_bytes: total_bytes.saturating_sub(*used_bytes.get(&disk).unwrap_or(&0)),
+                reserve_bytes: 0,
+                file_system: Some(disk.0.unsigned_abs().into()),
+            });
+            if self.dead_disks.contains(id) {
+                *report = StorageReport { has_failed: true, ..StorageReport::default() };
+            }
         }
         reports
     }
@@ -248,10 +283,11 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass, and then has the balancer take a step if it wants to. No copy ends.
+    /// Lets time pass, and then has the balancer take a step if it wants to. No copy ends, but over a long time each advances.
     pub(crate) fn tick(&mut self, seconds: u64) -> Balanced {
         self.now = self.now.saturating_add_ms(seconds * 1_000);
         let before = self.image.clone();
+        self.arrived_bytes += u64::from(seconds >= 30 && before.reassignments().next().is_some());
         self.traffic.retain(|(id, broker), _| {
             before.partition_by_id(*id).unwrap().replicas.contains(broker)
         });
@@ -272,7 +308,8 @@ impl Cluster {
             self.copies.extend(added.map(|_| (change.reason, self.loads[&change.id].size_bytes)));
         }
         let done = self.commit(before.decide_balance(&step, &Policy::default()));
-        assert_eq!(done.changed.len(), step.changes.len(), "a change was refused: {step:?}");
+        let count = done.started.len() + done.cancelled.len();
+        assert_eq!(count, step.changes.len(), "a change was refused: {step:?}");
         done.to_stop.iter().for_each(|id| self.stop(id.0));
         done
     }

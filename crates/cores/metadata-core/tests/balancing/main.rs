@@ -6,3 +6,4 @@ mod balancer;
 mod cluster;
 mod planner;
 mod seeded;
+mod simulator;

@@ -9,17 +9,17 @@ use thalweg_types::{NodeId, TopicIdPartition};
 
 use crate::cluster::{AUTOMATIC, Cluster, MB, ROOMY, balance, ids};
 
-struct Dice(u64);
+pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    fn below(&mut self, end: u64) -> u64 {
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let wide = u128::from(self.0) * u128::from(self.0 ^ 0xd1b5_4a32_d192_ed03);
         ((wide >> 64) as u64 ^ wide as u64) % end
     }
 
     /// Sizes that differ up to tenfold within a topic, and thirtyfold between topics.
-    fn sizes(&mut self, count: u64) -> Vec<u64> {
+    pub(crate) fn sizes(&mut self, count: u64) -> Vec<u64> {
         let scale = (1 + self.below(30)) * 20 * MB;
         (0..count).map(|_| scale / (1 + self.below(10))).collect()
     }
@@ -70,11 +70,11 @@ impl Dice {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the soak asks for more seeds")]
-fn seeds() -> Range<u64> {
+pub(crate) fn seeds() -> Range<u64> {
     0..std::env::var("THALWEG_BALANCE_SEEDS").map_or(200, |count| count.parse().unwrap())
 }
 
-fn ensure(holds: bool, rule: &'static str) -> Result<(), &'static str> {
+pub(crate) fn ensure(holds: bool, rule: &'static str) -> Result<(), &'static str> {
     if holds { Ok(()) } else { Err(rule) }
 }
 
@@ -114,9 +114,9 @@ fn run_balancer(seed: u64) -> Result<(), &'static str> {
             gave_way = false;
         }
         let (done, mut replayed) = (cluster.tick(30), before);
-        let repairs = done.changed.iter().any(|(_, reason)| *reason == Reason::Lost);
+        let repairs = done.started.iter().any(|(_, reason)| *reason == Reason::Lost);
         ensure(!std::mem::take(&mut gave_way) || repairs, "a repair follows a cancelled copy")?;
-        for (request, reason) in &done.changed {
+        for (request, reason) in done.cancelled.iter().chain(&done.started) {
             let source = replayed
                 .image
                 .partition(&request.topic, request.partition)

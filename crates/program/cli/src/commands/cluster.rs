@@ -77,8 +77,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Cluster) -> Result<(), F
         Cluster::ShutdownBroker { node_id, timeout, output } => {
             stop::shut_down(&server, node_id, timeout.0, output.format).await
         }
-        Cluster::UnregisterBroker { node_id, output } => {
-            stop::unregister(&server, node_id, output.format).await
+        Cluster::UnregisterBroker { node_id, disk_gone, output } => {
+            stop::unregister(&server, node_id, disk_gone, output.format).await
         }
     }
 }

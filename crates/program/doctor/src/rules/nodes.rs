@@ -19,6 +19,7 @@ const QUICK: &str = "+quick";
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     presence(facts, findings);
     degraded(facts, findings);
+    departed(facts, findings);
     listeners(facts, findings);
     for broker in &facts.storage.brokers {
         storage(broker, findings);
@@ -140,18 +141,39 @@ fn presence(facts: &Facts, findings: &mut Vec<Finding>) {
 
 fn degraded(facts: &Facts, findings: &mut Vec<Finding>) {
     for node in of_role(facts, "broker").filter(|node| !node.degraded.is_empty()) {
-        let remedy = match node.degraded.as_str() {
-            "disk full" => "free space on its disk",
-            "clock wrong" => "correct its machine's clock",
-            "cut off" => "check the network between its internal address and the other brokers'",
-            _ => "check its disk, and what else uses it",
-        };
-        findings.push(Finding::error(
-            "brokers",
-            format!("broker {} is degraded: {}", node.node_id, node.degraded),
+        let returns = |remedy| {
             format!(
                 "{remedy}; healthy replicas serve meanwhile, and the broker returns automatically"
+            )
+        };
+        let advice = match node.degraded.as_str() {
+            "disk dead" => "repair or replace the disk, and restart the broker; with automatic \
+                            balancing, its replicas move to other brokers after the repair delay"
+                .to_owned(),
+            "disk full" => returns("free space on its disk"),
+            "clock wrong" => returns("correct its machine's clock"),
+            "cut off" => {
+                returns("check the network between its internal address and the other brokers'")
+            }
+            _ => returns("check its disk, and what else uses it"),
+        };
+        let what = format!("broker {} is degraded: {}", node.node_id, node.degraded);
+        findings.push(Finding::error("brokers", what, advice));
+    }
+}
+
+fn departed(facts: &Facts, findings: &mut Vec<Finding>) {
+    let each = facts.cluster.departed.iter().map(|it| format!("{} ({})", it.node_id, it.address));
+    let departed: Vec<_> = each.collect();
+    if !departed.is_empty() {
+        findings.push(Finding::note(
+            "brokers",
+            format!(
+                "{} {} may still hold records",
+                ids("broker", &departed),
+                agreeing(&departed, "has departed, and its disk", "have departed, and their disks")
             ),
+            "once a disk is wiped, run `thalweg cluster unregister-broker ID --disk-gone`",
         ));
     }
 }

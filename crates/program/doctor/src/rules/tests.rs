@@ -254,6 +254,25 @@ fn a_move_is_stuck_when_nothing_of_it_changes_or_its_broker_is_gone() {
 }
 
 #[test]
+fn a_rack_that_looks_mistyped_or_draws_a_replica_of_everything_is_named() {
+    let said = |racks: &[&str]| {
+        let mut facts = well();
+        let brokers = (1..)
+            .zip(racks)
+            .map(|(id, rack)| proto::Node { rack: (*rack).to_owned(), ..node(id, "broker") });
+        facts.cluster.nodes = brokers.collect();
+        let findings = judge(&facts).into_iter().filter(|it| it.check == "racks");
+        findings.map(|it| it.what).collect::<Vec<_>>().join("\n")
+    };
+    for sound in [&["", "", ""][..], &["a", "b", "c"], &["a", "a", "b", "b", "c", "c", "d"]] {
+        assert_eq!(said(sound), "", "{sound:?}");
+    }
+    assert!(said(&["eu-1", "eu-1", "eu-2", "eu-3", "EU_1"]).contains("\"EU_1\" of broker 5"));
+    assert!(said(&["east", "east", "west", "west", "wset"]).contains("\"wset\" has only broker 5"));
+    assert!(said(&["a", "b", "c", ""]).contains("no rack is set on broker 4"));
+}
+
+#[test]
 fn what_is_uneven_is_told_with_the_command_that_mends_it() {
     let mut facts = well();
     facts.cluster.partitions.as_mut().unwrap().not_led_by_preferred = 2;

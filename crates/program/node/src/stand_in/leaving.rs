@@ -8,7 +8,7 @@ use thalweg_metadata_core::ConfigTarget;
 use thalweg_panics::critical;
 use thalweg_proto::admin::v1::DecommissionRequest;
 use thalweg_rpc::Error;
-use thalweg_types::NodeId;
+use thalweg_types::{Caller, NodeId};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +56,8 @@ pub(super) async fn keep_asking(disk: &Disk, own: NodeId) -> Infallible {
 
 async fn decommission(controller: &ControllerClient, ids: &[NodeId]) -> Result<(), Error> {
     let node_ids = ids.iter().map(|id| id.0).collect();
-    controller.decommission(DecommissionRequest { node_ids, remove: true }).await.map(drop)
+    let request = DecommissionRequest { node_ids, remove: true };
+    controller.decommission(&Caller::local(), request).await.map(drop)
 }
 
 /// If a stand-in has served `slot`, lifts the cordon of its broker, which ends the decommission. It tries until the result is dropped.

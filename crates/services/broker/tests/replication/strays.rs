@@ -32,7 +32,7 @@ async fn a_replaced_broker_takes_the_same_partition_again_and_again_and_deletes_
         rig.stop_one(3).await;
         rig.move_to("orders", &[1, 2]).await;
         rig.until("fenced", || !rig.image().is_live(id)).await;
-        let request = proto::UnregisterNodeRequest { node_id: id.0 };
+        let request = proto::UnregisterNodeRequest { node_id: id.0, disk_gone: false };
         rig.controller_client().unregister_node(request).await.unwrap();
         acknowledged.extend(produce(&rig, "orders", 5..10).await);
 

@@ -68,7 +68,7 @@ pub(super) fn read(image: &Image, answer: &DescribeStorageResponse) -> StorageRe
     let space = answer.total_bytes.zip(answer.usable_bytes).map(|(total_bytes, usable_bytes)| {
         // By default, a broker's reserve is at most this.
         let reserve_bytes = answer.reserve_bytes.unwrap_or(total_bytes / 20);
-        DiskSpace { total_bytes, usable_bytes, reserve_bytes }
+        DiskSpace { total_bytes, usable_bytes, reserve_bytes, file_system: answer.file_system }
     });
     StorageReport { has_failed: answer.failed, space, replicas: replicas.collect() }
 }

@@ -242,7 +242,10 @@ fn loads(
         size_bytes: load.size_bytes,
         write_bytes_per_second: load.write_rate,
         read_bytes_per_second: load.read_rate,
-        capacity_bytes: usage.disks.get(&id).map(|disk| disk.capacity_bytes),
+        capacity_bytes: usage
+            .disks
+            .get(&id)
+            .map(|it| it.capacity_bytes.saturating_sub(it.others_bytes)),
         decommissioning: image.decommission(id).is_some(),
     });
     each.collect()

@@ -48,7 +48,8 @@ pub(super) async fn rebalance(
         return Err(Error::invalid_request("with cancel, no other field may be set").not_applied());
     }
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index = controller.rebalance(request).await.map_err(explain_old_controller)?;
+    let index =
+        controller.rebalance(&context.caller, request).await.map_err(explain_old_controller)?;
     shared.see(index, context.deadline).await;
     Ok(proto::RebalanceResponse {})
 }
@@ -63,7 +64,8 @@ pub(super) async fn decommission(
         return Err(Error::invalid_request("each of node_ids must be at least 1").not_applied());
     }
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index = controller.decommission(request).await.map_err(explain_old_controller)?;
+    let index =
+        controller.decommission(&context.caller, request).await.map_err(explain_old_controller)?;
     shared.see(index, context.deadline).await;
     Ok(proto::DecommissionResponse {})
 }

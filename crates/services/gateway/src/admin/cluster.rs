@@ -228,7 +228,7 @@ pub(super) async fn shut_down_broker(
     context: &CallContext,
 ) -> Result<proto::ShutDownBrokerResponse, Error> {
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let epoch = controller.request_shutdown(NodeId(request.node_id)).await?;
+    let epoch = controller.request_shutdown(&context.caller, NodeId(request.node_id)).await?;
     Ok(proto::ShutDownBrokerResponse { broker_epoch: epoch.0 })
 }
 
@@ -238,7 +238,9 @@ pub(super) async fn unregister_broker(
     context: &CallContext,
 ) -> Result<proto::UnregisterBrokerResponse, Error> {
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
-    let index = controller.unregister_node(NodeId(request.node_id)).await?;
+    let index = controller
+        .unregister_node(&context.caller, NodeId(request.node_id), request.disk_gone)
+        .await?;
     shared.see(index, context.deadline).await;
     Ok(proto::UnregisterBrokerResponse {})
 }

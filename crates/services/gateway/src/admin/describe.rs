@@ -97,6 +97,10 @@ pub(super) async fn describe_cluster(
         nodes,
         metadata_index: image.position().index.0,
         partitions: Some(health),
+        departed: image
+            .departed_brokers()
+            .map(|it| proto::DepartedBroker { node_id: it.id.0, address: it.address })
+            .collect(),
     })
 }
 

@@ -1,7 +1,7 @@
 //! EraseDeleted: every broker clears its disk and its remote logs, and then the backup task gives up the older backups.
 
 use futures_util::future::join_all;
-use thalweg_metadata_core::{Image, NodeRole};
+use thalweg_metadata_core::{Departed, Image, NodeRole};
 use thalweg_proto::admin::v1::{self as proto, Remainder};
 use thalweg_proto::internal::broker::v1::{EraseBackupsRequest, EraseReplicasRequest};
 use thalweg_rpc::{CallContext, Error};
@@ -57,6 +57,13 @@ fn out_of_reach(image: &Image) -> Vec<Remainder> {
         |place, reason: &str| Remainder { place, reason: reason.to_owned(), pending: false };
     let offline = image.nodes().filter(|it| it.role == NodeRole::Broker && !it.is_live());
     let offline = offline.map(|it| lasting(format!("broker {}", it.id), "it is offline"));
+    let departed = image.departed_brokers().map(|Departed { id, address }| {
+        let reason = format!(
+            "it has left the cluster, and its disk may still hold records. Start it again, or wipe \
+             the disk and run `thalweg cluster unregister-broker {id} --disk-gone`"
+        );
+        lasting(format!("broker {id} (last at {address})"), &reason)
+    });
     let trashed = image.trash().map(|(_, it)| {
         lasting(format!("the deleted topic {}", it.name), "it can still be restored")
     });
@@ -64,5 +71,5 @@ fn out_of_reach(image: &Image) -> Vec<Remainder> {
     let leaderless = tiered.filter(|it| it.partitions.values().any(|it| it.leader.is_none()));
     let leaderless = leaderless
         .map(|it| lasting(format!("the remote logs of {}", it.name), "a partition has no leader"));
-    offline.chain(trashed).chain(leaderless).collect()
+    offline.chain(departed).chain(trashed).chain(leaderless).collect()
 }

@@ -147,6 +147,7 @@ mod tests {
                 (name("b", 1), size(9)),
             ],
             reserve_bytes: None,
+            file_system: None,
             stray_count: 0,
             stray_bytes: 0,
             version: String::new(),

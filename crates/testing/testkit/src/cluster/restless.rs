@@ -20,7 +20,7 @@ use thalweg_metadata_core::access::AUDIT_TOPIC;
 use thalweg_metadata_core::{ConfigTarget, Image, Partition, Reassign, Topic};
 use thalweg_metadata_feed::{Feed, FeedOptions, controllers};
 use thalweg_rpc::Error;
-use thalweg_types::{NodeId, PartitionIndex, TopicId};
+use thalweg_types::{Caller, NodeId, PartitionIndex, TopicId};
 use tokio::task::JoinHandle;
 
 use super::{Cluster, Member};
@@ -121,7 +121,7 @@ impl Cluster {
             controller.reassign(vec![Reassign { topic, partition, target }]).await
         });
         self.change(controller, async move |controller| {
-            controller.unregister_node(departed).await?;
+            controller.unregister_node(&Caller::local(), departed, false).await?;
             let topic = TopicSelector::Name(DEPARTED_TOPIC.to_owned());
             controller.remove_topics(vec![topic], true).await
         });

@@ -65,9 +65,9 @@ impl Drive {
         std::os::unix::fs::symlink(folder, link)
     }
 
-    /// The loop device as `MAJOR:MINOR`. It may be another one after a cut.
-    pub(super) fn device(&self) -> io::Result<String> {
-        Ok(OwnMount::open(&self.disk)?.device)
+    /// Its device may be another one after a cut.
+    pub(super) fn disk(&self) -> &SmallDisk {
+        &self.disk
     }
 
     /// Every read and write fails from now on.
@@ -112,7 +112,6 @@ impl Drive {
 /// An open folder that is proven to lie on a disk's own image. Without its mount, the same path is on the machine's file system.
 struct OwnMount {
     root: File,
-    device: String,
 }
 
 impl OwnMount {
@@ -123,7 +122,7 @@ impl OwnMount {
         let device = format!("{}:{}", major(number), minor(number));
         let image = fs::canonicalize(disk.image())?;
         match fs::read_to_string(format!("/sys/dev/block/{device}/loop/backing_file")) {
-            Ok(backing) if Path::new(backing.trim_end()) == image => Ok(Self { root, device }),
+            Ok(backing) if Path::new(backing.trim_end()) == image => Ok(Self { root }),
             _ => Err(io::Error::other(format!("{:?} is not on the image {image:?}", disk.path()))),
         }
     }

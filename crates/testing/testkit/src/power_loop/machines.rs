@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::drive::{Cache, Drive};
-use super::throttle::Throttle;
+use crate::Throttle;
 use crate::cluster::{Cluster, Shape};
 use crate::network::Party;
 use crate::operator::Operator;
@@ -179,7 +179,7 @@ impl Machines {
     pub(super) fn throttle(&mut self) -> std::io::Result<()> {
         let throttle = Throttle::new()?;
         for (party, drive) in self.drives.iter().filter(|(it, _)| matches!(it, Party::Broker(_))) {
-            throttle.limit(self.process_id(*party), drive)?;
+            throttle.limit(self.process_id(*party), drive.disk(), 10_000_000)?;
         }
         self.throttle = Some(throttle);
         Ok(())

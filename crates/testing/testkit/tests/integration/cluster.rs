@@ -15,6 +15,7 @@ mod logs;
 mod moving;
 mod nearest;
 mod quorum;
+mod repairs;
 mod restless;
 mod scaling;
 mod shared_disk;

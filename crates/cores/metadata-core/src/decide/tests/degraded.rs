@@ -3,7 +3,7 @@
 use thalweg_types::Moment;
 
 use super::*;
-use crate::Degradation::{self, ClockWrong, CutOff, DiskFull, DiskHangs, DiskSlow};
+use crate::Degradation::{self, ClockWrong, CutOff, DiskDead, DiskFull, DiskHangs, DiskSlow};
 use crate::health::Health;
 use crate::{Flush, HealthReport, THALWEG_VERSION};
 
@@ -115,6 +115,7 @@ fn missing(ids: &[i32]) -> HealthReport {
 fn a_degraded_leader_hands_over_stays_out_and_returns_when_it_is_well() {
     let cases = [
         (DiskFull, 1_000, vec![full()]),
+        (DiskDead, 2_000, vec![HealthReport { log_dir_failed: true, ..well() }]),
         (ClockWrong, 2_000, vec![with_wrong_clock()]),
         (CutOff, 2_000, vec![missing(&[2, 3]), missing(&[1]), missing(&[1])]),
         (CutOff, 2_000, vec![missing(&[2, 3])]),
@@ -232,6 +233,30 @@ fn a_disk_whose_every_flush_is_slow_hands_over_although_the_others_stall() {
         assert!(took_ms.is_some_and(|ms| ms <= 15_000), "{flush_ms}: {took_ms:?}");
         assert_eq!(it.degraded(), [(1, DiskSlow)]);
     }
+}
+
+#[test]
+fn a_disk_that_has_hung_for_long_is_dead_unless_release_0_5_may_read_the_facts() {
+    for (level, cause) in [(5, DiskDead), (4, DiskHangs)] {
+        let mut it = Watched::of_brokers(3);
+        it.cluster.commit(&[Record::FeatureSet { name: THALWEG_VERSION.to_owned(), level }]);
+        for ms in (0..100_000).step_by(250) {
+            it.report(BEAT_MS, &[waiting(ms)]);
+            assert!(ms >= 10 * TIMEOUT_MS || it.cluster.image.is_up(NodeId(1)), "{ms}");
+        }
+        assert_eq!(it.degraded(), [(1, cause)]);
+    }
+}
+
+#[test]
+fn of_three_brokers_one_is_blamed_and_a_disk_that_hangs_goes_before_a_slow_one() {
+    let (mut it, slow) = (Watched::of_brokers(3), Disk::steady(900));
+    let hangs = Disk { from_ms: 20_000, ..Disk::steady(1 << 40) };
+    for at_ms in (0..70_000).step_by(250) {
+        it.report(BEAT_MS, &[hangs.report(at_ms), slow.report(at_ms)]);
+        assert!(at_ms != 20_000 || it.degraded() == [(2, DiskSlow)]);
+    }
+    assert_eq!(it.degraded(), [(1, DiskHangs)]);
 }
 
 #[test]

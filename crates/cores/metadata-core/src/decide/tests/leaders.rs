@@ -205,13 +205,13 @@ fn a_node_that_shuts_down_is_let_go_once_the_others_know_who_leads() {
 #[test]
 fn only_a_node_that_is_gone_is_unregistered_and_its_id_stays_its_disks() {
     let mut cluster = Cluster::of_brokers(2);
-    let refused = cluster.image.decide_unregister_node(NodeId(2)).unwrap_err();
+    let refused = cluster.image.decide_unregister_node(NodeId(2), false).unwrap_err();
     assert_eq!(refused.code(), ErrorCode::InvalidRequest);
     cluster.fence(NodeId(2));
-    let decision = cluster.image.decide_unregister_node(NodeId(2)).unwrap();
+    let decision = cluster.image.decide_unregister_node(NodeId(2), false).unwrap();
     cluster.commit(&decision.records);
     assert!(cluster.image.node(NodeId(2)).is_none());
-    let unknown = cluster.image.decide_unregister_node(NodeId(2)).unwrap_err();
+    let unknown = cluster.image.decide_unregister_node(NodeId(2), false).unwrap_err();
     assert_eq!(unknown.code(), ErrorCode::BrokerIdNotRegistered);
     assert_eq!(cluster.register(&broker(2)).unwrap().node_id, NodeId(2));
 }

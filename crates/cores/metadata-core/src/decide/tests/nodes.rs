@@ -364,7 +364,7 @@ fn a_node_id_belongs_to_its_certificate_until_it_is_unregistered() {
     assert_eq!(cluster.register(&with_key(2)), Err(Error::AnotherSender(id)));
     assert_eq!(cluster.register(&with_key(1)).unwrap().node_id, id);
 
-    let unregistered = cluster.image.decide_unregister_node(id).unwrap();
+    let unregistered = cluster.image.decide_unregister_node(id, false).unwrap();
     cluster.commit(&unregistered.records);
     assert_eq!(cluster.register(&with_key(2)).unwrap().node_id, id);
     assert_eq!(cluster.register(&with_key(1)), Err(Error::AnotherSender(id)));

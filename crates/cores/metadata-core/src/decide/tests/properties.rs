@@ -121,7 +121,7 @@ fn decide(cluster: &Cluster, step: &Step, number: u32) -> Vec<Record> {
             };
             image.decide_heartbeat(&request).unwrap().records
         }
-        Step::Unregister { node } => records_of(image.decide_unregister_node(NodeId(*node))),
+        Step::Unregister { node } => records_of(image.decide_unregister_node(NodeId(*node), false)),
         Step::Unfit { node, name } => {
             let epoch = image.node(NodeId(*node)).map_or(BrokerEpoch::NONE, |n| n.broker_epoch);
             let topic = image.topic(&topic_name(*name));

@@ -184,10 +184,17 @@ restart it.")]
     && thalweg cluster shutdown-broker 3 \\
     && thalweg cluster unregister-broker 3
 
-Replicas still assigned to the broker stay assigned and count as missing.")]
+Replicas still assigned to the broker stay assigned and count as missing.
+
+If the broker's disk may still hold records, the cluster lists it as departed,
+and `thalweg erase` names it. Once that disk is wiped, run the command again
+with --disk-gone.")]
     UnregisterBroker {
         #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(1..))]
         node_id: i32,
+        /// Confirm that the broker's disk is destroyed or wiped.
+        #[arg(long)]
+        disk_gone: bool,
         #[command(flatten)]
         output: Output,
     },

@@ -60,6 +60,9 @@ async fn execute(
             balance::within(arguments.timeout.0, older::SEQUEL, carried_out).await?;
             None
         };
+    if let Some(stuck) = end.as_ref().and_then(stuck_moves) {
+        return Err(Failure::Incomplete(format!("the other moves have ended, but {stuck}")));
+    }
     let is_cut_short = arguments.moves.is_none() && end.as_ref().is_some_and(balance::is_uneven);
     // The controller reuses its advice for a while, but never a plan.
     if is_cut_short && !balance::plan(server, &[], 1).await?.reassignments.is_empty() {
@@ -72,6 +75,12 @@ async fn execute(
     let mut report = Report::between(&before, &Layout::read(server).await?);
     report.explain(plan, end);
     report.write(arguments, reassign::ongoing(server).await?.len())
+}
+
+/// A rebalance ends without waiting for its stuck moves. An operator's own are no part of it.
+fn stuck_moves(end: &proto::DescribeBalanceResponse) -> Option<&str> {
+    let stuck = end.obstacles.iter().find(|it| it.kind == "stuck move")?;
+    end.moves.iter().any(|it| it.reason != "manual").then_some(&stuck.message)
 }
 
 /// Returns the state after the rebalance, with the planner's advice.

@@ -25,9 +25,12 @@ pub(super) async fn run(
         return Err(unknown_broker(node_id));
     };
     if !old.fenced {
-        return Err(Failure::Usage(format!(
-            "broker {node_id} is running, so its disk is not lost"
-        )));
+        return Err(Failure::Usage(match old.degraded.as_str() {
+            "disk dead" => {
+                format!("broker {node_id} is still running on its dead disk; stop it first")
+            }
+            _ => format!("broker {node_id} is running, so its disk is not lost"),
+        }));
     }
     let running_there = |brokers: &[Node]| {
         brokers.iter().find(|it| !it.fenced && kafka_endpoint(it) == Some(at)).map(|it| it.node_id)

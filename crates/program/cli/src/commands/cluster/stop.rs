@@ -71,15 +71,34 @@ async fn ask(server: &Server, node_id: i32) -> Result<i64, Failure> {
 pub(super) async fn unregister(
     server: &Server,
     node_id: i32,
+    disk_gone: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
-    forget(server, node_id).await?;
+    call_unregister(server, proto::UnregisterBrokerRequest { node_id, disk_gone }).await?;
+    let is_departed = describe(server).await?.departed.iter().any(|it| it.node_id == node_id);
+    if is_departed && disk_gone {
+        return Err(Failure::Incomplete(format!(
+            "broker {node_id} is still listed as departed; finish the upgrade, and run this again"
+        )));
+    }
+    if is_departed {
+        eprintln!(
+            "thalweg: the disk of broker {node_id} may still hold records; once it is wiped, run \
+             this again with --disk-gone"
+        );
+    }
     done(format, node_id, "unregistered")
 }
 
 /// Unregisters it.
 pub(super) async fn forget(server: &Server, node_id: i32) -> Result<(), Failure> {
-    let request = proto::UnregisterBrokerRequest { node_id };
+    call_unregister(server, proto::UnregisterBrokerRequest { node_id, disk_gone: false }).await
+}
+
+async fn call_unregister(
+    server: &Server,
+    request: proto::UnregisterBrokerRequest,
+) -> Result<(), Failure> {
     server.admin().unregister_broker(request).await.map_err(|status| server.failed(status))?;
     Ok(())
 }

@@ -58,7 +58,7 @@ async fn a_request_to_stop_reaches_the_session_it_was_meant_for() {
 async fn only_a_node_that_is_gone_is_forgotten() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(dir.path(), 1).await;
-    let unregister = |node_id| proto::UnregisterNodeRequest { node_id };
+    let unregister = |node_id| proto::UnregisterNodeRequest { node_id, disk_gone: false };
     let refused = Error::from(cluster.client.unregister_node(unregister(1)).await.unwrap_err());
     assert_eq!(refused.code, ErrorCode::InvalidRequest, "it lives");
     assert!(cluster.beat(1, true).await.may_shut_down, "there is no other");

@@ -44,6 +44,20 @@ tests:
             exp_annotations: { summary: "2 partitions are under-replicated" }
       - { alertname: ThalwegPartitionsUnderReplicated, eval_time: 10m, exp_alerts: [] }
 
+  - name: a move is stuck, beside a partition that is only large
+    interval: 1m
+    input_series:
+      - { series: 'thalweg_balancer_obstacles{job="controller",instance="c1",kind="stuck move"}', values: '0 1+0x11 0+0x1' }
+      - { series: 'thalweg_balancer_obstacles{job="controller",instance="c1",kind="large partition"}', values: '1+0x14' }
+    alert_rule_test:
+      - { alertname: ThalwegBalancerBlocked, eval_time: 10m, exp_alerts: [] }
+      - alertname: ThalwegBalancerBlocked
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: stuck move }
+            exp_annotations: { summary: "replicas cannot move as they should: stuck move" }
+      - { alertname: ThalwegBalancerBlocked, eval_time: 14m, exp_alerts: [] }
+
   - name: replicas of live brokers stay out of sync
     interval: 1m
     input_series:

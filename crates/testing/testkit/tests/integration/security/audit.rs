@@ -27,9 +27,9 @@ struct Audited {
 }
 
 impl Audited {
-    fn start() -> Option<Self> {
+    fn start(brokers: usize) -> Option<Self> {
         let files = Files::new(TEST)?;
-        let shape = Shape::new(1, 1, 1).coordinators(1);
+        let shape = Shape::new(1, brokers, 1).coordinators(1);
         let shape =
             files.settings().iter().fold(shape, |shape, (key, value)| shape.with(key, value));
         files.write("password", ADMIN_PASSWORD);
@@ -66,7 +66,7 @@ fn writers(events: &[Value]) -> BTreeSet<&str> {
 
 #[test]
 fn every_node_records_its_clients_and_no_client_can_change_the_log() {
-    let Some(mut audited) = Audited::start() else { return };
+    let Some(mut audited) = Audited::start(1) else { return };
     every_node_records(&audited);
     not_even_an_admin_changes_the_log(&audited);
     pages_leave_nothing_out(&audited);
@@ -77,6 +77,33 @@ fn every_node_records_its_clients_and_no_client_can_change_the_log() {
     let chains = report["chains"].as_array().unwrap();
     assert_eq!((writers(chains).len(), &report["fault_count"]), (3, &Value::from(0)), "{report}");
     assert!(chains.iter().all(|chain| chain["first_sequence"] == 0 && chain["lost_count"] == 0));
+}
+
+#[test]
+fn the_log_says_who_removed_a_broker() {
+    let Some(mut audited) = Audited::start(4) else { return };
+    let id = audited.cluster.id_of_broker(4);
+
+    audited.run("cluster rebalance --cancel").expect_success();
+    audited.run("cluster decommission 99").expect_failure();
+    audited.run(&format!("cluster decommission {id} --wait")).expect_success();
+    assert!(audited.cluster.wait_end(Party::Broker(4)).success());
+    audited.run(&format!("cluster unregister-broker {id} --disk-gone")).expect_success();
+
+    let expected = [
+        ("rebalance", "cancelled".to_owned()),
+        ("decommission", format!("empty and remove broker {id}")),
+        ("unregister-broker", format!("broker {id}; its disk is gone")),
+    ];
+    let mut events = Vec::new();
+    wait_until("the last one is written", || {
+        events = audited.events("admin --kind change");
+        events.retain(|event| expected.iter().any(|(action, _)| event["action"] == *action));
+        events.iter().any(|event| event["action"] == "unregister-broker")
+    });
+    let said = events.iter().map(|it| (it["action"].as_str(), it["detail"].as_str()));
+    let expected = expected.iter().map(|(action, detail)| (Some(*action), Some(detail.as_str())));
+    assert_eq!(said.collect::<BTreeSet<_>>(), expected.collect());
 }
 
 fn every_node_records(audited: &Audited) {
