@@ -18,7 +18,9 @@ use thalweg_types::CompressionType;
 use crate::error::BatchError;
 
 mod encode;
+mod lz4;
 mod snappy;
+mod zstd;
 
 /// The output is produced in chunks of this size. The buffer never grows by more than its own size beyond the output so far.
 const CHUNK_BYTES: usize = 32 * 1024;
@@ -88,7 +90,7 @@ pub(crate) fn compress(
         CompressionType::Gzip => encode::gzip(level, records, target).map_err(malformed)?,
         CompressionType::Snappy => snappy::compress(records, target).map_err(malformed)?,
         CompressionType::Lz4 => encode::lz4(records, target).map_err(malformed)?,
-        CompressionType::Zstd => encode::zstd(level, records, target).map_err(malformed)?,
+        CompressionType::Zstd => zstd::compress(level, records, target).map_err(malformed)?,
     }
     Ok(())
 }
@@ -105,8 +107,8 @@ enum Stream<'a> {
     Plain(&'a [u8]),
     Gzip(flate2::bufread::MultiGzDecoder<&'a [u8]>),
     Snappy(snappy::Blocks<'a>),
-    Lz4(lz4_flex::frame::FrameDecoder<&'a [u8]>),
-    Zstd(zstd::Decoder<'static, &'a [u8]>),
+    Lz4(lz4::Blocks<'a>),
+    Zstd(zstd::Frames<'a>),
 }
 
 impl<'a> Decoder<'a> {
@@ -127,8 +129,8 @@ impl<'a> Decoder<'a> {
             Stream::Plain(bytes) => read_chunk(bytes, output),
             Stream::Gzip(decoder) => read_chunk(decoder, output),
             Stream::Snappy(blocks) => blocks.append_next(output, room),
-            Stream::Lz4(decoder) => read_chunk(decoder, output),
-            Stream::Zstd(decoder) => read_chunk(decoder, output),
+            Stream::Lz4(blocks) => blocks.append_next(output, room),
+            Stream::Zstd(frames) => frames.append_next(output),
         };
         match chunk.map_err(|error| malformed(self.codec, error))? {
             0 if self.stream.unread().is_empty() => Ok(false),
@@ -150,20 +152,13 @@ impl<'a> Stream<'a> {
         bytes: &'a [u8],
         limits: &DecompressLimits,
     ) -> io::Result<Self> {
-        const LZ4_MAGIC: [u8; 4] = 0x184d_2204_u32.to_le_bytes();
         Ok(match codec {
             CompressionType::None => Self::Plain(bytes),
             CompressionType::Gzip => Self::Gzip(flate2::bufread::MultiGzDecoder::new(bytes)),
             CompressionType::Snappy => Self::Snappy(snappy::Blocks::new(bytes)?),
-            // The decoder also knows the legacy frame, whose block size is not bounded by its header; no Kafka client sends that.
-            CompressionType::Lz4 if !bytes.starts_with(&LZ4_MAGIC) => {
-                return Err(io::Error::other("the frame header is missing"));
-            }
-            CompressionType::Lz4 => Self::Lz4(lz4_flex::frame::FrameDecoder::new(bytes)),
+            CompressionType::Lz4 => Self::Lz4(lz4::Blocks::new(bytes)?),
             CompressionType::Zstd => {
-                let mut decoder = zstd::Decoder::with_buffer(bytes)?;
-                decoder.window_log_max(limits.zstd_window_log_max)?;
-                Self::Zstd(decoder)
+                Self::Zstd(zstd::Frames::new(bytes, limits.zstd_window_log_max)?)
             }
         })
     }
@@ -173,8 +168,8 @@ impl<'a> Stream<'a> {
             Self::Plain(bytes) => bytes,
             Self::Gzip(decoder) => decoder.get_ref(),
             Self::Snappy(blocks) => blocks.unread(),
-            Self::Lz4(decoder) => decoder.get_ref(),
-            Self::Zstd(decoder) => decoder.get_ref(),
+            Self::Lz4(blocks) => blocks.unread(),
+            Self::Zstd(frames) => frames.unread(),
         }
     }
 }

@@ -1,30 +1,40 @@
-//! Writes gzip, lz4 and zstd. If no level is given, it uses the defaults of Kafka's clients.
+//! Writes gzip and lz4. If no level is given, it uses the defaults of Kafka's clients.
 
+use std::cell::Cell;
 use std::io::{self, Write};
 
 use bytes::{BufMut, BytesMut};
+use flate2::{Compress, Compression, FlushCompress, Status};
 use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
 
 use super::Level;
 
-/// zstd's own default, and Kafka's.
-const ZSTD_LEVEL: i32 = 3;
-
 /// Highest level of gzip; beyond it the encoder panics.
 const GZIP_LEVEL_MAX: u32 = 9;
+const GZIP_WINDOW_BITS: u8 = 15;
 
-/// Up to this level zstd chooses windows that our own readers, and all others, accept by default; beyond it the window is set.
-const ZSTD_LEVEL_OF_SMALL_WINDOWS: i32 = 19;
-const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+thread_local! {
+    /// The last encoder of this thread. Setting one up costs more than a small batch does.
+    static GZIP: Cell<Option<(Compression, Compress)>> = const { Cell::new(None) };
+}
 
 pub(super) fn gzip(level: Level, records: &[u8], target: &mut BytesMut) -> io::Result<()> {
     let level = level.0.and_then(|level| u32::try_from(level).ok());
-    let effort = level.map_or_else(flate2::Compression::default, |level| {
-        flate2::Compression::new(level.min(GZIP_LEVEL_MAX))
-    });
-    let mut encoder = flate2::write::GzEncoder::new(target.writer(), effort);
-    encoder.write_all(records)?;
-    encoder.finish().map(drop)
+    let effort =
+        level.map_or_else(Compression::default, |it| Compression::new(it.min(GZIP_LEVEL_MAX)));
+    let kept = GZIP.take().filter(|(known, _)| *known == effort);
+    let mut encoder =
+        kept.map_or_else(|| Compress::new_gzip(effort, GZIP_WINDOW_BITS), |(_, it)| it);
+    let (mut piece, mut status) = ([0; 4096], Status::Ok);
+    while status != Status::StreamEnd {
+        let (read, written) = (encoder.total_in() as usize, encoder.total_out());
+        let rest = records.get(read..).unwrap_or_default();
+        status = encoder.compress(rest, &mut piece, FlushCompress::Finish)?;
+        target.put_slice(piece.get(..(encoder.total_out() - written) as usize).unwrap_or_default());
+    }
+    encoder.reset();
+    GZIP.set(Some((effort, encoder)));
+    Ok(())
 }
 
 /// Independent blocks: the Java client refuses linked ones. No content checksum: the batch has its CRC.
@@ -34,14 +44,4 @@ pub(super) fn lz4(records: &[u8], target: &mut BytesMut) -> io::Result<()> {
     encoder.write_all(records)?;
     encoder.finish()?;
     Ok(())
-}
-
-pub(super) fn zstd(level: Level, records: &[u8], target: &mut BytesMut) -> io::Result<()> {
-    let level = level.0.unwrap_or(ZSTD_LEVEL);
-    let mut encoder = zstd::Encoder::new(target.writer(), level)?;
-    if level > ZSTD_LEVEL_OF_SMALL_WINDOWS {
-        encoder.window_log(ZSTD_WINDOW_LOG_MAX)?;
-    }
-    encoder.write_all(records)?;
-    encoder.finish().map(drop)
 }

@@ -2,6 +2,9 @@
 
 use std::io::Write;
 
+use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
+use proptest::prelude::*;
+
 use super::*;
 
 const CODECS: [CompressionType; 4] =
@@ -102,7 +105,7 @@ fn raw_snappy_is_read_too() {
 
 #[test]
 fn a_zstd_window_beyond_the_limit_is_refused() {
-    let mut encoder = zstd::Encoder::new(Vec::new(), 3).unwrap();
+    let mut encoder = ::zstd::Encoder::new(Vec::new(), 3).unwrap();
     encoder.window_log(27).unwrap();
     encoder.write_all(&[7; 1000]).unwrap();
     let stream = encoder.finish().unwrap();
@@ -129,6 +132,15 @@ fn gzip_members_and_zstd_frames_are_one_stream_with_one_limit() {
 }
 
 #[test]
+fn an_lz4_frame_without_its_end_is_read_as_by_every_release() {
+    let frame = compressed(CompressionType::Lz4, b"records");
+    for missing in 1..=5 {
+        let read = decompress(CompressionType::Lz4, &frame[..frame.len() - missing], &SMALL);
+        assert_eq!(read.ok(), (missing < 5).then(|| b"records".to_vec()));
+    }
+}
+
+#[test]
 fn a_second_lz4_frame_is_refused() {
     let two = compressed(CompressionType::Lz4, b"records").repeat(2);
     assert!(decompress(CompressionType::Lz4, &two, &SMALL).is_err());
@@ -150,6 +162,71 @@ fn a_stream_of_another_codec_is_refused() {
         for actual in CODECS.iter().filter(|actual| **actual != declared) {
             let stream = compressed(*actual, b"records of a batch");
             assert!(decompress(declared, &stream, &SMALL).is_err(), "{declared} for {actual}");
+        }
+    }
+}
+
+#[test]
+fn a_threads_codecs_keep_nothing_of_a_broken_stream_or_another_level() {
+    let records = b"one record, and one more record; ".repeat(5_000);
+    for codec in CODECS {
+        let first = compressed(codec, &records);
+        assert!(decompress(codec, &first[..first.len() / 2], &SMALL).is_err(), "{codec}");
+        compress(codec, Level(Some(1)), b"something else", &mut BytesMut::new()).unwrap();
+        assert_eq!([compressed(codec, &records), compressed(codec, &records)], [&first[..]; 2]);
+        assert!(decompress(codec, &first, &SMALL) == Ok(records.clone()), "{codec}");
+    }
+}
+
+fn lz4_frame(frame: FrameInfo, pieces: &[Vec<u8>]) -> Vec<u8> {
+    let mut encoder = FrameEncoder::with_frame_info(frame, Vec::new());
+    for piece in pieces {
+        encoder.write_all(piece).and_then(|()| encoder.flush()).unwrap();
+    }
+    encoder.finish().unwrap()
+}
+
+#[test]
+fn the_block_size_that_an_lz4_frame_declares_takes_no_memory() {
+    let records = Vec::from_iter((0..4_000_u32).flat_map(|it| (it * it).to_le_bytes()));
+    let frame = lz4_frame(FrameInfo::new().block_size(BlockSize::Max4MB), &[records.repeat(2)]);
+    let output = decompress(CompressionType::Lz4, &frame, &DecompressLimits::default()).unwrap();
+    assert!(output == records.repeat(2) && output.capacity() < 256 << 10, "{}", output.capacity());
+}
+
+proptest! {
+    /// Whatever the library's own reader accepts may be stored already.
+    #[test]
+    fn an_lz4_frame_is_read_as_the_library_reads_it(
+        pieces in prop::collection::vec((prop::collection::vec(0..4_u8, 1..60), 1..3_000_usize), 0..6),
+        [is_linked, is_large, has_size, checks_blocks, checks_content] in any::<[bool; 5]>(),
+        damage in prop::option::of((any::<prop::sample::Index>(), 0..9_u8)),
+    ) {
+        let pieces: Vec<_> = pieces.iter().map(|(bytes, count)| bytes.repeat(*count)).collect();
+        let frame = FrameInfo::new()
+            .block_mode(if is_linked { BlockMode::Linked } else { BlockMode::Independent })
+            .block_size(if is_large { BlockSize::Max4MB } else { BlockSize::Max64KB })
+            .content_size(has_size.then(|| pieces.concat().len() as u64))
+            .block_checksums(checks_blocks)
+            .content_checksum(checks_content);
+        let mut frame = lz4_frame(frame, &pieces);
+        match damage.map(|(at, bit)| (at.index(frame.len()), bit)) {
+            Some((at, 8)) => frame.truncate(at.max(1)),
+            Some((at, bit)) => frame[at] ^= 1 << bit,
+            None => {}
+        }
+        let (mut library, mut expected) = (FrameDecoder::new(&frame[..]), Vec::new());
+        let ended = io::copy(&mut library, &mut expected).map_err(|error| error.kind());
+        let is_used_up = library.get_ref().is_empty();
+        match decompress(CompressionType::Lz4, &frame, &DecompressLimits::default()) {
+            Ok(read) => {
+                // The library insists on the frame's end, and on no empty block in its place.
+                let is_end_damaged = ended == Err(io::ErrorKind::UnexpectedEof)
+                    || frame.rchunks(4).take(2).any(|it| it == [0, 0, 0, 0x80]);
+                prop_assert!(read == expected && ((ended.is_ok() && is_used_up) || is_end_damaged), "{ended:?}");
+                prop_assert!(damage.is_some() || read == pieces.concat());
+            }
+            Err(error) => prop_assert!(damage.is_some() && (ended.is_err() || !is_used_up), "{error}"),
         }
     }
 }
