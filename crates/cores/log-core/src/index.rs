@@ -78,11 +78,15 @@ pub fn position_of(entries: &[IndexEntry], relative_offset: u32) -> u32 {
     entry_for(entries, relative_offset).map_or(0, |entry| entry.position)
 }
 
-/// Relative offset from which a scan meets the first record whose timestamp is `target` or later: that of the last entry at or below
-/// it, or the beginning of the segment.
-pub fn scan_start_for_timestamp(entries: &[TimeIndexEntry], target: Timestamp) -> u32 {
-    let after = entries.partition_point(|entry| entry.timestamp <= target);
-    after.checked_sub(1).and_then(|at| entries.get(at)).map_or(0, |entry| entry.relative_offset)
+/// The entry from whose offset a scan meets the first record whose timestamp is `target` or later. `None`: it must begin with the segment.
+///
+/// An entry for `target` itself would do too. But if its offset were damaged, a later batch with the same timestamp could seem to confirm it.
+pub fn scan_start_for_timestamp(
+    entries: &[TimeIndexEntry],
+    target: Timestamp,
+) -> Option<TimeIndexEntry> {
+    let after = entries.partition_point(|entry| entry.timestamp < target);
+    entries.get(after.checked_sub(1)?).copied()
 }
 
 #[cfg(test)]
@@ -111,10 +115,9 @@ mod tests {
             relative_offset,
         };
         let entries = [entry(1000, 3), entry(2000, 9)];
-        assert_eq!(scan_start_for_timestamp(&entries, Timestamp(999)), 0);
-        assert_eq!(scan_start_for_timestamp(&entries, Timestamp(1000)), 3);
-        assert_eq!(scan_start_for_timestamp(&entries, Timestamp(1001)), 3);
-        assert_eq!(scan_start_for_timestamp(&entries, Timestamp(5000)), 9);
+        let starts =
+            [999, 1000, 1001, 5000].map(|it| scan_start_for_timestamp(&entries, Timestamp(it)));
+        assert_eq!(starts, [None, None, Some(entries[0]), Some(entries[1])]);
     }
 
     #[test]

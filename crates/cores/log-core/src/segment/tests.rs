@@ -187,6 +187,7 @@ proptest! {
             let entries: Vec<_> = times.iter().filter(|(_, p)| p.segment_base_offset == segment.base_offset)
                 .filter_map(|(_, p)| p.time_index_entry).collect();
             let start = crate::scan_start_for_timestamp(&entries, Timestamp(asked_time));
+            let start = start.map_or(0, |entry| entry.relative_offset);
             prop_assert!(segment.base_offset.0 + i64::from(start) <= header.last_offset().0);
         }
     }

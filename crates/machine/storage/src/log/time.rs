@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use thalweg_record::{BatchHeader, DecompressLimits, records};
+use thalweg_record::{BatchHeader, DecompressLimits, Records, records};
 use thalweg_types::{LeaderEpoch, Offset, Timestamp, TimestampType};
 
 use super::Log;
@@ -42,10 +42,48 @@ impl Log {
 
     /// The first record with the largest timestamp of the log; `None` for a log without records that carry one. May wait for the disk.
     pub fn max_timestamp(&self) -> Result<Option<TimedOffset>, ReadError> {
-        match self.inspect(|core| core.max_timestamp()) {
-            Some((timestamp, _)) => self.find_record(timestamp),
-            None => Ok(None),
+        let Some((timestamp, _)) = self.inspect(|core| core.max_timestamp()) else {
+            return Ok(None);
+        };
+        if let Some(found) = self.find_record(timestamp)? {
+            return Ok(Some(found));
         }
+        // That record was deleted, and its segment is still there.
+        match self.largest_after_log_start()? {
+            Timestamp::NONE => Ok(None),
+            timestamp => self.find_record(timestamp),
+        }
+    }
+
+    fn largest_after_log_start(&self) -> Result<Timestamp, ReadError> {
+        let (mut largest, mut partial) = (Timestamp::NONE, None);
+        let state = self.state.lock();
+        let log_start = state.core.offsets().log_start();
+        for facts in state.core.segments().iter().filter(|it| it.next_offset > log_start) {
+            if facts.base_offset < log_start {
+                partial = state.segments.get(&facts.base_offset).cloned();
+            } else if let Some((timestamp, _)) = facts.max_timestamp {
+                largest = largest.max(timestamp);
+            }
+        }
+        let tail: Vec<_> = state.tail.iter().map(|batch| batch.bytes.clone()).collect();
+        drop(state);
+        let mut first = None;
+        if let Some(segment) = partial
+            && let Some(start) =
+                segment.locate(log_start, Patience::Wait).map_err(Miss::into_error)?
+        {
+            first = Some(segment.read_batch(&start)?);
+            segment.walk_from(start.position, |later| {
+                if later.position > start.position {
+                    largest = largest.max(later.header.max_timestamp);
+                }
+                false
+            })?;
+        }
+        let _turn = self.shared.unpacking.enter();
+        let batches = first.iter().chain(&tail);
+        Ok(batches.map(|batch| largest_from(batch, log_start)).fold(largest, Timestamp::max))
     }
 
     fn find_record(&self, target: Timestamp) -> Result<Option<TimedOffset>, ReadError> {
@@ -157,9 +195,7 @@ fn record_from(batch: &Bytes, target: Timestamp, log_start: Offset) -> Option<(T
         return None;
     }
     let first = Some((header.max_timestamp, header.base_offset.max(log_start)));
-    let limits =
-        DecompressLimits { output_bytes_max: UNPACKED_BYTES_MAX, ..DecompressLimits::default() };
-    let Ok(records) = records(batch, &limits) else { return first };
+    let Some(records) = unpacked(batch) else { return first };
     for record in records.iter() {
         let Ok(record) = record else { return first };
         if record.timestamp >= target && record.offset >= log_start {
@@ -167,6 +203,23 @@ fn record_from(batch: &Bytes, target: Timestamp, log_start: Offset) -> Option<(T
         }
     }
     None
+}
+
+/// The largest timestamp of the batch's records from `log_start` on. If they cannot be decoded, it is that of all of them.
+fn largest_from(batch: &Bytes, log_start: Offset) -> Timestamp {
+    let header = header_of(batch);
+    if header.next_offset() <= log_start {
+        return Timestamp::NONE;
+    }
+    let records = (header.base_offset < log_start).then(|| unpacked(batch)).flatten();
+    let kept = records.iter().flatten().flatten().filter(|record| record.offset >= log_start);
+    kept.map(|record| record.timestamp).max().unwrap_or(header.max_timestamp)
+}
+
+fn unpacked(batch: &Bytes) -> Option<Records<'_>> {
+    let limits =
+        DecompressLimits { output_bytes_max: UNPACKED_BYTES_MAX, ..DecompressLimits::default() };
+    records(batch, &limits).ok()
 }
 
 // ---- Taking turns ----

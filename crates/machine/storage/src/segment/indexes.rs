@@ -91,8 +91,17 @@ impl Segment {
 
     /// Where to begin looking for the first record of `timestamp` or later: an offset at or before it.
     pub(crate) fn scan_start_for(&self, timestamp: Timestamp) -> Offset {
-        let relative = scan_start_for_timestamp(&self.read_time_index(), timestamp);
-        Offset(self.base_offset.0 + i64::from(relative))
+        let entry = scan_start_for_timestamp(&self.read_time_index(), timestamp);
+        entry
+            .filter(|it| self.confirms(*it))
+            .map_or(self.base_offset, |it| self.offset_of(it.relative_offset))
+    }
+
+    /// Whether the batch that the entry names has its timestamp. The index has no checksum of its own.
+    pub(crate) fn confirms(&self, entry: TimeIndexEntry) -> bool {
+        let located =
+            self.locate(self.offset_of(entry.relative_offset), Patience::Wait).ok().flatten();
+        located.is_some_and(|it| it.header.max_timestamp == entry.timestamp)
     }
 
     /// The largest timestamp of a closed segment, as its time index ends with it.
@@ -286,9 +295,8 @@ impl Segment {
             index_entry_count,
             last_indexed_timestamp: last_time.map(|entry| entry.timestamp),
             time_index_entry_count: times.len() as u64,
-            max_timestamp: last_time.map(|entry| {
-                (entry.timestamp, Offset(self.base_offset.0 + i64::from(entry.relative_offset)))
-            }),
+            max_timestamp: last_time
+                .map(|entry| (entry.timestamp, self.offset_of(entry.relative_offset))),
             first_timestamp: known.first_timestamp,
             ..empty
         };

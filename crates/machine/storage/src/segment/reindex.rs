@@ -93,7 +93,7 @@ impl Segment {
         Ok(entries)
     }
 
-    fn offset_of(&self, relative_offset: u32) -> Offset {
+    pub(crate) fn offset_of(&self, relative_offset: u32) -> Offset {
         Offset(self.base_offset.0.saturating_add(relative_offset.into()))
     }
 

@@ -381,25 +381,24 @@ impl Opening<'_> {
         newest_at_least: Timestamp,
     ) -> Result<SegmentFacts, FolderError> {
         let base_offset = segment.base_offset;
-        let located = |entry: TimeIndexEntry| {
-            (entry.timestamp, Offset(base_offset.0 + i64::from(entry.relative_offset)))
-        };
-        let mut newest = segment.last_indexed_time().map(located);
-        let is_possible = |(timestamp, offset): (Timestamp, Offset)| {
-            // Zeros are what a lost write leaves, unless the batches say 0 themselves.
-            (timestamp > Timestamp(0) || timestamp == newest_at_least) && offset < next_offset
-        };
-        let newest_told = newest.map_or(Timestamp::NONE, |(timestamp, _)| timestamp);
-        if newest.is_some_and(|newest| !is_possible(newest)) || newest_told < newest_at_least {
+        let mut newest = segment.last_indexed_time();
+        let is_right = newest.map_or(newest_at_least == Timestamp::NONE, |entry| {
+            // The last batches nearly always have the largest timestamp, so few segments need a second look.
+            segment.offset_of(entry.relative_offset) < next_offset
+                && (entry.timestamp == newest_at_least
+                    || (entry.timestamp > newest_at_least && segment.confirms(entry)))
+        });
+        if !is_right {
             segment.rebuild_indexes().map_err(|error| FolderError::reading(self.id, error))?;
-            newest = segment.last_indexed_time().map(located);
+            newest = segment.last_indexed_time();
         }
         let now = self.shared.clock.now();
         Ok(SegmentFacts {
             next_offset,
             size_bytes: segment.written_bytes(),
             first_timestamp: segment.first_timestamp().unwrap_or(None),
-            max_timestamp: newest,
+            max_timestamp: newest
+                .map(|entry| (entry.timestamp, segment.offset_of(entry.relative_offset))),
             appended_at: segment.log_file()?.modified().unwrap_or(now),
             ..SegmentFacts::empty_at(base_offset, now)
         })

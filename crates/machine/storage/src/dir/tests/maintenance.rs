@@ -163,6 +163,75 @@ fn records_are_found_by_time_in_segments_and_in_memory() {
     }
 }
 
+#[test]
+fn no_flipped_bit_of_a_time_index_changes_an_answer() {
+    let bench = Bench::new(3);
+    let dir = bench.open();
+    let log = new_log(&dir, 0);
+    log.configure(small_segments());
+    fill(&dir, &log, 0, 8);
+    dir.shutdown().unwrap();
+    drop((dir, log));
+    let folder = Path::new("/data/orders-0");
+    let names = bench.fs.list(folder).unwrap().into_iter().map(|entry| folder.join(entry.name));
+    let paths: Vec<_> =
+        names.filter(|path| path.extension().is_some_and(|it| it == "timeindex")).collect();
+    assert_eq!(paths.len(), 2, "one segment is closed, and one is active");
+    for path in paths {
+        let whole = read_whole(&bench.fs, &path, 1 << 20).unwrap().unwrap();
+        for bit in 0..8 * whole.len() {
+            let flip = |bytes: &mut Vec<u8>| {
+                bytes.clone_from(&whole);
+                bytes[bit / 8] ^= 1 << (bit % 8);
+            };
+            bench.fs.tamper(&path, flip).unwrap();
+            let dir = bench.open();
+            let log = dir.log(&id(0)).unwrap();
+            for offset in 0..16 {
+                let time = Timestamp(1_000_000 + offset / 2 * 10 + offset % 2);
+                let found = log.offset_for_timestamp(time).unwrap().unwrap();
+                assert_eq!(found.offset, Offset(offset), "bit {bit} of {path:?}");
+            }
+            assert_eq!(log.inspect(|core| core.max_timestamp()).unwrap().0, Timestamp(1_000_071));
+            dir.shutdown().unwrap();
+        }
+        bench.fs.tamper(&path, |bytes| bytes.clone_from(&whole)).unwrap();
+    }
+}
+
+#[test]
+fn the_largest_timestamp_is_that_of_a_record_which_was_not_deleted() {
+    let batches = [[900, 100, 200], [800, 700, 300], [400, 150, 100], [50, 60, 60], [10, 20, 5]];
+    let times = batches.concat();
+    for written in [false, true] {
+        let bench = Bench::new(4);
+        let mut dir = bench.open();
+        let mut log = new_log(&dir, 0);
+        log.configure(small_segments());
+        for times in batches {
+            let mut builder = BatchBuilder::new(CompressionType::None);
+            times
+                .iter()
+                .for_each(|it| builder.push(Timestamp(*it), None, Some(&[7; 180]), &[]).unwrap());
+            append(&log, builder.finish().unwrap()).unwrap();
+        }
+        fill(&dir, &log, 0, 0);
+        if written {
+            dir.shutdown().unwrap();
+            drop((dir, log));
+            dir = bench.open();
+            log = dir.log(&id(0)).unwrap();
+            fill(&dir, &log, 0, 0);
+        }
+        for start in 0..=times.len() {
+            log.delete_records(Offset(start as i64)).unwrap();
+            let expected = (start..times.len()).min_by_key(|at| -times[*at]);
+            let found = log.max_timestamp().unwrap().map(|it| it.offset.0 as usize);
+            assert_eq!(found, expected, "from {start}, written: {written}");
+        }
+    }
+}
+
 /// Record 2n has timestamp 1_000_000 + 10n, record 2n + 1 one more.
 fn check_times(log: &Log) {
     let at = |timestamp| {
