@@ -3,7 +3,9 @@
 use bytes::{Bytes, BytesMut};
 use std::time::Duration;
 use thalweg_client_core::partitioner;
-use thalweg_record::{BatchBuilder, BatchError, BatchHeader, HEADER_BYTES};
+use thalweg_record::{
+    BatchBuilder, BatchError, BatchHeader, DecompressLimits, HEADER_BYTES, records,
+};
 use thalweg_rpc::Error;
 use thalweg_types::{
     CompressionType, ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp,
@@ -135,6 +137,22 @@ pub(super) async fn build(
         return Ok(parts);
     }
     run(is_slow, move || split(&recipe, &records, parts, bytes_max, has_id)).await
+}
+
+/// Whether the records fit into one batch of the topic even without compression, and are few enough to be compressed inline.
+pub(super) fn may_compress_later(shared: &Shared, order: &Order, records: &Records) -> bool {
+    let bytes = HEADER_BYTES + records.entries.iter().map(bytes_in_batch_max).sum::<usize>();
+    bytes <= COMPRESS_INLINE_BYTES_MAX.min(topics::likely_batch_limit(shared, &order.topic))
+}
+
+/// A batch that this gateway has built, with the compression that it was built without.
+pub(super) fn compressed(batch: BytesMut, compression: CompressionType) -> Result<BytesMut, Error> {
+    if compression == CompressionType::None {
+        return Ok(batch);
+    }
+    let records = records(&batch, &DecompressLimits::default());
+    let batch = records.and_then(|it| it.recompressed(compression, None));
+    batch.map_err(|error| refused(&error).not_applied())
 }
 
 /// The size by which a part is split. A request with an id goes by its records alone, so that a repeat may be compressed differently.

@@ -10,10 +10,12 @@ use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchHeader, Batches};
 use thalweg_routes::{ProduceCall, Produced, Transaction};
 use thalweg_rpc::{CallContext, Error, RECORD_MESSAGES_MAX};
-use thalweg_types::{Acks, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId, TopicName};
+use thalweg_types::{
+    Acks, CompressionType, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId, TopicName,
+};
 use tokio::time::Instant;
 
-use super::batches::Part;
+use super::batches::{Part, compressed};
 use super::order::Order;
 use super::plan::Plan;
 use super::sharing::Sharing;
@@ -37,6 +39,7 @@ struct Delivery<'a> {
     timeout: Duration,
     /// Its batches have sequences, or a request id.
     is_idempotent: bool,
+    pending_compression: CompressionType,
     topic_is_new: bool,
     expected_offset: Option<Offset>,
     transaction: Option<Transaction>,
@@ -69,6 +72,7 @@ pub(super) async fn deliver(
             .filter(|_| is_shareable)
             .map(|sharer| (sharer, topics::likely_batch_limit(shared, &order.topic))),
         is_idempotent: order.producer.is_some() || turn.is_some() || has_id,
+        pending_compression: plan.pending_compression,
         topic_is_new,
         partition_count,
         ..Delivery::new(shared, context, &order)?
@@ -149,6 +153,7 @@ impl<'a> Delivery<'a> {
             acks: order.acks,
             timeout,
             is_idempotent: false,
+            pending_compression: CompressionType::None,
             topic_is_new: false,
             expected_offset: order.expected_offset,
             transaction: order.transaction.clone(),
@@ -207,12 +212,15 @@ impl<'a> Delivery<'a> {
         let has_producer =
             BatchHeader::parse(&batch).is_ok_and(|it| it.producer_id != ProducerId::NONE);
         let sent = has_producer.then(|| Bytes::copy_from_slice(&batch));
+        let compression = self.pending_compression;
         let mut result = if self.topic_is_new {
+            let batch = compressed(batch, compression)?;
             Box::pin(self.deliver_to_new_partition(part.partition, batch, timeout)).await
         } else if let Some((Sharer { sharing, has_waited }, bytes_max)) = self.sharer {
             let call = self.call(part.partition, batch, timeout);
-            sharing.produce(call, part.record_count, bytes_max, has_waited).await
+            sharing.produce(call, (part.record_count, compression), bytes_max, has_waited).await
         } else {
+            let batch = compressed(batch, compression)?;
             self.shared.broker.produce(self.call(part.partition, batch, timeout)).await
         };
         if let (&Ok(produced @ Produced { duplicate: true, .. }), Some(sent)) = (&result, sent) {

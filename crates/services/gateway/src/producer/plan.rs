@@ -25,6 +25,8 @@ pub(super) struct Plan {
     pub(super) goes_alone: bool,
     /// Its records may go into the same batches as those of other requests.
     pub(super) is_shareable: bool,
+    /// The compression that its batches still lack. Those that are shared are compressed together.
+    pub(super) pending_compression: CompressionType,
     /// With a request id: the batches that were found in former partitions, and the number of partitions that the leaders must agree with.
     pub(super) found: Vec<Delivered>,
     pub(super) partition_count: Option<u32>,
@@ -51,12 +53,16 @@ pub(super) async fn plan(
         Turn::begin(token, number, ahead, topic)
     });
     let mut turn = turn.transpose()?;
-    let is_plain = matches!(load, Load::Records(_))
-        && order.compression == CompressionType::None
-        && order.producer.is_none()
+    let is_plain = order.producer.is_none()
         && order.expected_offset.is_none()
         && order.request_id.is_none()
-        && turn.is_none();
+        && turn.is_none()
+        && matches!(&load, Load::Records(records) if order.compression == CompressionType::None
+            || batches::may_compress_later(shared, &order, records));
+    let mut pending_compression = CompressionType::None;
+    if is_plain {
+        std::mem::swap(&mut order.compression, &mut pending_compression);
+    }
     let (parts, found, partition_count) = match (&order.request_id, load) {
         (Some(id), Load::Records(records)) => {
             // Boxed, so that the future of every other request stays small.
@@ -85,7 +91,17 @@ pub(super) async fn plan(
         }
     }
     let is_shareable = is_plain && !is_split;
-    Ok(Plan { order, parts, topic_is_new, turn, goes_alone, is_shareable, found, partition_count })
+    Ok(Plan {
+        order,
+        parts,
+        topic_is_new,
+        turn,
+        goes_alone,
+        is_shareable,
+        pending_compression,
+        found,
+        partition_count,
+    })
 }
 
 /// A split request could push earlier requests' batches out of the leader's deduplication state, and their retries would then fail.

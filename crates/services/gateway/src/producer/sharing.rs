@@ -26,11 +26,16 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::batches::compressed;
+
 /// With so many writes under way, further ones wait. Two callers alone would gain nothing by waiting for each other.
 const UNDER_WAY_MAX: usize = 2;
 
 /// The size of a shared batch, unless its topic allows less. Beyond it, what a batch costs besides its bytes no longer matters.
 const BATCH_BYTES_MAX: usize = 128 * 1024;
+
+/// The same before it is compressed, which happens on the thread of the calls.
+const COMPRESSED_BATCH_BYTES_MAX: usize = 64 * 1024;
 
 /// A write is shared only if so many of its size fit into a batch. A larger one is not worth another copy.
 const WRITES_PER_BATCH_MIN: usize = 4;
@@ -58,7 +63,7 @@ pub(super) struct Sharing {
     next_id: AtomicU64,
 }
 
-type Key = (TopicName, PartitionIndex, Acks);
+type Key = (TopicName, PartitionIndex, Acks, CompressionType);
 
 #[derive(Default)]
 struct Queues {
@@ -121,21 +126,23 @@ impl Sharing {
         })
     }
 
-    /// Like [`BrokerPort::produce`], for an uncompressed batch that this gateway has built, without a producer id or a condition. The first
-    /// poll either hands the batch over or sets `has_waited`.
+    /// Like [`BrokerPort::produce`], for an uncompressed batch that this gateway has built, without a producer id or a condition. It is sent
+    /// with `compression`. The first poll either hands the batch over or sets `has_waited`.
     pub(super) async fn produce(
         self: &Arc<Self>,
         call: ProduceCall,
-        record_count: u32,
+        (record_count, compression): (u32, CompressionType),
         topic_bytes_max: usize,
         has_waited: &AtomicBool,
     ) -> Result<Produced, Error> {
-        let bytes_max = topic_bytes_max.min(BATCH_BYTES_MAX);
+        let is_compressed = compression != CompressionType::None;
+        let bytes_max = if is_compressed { COMPRESSED_BATCH_BYTES_MAX } else { BATCH_BYTES_MAX };
+        let bytes_max = bytes_max.min(topic_bytes_max);
+        let key = (call.topic, call.partition, call.acks, compression);
         if shared_bytes(&call.batch, record_count) > bytes_max / WRITES_PER_BATCH_MIN {
-            return self.port.append(call).await;
+            return self.append(&key, call.batch, call.timeout).await;
         }
-        let (key, deadline) =
-            ((call.topic, call.partition, call.acks), Instant::now() + call.timeout);
+        let deadline = Instant::now() + call.timeout;
         let (id, mut verdict) =
             match self.admit(&key, call.batch, record_count, deadline, bytes_max) {
                 Admitted::Now(batch) => {
@@ -235,7 +242,11 @@ impl Sharing {
         batch: BytesMut,
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Produced, Error>> {
-        let (topic, partition, acks) = key.clone();
+        let (topic, partition, acks, compression) = key.clone();
+        let batch = match compressed(batch, compression) {
+            Ok(batch) => batch,
+            Err(error) => return Box::pin(std::future::ready(Err(error))),
+        };
         let (expected_offset, transaction) = (None, None);
         self.port.append(ProduceCall {
             topic,

@@ -21,6 +21,7 @@ struct Rig {
     sharing: Arc<Sharing>,
     sent: mpsc::UnboundedReceiver<Sent>,
     topic_bytes_max: usize,
+    compression: CompressionType,
 }
 
 type Caller = JoinHandle<Result<i64, (ErrorCode, Outcome)>>;
@@ -54,7 +55,8 @@ impl Rig {
     /// With two writes under way, which did not wait for each other.
     async fn busy() -> (Self, [Caller; 2], [Sent; 2]) {
         let (port, sent) = mpsc::unbounded_channel();
-        let mut rig = Self { sharing: Sharing::new(port), sent, topic_bytes_max: usize::MAX };
+        let (topic_bytes_max, compression) = (usize::MAX, CompressionType::None);
+        let mut rig = Self { sharing: Sharing::new(port), sent, topic_bytes_max, compression };
         let callers = [rig.write(1, LONG), rig.write(1, LONG)];
         let sent = rig.expect([1, 1]).await;
         (rig, callers, sent)
@@ -78,6 +80,7 @@ impl Rig {
             partition_count: None,
         };
         let (sharing, bytes_max) = (Arc::clone(&self.sharing), self.topic_bytes_max);
+        let count = (count, self.compression);
         tokio::spawn(async move {
             let result = sharing.produce(call, count, bytes_max, &AtomicBool::new(false)).await;
             result.map(|it| it.base_offset.0).map_err(|error| (error.code, error.outcome))
@@ -201,4 +204,21 @@ async fn a_caller_that_goes_away_harms_no_other() {
     last.iter().for_each(Caller::abort);
     rig.expect([]).await;
     assert!(unwanted.answer.is_closed() && rig.sharing.queues.lock().by_key.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_share_a_batch_with_those_of_their_codec_and_keep_that_when_they_go_alone() {
+    let (mut rig, _, _under_way) = Rig::busy().await;
+    let codec = |it: &Sent| BatchHeader::parse(&it.call.batch).unwrap().attributes.compression();
+    let _plain = rig.write(4, LONG);
+    rig.compression = CompressionType::Zstd;
+    let _compressed = [rig.write(3, LONG), rig.write(3, LONG)];
+    let [shared] = rig.expect([6]).await;
+    assert_eq!(codec(&shared), Some(CompressionType::Zstd));
+
+    shared.fail(ErrorCode::InvalidRecord);
+    let _large = rig.write(200, LONG);
+    for alone in rig.expect([200, 3, 3]).await {
+        assert_eq!(codec(&alone), Some(CompressionType::Zstd));
+    }
 }

@@ -64,7 +64,8 @@ fn a_broker_with_a_dead_disk_is_replaced_and_remembered_until_the_disk_is_gone()
     let dead = cluster.id_of_broker(4);
     create_on(&cluster, "t", [1, 2, 4]);
 
-    fs::remove_dir_all(cluster.data_directory(Broker(4)).join("logs")).expect("it is there");
+    let directory = cluster.data_directory(Broker(4));
+    fs::rename(directory.join("logs"), directory.join("dead")).expect("it is there");
 
     wait_until("its replica is replaced", || {
         write(&cluster, "t", "record\n");
