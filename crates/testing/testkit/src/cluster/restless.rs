@@ -30,6 +30,9 @@ use crate::wait::{wait_repeatable, wait_until};
 /// Names the file that gets a line for each cluster that was restless to the end of its test.
 const SWITCH: &str = "THALWEG_RESTLESS";
 
+/// If this is set too, the operator has said that the departed broker's disk is gone. Until then, `thalweg erase` rightly fails.
+const DISK_GONE: &str = "THALWEG_RESTLESS_DISK_GONE";
+
 /// Their numbers are beyond those of any shape.
 pub(super) const TARGET: Party = Party::Broker(1001);
 const DEPARTED: Party = Party::Broker(1002);
@@ -121,7 +124,8 @@ impl Cluster {
             controller.reassign(vec![Reassign { topic, partition, target }]).await
         });
         self.change(controller, async move |controller| {
-            controller.unregister_node(&Caller::local(), departed, false).await?;
+            let is_disk_gone = std::env::var_os(DISK_GONE).is_some();
+            controller.unregister_node(&Caller::local(), departed, is_disk_gone).await?;
             let topic = TopicSelector::Name(DEPARTED_TOPIC.to_owned());
             controller.remove_topics(vec![topic], true).await
         });
