@@ -212,6 +212,8 @@ impl<'a, 'b> Repair<'a, 'b> {
     }
 
     /// The best broker for `slot`: in a new rack, with the records already, with room to spare, and lightly loaded, in that order.
+    ///
+    /// If the slot is a move's target, the broker that the move leaves is the last choice, because that would undo the move.
     fn successor(
         &self,
         partition: usize,
@@ -239,12 +241,13 @@ impl<'a, 'b> Repair<'a, 'b> {
         // A stopping broker cannot wait.
         let may_try = |it| reason == Reason::Stopping || !layout.is_barred(placed, it);
         narrow(&may_try, StayReason::Cancelled)?;
+        let is_target = placed.state.adding.contains(&layout.brokers[placed.source[slot]].id);
         let best = brokers.into_iter().min_by_key(|&broker| {
             let is_tight = !layout.has_room(placed, slot, broker, TARGET_PERCENT);
             // Positive numbers sort like their bits.
             let cost = self.scales.cost_of_adding(partition, broker).to_bits();
-            let needs_copy = !placed.state.removing.contains(&layout.brokers[broker].id);
-            (layout.shares_rack(placed, slot, broker), needs_copy, is_tight, cost)
+            let has_records = placed.state.removing.contains(&layout.brokers[broker].id);
+            (layout.shares_rack(placed, slot, broker), has_records == is_target, is_tight, cost)
         });
         best.ok_or(StayReason::NoOtherBroker)
     }

@@ -345,6 +345,13 @@ fn an_operators_move_that_waits_for_a_lost_broker_is_given_another() {
         let (_, state) = cluster.image.stored_partitions().next().unwrap();
         assert_eq!((state.isr.len(), cluster.moving()), (target.len(), 0), "{target:?}");
         assert!(cluster.image.is_removed(NodeId(5)));
+        if first == [1, 2, 3] {
+            assert_eq!(
+                state.replicas,
+                [1, 2, 4].map(NodeId),
+                "the operator wanted it off broker 3"
+            );
+        }
     }
 }
 
