@@ -99,6 +99,14 @@ impl Broker {
     }
 
     async fn erase_files(&self, end: Instant) -> std::io::Result<Vec<Reason>> {
+        if self.log_dir.failure().is_some() {
+            let reason = format!(
+                "its disk has failed, so nothing on it can be erased; stop the broker, wipe the disk, \
+                 and run `thalweg cluster unregister-broker {} --disk-gone`",
+                self.node_id
+            );
+            return Ok(vec![(reason, false)]);
+        }
         let mut reasons = Vec::new();
         if !self.erase_deleted(end).await? {
             let reason = "it is still overwriting its journal or deleting files";

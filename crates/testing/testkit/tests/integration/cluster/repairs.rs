@@ -76,16 +76,19 @@ fn a_broker_with_a_dead_disk_is_replaced_and_remembered_until_the_disk_is_gone()
         cluster.metric(CONTROLLER, "thalweg_balancer_moves_started_total{reason=\"broker lost\"}");
     assert!(started >= 1.0, "{}", cluster.metrics(CONTROLLER));
 
+    let remedy = format!("cluster unregister-broker {dead} --disk-gone");
+    let refuse_to_erase = |cluster: &Cluster| {
+        let refused = finish(&mut cluster.command_of("erase --accept-data-loss"), b"");
+        let said = format!("{}{}", String::from_utf8_lossy(&refused.stdout), refused.stderr);
+        assert!(!refused.status.success() && said.contains(&remedy), "{said}");
+    };
+    refuse_to_erase(&cluster);
     cluster.terminate(Broker(4));
     wait_until("it has departed", || is_departed(&cluster, dead));
-    let remedy = format!("cluster unregister-broker {dead} --disk-gone");
-    let erase = || finish(&mut cluster.command_of("erase --accept-data-loss"), b"");
-    let refused = erase();
-    let said = format!("{}{}", String::from_utf8_lossy(&refused.stdout), refused.stderr);
-    assert!(!refused.status.success() && said.contains(&remedy), "{said}");
+    refuse_to_erase(&cluster);
     cluster.ok(&remedy);
     assert!(!is_departed(&cluster, dead));
-    erase().expect_success();
+    cluster.ok("erase --accept-data-loss");
 }
 
 #[test]
