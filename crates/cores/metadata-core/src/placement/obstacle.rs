@@ -30,7 +30,7 @@ pub enum StayReason {
          replication factor"
     )]
     NoOtherBroker,
-    #[error("no other broker has room for it; add disk space or brokers")]
+    #[error("no other broker has room for it; add disk space, or brokers on other disks")]
     NoRoom,
     #[error("it would be in fewer racks; start a broker in the same rack")]
     Racks,
@@ -67,7 +67,7 @@ impl Obstacle {
     pub(super) fn overfull(brokers: Vec<NodeId>, missing_bytes: u64) -> Self {
         let message = format!(
             "disks are over {FILLING_PERCENT} % full on {}, and no other broker can take {} more; add \
-             disk space or brokers, or lower retention",
+             disk space, add brokers on other disks, or lower retention",
             named_brokers(&brokers),
             amount(missing_bytes)
         );
@@ -153,7 +153,7 @@ pub(super) fn of_staying(image: &Image, usage: &Usage, staying: &[Staying]) -> V
                 let sizes = staying.iter().map(|it| usage.of(it.id).size_bytes * it.missing_count as u64);
                 let message = format!(
                     "{stuck}: {} find no room on a disk that stays below {FULL_PERCENT} % full; add \
-                     disk space or brokers",
+                     disk space, or brokers on other disks",
                     amount(sizes.sum())
                 );
                 (ObstacleKind::NoRoom, message)

@@ -218,8 +218,8 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
         let percent = usable.saturating_mul(100) / total.max(1);
         let what =
             format!("broker {id}: {} of {} free", amounts::bytes(usable), amounts::bytes(total));
-        let advice = "add brokers and run `thalweg cluster rebalance`, lower retention, or use a \
-                      larger disk";
+        let advice = "lower retention, use a larger disk, or add brokers on other disks and run \
+                      `thalweg cluster rebalance`";
         findings.push(match percent {
             ..SPACE_SCARCE_PERCENT => Finding::error("disk", what, advice),
             SPACE_SCARCE_PERCENT..SPACE_LITTLE_PERCENT => Finding::warning("disk", what, advice),

@@ -47,9 +47,7 @@ pub(super) async fn status(server: &Server, format: OutputFormat) -> Result<(), 
 pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let proto::DescribeClusterResponse { nodes, departed, .. } = describe(server).await?;
     for proto::DepartedBroker { node_id, address } in departed {
-        eprintln!(
-            "thalweg: broker {node_id} ({address}) has departed; its disk may still hold records"
-        );
+        eprintln!("thalweg: broker {node_id} ({address}) has departed, and may still hold records");
     }
     let loads = balance::glance(server).await.unwrap_or_default().brokers;
     let facts: Vec<_> = nodes.iter().map(|node| node_facts(node, &loads)).collect();

@@ -74,7 +74,15 @@ pub(super) async fn unregister(
     disk_gone: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
+    let before = describe(server).await?.nodes.into_iter().find(|it| it.node_id == node_id);
     call_unregister(server, proto::UnregisterBrokerRequest { node_id, disk_gone }).await?;
+    if let Some(count) = before.map(|it| it.replica_count).filter(|count| *count > 0) {
+        eprintln!(
+            "thalweg: broker {node_id} still had {}; before you wipe its disk, check with `thalweg \
+             doctor` that every partition has a leader",
+            output::counted(count, "replica")
+        );
+    }
     let is_departed = describe(server).await?.departed.iter().any(|it| it.node_id == node_id);
     if is_departed && disk_gone {
         return Err(Failure::Incomplete(format!(
