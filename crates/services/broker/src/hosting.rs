@@ -393,11 +393,23 @@ impl Reconciler {
             }
             match self.log_dir.set_aside(&id) {
                 Ok(path) => {
-                    tracing::warn!(
-                        partition = %log.topic_partition(), %id, path = %path.display(),
-                        "partition is not assigned to this broker; its files were moved aside. They \
-                         are deleted after thalweg.delete.grace.ms if they are provably redundant"
-                    );
+                    let (partition, shown) = (log.topic_partition(), path.display());
+                    // A move that ends while its source is stopped is routine. A partition that the cluster does not know may not be.
+                    if image.partition_by_id(id).is_some() {
+                        tracing::info!(
+                            %partition, %id, path = %shown,
+                            "replica was reassigned while this broker was away; its files were moved \
+                             aside. They are deleted after thalweg.delete.grace.ms if they are \
+                             provably redundant"
+                        );
+                    } else {
+                        tracing::warn!(
+                            %partition, %id, path = %shown,
+                            "partition is not assigned to this broker; its files were moved aside. \
+                             They are deleted after thalweg.delete.grace.ms if they are provably \
+                             redundant"
+                        );
+                    }
                     strays.push((id, path));
                 }
                 Err(error) => {
