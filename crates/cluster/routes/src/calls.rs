@@ -110,6 +110,13 @@ pub struct BrokerStorage {
     pub open_files_max: Option<u64>,
 }
 
+impl BrokerStorage {
+    /// Whether less than the reserve is free, so that the broker refuses records.
+    pub fn is_full(&self) -> bool {
+        self.usable_bytes.zip(self.reserve_bytes).is_some_and(|(usable, reserve)| usable < reserve)
+    }
+}
+
 /// What one replica stores and serves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ReplicaUsage {

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use thalweg_notation::amounts::counted;
+use thalweg_notation::nodes::{full_leaders, id_and_host};
 use thalweg_proto::admin::v1::{
-    DescribeClusterRequest, DescribeClusterResponse, DescribeFeaturesRequest, Node,
+    BrokerStorage, DescribeClusterRequest, DescribeClusterResponse, DescribeFeaturesRequest,
+    DescribeStorageRequest, Node,
 };
 
 use crate::gateway::Gateway;
@@ -40,20 +42,33 @@ pub(crate) async fn await_writable(
         let cluster = describe(gateway).await?;
         let partitions = cluster.partitions.unwrap_or_default();
         let count = partitions.without_leader.max(partitions.below_minimum);
-        if count == 0 {
+        let mut reasons = full_leaders(&cluster.nodes, &only_storage(gateway, &cluster).await);
+        if count > 0 {
+            reasons.insert(0, format!("{} cannot be written", counted(count, "partition")));
+            reasons.extend(missing_brokers(&cluster.nodes));
+        }
+        if reasons.is_empty() {
             return Ok(cluster);
         }
-        let mut reasons = vec![format!("{} cannot be written", counted(count, "partition"))];
-        reasons.extend(missing_brokers(&cluster.nodes));
         Err(Fault::not_yet(format!("{}; see `thalweg doctor`", reasons.join("; "))))
     };
-    steps.retried(BROKER, "find all partitions writable", look).await
+    steps.retried(BROKER, "find the cluster ready for writes", look).await
+}
+
+/// The disk of a cluster's only broker, whose state the nodes do not show. The run needs no permission to see it, and so goes on without.
+async fn only_storage(gateway: &Gateway, cluster: &DescribeClusterResponse) -> Vec<BrokerStorage> {
+    if live(&cluster.nodes, BROKER).count() != 1 {
+        return Vec::new();
+    }
+    let described = gateway.admin().describe_storage(DescribeStorageRequest::default()).await;
+    described.map(|it| it.into_inner().brokers).unwrap_or_default()
 }
 
 fn missing_brokers(nodes: &[Node]) -> impl Iterator<Item = String> {
     let down = nodes.iter().filter(|node| node.fenced && node.replica_count > 0);
-    down.map(|Node { node_id, replica_count, .. }| {
-        format!("broker {node_id} is down, and holds {}", counted(replica_count, "replica"))
+    down.map(|node| {
+        let (name, held) = (id_and_host(node), counted(node.replica_count, "replica"));
+        format!("broker {name} is down, and holds {held}")
     })
 }
 

@@ -32,7 +32,7 @@ use forward::{Forwarder, Gateways, Hosts, Metrics, Ports, Probes, Reach, Serving
 /// How long open connections may go on at shutdown. The edge cannot see whether a request is in progress, so it simply waits.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The pause between two rounds of questions to the gateways, and the shorter one while the edge is not ready.
+/// The pause between two rounds of questions to the gateways, and the shorter one while the edge or the cluster is not ready.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
 const ASK_PAUSE_UNREADY: Duration = Duration::from_millis(250);
 
@@ -131,7 +131,8 @@ fn keep_asking(
             let before = reaches.lock().clone();
             let now = listeners.iter().zip(before).map(|((_, it), before)| it.reach(before));
             let now = join_all(now).await;
-            let is_ready = (0..now.len()).all(|index| is_served(&now, index));
+            let is_ready = (0..now.len()).all(|index| is_served(&now, index))
+                && probes.check_cluster().is_ok();
             *reaches.lock() = now;
             sleep(if is_ready { ASK_PAUSE } else { ASK_PAUSE_UNREADY }).await;
         }

@@ -30,6 +30,7 @@ use thalweg_settings::{Loaded, Service, Settings};
 use thalweg_tls::Application;
 use thalweg_types::{DirId, IncarnationId, LogIndex, Uuid};
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::audit;
@@ -43,6 +44,7 @@ use super::node::{Announce, Composition};
 use super::nodes;
 use super::operations::Operations;
 use super::rack_metrics;
+use super::unwritable::watch_partitions;
 
 /// How long a stopping gateway waits for the controllers to unregister it. Otherwise its session expires by itself.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(3);
@@ -66,6 +68,7 @@ pub(super) struct Gateway {
     share_sessions: ShareSessions,
     stop_delay: Duration,
     drain_time_max: Duration,
+    _watching: JoinSet<()>,
 }
 
 const SERVICE: Service = Service::Gateway;
@@ -107,7 +110,7 @@ impl Composition for Gateway {
         let node = format!("gateway-{}", registered.node_id);
         let audit = audit::start(&machine, node, &feed, &client, Arc::clone(&brokers) as _);
         machine.check_session(&session);
-        machine.check_partitions(&feed);
+        let _watching = watch_partitions(&machine.readiness, &feed, Arc::clone(&brokers) as _);
         super::clock::check_gateway(&machine, &feed);
         machine.authorizer(&feed).require_contact(session.contact());
         let parts = KafkaParts {
@@ -152,6 +155,7 @@ impl Composition for Gateway {
             share_sessions,
             stop_delay,
             drain_time_max,
+            _watching,
         })
     }
 

@@ -24,7 +24,6 @@ use tokio::sync::watch;
 
 use super::error::StartError;
 use super::logins;
-use super::unwritable::check_writable;
 
 /// How long a node for tests waits for the open calls of clients that a test has left behind.
 pub(super) const DEV_DRAIN_TIME_MAX: Duration = Duration::from_millis(50);
@@ -155,12 +154,6 @@ impl Machine {
                 (None, _) => Ok(()),
             }
         });
-    }
-
-    /// Adds the condition on the whole cluster that every partition takes writes.
-    pub(super) fn check_partitions(&self, feed: &Feed) {
-        let feed = feed.clone();
-        self.readiness.check_whole("partitions", move || check_writable(&feed.image()));
     }
 
     /// Adds the check that there is an active controller, and that this controller belongs to the quorum.

@@ -8,6 +8,7 @@ mod key;
 mod last;
 pub mod mirror;
 pub mod names;
+pub mod nodes;
 mod position;
 pub mod record_json;
 pub mod rights;

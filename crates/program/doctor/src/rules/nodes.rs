@@ -221,6 +221,9 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
         let advice = "lower retention, use a larger disk, or add brokers on other disks and run \
                       `thalweg cluster rebalance`";
         findings.push(match percent {
+            _ if broker.full => {
+                Finding::error("disk", format!("{what}, so it refuses records"), advice)
+            }
             ..SPACE_SCARCE_PERCENT => Finding::error("disk", what, advice),
             SPACE_SCARCE_PERCENT..SPACE_LITTLE_PERCENT => Finding::warning("disk", what, advice),
             _ => Finding::ok("disk", what),

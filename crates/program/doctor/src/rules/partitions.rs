@@ -1,10 +1,13 @@
 //! Partitions that cannot be read or written, or that one more failure would lose.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
 use thalweg_notation::amounts::counted;
-use thalweg_notation::balance;
+use thalweg_notation::{balance, nodes};
 use thalweg_proto::admin::v1 as proto;
 
-use super::{agreeing, named};
+use super::{agreeing, ids, named};
 use crate::facts::{Facts, Watched};
 use crate::finding::Finding;
 
@@ -52,6 +55,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     one_replica(facts, findings);
+    shared_hosts(facts, findings);
 }
 
 /// `1 topic has` or `2 topics have`.
@@ -105,6 +109,40 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
              check its configs too",
         ).naming(&others));
     }
+}
+
+/// Partitions with several replicas on one machine or in one container, as when stand-ins serve them.
+fn shared_hosts(facts: &Facts, findings: &mut Vec<Finding>) {
+    let mut by_host = BTreeMap::<_, BTreeSet<_>>::new();
+    for node in facts.cluster.nodes.iter().filter(|node| node.role == "broker" && !node.fenced) {
+        // Whoever runs brokers on loopback knows that they share a machine.
+        if let Some(host) = nodes::host(node).filter(|host| !is_loopback(host)) {
+            by_host.entry(host).or_default().insert(node.node_id);
+        }
+    }
+    for (host, brokers) in by_host.into_iter().filter(|(_, brokers)| brokers.len() > 1) {
+        let crowded = named_partitions(facts, |one| {
+            let staying = one.replicas.iter().filter(|id| !one.removing_replicas.contains(id));
+            staying.filter(|id| brokers.contains(id)).count() > 1
+        });
+        if crowded.is_empty() {
+            continue;
+        }
+        let (count, brokers) = (having(&crowded, "partition"), Vec::from_iter(brokers));
+        let what = format!(
+            "{count} several replicas on {host}, whose {} would fail together: {}",
+            ids("broker", &brokers),
+            named(&crowded)
+        );
+        let advice = "in Compose, start more brokers, which take over from the stand-ins; elsewhere, \
+                      give each broker a machine of its own, or each machine a broker.rack";
+        findings.push(Finding::warning("shared host", what, advice).naming(&crowded));
+    }
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost"
+        || host.trim_matches(['[', ']']).parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn moves(facts: &Facts, findings: &mut Vec<Finding>) {

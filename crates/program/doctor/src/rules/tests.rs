@@ -108,6 +108,33 @@ fn a_cluster_that_is_well_has_no_findings_but_good_ones() {
 }
 
 #[test]
+fn replicas_that_share_a_host_are_a_warning_unless_it_is_loopback() {
+    let on = |hosts: [&str; 3], removing: &[i32]| {
+        let mut facts = well();
+        for (node, host) in facts.cluster.nodes.iter_mut().zip(hosts) {
+            let (listener, host) = ("internal".to_owned(), host.to_owned());
+            node.endpoints.push(proto::Endpoint { listener, host, port: 1 });
+        }
+        for partition in &mut facts.topics[0].partitions {
+            partition.removing_replicas = removing.to_vec();
+        }
+        troubles(&facts)
+    };
+    assert_eq!(on(["a", "a", "a"], &[]), [(WARNING, "shared host")]);
+    assert_eq!(on(["a", "b", "a"], &[]), [(WARNING, "shared host")]);
+    assert_eq!(on(["a", "b", "a"], &[3]), []);
+    assert_eq!(on(["a", "b", "c"], &[]), []);
+    assert_eq!(on(["127.0.0.1"; 3], &[]), []);
+}
+
+#[test]
+fn a_disk_below_its_reserve_is_an_error_however_much_is_free() {
+    let mut facts = well();
+    facts.storage.brokers[0].full = true;
+    assert_eq!(troubles(&facts), [(ERROR, "disk")]);
+}
+
+#[test]
 fn voters_that_are_silent_are_worse_the_fewer_are_left() {
     let silent = |count: u64, silent: u64| {
         let mut facts = well();

@@ -33,13 +33,16 @@ async fn watch(marked: Vec<PathBuf>, feed: Feed) {
         sleep(LOOK_PAUSE).await;
         let image = feed.image();
         let mut missing = missing_brokers(&image);
+        let left_behind = LeftBehind::among(&marked, &image);
         // These are about to get stand-ins.
-        for dir in LeftBehind::among(&marked, &image) {
+        for dir in &left_behind {
             missing.remove(&dir.node_id);
         }
         let missing = missing.len();
         if missing > 0 && missing != reported {
-            let running = image.live_brokers().count();
+            // An operator counts containers, and a stand-in has none of its own.
+            let is_stand_in = |id| left_behind.iter().any(|dir| dir.node_id == id);
+            let running = image.live_brokers().filter(|node| !is_stand_in(node.id)).count();
             tracing::warn!(
                 "partitions take no writes because their brokers are down: run {} brokers instead \
                  of {running}",

@@ -76,6 +76,7 @@ fn described(
         }),
         size_bytes: usage.size_bytes,
     };
+    let full = storage.is_full();
     proto::BrokerStorage {
         node_id: id.0,
         error: None,
@@ -88,6 +89,7 @@ fn described(
         troubled_replicas_left_out: storage.troubled_replicas_left_out,
         total_bytes: storage.total_bytes,
         usable_bytes: storage.usable_bytes,
+        full,
         stray_count: storage.stray_count,
         stray_bytes: storage.stray_bytes,
         replicas: storage.replicas.into_iter().map(size).collect(),

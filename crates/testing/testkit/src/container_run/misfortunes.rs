@@ -51,7 +51,7 @@ fn scaled_away_by_compose(containers: &Containers) {
     let said = containers.run_script("scale-brokers", &["2"]).expect_failure();
     assert!(said.contains("replication factor 3"), "{said}");
     let said = containers.thalweg(&["cluster", "wait", "--timeout", "1s"]).expect_failure();
-    assert!(said.contains("Start 1 broker beside the 2 that run"), "{said}");
+    assert!(said.contains("Start 1 more broker") && !said.contains("decommission"), "{said}");
     containers.run_script("scale-brokers", &["3"]).expect_success();
     containers.thalweg(&["topic", "delete", "left"]).expect_success();
 }

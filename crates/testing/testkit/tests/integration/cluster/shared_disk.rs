@@ -29,7 +29,7 @@ fn a_restart_passes_over_a_removed_brokers_directory_and_says_how_many_brokers_a
 
     cluster.start_together(&[second]);
     let said = run(&cluster, "cluster wait --timeout 1s").expect_failure();
-    assert!(said.contains("Start 1 broker beside the 1 that run"), "{said}");
+    assert!(said.contains("Start 1 more broker"), "{said}");
     cluster.start_together(&[third]);
     let said = run(&cluster, "cluster wait --timeout 2s").expect_failure();
     assert!(said.contains("no coordinator runs"), "{said}");

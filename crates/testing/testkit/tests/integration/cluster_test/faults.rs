@@ -90,7 +90,8 @@ fn stopped_coordinators_are_named(cluster: &Cluster) {
     // Two brokers are tested, and the load is skipped.
     assert!(xml.contains(r#"tests="15" failures="4" errors="0" skipped="1""#), "{xml}");
     assert!(said.ends_with("thalweg: 4 checks failed, at: coordinator\n"), "{said}");
-    let down = format!("broker {} is down, and holds", cluster.id_of_broker(2));
+    let host = cluster.http(Party::Broker(2)).ip();
+    let down = format!("broker {} on {host} is down, and holds", cluster.id_of_broker(2));
     assert!(xml.contains(&down) && said.contains(&down), "{xml}{said}");
 }
 
