@@ -37,7 +37,8 @@ USER 65532:65532
 # Kafka, public gRPC, operations (metrics, health), gRPC between services.
 EXPOSE 9092 50051 8080 9190
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=3 CMD ["/usr/local/bin/thalweg", "health"]
+# Starting a check costs Docker far more than a question costs the node. So each check stays for up to 30 s, and ends when its result changes.
+HEALTHCHECK --interval=1s --timeout=50s --start-period=60s --retries=2 CMD ["/usr/local/bin/thalweg", "health", "--watch", "/dev/shm/thalweg-healthy"]
 ENTRYPOINT ["/usr/local/bin/thalweg"]
 CMD ["standalone"]
 

@@ -4,6 +4,7 @@
 //! process still waits for the others. An image without a shell needs nothing else for its health check.
 
 pub(crate) mod arguments;
+mod watch;
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
@@ -25,7 +26,16 @@ pub(crate) fn run(arguments: &Health) -> ExitCode {
         (false, false) => "/readyz",
     };
     let patience = Duration::from_secs(u64::from(arguments.timeout));
-    match ask(reachable(arguments.http_address), path, patience) {
+    let look = || ask(reachable(arguments.http_address), path, patience);
+    let outcome = match &arguments.watch {
+        Some(note) => {
+            let is_well =
+                |outcome: &io::Result<Answer>| outcome.as_ref().is_ok_and(|it| it.is_well);
+            watch::until_changed(note, watch::PACE, look, is_well)
+        }
+        None => look(),
+    };
+    match outcome {
         Ok(answer) => {
             // The exit code is the answer, and the text only explains it.
             Stdout.write_all(answer.body.as_bytes()).ok();

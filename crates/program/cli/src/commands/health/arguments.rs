@@ -1,6 +1,7 @@
 //! The arguments of `thalweg health`.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use clap::Args;
 
@@ -28,6 +29,11 @@ pub(crate) struct Health {
     /// take precedence.
     #[arg(long, env = "THALWEG_HEALTH_CLUSTER")]
     pub(crate) cluster: bool,
+    /// For a supervisor that repeats the check: keep asking for up to 30 seconds, and end as soon as
+    /// the result differs from that of the last run. FILE exists between two runs if the first has
+    /// passed.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) watch: Option<PathBuf>,
     /// Seconds to wait for the response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=60))]
     pub(crate) timeout: u32,
