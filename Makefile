@@ -71,7 +71,6 @@ down: ## Stop that cluster and keep its data.
 	scripts/cluster down
 
 test-cluster: ## Run the cross-service test on that cluster. FOR=5m keeps a checked load going.
-	scripts/compose run --rm cli cluster wait --timeout 20s
 	scripts/compose run --rm test$(if $(FOR), --for '$(FOR)')
 
 test-containers: ## Break, scale and restart a container cluster under load.

@@ -28,13 +28,7 @@ x-service: &service
   restart: unless-stopped
   # Longer than a service takes to hand over its work (operations.shutdown_timeout_ms).
   stop_grace_period: 40s
-  # A check costs Docker far more than it costs the node, so checks are rare. From version 25 on, Docker checks a starting container every 5 s.
-  healthcheck:
-    test: [CMD, /usr/local/bin/thalweg, health]
-    interval: 15s
-    timeout: 5s
-    start_period: 1m
-    retries: 2
+  # The health check is the image's own, because it has a flag that older images would refuse.
 
 # `cli` and `test` depend on no service, because `run` would then start what the user has stopped.
 x-client: &client
@@ -62,6 +56,12 @@ x-edge: &edge
   # An edge is healthy only while every partition takes writes, so `up --wait` waits for that. It serves either way, and no node depends on it.
   # This is no setting but a variable of `thalweg health`, which older images ignore.
   THALWEG_HEALTH_CLUSTER: "true"
+
+# One failed check is enough, so that `up --wait` sees a fault within seconds.
+x-edge-service: &edge-service
+  <<: *service
+  command: [edge]
+  healthcheck: { retries: 1 }
 
 x-voters: &voters
   <<: *private
@@ -137,8 +137,7 @@ services:
 
   # The edge for clients outside Docker.
   edge:
-    <<: *service
-    command: [edge]
+    <<: *edge-service
     environment: *edge
     ports:
       - "${THALWEG_BIND:-127.0.0.1}:${THALWEG_KAFKA_PORT:-9092}:9092"
@@ -149,8 +148,7 @@ services:
 
   # The edge for other containers: thalweg:9092, thalweg:50051 and thalweg:8080.
   thalweg:
-    <<: *service
-    command: [edge]
+    <<: *edge-service
     environment:
       <<: *edge
       THALWEG__EDGE__KAFKA__GATEWAYS: gateway:9093
@@ -170,11 +168,13 @@ services:
   test:
     <<: *client
     profiles: [tools]
-    entrypoint: [/usr/local/bin/thalweg, cluster, test]
-    # It goes through the published ports, as this machine's clients do, and so notices a wrong advertised address.
-    network_mode: host
+    # Records pass through both edges: by gRPC through one, and by the Kafka protocol through the other.
+    entrypoint: [/usr/local/bin/thalweg, cluster, test, --kafka, "thalweg:9092"]
     environment:
-      THALWEG_BOOTSTRAP: ${THALWEG_BIND:-127.0.0.1}:${THALWEG_GRPC_PORT:-50051}
+      THALWEG_BOOTSTRAP: edge:50051
+      # These are variables and not flags, so that older images ignore them.
+      THALWEG_TEST_EDGES: edge:8090,thalweg:8090
+      THALWEG_TEST_PUBLISHED: ${THALWEG_BIND:-127.0.0.1}:${THALWEG_KAFKA_PORT:-9092}
 
   sample:
     <<: *client

@@ -1,5 +1,7 @@
 //! Connects the Kafka client, and tries every address that the cluster advertises to it.
 
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -8,6 +10,7 @@ use thalweg_client::{Client, ClientBuilder};
 use thalweg_kafka_codec::messages::{MetadataRequest, MetadataResponse};
 use thalweg_proto::admin::v1::{Endpoint, Node};
 use thalweg_types::NodeId;
+use tokio::net::lookup_host;
 
 use crate::log::{Finding, Timed, timed};
 use crate::report::millis;
@@ -45,6 +48,69 @@ pub(crate) async fn check(test: &Test<'_>, cluster: &Survey, steps: &Steps) -> T
         Ok(Connected { client, addresses: addresses.clone() })
     };
     timed("Kafka address", [service], steps.retried(service, "connect by Kafka", attempt)).await
+}
+
+/// Whether what the gateways advertise to clients outside the containers leads to the port that is `published` for them.
+pub(crate) async fn check_published(
+    test: &Test<'_>,
+    cluster: &Survey,
+    published: SocketAddr,
+    steps: &Steps,
+) -> Timed<String> {
+    let endpoints = live(&cluster.nodes, GATEWAY).flat_map(kafka_endpoints);
+    let main = endpoints.filter(|endpoint| endpoint.listener == MAIN_LISTENER);
+    let addresses: BTreeSet<_> = main.map(|it| address(&it.host, it.port)).collect();
+    let attempt = async || {
+        for address in &addresses {
+            let tried = Box::pin(try_from_outside(test, cluster, address, published, steps)).await;
+            tried.map_err(|fault| misadvertised(cluster, address, fault))?;
+        }
+        Ok(Vec::from_iter(addresses.clone()).join(","))
+    };
+    let tried = steps.retried(GATEWAY, "confirm the address for clients outside", attempt);
+    timed("published address", [GATEWAY], tried).await
+}
+
+/// A loopback address means the containers' machine, which a container cannot reach in that way. So it is compared, and any other is tried.
+async fn try_from_outside(
+    test: &Test<'_>,
+    cluster: &Survey,
+    address: &str,
+    published: SocketAddr,
+    steps: &Steps,
+) -> Result<(), Fault> {
+    let found: Vec<_> = lookup_host(address).await.into_iter().flatten().collect();
+    if let Some(is_right) = leads_to(&found, published) {
+        let wrong = || Fault::wrong(format!("the port is published on {published}"));
+        return is_right.then_some(()).ok_or_else(wrong);
+    }
+    let builder = (test.kafka_client)(address).map_err(Fault::wrong)?;
+    let reached = async {
+        let client = configured(builder, steps)?.connect().await?;
+        metadata(&client, To::Any, cluster).await.map(drop)
+    };
+    reached.await.map_err(|fault: Fault| {
+        fault.reworded(|why| {
+            format!(
+                "{why}. The port is published on {published}. If only containers cannot reach that \
+                 address, run the test on their machine"
+            )
+        })
+    })
+}
+
+/// Whether a client on the machine itself gets to `published` by one of `found`. `None` unless all of those stay on that machine.
+fn leads_to(found: &[SocketAddr], published: SocketAddr) -> Option<bool> {
+    let reached = |it: &SocketAddr| match it.ip() {
+        ip if ip.is_unspecified() => IpAddr::from(Ipv4Addr::LOCALHOST),
+        ip => ip,
+    };
+    let is_local = !found.is_empty() && found.iter().all(|it| reached(it).is_loopback());
+    let is_served = |it: &SocketAddr| {
+        it.port() == published.port()
+            && (published.ip().is_unspecified() || reached(it) == published.ip())
+    };
+    is_local.then(|| found.iter().any(is_served))
 }
 
 /// The addresses of one Kafka listener of the gateways, or of a standalone server. The listener at `host` is preferred.
@@ -183,6 +249,23 @@ mod tests {
     fn a_standalone_server_is_reached_at_its_brokers_kafka_listener() {
         let nodes = vec![node(1, BROKER, &[("public", "here", 50051), ("kafka", "there", 9092)])];
         assert_eq!(choose(&Survey { nodes, ..Survey::default() }, "here"), "there:9092");
+    }
+
+    #[test]
+    fn a_loopback_address_must_be_the_published_one_and_any_other_must_be_tried() {
+        for (found, published, verdict) in [
+            ("127.0.0.1:9092", "127.0.0.1:9092", Some(true)),
+            ("[::1]:9092 127.0.0.1:9092", "127.0.0.1:9092", Some(true)),
+            ("127.0.1.1:9092", "0.0.0.0:9092", Some(true)),
+            ("127.0.0.99:9092", "127.0.0.1:9092", Some(false)),
+            ("127.0.0.1:9092", "192.0.2.1:9092", Some(false)),
+            ("127.0.0.1:9093", "0.0.0.0:9092", Some(false)),
+            ("192.0.2.1:9092", "0.0.0.0:9092", None),
+            ("", "0.0.0.0:9092", None),
+        ] {
+            let found: Vec<_> = found.split_whitespace().map(|it| it.parse().unwrap()).collect();
+            assert_eq!(leads_to(&found, published.parse().unwrap()), verdict, "{found:?}");
+        }
     }
 
     #[test]

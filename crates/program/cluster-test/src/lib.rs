@@ -1,8 +1,8 @@
 //! `thalweg cluster test`: checks a running cluster as its clients use it, through gRPC and the Kafka protocol.
 //!
 //! ```text
-//!   survey ─► kafka ─► permissions ─► topics ─► checks ─► leftovers ─► load ─► cleanup
-//!   └────── these change nothing ──┘          └────── heartbeat ───────────┘
+//!   edges ─► survey ─► kafka ─► permissions ─► topics ─► checks ─► leftovers ─► load ─► cleanup
+//!   └────────── these change nothing ───────┘          └────── heartbeat ───────────┘
 //! ```
 //!
 //! | module | job |
@@ -12,6 +12,7 @@
 //! | `step` | the time limit and the retries of one call, and the service that a failure names |
 //! | `gateway` | the gRPC connection |
 //! | `names` | the names that belong to a run |
+//! | `edges` | asks those that the user has named whether they are ready |
 //! | `survey` | finds the nodes and the feature versions, and that every partition takes writes |
 //! | `kafka` | chooses the Kafka address, and tries all that are advertised |
 //! | `permissions` | names those that the user lacks |
@@ -26,6 +27,7 @@
 
 mod checks;
 mod cleanup;
+mod edges;
 mod gateway;
 mod heartbeat;
 mod kafka;

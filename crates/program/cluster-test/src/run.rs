@@ -1,6 +1,7 @@
 //! The order of a run, and what its checks share.
 
 use std::cell::RefCell;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
@@ -15,7 +16,7 @@ use crate::names::Names;
 use crate::report::{Event, Report};
 use crate::step::{BROKER, CONTROLLER, GATEWAY, Steps};
 use crate::survey::{Survey, await_writable};
-use crate::{checks, heartbeat, kafka, leftovers, permissions, topics};
+use crate::{checks, edges, heartbeat, kafka, leftovers, permissions, topics};
 
 /// The cluster to test, and how.
 pub struct Test<'a> {
@@ -26,6 +27,10 @@ pub struct Test<'a> {
     pub explain: &'a dyn Fn(tonic::Status) -> String,
     /// Where the Kafka client begins. `None` chooses among the advertised addresses.
     pub kafka_addresses: Option<&'a str>,
+    /// The HTTP listeners of the edges that must be ready.
+    pub edges: Vec<&'a str>,
+    /// For a run in a container: where its machine publishes the gateways' main Kafka listener.
+    pub published: Option<SocketAddr>,
     /// Makes a client for these Kafka addresses, with the user's credentials.
     pub kafka_client: &'a dyn Fn(&str) -> Result<ClientBuilder, String>,
     /// For each step of a check.
@@ -62,11 +67,18 @@ pub fn run<'a>(test: Test<'a>, observer: &'a dyn Fn(Event<'_>)) -> LocalBoxFutur
 /// `None` if the run ends before it has created anything.
 async fn prepare_and_run(test: &Test<'_>, log: &Log<'_>) -> Option<()> {
     let steps = Steps::new(test.time_max, test.signals.clone());
+    if !test.edges.is_empty() {
+        log.add(edges::check(&test.edges, &steps).await)?;
+    }
     let survey = Survey::take(test, &steps);
     let cluster = log.add(timed("cluster", [GATEWAY, CONTROLLER], survey).await)?;
     log.edit(|report| report.cluster_id = Some(cluster.id.clone()));
     cluster.warnings().into_iter().for_each(|warning| log.warn(warning));
     let kafka = log.add(kafka::check(test, &cluster, &steps).await)?;
+    if let Some(published) = test.published {
+        // The other checks do not use this address, so they run either way.
+        log.add(Box::pin(kafka::check_published(test, &cluster, published, &steps)).await);
+    }
     let run = Run {
         gateway: &test.gateway,
         kafka: &kafka.client,

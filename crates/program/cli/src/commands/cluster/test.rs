@@ -48,6 +48,8 @@ pub(super) async fn run(
         host: host(&bootstrap.uri),
         explain: &|status| wrong_port::explain(server.failed(status)).to_string(),
         kafka_addresses: arguments.kafka_addresses.as_deref(),
+        edges: arguments.edges.iter().flat_map(|edges| edges.split(',')).collect(),
+        published: arguments.published,
         kafka_client: &|addresses| kafka_client(addresses).map_err(|failure| failure.to_string()),
         time_max: arguments.timeout,
         load,

@@ -38,7 +38,7 @@ fn no_check_of_the_cluster_passes_while_a_partition_with_one_replica_is_offline(
     cluster.ok("topic create solo --partitions 2 --replication-factor 1");
     let down = cluster.id_of_broker(2);
     assert!(cluster.terminate(Party::Broker(2)).success());
-    let (_edge, grpc, http) = start_edge(&cluster);
+    let (edge, grpc, http) = start_edge(&cluster);
     let run = |cluster: &Cluster, line: &str| finish(&mut cluster.command_of(line), b"");
     let health = format!("health --http-address {http}");
 
@@ -50,14 +50,55 @@ fn no_check_of_the_cluster_passes_while_a_partition_with_one_replica_is_offline(
     let said = String::from_utf8_lossy(&checked.stdout);
     assert!(!checked.status.success() && said.contains(&format!("are down: {down}")), "{said}");
     let said = run(&cluster, "cluster wait --timeout 100ms").expect_failure();
-    assert!(said.contains(&format!("are down: {down}")), "{said}");
-    let tested = run(&cluster, "cluster test --timeout 2s");
+    assert!(said.contains(&format!("are down: {down} on ")), "{said}");
+    assert!(said.contains("Start 1 more broker") && !said.contains("decommission"), "{said}");
+    // The edge is ready, and so is not blamed.
+    let tested = run(&cluster, &format!("cluster test --timeout 2s --edges {http}"));
     let said = String::from_utf8_lossy(&tested.stdout);
-    assert!(said.contains(&format!("broker {down} is down")), "{said}");
+    assert!(said.contains(&format!("broker {down} on ")) && said.contains(" is down"), "{said}");
     assert!(tested.expect_failure().ends_with("at: broker\n"));
 
     cluster.restart(Party::Broker(2));
     wait_until("the edge's cluster is well", || {
         run(&cluster, &format!("{health} --cluster")).status.success()
     });
+
+    drop(edge);
+    let said = run(&cluster, &format!("cluster test --timeout 1s --edges {http}")).expect_failure();
+    assert!(said.ends_with("at: 127.0.0.1\n"), "{said}");
+}
+
+#[test]
+fn no_check_of_the_cluster_passes_while_its_only_broker_has_a_full_disk() {
+    no_check_passes_with_a_full_leader(1);
+}
+
+#[test]
+#[ignore = "waits for the controller to degrade a broker; part of make soak"]
+fn no_check_of_the_cluster_passes_while_a_sole_replica_has_a_full_disk() {
+    no_check_passes_with_a_full_leader(2);
+}
+
+fn no_check_passes_with_a_full_leader(brokers: usize) {
+    let _alone = alone();
+    let shape = Shape::new(1, brokers, 1).coordinators(1);
+    let Some(mut cluster) = Cluster::start("full leader", &shape) else { return };
+    cluster.ok("topic create solo --partitions 2 --replication-factor 1");
+    let (full, id) = (Party::Broker(1), cluster.id_of_broker(1));
+    assert!(cluster.terminate(full).success());
+    cluster.set_variable(full, "THALWEG__BROKER__DISK_RESERVE_BYTES", Some("1000000000000000"));
+    cluster.restart(full);
+
+    let health = format!("health --cluster --http-address {}", cluster.http(Party::Gateway(1)));
+    for (check, words) in [
+        (health.as_str(), format!("disks are full: {id} on ")),
+        ("cluster wait --timeout 100ms", "but its disk is full".to_owned()),
+        ("cluster test --timeout 1s", "but its disk is full".to_owned()),
+    ] {
+        wait_until(&format!("`{check}` names the full disk"), || {
+            let checked = finish(&mut cluster.command_of(check), b"");
+            let said = format!("{}{}", String::from_utf8_lossy(&checked.stdout), checked.stderr);
+            !checked.status.success() && said.contains(&words)
+        });
+    }
 }

@@ -1,5 +1,6 @@
 //! The flags and the help of `thalweg cluster test`.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -30,7 +31,15 @@ pub(crate) struct Test {
     /// Where the Kafka client begins. TLS and the login are those of --bootstrap [default: an
     /// address that the gateways advertise, if possible at the host of --bootstrap].
     #[arg(long = "kafka", value_name = "HOST:PORT,...", value_parser = addresses)]
+    #[arg(overrides_with = "kafka_addresses")]
     pub(super) kafka_addresses: Option<String>,
+    /// Edges that must be ready, each by its own HTTP listener (operations.address).
+    #[arg(long, env = "THALWEG_TEST_EDGES", value_name = "HOST:PORT,...", value_parser = addresses)]
+    pub(super) edges: Option<String>,
+    /// For a test in a container: where its machine publishes the gateways' main Kafka listener.
+    /// The address that they advertise must lead there.
+    #[arg(long, env = "THALWEG_TEST_PUBLISHED", value_name = "IP:PORT", value_parser = published)]
+    pub(super) published: Option<SocketAddr>,
     /// SASL mechanism of the Kafka client for --user: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512
     /// [default: SCRAM-SHA-512].
     #[arg(long = "sasl-mechanism", value_name = "NAME")]
@@ -62,6 +71,15 @@ fn addresses(text: &str) -> Result<String, &'static str> {
     } else {
         Err("expected HOST:PORT, such as localhost:9092")
     }
+}
+
+/// Compose also takes an IPv6 address without brackets.
+fn published(text: &str) -> Result<SocketAddr, &'static str> {
+    let (ip, port) = text.rsplit_once(':').unwrap_or_default();
+    let parts = ip.trim_matches(['[', ']']).parse().ok().zip(port.parse().ok());
+    parts
+        .map(|(ip, port)| SocketAddr::new(ip, port))
+        .ok_or("expected IP:PORT, such as 0.0.0.0:9092")
 }
 
 fn step_time(text: &str) -> Result<Duration, &'static str> {
