@@ -4,6 +4,9 @@
 #
 # That makes the secrets in THALWEG_SECRETS if they are missing. While they exist, it names this file in .env, where Compose finds it.
 # Each container gets only its own role's key. The edges get none: they pass TLS through.
+#
+# The nodes are in the network `nodes`, which other containers reach only through the edges. So those can neither read a node's metrics, nor
+# send a gateway a PROXY header. A service that the nodes must reach, such as an S3 server, joins that network too.
 
 x-node: &node
   THALWEG__SECURITY__INTERNAL: require
@@ -20,19 +23,19 @@ x-controller: &controller
     <<: *node
     THALWEG__SECURITY__FIRST_USER: file:/run/secrets/first-user
   secrets: [nodes.pem, controller.pem, first-user]
+  networks: [nodes]
 
 x-edge: &edge
   environment:
     THALWEG__EDGE__PROXY_HEADER: "true"
-
-x-admin: &admin
-  THALWEG_BOOTSTRAP: https://thalweg:50051
-  THALWEG_CA: /run/secrets/ca.pem
-  THALWEG_USER: admin
-  THALWEG_PASSWORD_FILE: /run/secrets/admin.password
+  networks: [default, nodes]
 
 x-client: &client
-  environment: *admin
+  environment:
+    THALWEG_BOOTSTRAP: https://thalweg:50051
+    THALWEG_CA: /run/secrets/ca.pem
+    THALWEG_USER: admin
+    THALWEG_PASSWORD_FILE: /run/secrets/admin.password
   secrets: [ca.pem, admin.password]
 
 services:
@@ -45,12 +48,14 @@ services:
       <<: *server
       THALWEG__BROKER__KAFKA__PROTOCOL: SASL_SSL
     secrets: [nodes.pem, broker.pem, server.pem, server.key]
+    networks: [nodes]
 
   coordinator:
     environment:
       <<: *server
       THALWEG__COORDINATOR__KAFKA__PROTOCOL: SASL_SSL
     secrets: [nodes.pem, coordinator.pem, server.pem, server.key]
+    networks: [nodes]
 
   gateway:
     environment:
@@ -60,22 +65,22 @@ services:
       THALWEG__GATEWAY__GRPC__PROTOCOL: SASL_SSL
       # For the console. Metrics then need a login too.
       THALWEG__OPERATIONS__PROTOCOL: SASL_SSL
-      # Docker chooses the network's addresses from these. So any container in the network can name a client's address.
+      # Docker chooses the network's addresses from these. So any container in `nodes` can name a client's address.
       THALWEG__GATEWAY__PROXY_FROM: 10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
     # The scripts run the command line here, which needs the root.
     secrets: [nodes.pem, gateway.pem, server.pem, server.key, ca.pem]
+    networks: [nodes]
 
   edge: *edge
   thalweg: *edge
 
   cli: *client
   sample: *client
-  test:
-    <<: *client
-    environment:
-      <<: *admin
-      # The certificate names this host.
-      THALWEG_BOOTSTRAP: https://${THALWEG_ADVERTISED_HOST:-127.0.0.1}:${THALWEG_GRPC_PORT:-50051}
+  # Its records pass only through `thalweg`, because the certificate need not name `edge`.
+  test: *client
+
+networks:
+  nodes:
 
 secrets:
   nodes.pem: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/nodes.pem" }

@@ -9,6 +9,7 @@ services:
     volumes:
       - ./observability/prometheus-secure.yaml:/etc/prometheus/prometheus.yaml:ro
     secrets: [ca.pem, prometheus.password]
+    networks: [default, nodes]
 
 secrets:
   prometheus.password: { file: "${THALWEG_SECRETS:-./secrets/thalweg}/prometheus.password" }

@@ -90,7 +90,8 @@ fn choices_are_kept(image: &str) {
     clone.run("echo old | scripts/thalweg produce orders --create-topic");
 
     clone.update();
-    clone.run("make up");
+    // The new files alone change every container, and move the nodes to another network.
+    roll_under_load(&clone);
     serves_and_is_upgraded(&clone, &LAST, image);
 }
 
@@ -112,6 +113,7 @@ fn serves_and_is_upgraded(clone: &Checkout, old: &Release, image: &str) {
     clone.choose("THALWEG_IMAGE", image);
     if old.version == LAST.version {
         roll_under_load(clone);
+        roll_settings(clone);
     } else {
         clone.run("make up");
     }
@@ -122,7 +124,7 @@ fn serves_and_is_upgraded(clone: &Checkout, old: &Release, image: &str) {
     docker(&["rmi", &old.image()]);
 }
 
-/// Rolls the new image through the cluster as the manual says, and then a setting that only the gateways get.
+/// Rolls what has changed through the cluster, as the manual says.
 fn roll_under_load(clone: &Checkout) {
     let roll = script("docs/guides/upgrading.md", "roll");
     // SIGINT ends the load with its verdict.
@@ -132,6 +134,11 @@ fn roll_under_load(clone: &Checkout) {
          {roll}
          trap - EXIT; docker kill --signal INT {PROJECT}-load; wait $load"
     ));
+}
+
+/// A misspelt setting replaces nothing, and one that only the gateways get replaces only them.
+fn roll_settings(clone: &Checkout) {
+    let roll = script("docs/guides/upgrading.md", "roll");
     let before = clone.containers();
     clone.run("echo 'services: {broker: {environment: {THALWEG__BROKER__RAK: a}}}' >compose.override.yaml");
     let said = clone.try_in(clone.path(), &roll).expect_failure();

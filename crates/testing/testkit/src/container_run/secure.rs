@@ -30,12 +30,12 @@ pub fn secure(containers: &Containers) {
     for (script, arguments) in [("compose", &in_service[..]), ("thalweg", &in_service[4..])] {
         assert_eq!(containers.run_script(script, arguments).expect_success(), "by admin\n");
     }
-    for test in [&["run", "--rm", "test"][..], &["run", "--rm", "cli", "cluster", "test"]] {
-        containers.run_script("compose", test).expect_success();
-    }
+    containers.run_script("compose", &["run", "--rm", "test"]).expect_success();
+    containers.run_script("thalweg", &["cluster", "test"]).expect_success();
     eprintln!("the command line and the cross-service test log in, inside the network and outside");
 
     the_gateway_sees_the_client_and_not_the_edge(containers);
+    other_containers_reach_no_node(containers);
     let broker = containers.of("broker").remove(0);
     let mounted =
         docker(&["inspect", "--format", "{{range .Mounts}}{{.Destination}} {{end}}", &broker]);
@@ -54,16 +54,38 @@ pub fn secure(containers: &Containers) {
 
 /// A rule for the edge's own address would allow this user if the gateway took the edge for the client.
 fn the_gateway_sees_the_client_and_not_the_edge(containers: &Containers) {
-    let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}} {{.Gateway}}{{end}}";
-    let addresses = docker(&["inspect", "--format", format, &containers.of("edge").remove(0)]);
+    let edge = address(containers, "edge", "nodes", "IPAddress");
     // Published ports are reached from the network's own gateway address.
-    let (edge, host) = addresses.trim().split_once(' ').expect("two addresses");
+    let host = address(containers, "edge", "default", "Gateway");
     for (address, is_allowed) in [(edge, false), (host, true)] {
         let rule = format!("acl allow app produce --topic orders --host {address}");
         admin(containers, &rule, "").expect_success();
         let written = write_as(containers, "app", "its own password");
         assert_eq!(written.status.success(), is_allowed, "{address}: {written:?}");
     }
+}
+
+/// Whoever reached a node's port could read its metrics, or name any address in a PROXY header.
+fn other_containers_reach_no_node(containers: &Containers) {
+    for service in ["controller-1", "broker", "coordinator", "gateway"] {
+        let node = format!("{}:8080", address(containers, service, "nodes", "IPAddress"));
+        for (network, is_reached) in [("nodes", true), ("default", false)] {
+            let network = format!("{}_{network}", containers.project());
+            let mut ask = Command::new("docker");
+            ask.args(["run", "--rm", "--network", &network, containers.image()]);
+            let asked = finish(ask.args(["health", "--live", "--http-address", &node]), b"");
+            // A gateway answers with TLS.
+            let has_answered = asked.status.success() || asked.stderr.contains("is not HTTP");
+            assert_eq!(has_answered, is_reached, "{service} from {network}: {asked:?}");
+        }
+    }
+}
+
+/// A field of the first container of a service, in one of the project's networks.
+fn address(containers: &Containers, service: &str, network: &str, field: &str) -> String {
+    let network = format!("{}_{network}", containers.project());
+    let format = format!("{{{{(index .NetworkSettings.Networks \"{network}\").{field}}}}}");
+    docker(&["inspect", "--format", &format, &containers.of(service).remove(0)]).trim().to_owned()
 }
 
 /// The command line in a container, as the user who owns the secrets.
