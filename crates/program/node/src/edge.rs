@@ -27,7 +27,7 @@ use super::error::StartError;
 use super::machine::Machine;
 use super::node::{Announce, Composition};
 use super::operations::Operations;
-use forward::{Forwarder, Gateways, Hosts, Metrics, Ports, Probes, Reach, Serving};
+use forward::{Forwarder, Gateways, Hosts, Metrics, Names, Ports, Probes, Reach, Serving};
 
 /// How long open connections may go on at shutdown. The edge cannot see whether a request is in progress, so it simply waits.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(5);
@@ -127,9 +127,11 @@ fn keep_asking(
     let mut task = JoinSet::new();
     task.spawn(essential("the task that asks the gateways", async move {
         loop {
-            probes.ask_all().await;
+            let names = Names::default();
+            probes.ask_all(&names).await;
             let before = reaches.lock().clone();
-            let now = listeners.iter().zip(before).map(|((_, it), before)| it.reach(before));
+            let now =
+                listeners.iter().zip(before).map(|((_, it), before)| it.reach(&names, before));
             let now = join_all(now).await;
             let is_ready = (0..now.len()).all(|index| is_served(&now, index))
                 && probes.check_cluster().is_ok();

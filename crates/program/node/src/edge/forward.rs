@@ -2,6 +2,7 @@
 
 mod carry;
 mod fallback;
+mod names;
 mod probes;
 mod serving;
 
@@ -29,6 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use carry::{Pipes, carry_both};
 use fallback::Fallbacks;
+pub(super) use names::Names;
 pub(super) use probes::Probes;
 use probes::Verdict;
 pub(super) use serving::{Ports, Serving};
@@ -143,9 +145,9 @@ impl Gateways {
     }
 
     /// A gateway's word is enough to stay ready. To become ready its port must be open too, because the setting may name a wrong one.
-    pub(super) async fn reach(&self, before: Reach) -> Reach {
+    pub(super) async fn reach(&self, names: &Names, before: Reach) -> Reach {
         let hosts = [&self.hosts.own[..], &self.hosts.fallback].concat();
-        let found = addresses(&hosts).await.unwrap_or_default();
+        let found = names.addresses(&hosts).await;
         let says_ready =
             |(host, address): &(&HostPort, _)| self.serving.said(host, *address) == Verdict::Ready;
         if found.is_empty() {

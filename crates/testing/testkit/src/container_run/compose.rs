@@ -39,6 +39,7 @@ pub fn compose(image: &str) {
     clone.run(&format!("docker compose restart; {CLI} cluster wait; make test-cluster"));
     the_test_names_what_is_wrong(&clone, &ports[2].1);
     up_sees_a_fresh_fault(&clone);
+    up_waits_for_what_it_starts(&clone);
 
     clone.run("docker compose --profile sample up --detach");
     wait_until("the sample has a group", || {
@@ -76,6 +77,18 @@ fn up_sees_a_fresh_fault(clone: &Checkout) {
     docker(&["kill", "--signal", "CONT", broker.trim()]);
     wait_until("`up --wait` passes", is_up);
     clone.run(&format!("{CLI} topic delete solo --now"));
+}
+
+/// Compose gives up on an unhealthy container, so the edges must recover before the containers that it waits for are healthy.
+fn up_waits_for_what_it_starts(clone: &Checkout) {
+    for service in ["gateway", "broker"] {
+        clone.run(&format!("docker compose kill {service}"));
+        wait_until("the edges are unhealthy", || {
+            clone.run("docker compose ps edge thalweg").matches("(unhealthy)").count() == 2
+        });
+        let up = clone.try_in(clone.path(), "docker compose up --detach --wait");
+        assert_in_time!(up.status.success(), "after the loss of every {service}: {}", up.stderr);
+    }
 }
 
 fn the_test_names_what_is_wrong(clone: &Checkout, http_port: &str) {

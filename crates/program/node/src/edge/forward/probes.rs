@@ -15,7 +15,7 @@ use thalweg_telemetry::ops::{CLUSTER_HEADER, PROBE};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use super::{addresses, dial};
+use super::{Names, dial};
 
 /// A gateway that takes longer counts as frozen. That is harmless if it is only slow, because it is still used when no other is ready.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -51,8 +51,8 @@ impl Probes {
     }
 
     /// Asks every gateway once. A slow one does not delay the others' verdicts.
-    pub(in crate::edge) async fn ask_all(&self) {
-        let found = addresses(&self.hosts).await.unwrap_or_default();
+    pub(in crate::edge) async fn ask_all(&self, names: &Names) {
+        let found = names.addresses(&self.hosts).await;
         let mut found: Vec<_> = found.into_iter().map(|(_, address)| address).collect();
         found.sort_unstable();
         found.dedup();

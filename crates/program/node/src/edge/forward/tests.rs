@@ -182,7 +182,7 @@ async fn without_any_gateway_the_client_is_let_go_and_readiness_tells() {
     let edge = listener.local_addr().expect("an address");
     let gateways =
         Gateways::new("test", hosts(&[gone], &[]), Serving::default(), false, Metrics::default());
-    assert_eq!(gateways.reach(Reach::Ready).await, Reach::NoneReady);
+    assert_eq!(gateways.reach(&Names::default(), Reach::Ready).await, Reach::NoneReady);
     let forwarder = Forwarder::start(listener, gateways, 10);
 
     let mut stream = TcpStream::connect(edge).await.expect("connected");
@@ -215,7 +215,7 @@ async fn a_ready_gateway_comes_before_one_that_is_not_and_that_before_a_frozen_o
     let ((f, _f), (u, _su), (r, _sr)) =
         (gateway(b'f').await, gateway(b'u').await, gateway(b'r').await);
     let probes = Arc::new(Probes::new(http.to_vec(), false));
-    probes.ask_all().await;
+    probes.ask_all(&Names::default()).await;
     for (count, mark, reach) in
         [(3, b'r', Reach::Ready), (2, b'u', Reach::NoneReady), (1, b'f', Reach::NoneReady)]
     {
@@ -228,7 +228,7 @@ async fn a_ready_gateway_comes_before_one_that_is_not_and_that_before_a_frozen_o
         let clients = [client(edge).await, client(edge).await];
         assert_eq!(clients.map(|(_, mark)| mark), [mark; 2]);
         let gateways = Gateways::new("test", hosts(own, &[]), serving(), false, Metrics::default());
-        assert_eq!(gateways.reach(Reach::NoneReady).await, reach);
+        assert_eq!(gateways.reach(&Names::default(), Reach::NoneReady).await, reach);
     }
 }
 
