@@ -76,6 +76,28 @@ impl Steps {
         &self,
         service: &str,
         what: &str,
+        attempt: impl AsyncFnMut() -> Result<T, Fault>,
+    ) -> Result<T, Problem> {
+        self.repeat(service, what, &format!("cannot {}", self.in_time(what)), attempt).await
+    }
+
+    /// The same for a state that must end. `state` is a whole clause, such as "the cluster is not ready".
+    pub(crate) async fn outlast<T>(
+        &self,
+        service: &str,
+        state: &str,
+        attempt: impl AsyncFnMut() -> Result<T, Fault>,
+    ) -> Result<T, Problem> {
+        let late = format!("after {} s, {state}", self.time_max.as_secs_f64());
+        self.repeat(service, "describe the cluster", &late, attempt).await
+    }
+
+    /// `late` begins the text of a failure at the deadline.
+    async fn repeat<T>(
+        &self,
+        service: &str,
+        what: &str,
+        late: &str,
         mut attempt: impl AsyncFnMut() -> Result<T, Fault>,
     ) -> Result<T, Problem> {
         let deadline = Instant::now() + self.time_max;
@@ -88,7 +110,7 @@ impl Steps {
                 None => {}
             }
             if Instant::now() >= deadline {
-                return Err(last.blame(service, &self.in_time(what)));
+                return Err(last.blame_with(service, late));
             }
             sleep(RETRY_PAUSE).await;
         }
@@ -204,8 +226,12 @@ impl Fault {
     }
 
     fn blame(self, service: &str, what: &str) -> Problem {
+        self.blame_with(service, &format!("cannot {what}"))
+    }
+
+    fn blame_with(self, service: &str, beginning: &str) -> Problem {
         let service = if self.is_gateways { GATEWAY } else { service };
-        Problem::of(service, format!("cannot {what}: {}", self.text))
+        Problem::of(service, format!("{beginning}: {}", self.text))
     }
 }
 

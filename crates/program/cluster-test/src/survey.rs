@@ -52,7 +52,7 @@ pub(crate) async fn await_writable(
         }
         Err(Fault::not_yet(format!("{}; see `thalweg doctor`", reasons.join("; "))))
     };
-    steps.retried(BROKER, "find the cluster ready for writes", look).await
+    steps.outlast(BROKER, "the cluster is not ready", look).await
 }
 
 /// The disk of a cluster's only broker, whose state the nodes do not show. The run needs no permission to see it, and so goes on without.

@@ -27,7 +27,8 @@ pub(crate) enum Cluster {
   thalweg cluster wait --timeout 10m
 
 The cluster is ready when a controller is active, the coordinators and all
-brokers that hold replicas answer, and every partition can be written.")]
+brokers that hold replicas answer, and every partition can be written. A
+partition cannot be written while the disk of its leader is full.")]
     Wait {
         /// How long to wait. Units: ms, s, m, h, d.
         #[arg(long, value_name = "TIME", default_value = "2m")]
