@@ -135,6 +135,22 @@ fn stand_ins_serve_while_brokers_are_too_few_and_yield_to_those_that_start() {
 }
 
 #[test]
+#[ignore = "waits for the brokers' look at the missing ones; part of make soak"]
+fn the_advice_on_how_many_brokers_to_run_counts_no_stand_in() {
+    let _alone = alone();
+    let Some(mut scene) = Scene::start(3, 3) else { return };
+    scene.down(&[1, 2, 3]);
+    scene.cluster.start_together(&[Broker(1), Broker(2)]);
+    scene.write_when_ready();
+
+    scene.cluster.kill(Broker(1));
+
+    wait_until("the log counts the one process that was started", || {
+        scene.cluster.whole_log(Broker(2)).contains("run 2 brokers instead of 1")
+    });
+}
+
+#[test]
 #[ignore = "waits for turns to stop; part of make soak"]
 fn a_broker_that_starts_late_cancels_the_decommission_and_restarts_keep_the_stand_in() {
     let _alone = alone();
