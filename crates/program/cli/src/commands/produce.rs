@@ -20,11 +20,13 @@ mod placement;
 mod progress;
 mod receipts;
 mod records;
+mod retention;
 mod text;
 mod tombstones;
 mod trial;
 mod warnings;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -38,6 +40,7 @@ use crate::arguments::OutputFormat;
 use crate::arguments::values::Bootstrap;
 use crate::client::Failure;
 use crate::client::link::{Link, Purpose, Writing};
+use crate::commands::config;
 use crate::output;
 use arguments::{InputFormat, Produce};
 use encoder::Encoder;
@@ -46,11 +49,15 @@ use placement::Placement;
 use progress::Progress;
 use receipts::{Batches, Receipts, Totals};
 use records::Records;
+use retention::Retention;
 use trial::Trial;
 use warnings::Warnings;
 
 /// Room for the longest line, with the headers of its record and its batch.
 const REQUEST_BYTES_MAX: usize = 2 * lines::LINE_BYTES_MAX;
+
+/// The values that apply to a topic, by name.
+type TopicConfigs = BTreeMap<String, String>;
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(), Failure> {
     check(&arguments)?;
@@ -68,11 +75,17 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
         Trial::default().run(&arguments, None)?;
     }
     let link = link(bootstrap, &arguments).await?;
+    // A producer need not have the permission to read configs.
+    let configs = match link.bridge.as_ref().filter(|_| is_file || arguments.input.is_dump()) {
+        Some(bridge) => config::of_topic(&bridge.server, &arguments.topic).await.ok(),
+        None => None,
+    };
     if is_file {
-        Trial::of_topic(&link, &arguments).await.run(&arguments, encoder.as_mut())?;
+        Trial::of_topic(&link, &arguments, configs.as_ref()).run(&arguments, encoder.as_mut())?;
     }
     let ranges = tombstones::ranges(&link, &arguments).await;
-    send(&link, &arguments, input, encoder).await?;
+    let retention = Retention::of(arguments.topic.as_str(), configs.as_ref());
+    send(&link, &arguments, input, encoder, retention).await?;
     if arguments.tombstone {
         tombstones::warn_of_misses(&link, &arguments, ranges).await;
     }
@@ -84,6 +97,7 @@ async fn send(
     arguments: &Arc<Produce>,
     input: lines::Input,
     mut encoder: Option<Encoder>,
+    retention: Retention,
 ) -> Result<(), Failure> {
     let progress = Progress::new(&input);
     let started = Instant::now();
@@ -94,7 +108,8 @@ async fn send(
     let (mut outlet, deliveries) = Outlet::new(producer, topic, Placement::new(arguments, count));
     let reading = thread::Builder::new().name("lines".to_owned()).spawn(move || {
         let (encoder, warnings) = (encoder.as_mut(), Warnings::default());
-        lines::read_all(input, Records::new(&shared, Some(count), &mut outlet, encoder, warnings))
+        let records = Records::new(&shared, Some(count), &mut outlet, encoder, warnings);
+        lines::read_all(input, records.warning_of(retention))
     })?;
     let mut receipts = Receipts::new(link, arguments, &progress, &batches);
     let delivered = link.run(receipts.await_all(deliveries)).await;
@@ -140,7 +155,7 @@ fn check(arguments: &Produce) -> Result<(), Failure> {
         output: _,
         kafka: _,
     } = arguments;
-    let is_dump = matches!(input, InputFormat::Json | InputFormat::Kcat | InputFormat::Rpk);
+    let is_dump = input.is_dump();
     let has_fields = matches!(input, InputFormat::Csv | InputFormat::Documents);
     let has_keys = is_dump
         || key_separator.is_some()

@@ -51,6 +51,57 @@ fn csv_as_spreadsheets_save_it_and_json_in_any_layout_give_the_same_records() {
 }
 
 #[test]
+fn an_unnamed_index_is_kept_and_titles_and_expired_records_are_warned_of() {
+    let Some((_server, shell)) = Shell::standalone(&[]) else { return };
+    shell.ok("topic create t");
+    for (content, flags) in [
+        (",name\n0,ann\n", ""),
+        ("\"\",\"name\"\n\"1\",\"bob\"\n", "--key-field column_1"),
+        (",,name\n2,x,eve\n", "--typed-columns column_1"),
+    ] {
+        let said = produce(&shell, &format!("t --input csv {flags}"), content).stderr;
+        assert_says(
+            &said,
+            "line 2 has a cell in a column without a name, so its field is called column_1",
+        );
+    }
+    assert!(produce(&shell, "t --input csv", ",name\n,joe\n").stderr.starts_with("1 records"));
+    let expected = [
+        r#"={"column_1":"0","name":"ann"}"#,
+        r#"1={"column_1":"1","name":"bob"}"#,
+        r#"={"column_1":2,"column_2":"x","name":"eve"}"#,
+        r#"={"name":"joe"}"#,
+    ];
+    assert_eq!(Vec::from_iter(shell.ok(r"consume t --format %k=%s\n").lines()), expected);
+
+    for (content, warning) in [
+        ("Customers,March\nid,name\n1,ann\n", Some("line 2 looks like the header")),
+        ("Customers;as of 5.1.2026\nname;city\nann;Bern\n", Some("line 1 looks like a title")),
+        ("name,city\nann,Bern\nbob,Chur\n", None),
+        ("name,age\nann,NA\nbob,7\n", None),
+    ] {
+        let said = produce(&shell, "t --input csv", content).stderr;
+        assert!(
+            warning.map_or_else(|| !said.contains("thalweg:"), |it| said.contains(it)),
+            "{said}"
+        );
+    }
+
+    let dump = "{\"key\":\"k\",\"value\":\"new\"}\n{\"key\":\"k\",\"value\":\"old\",\"timestamp_ms\":1700000000000}";
+    let said = finish(&mut shell.command("produce t --input json"), dump.as_bytes()).stderr;
+    assert_says(&said, "line 2 has an old timestamp, so retention will soon delete");
+    for (topic, config) in [
+        ("kept", "retention.ms=-1"),
+        ("compacted", "cleanup.policy=compact"),
+        ("stamped", "message.timestamp.type=LogAppendTime"),
+    ] {
+        shell.ok(&format!("topic create {topic} -c {config}"));
+        let said = produce(&shell, &format!("{topic} --input json"), dump).stderr;
+        assert!(said.starts_with("2 records"), "{config}: {said}");
+    }
+}
+
+#[test]
 fn a_file_with_a_mistake_writes_nothing_and_names_the_line() {
     let Some((_server, shell)) = Shell::standalone(&[]) else { return };
     shell.ok("topic create t -c cleanup.policy=compact -c max.message.bytes=1000");
@@ -64,6 +115,7 @@ fn a_file_with_a_mistake_writes_nothing_and_names_the_line() {
         (csv, "a,b\n1,\"2\n3,\"4\"\n", "line 2: column 2 goes on after its closing quote"),
         (csv, "a,b\n1,2\n,4\n", "line 3: the --key-field \"a\" is empty"),
         (csv, "Report\na;b\n1;2\n", "the first row must be the header"),
+        (csv, "Report,,March\na,b,c\n1,2,3\n", "line 2: column 2 has no name"),
         (csv, "a,b;c\n", "choose one with --csv-separator"),
         (csv, "a,a\n", "two columns named"),
         (csv, "a,b\r1,2\r", "CR alone"),

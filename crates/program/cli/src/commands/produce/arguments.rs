@@ -132,6 +132,13 @@ pub(crate) enum InputFormat {
     Rpk,
 }
 
+impl InputFormat {
+    /// Whether each record brings its own key, headers and timestamp.
+    pub(super) fn is_dump(self) -> bool {
+        matches!(self, Self::Json | Self::Kcat | Self::Rpk)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Partitioner {
     /// Murmur2, also used by franz-go, kafka-python and Thalweg.

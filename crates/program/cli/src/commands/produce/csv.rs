@@ -25,6 +25,11 @@ pub(super) struct Csv {
     reader: Option<Box<Reader>>,
     /// A spreadsheet may add columns without a name or content.
     names: Vec<String>,
+    /// The number of columns before the first that has a name. pandas and R write their index there.
+    index_count: usize,
+    /// The line of the first row below the header, while it could be the real header below a title.
+    other_header: Option<u64>,
+    row_count: u64,
     row: Row,
 }
 
@@ -97,6 +102,7 @@ impl Csv {
         } else if self.names.is_empty() {
             self.take_header(&row, warnings).map(|()| None)
         } else {
+            self.look_for_title(&row, warnings);
             self.object(&row, warnings).map(Some)
         }
     }
@@ -104,6 +110,10 @@ impl Csv {
     fn take_header(&mut self, row: &Row, warnings: &mut Warnings) -> Result<(), String> {
         self.names = row.cells.iter().map(|name| name.trim().to_owned()).collect();
         while self.names.pop_if(|name| name.is_empty()).is_some() {}
+        self.index_count = self.names.iter().take_while(|name| name.is_empty()).count();
+        for (name, number) in self.names[..self.index_count].iter_mut().zip(1..) {
+            *name = format!("column_{number}");
+        }
         let mut seen = BTreeSet::new();
         if let Some(name) = self.names.iter().find(|it| !it.is_empty() && !seen.insert(*it)) {
             return Err(format!("the header has two columns named {name:?}"));
@@ -113,8 +123,28 @@ impl Csv {
         }
         if self.names.iter().any(|name| name.parse::<f64>().is_ok()) {
             warnings.give(row.line_number, "has a number, but is taken for the header");
+        } else if self.names.iter().any(|name| name.ends_with(':') || has_date(name)) {
+            warnings.give(row.line_number, "looks like a title, but is taken for the header");
         }
         Ok(())
+    }
+
+    /// A title can have as many cells as the table. It shows in a row of different words above the first row with a number or a date.
+    fn look_for_title(&mut self, row: &Row, warnings: &mut Warnings) {
+        self.row_count += 1;
+        let cells = row.cells.iter().take(self.names.len()).skip(self.index_count);
+        let mut cells = cells.map(|cell| cell.trim());
+        if self.row_count == 1 {
+            let mut seen = BTreeSet::new();
+            let is_name = |cell: &str| cell.starts_with(char::is_alphabetic) && !is_missing(cell);
+            let are_names = cells.all(|cell| is_name(cell) && seen.insert(cell)) && seen.len() > 1;
+            self.other_header = are_names.then_some(row.line_number);
+        } else if let Some(line_number) = self.other_header.take()
+            && cells.any(|cell| is_figure(cell) || has_date(cell))
+        {
+            let what = "looks like the header, but is sent as a record; if the line above it is a title, remove that";
+            warnings.give(line_number, what);
+        }
     }
 
     fn object(&self, row: &Row, warnings: &mut Warnings) -> Result<String, String> {
@@ -137,7 +167,14 @@ impl Csv {
         let mut fields = Vec::with_capacity(count);
         for (index, cell) in cells.iter().enumerate() {
             let json = |text: &str| Value::from(text).to_string();
-            match self.names.get(index).filter(|name| !name.is_empty()) {
+            let is_index = index < self.index_count;
+            let name = self.names.get(index).filter(|name| !name.is_empty());
+            let name = name.filter(|_| !is_index || !cell.trim().is_empty());
+            if let Some(name) = name.filter(|_| is_index) {
+                let what = "has a cell in a column without a name, so its field is called ";
+                warnings.give_with(row.line_number, what, name);
+            }
+            match name {
                 Some(name) if self.typed_columns.contains(name) => {
                     fields.push(format!("{}:{}", json(name), typed(name, cell)?));
                 }
@@ -216,6 +253,25 @@ fn separator_of(line: &str) -> Result<Option<u8>, String> {
         )),
         (only, _) => Ok(only),
     }
+}
+
+/// Digits with the signs that any country writes into a number.
+fn is_figure(cell: &str) -> bool {
+    cell.contains(|it: char| it.is_ascii_digit())
+        && cell.chars().all(|it| it.is_ascii_digit() || "+-.,' %".contains(it))
+}
+
+/// Whether a word consists of three numbers, as `2026-01-05` and `5.1.26` do.
+fn has_date(cell: &str) -> bool {
+    cell.split([' ', 'T']).any(|word| {
+        let parts = || word.split(['-', '.', '/']);
+        parts().count() == 3 && parts().all(|part| part.parse::<u16>().is_ok())
+    })
+}
+
+/// The words that programs write for a missing number.
+fn is_missing(cell: &str) -> bool {
+    ["na", "n/a", "nan", "null", "none"].iter().any(|word| cell.eq_ignore_ascii_case(word))
 }
 
 /// The JSON of a cell in one of `--typed-columns`.

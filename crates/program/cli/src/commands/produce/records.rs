@@ -13,6 +13,7 @@ use super::csv::Csv;
 use super::documents::{self, Document};
 use super::encoder::Encoder;
 use super::outlet::{Line, Sink, Stopped};
+use super::retention::Retention;
 use super::text::{self, Text};
 use super::warnings::Warnings;
 use super::{dumps, guess};
@@ -36,6 +37,7 @@ pub(super) struct Records<'a> {
     /// Of the input since the last record.
     input_bytes: u64,
     warnings: Warnings,
+    retention: Retention,
     sink: &'a mut dyn Sink,
     encoder: Option<&'a mut Encoder>,
 }
@@ -60,9 +62,14 @@ impl<'a> Records<'a> {
             line_number: 1,
             input_bytes: 0,
             warnings,
+            retention: Retention::default(),
             sink,
             encoder,
         }
+    }
+
+    pub(super) fn warning_of(self, retention: Retention) -> Self {
+        Self { retention, ..self }
     }
 
     /// Takes a line without its newline, which the last one may lack.
@@ -171,6 +178,8 @@ impl<'a> Records<'a> {
             let what = "has a timestamp that looks like seconds; it is sent as a time in 1970, so \
                         retention may delete the record at once";
             self.warnings.give(self.line_number, what);
+        } else if let Some(time) = timestamp {
+            self.retention.check(self.line_number, time, &mut self.warnings);
         }
         let partition = self.kept(named).map_err(Stopped::BadLine)?;
         let headers = headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });

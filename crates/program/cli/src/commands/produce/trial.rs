@@ -3,6 +3,7 @@
 use thalweg_record::HEADER_BYTES;
 use thalweg_types::CompressionType;
 
+use super::TopicConfigs;
 use super::arguments::Produce;
 use super::encoder::Encoder;
 use super::lines::{self, Input};
@@ -22,16 +23,17 @@ pub(super) struct Trial {
 }
 
 impl Trial {
-    pub(super) async fn of_topic(link: &Link, arguments: &Produce) -> Self {
+    pub(super) fn of_topic(
+        link: &Link,
+        arguments: &Produce,
+        configs: Option<&TopicConfigs>,
+    ) -> Self {
         let mut trial = Self { partition_count: Some(link.partition_count()), ..Self::default() };
-        // A producer need not have the permission to read configs.
-        if let Some(bridge) = &link.bridge
-            && let Ok(configs) = config::of_topic(&bridge.server, &arguments.topic).await
-        {
+        if let Some(configs) = configs {
             let limit = configs.get("max.message.bytes").and_then(|it| it.parse().ok());
             trial.batch_bytes_max =
                 limit.filter(|_| arguments.compression == CompressionType::None);
-            trial.needs_keys = config::is_compacted(&configs);
+            trial.needs_keys = config::is_compacted(configs);
         }
         trial
     }
