@@ -308,6 +308,10 @@ impl LogDir {
         &self.inner.shared.path
     }
 
+    pub fn fs(&self) -> &dyn Fs {
+        &*self.inner.shared.fs
+    }
+
     /// Whose dir is at `path`, without opening it or changing anything: `None` where there is no dir, or a new one. Waits for the disk.
     pub fn meta_at(fs: &dyn Fs, path: &Path) -> Result<Option<StorageMeta>, OpenError> {
         recovery::read_meta(fs, path)

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use thalweg_metadata_core::Image;
 use thalweg_proto::admin::v1::Remainder;
 use thalweg_proto::internal::broker::v1::Remainders;
-use thalweg_types::LogIndex;
+use thalweg_storage::LogDir;
+use thalweg_types::{LogIndex, NodeId};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::blocking::blocking;
@@ -46,7 +48,10 @@ impl Broker {
             reason,
             pending,
         };
-        Remainders { remainders: reasons.into_iter().map(remainder).collect() }
+        let (dir, image) = (Arc::clone(&self.log_dir), self.feed.image());
+        let beside = timeout_at(end, blocking(move || unserved_beside(&dir, &image))).await;
+        let all = reasons.into_iter().map(remainder).chain(beside.into_iter().flatten().flatten());
+        Remainders { remainders: all.collect() }
     }
 
     async fn erase_remote_logs(&self, end: Instant) -> Vec<Reason> {
@@ -129,6 +134,28 @@ impl Broker {
         );
         Ok(reasons)
     }
+}
+
+/// The data directories beside this broker's own that belong to offline or departed brokers, as on a shared disk. Waits for the disk.
+///
+/// The gateway reports those brokers in any case, but it knows only their ids, which need not be the numbers of their directories.
+fn unserved_beside(own: &LogDir, image: &Image) -> Option<Vec<Remainder>> {
+    let (logs, disk) = (own.path().file_name()?, own.path().parent()?.parent()?);
+    let is_unserved = |id: &NodeId| match image.node(*id) {
+        Some(node) => !node.is_live(),
+        None => image.departed_brokers().any(|it| it.id == *id),
+    };
+    let remainder = |name: &str| {
+        let directory = disk.join(name);
+        let meta = LogDir::meta_at(own.fs(), &directory.join(logs)).ok()??;
+        let id = image.node_id_of(meta.dir_id).filter(is_unserved)?;
+        Some(Remainder {
+            place: format!("the directory {}", directory.display()),
+            reason: format!("it has the files of broker {id}"),
+            pending: false,
+        })
+    };
+    Some(own.fs().list(disk).ok()?.iter().filter_map(|it| remainder(&it.name)).collect())
 }
 
 /// Deletes the segments below the log's start. Waits for the disk.

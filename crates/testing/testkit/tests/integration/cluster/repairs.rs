@@ -149,6 +149,62 @@ fn a_broker_that_is_lost_on_a_shared_disk_is_forgotten_once_its_files_are_delete
 }
 
 #[test]
+#[ignore = "scales six brokers down twice; part of make soak"]
+fn after_a_scaling_from_six_to_three_erase_names_the_directories_or_leaves_the_value_in_no_file() {
+    let _alone = alone();
+    for is_killed in [true, false] {
+        let disk = tempfile::tempdir().expect("a folder");
+        let shape = Shape::new(1, 6, 1)
+            .short_sessions()
+            .with("broker.data_dir", disk.path().join("broker-{n}").to_str().expect("UTF-8"))
+            .with("broker.journal.file_bytes", "4194304")
+            .with("broker.journal.space_bytes_max", "16777216");
+        let Some(mut cluster) = Cluster::prepare("erase after a scaling", &shape) else { return };
+        let parties = [CONTROLLER].into_iter().chain((1..=6).map(Broker));
+        parties.chain([Party::Gateway(1)]).for_each(|party| cluster.start_together(&[party]));
+        // Each partition keeps enough replicas to be written after the scaling.
+        cluster.ok("topic create t --partitions 3 --config cleanup.policy=compact");
+        cluster.ok("cluster reassign t:0=1,2,4 t:1=2,3,5 t:2=3,1,6 --wait");
+        for partition in 0..3 {
+            let mut produce = cluster.command_of(&format!("produce t -p {partition} -k alice"));
+            finish(&mut produce, SECRET.as_bytes()).expect_success();
+        }
+        let holders = || {
+            let all = (1..=6).map(|number| disk.path().join(format!("broker-{number}")));
+            Vec::from_iter(all.filter(|it| holds_secret(it)))
+        };
+        assert_eq!(holders().len(), 6);
+        // Returns whether it has succeeded. A directory that still has the value afterwards had it all along.
+        let erase = |cluster: &Cluster, keys: &str| {
+            let line = format!("erase --topic t {keys} --accept-data-loss --timeout 1m");
+            let finished = finish(&mut cluster.command_of(&line), b"");
+            let said = format!("{}{}", String::from_utf8_lossy(&finished.stdout), finished.stderr);
+            for directory in holders() {
+                let is_named = said.contains(&format!("the directory {}:", directory.display()));
+                assert!(!finished.status.success() && is_named, "{directory:?}: {said}");
+            }
+            finished.status.success()
+        };
+
+        if is_killed {
+            (4..=6).for_each(|number| cluster.kill(Broker(number)));
+            wait_until("they are gone", || {
+                (4..=6).all(|id| state_of(&cluster, id) == Some("gone".into()))
+            });
+            assert!(!erase(&cluster, "--record-key alice"));
+            assert_eq!(holders().len(), 3);
+            cluster.ok("cluster decommission 4 5 6 --wait");
+            wait_until("the erasure succeeds", || erase(&cluster, ""));
+        } else {
+            cluster.ok("cluster decommission 4 5 6 --wait");
+            (4..=6).for_each(|number| assert!(cluster.wait_end(Broker(number)).success()));
+            assert!(erase(&cluster, "--record-key alice"));
+        }
+        assert!(!holds_secret(disk.path()));
+    }
+}
+
+#[test]
 #[ignore = "measures time on throttled disks; part of make soak"]
 #[cfg(target_os = "linux")]
 fn on_slow_disks_a_repair_takes_at_most_twice_the_time_of_its_bytes() {
