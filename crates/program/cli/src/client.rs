@@ -21,6 +21,7 @@ use crate::pipes;
 mod credentials;
 mod failure;
 pub(crate) mod link;
+mod permissions;
 pub(crate) mod resume;
 pub(crate) mod wrong_port;
 

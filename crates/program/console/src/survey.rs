@@ -177,8 +177,13 @@ async fn take(
     parts: &Parts,
     previous: Option<&Snapshot>,
 ) -> Result<Snapshot, Problem> {
-    let mut facts =
-        thalweg_doctor::gather(&mut gateway.admin(), &mut gateway.mirror(), MOVE_WATCH).await?;
+    let mut facts = thalweg_doctor::gather(
+        &mut gateway.admin(),
+        &mut gateway.mirror(),
+        &mut gateway.security(),
+        MOVE_WATCH,
+    )
+    .await?;
     let mut findings = thalweg_doctor::judge(&facts);
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
     let replicas = Replicas::of(&parts.feed.image());

@@ -4,7 +4,10 @@ use thalweg_notation::amounts;
 use thalweg_notation::names::transaction_state;
 use thalweg_proto::admin::v1::{self as proto, TransactionOwner as Owner};
 
-/// Describes what is missing from a listing, if anything.
+/// What a filtered listing lacks.
+pub const HIDDEN: &str = "topics' producers or transactional ids";
+
+/// Describes what is missing from a listing, apart from the topics that the caller may not read.
 pub fn gaps(listed: &proto::ListBlockingTransactionsResponse) -> Option<String> {
     let mut gaps = Vec::new();
     let unreached = listed.unreached.len() + listed.unreached_left_out as usize;
@@ -12,7 +15,11 @@ pub fn gaps(listed: &proto::ListBlockingTransactionsResponse) -> Option<String> 
         gaps.push(format!("{} could not be checked", amounts::counted(unreached, "partition")));
     }
     if listed.transactions.iter().any(|one| one.owner() == Owner::Unspecified) {
-        gaps.push("a coordinator did not respond".to_owned());
+        let or_hidden = match listed.filtered {
+            Some(true) => ", or you may not describe a transactional id",
+            Some(false) | None => "",
+        };
+        gaps.push(format!("a coordinator did not respond{or_hidden}"));
     }
     if listed.transactions_left_out > 0 {
         let more = amounts::counted(listed.transactions_left_out, "more open transaction");

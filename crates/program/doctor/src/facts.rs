@@ -7,8 +7,11 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
 use thalweg_proto::mirror::v1::{DescribeMirrorsRequest, DescribeMirrorsResponse};
+use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_proto::stubs::Transport;
 use tonic::Status;
+
+use crate::view::View;
 
 /// Topics described in one call.
 const TOPICS_PER_CALL: usize = 1_000;
@@ -22,6 +25,8 @@ const SILENT_CONTROLLER: &str = "the active controller did not respond in time";
 pub struct Facts {
     pub cluster: proto::DescribeClusterResponse,
     pub topics: Vec<proto::TopicDescription>,
+    /// Whether `topics` are all that the cluster has.
+    pub view: View,
     pub quorum: Result<proto::DescribeQuorumResponse, String>,
     pub features: Vec<proto::FeatureDescription>,
     pub storage: proto::DescribeStorageResponse,
@@ -62,6 +67,7 @@ pub struct Watched {
 pub async fn gather(
     admin: &mut AdminClient<impl Transport>,
     mirror: &mut MirrorClient<impl Transport>,
+    security: &mut SecurityClient<impl Transport>,
     watch: Duration,
 ) -> Result<Facts, Status> {
     let first_moves = moves(admin).await?;
@@ -88,13 +94,16 @@ pub async fn gather(
     let has_controller = quorum.as_ref().is_ok_and(|it| it.get_ref().leader_id.is_some());
     let balance = async { if has_controller { balance(admin).await } else { None } };
     let (balance, mirrors) = tokio::join!(balance, mirrors(mirror, &features));
+    let bucket = bucket(admin, &features).await;
+    let (topics, view) = topics_with_moves(admin).await?;
     Ok(Facts {
         moves: moves.collect(),
         balance,
-        bucket: bucket(admin, &features).await,
+        bucket,
         mirrors,
         cluster,
-        topics: topics_with_moves(admin).await?,
+        topics,
+        view: view.settled(security).await,
         quorum: match quorum {
             Ok(quorum) => Ok(quorum.into_inner()),
             Err(status) => Err(thalweg_rpc::Error::from(status).message),
@@ -195,12 +204,12 @@ fn added_bytes(
 /// A gateway of release 0.5.0 or earlier describes a move's copy like a replica that is out of sync. Its list of moves tells the two apart.
 async fn topics_with_moves(
     admin: &mut AdminClient<impl Transport>,
-) -> Result<Vec<proto::TopicDescription>, Status> {
-    let mut topics = topics(admin).await?;
+) -> Result<(Vec<proto::TopicDescription>, View), Status> {
+    let (mut topics, view) = topics(admin).await?;
     if topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.missing_count() > 0) {
         add_moves(&mut topics, moves(admin).await?);
     }
-    Ok(topics)
+    Ok((topics, view))
 }
 
 fn add_moves(topics: &mut [proto::TopicDescription], moves: Vec<proto::OngoingReassignment>) {
@@ -219,11 +228,11 @@ fn add_moves(topics: &mut [proto::TopicDescription], moves: Vec<proto::OngoingRe
     }
 }
 
-/// Every topic with its partitions.
+/// Every topic that the caller may describe, with its partitions.
 pub async fn topics(
     admin: &mut AdminClient<impl Transport>,
-) -> Result<Vec<proto::TopicDescription>, Status> {
-    let mut topics = Vec::new();
+) -> Result<(Vec<proto::TopicDescription>, View), Status> {
+    let (mut topics, mut view) = (Vec::new(), View::Whole);
     let mut page_token = String::new();
     loop {
         let request = proto::ListTopicsRequest {
@@ -232,6 +241,7 @@ pub async fn topics(
             page_token,
         };
         let page = admin.list_topics(request).await?.into_inner();
+        view.add(page.filtered);
         let names: Vec<_> = page.topics.into_iter().map(|topic| topic.name).collect();
         if !names.is_empty() {
             let request = proto::DescribeTopicsRequest { names, topic_ids: Vec::new() };
@@ -240,7 +250,7 @@ pub async fn topics(
             topics.extend(described.topics.into_iter().filter(|topic| topic.error.is_none()));
         }
         if page.next_page_token.is_empty() {
-            return Ok(topics);
+            return Ok((topics, view));
         }
         page_token = page.next_page_token;
     }

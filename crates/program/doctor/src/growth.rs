@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
+use thalweg_proto::security::v1::security_client::SecurityClient;
 use thalweg_proto::stubs::Transport;
 use thalweg_types::Holder;
 use tonic::Status;
+
+use crate::view::View;
 
 pub const KEYS_MOVE: &str = "Most keys go to another partition after this change, so a consumer may \
                              see a key's new records before its old ones.";
@@ -34,10 +37,15 @@ pub struct Risks {
 
 impl Risks {
     /// Never fails, because whoever may add partitions need not be allowed to look at groups.
-    pub async fn of(admin: &mut AdminClient<impl Transport>, topic: &str) -> Self {
+    pub async fn of(
+        admin: &mut AdminClient<impl Transport>,
+        security: &mut SecurityClient<impl Transport>,
+        topic: &str,
+    ) -> Self {
         let mut risks = Self { is_complete: true, ..Self::default() };
-        let searched = tokio::time::timeout(SEARCH_TIME_MAX, risks.search(admin, topic)).await;
-        risks.is_complete &= matches!(searched, Ok(Ok(())));
+        let search = async { Some(risks.search(admin, topic).await.ok()?.settled(security).await) };
+        let searched = tokio::time::timeout(SEARCH_TIME_MAX, search).await;
+        risks.is_complete &= searched == Ok(Some(View::Whole));
         risks
     }
 
@@ -76,21 +84,23 @@ impl Risks {
         &mut self,
         admin: &mut AdminClient<impl Transport>,
         topic: &str,
-    ) -> Result<(), Status> {
+    ) -> Result<View, Status> {
         let features = admin.describe_features(proto::DescribeFeaturesRequest {}).await?;
         let mut features = features.into_inner().features.into_iter();
         self.has_level =
             features.any(|it| it.name == "thalweg.version" && it.level >= ADDED_PARTITIONS_LEVEL);
         let mut request =
             proto::ListGroupsRequest { page_size: GROUPS_PER_CALL, ..Default::default() };
+        let mut view = View::Whole;
         loop {
             let page = admin.list_groups(request.clone()).await?.into_inner();
             self.is_complete &= page.unreached.is_empty();
+            view.add(page.filtered);
             // Old clients commit under the empty name, which the call about lag cannot ask for.
             let ids = page.groups.into_iter().map(|it| it.group_id).filter(|id| !id.is_empty());
             self.check(admin, topic, ids.collect()).await?;
             if page.next_page_token.is_empty() {
-                return Ok(());
+                return Ok(view);
             }
             request.page_token = page.next_page_token;
         }

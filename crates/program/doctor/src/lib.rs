@@ -13,7 +13,9 @@ mod finding;
 pub mod growth;
 pub mod limits;
 mod rules;
+mod view;
 
 pub use facts::{Facts, Watched, gather, topics};
 pub use finding::{Finding, Severity};
 pub use rules::judge;
+pub use view::{View, is_unlimited};

@@ -19,6 +19,7 @@ use crate::finding::{Finding, NAMED_MAX};
 /// Runs every rule, in the order in which an operator would investigate.
 pub fn judge(facts: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();
+    findings.extend(unseen(facts));
     quorum::judge(facts, &mut findings);
     nodes::judge(facts, &mut findings);
     racks::judge(facts, &mut findings);
@@ -29,6 +30,12 @@ pub fn judge(facts: &Facts) -> Vec<Finding> {
     mirrors::judge(facts, &mut findings);
     balance::judge(facts, &mut findings);
     findings
+}
+
+/// A warning, so that `--strict` does not pass a cluster of which it has seen only a part.
+fn unseen(facts: &Facts) -> Option<Finding> {
+    let what = format!("not all topics were checked: {}", facts.view.gap("topics")?);
+    Some(Finding::warning("permissions", what, "run this as a user with Describe on every topic"))
 }
 
 /// Some names, and how many more there are.

@@ -133,9 +133,9 @@ impl Redrive {
         let origin = &letter.origin;
         Ok(match letter.copy() {
             Some(copy) if self.trusts_copies && (is_read || self.to.is_some()) => Ok(copy),
-            _ if !is_read => {
-                Err(format!("a dead letter names {origin}, which the group does not read"))
-            }
+            _ if !is_read => Err(format!(
+                "a dead letter names {origin}, which the group does not read, or you may not describe"
+            )),
             None => letter.original(gateway).await?.ok_or_else(|| letter.missing()),
             Some(copy) => {
                 let original = letter.original(gateway).await?;

@@ -64,6 +64,16 @@ impl<S: NamedService> NamedService for Guarded<S> {
     const NAME: &'static str = S::NAME;
 }
 
+/// Keeps the items that the caller may see, and returns whether there were others (S3).
+///
+/// Call it before a page, a prefix or another name of the request narrows the list. Otherwise a client could spell out a hidden name by
+/// asking again and again.
+pub(crate) fn keep_visible<T>(items: &mut Vec<T>, may_see: impl Fn(&T) -> bool) -> bool {
+    let count = items.len();
+    items.retain(may_see);
+    items.len() < count
+}
+
 /// Whether a guarded service has this method.
 pub(crate) fn is_guarded_method(path: &str) -> bool {
     table::row(path).is_some()

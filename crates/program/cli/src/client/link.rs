@@ -97,7 +97,7 @@ impl Link {
         let names = match purpose.pattern {
             Some(pattern) => matching(
                 pattern,
-                topic::listed(&server, false).await?.into_iter().map(|it| it.name),
+                topic::listed(&server, false).await?.0.into_iter().map(|it| it.name),
             )?,
             None => purpose.topics.to_vec(),
         };

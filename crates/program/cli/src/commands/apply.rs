@@ -102,7 +102,11 @@ async fn apply(
     let is_pruned = |section| section != Section::Groups || only.names(section);
     sections.retain(|section| prune && is_pruned(*section) || wanted.has(*section));
     let server = Server::at(bootstrap)?;
-    let present = gateway::manifest(&server, &sections).await?;
+    let (present, gaps) = gateway::manifest_with_gaps(&server, &sections).await?;
+    // Only pruning speaks of what the files do not name. Teams that share a cluster rely on it to leave the others' topics alone.
+    for gap in gaps.iter().filter(|_| prune) {
+        warn(&format!("not everything is compared or pruned: {gap}"));
+    }
     let of_topic = |name: &TopicName, reason: String| {
         Failure::Usage(format!("{}: topic {name}: {reason}; nothing was changed", places[name]))
     };

@@ -6,7 +6,7 @@ mod verify;
 use std::io::Write as _;
 
 use serde_json::{Value, json};
-use thalweg_doctor::advice;
+use thalweg_doctor::{View, advice};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::Timestamp;
 
@@ -75,16 +75,26 @@ async fn now(server: &Server, format: OutputFormat) -> Result<(), Failure> {
         format!("Backup {} of cluster {} is {}.", backup.number, backup.cluster_id, state(&backup));
     let lines: Vec<_> = [first].into_iter().chain(gap_lines(&gaps)).collect();
     // Describing topics needs other permissions than a backup does.
-    let untiered = thalweg_doctor::topics(&mut server.admin()).await.ok().map(|mut topics| {
+    let (topics, view) = thalweg_doctor::topics(&mut server.admin()).await.ok().unzip();
+    let untiered = topics.map(|mut topics| {
         topics.retain(|it| !it.internal && it.partitions.iter().any(|it| it.archive.is_none()));
         Vec::from_iter(topics.into_iter().map(|it| it.name))
     });
-    let facts = json!({ "backup": facts(&backup), "gaps": gaps, "untiered_topics": untiered });
+    let facts = json!({ "backup": facts(&backup), "gaps": gaps, "untiered_topics": untiered, "filtered": view.and_then(View::filtered) });
     write(format, &facts, &lines.join("\n"))?;
     if let Some(names @ [name, ..]) = untiered.as_deref() {
         let all = output::counted(names.len(), "topic");
         eprintln!(
             "thalweg: no backup has the records of {all} without tiered storage, such as {name}"
+        );
+    }
+    let gap = match view {
+        Some(view) => server.gap(view, "topics").await,
+        None => Some("the topics could not be listed".to_owned()),
+    };
+    if let Some(gap) = gap {
+        eprintln!(
+            "thalweg: not all topics were checked for tiered storage, without which no backup has their records: {gap}"
         );
     }
     if backup.complete { Ok(()) } else { Err(Failure::Told) }

@@ -175,17 +175,26 @@ fn kafka_endpoint(broker: &proto::Node) -> Option<&proto::Endpoint> {
     broker.endpoints.iter().find(|endpoint| endpoint.listener == "kafka")
 }
 
-/// The partitions that have no leader.
+/// The partitions that have no leader. Fails if the caller cannot see them all.
 async fn leaderless(server: &Server) -> Result<Vec<proto::TopicPartition>, Failure> {
     let topics = thalweg_doctor::topics(&mut server.admin()).await;
+    let (topics, view) = topics.map_err(|status| server.failed(status))?;
     let mut found = Vec::new();
-    for topic in topics.map_err(|status| server.failed(status))? {
+    for topic in topics {
         for one in topic.partitions.into_iter().filter(|one| one.leader < 0) {
             found.push(proto::TopicPartition {
                 topic: topic.name.clone(),
                 partition: one.partition,
             });
         }
+    }
+    if let Some(gap) = server.gap(view, "topics").await
+        && describe(server).await?.partitions.unwrap_or_default().without_leader as usize
+            > found.len()
+    {
+        return Err(Failure::Incomplete(format!(
+            "nothing was changed: more partitions have no leader than you see, because {gap}; name the partitions instead of --all"
+        )));
     }
     Ok(found)
 }

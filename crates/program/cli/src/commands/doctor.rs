@@ -26,9 +26,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Doctor) -> Result<(), 
         local::examine(arguments.config, arguments.service).await?
     } else {
         let server = Server::at(bootstrap)?;
+        let (mut admin, mut mirror, mut security) =
+            (server.admin(), server.mirror(), server.security());
         let facts =
-            thalweg_doctor::gather(&mut server.admin(), &mut server.mirror(), arguments.watch.0)
-                .await;
+            thalweg_doctor::gather(&mut admin, &mut mirror, &mut security, arguments.watch.0).await;
         let facts = facts.map_err(|status| server.failed(status))?;
         (format!("cluster {}", facts.cluster.cluster_id), thalweg_doctor::judge(&facts))
     };

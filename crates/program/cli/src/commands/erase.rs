@@ -1,14 +1,15 @@
 //! `thalweg erase`.
 //!
 //! ```text
-//!  read the topics ─► list what it costs ─► tombstones ─► erase the deleted topics ─► compact
-//!     ─► EraseDeleted, until nothing is pending ─► read the topics again
+//!  check the permissions ─► read the topics ─► list what it costs ─► tombstones ─► erase the deleted topics
+//!     ─► compact ─► EraseDeleted, until nothing is pending ─► read the topics again
 //! ```
 
 pub(crate) mod arguments;
 mod keys;
 mod matching;
 mod reading;
+mod scope;
 pub(super) mod tombstones;
 
 use std::time::Duration;
@@ -24,10 +25,11 @@ use crate::client::{Failure, Server};
 use crate::commands::backup;
 use crate::commands::consume::render::time;
 use crate::commands::topic::arguments::Selection;
-use crate::commands::topic::{compact, trash};
+use crate::commands::topic::compact;
 use crate::output;
 use arguments::Erase;
 use keys::Wanted;
+use scope::Scope;
 use tombstones::Tombstones;
 
 /// Each round takes a backup, so the pause doubles.
@@ -45,7 +47,7 @@ struct Erasure {
     arguments: Erase,
     end: Instant,
     backups: proto::EraseDeletedResponse,
-    deleted: Vec<proto::RestorableTopic>,
+    scope: Scope,
 }
 
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), Failure> {
@@ -54,9 +56,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
     for topic in &arguments.topics {
         server.describe_topic(topic.as_str()).await?;
     }
-    let (backups, deleted) = (erase_deleted(&server, false).await?, trash::listed(&server).await?);
+    let backups = erase_deleted(&server, false).await?;
+    let scope = Scope::of(&server, &arguments.topics, wanted.is_some()).await?;
     let named = Vec::from_iter(arguments.topics.iter().map(TopicName::as_str)).join(", ");
-    let erasure = Erasure { server, arguments, end, backups, deleted };
+    let erasure = Erasure { server, arguments, end, backups, scope };
     let mut not_found = Vec::new();
     let (remainders, claim) = match wanted {
         Some(mut wanted) => {
@@ -123,15 +126,12 @@ impl Erasure {
     }
 
     async fn erase_all(&self) -> Result<Vec<Remainder>, Failure> {
-        let Self { server, arguments, backups, deleted, .. } = self;
+        let Self {
+            server, arguments, backups, scope: Scope { claimed: topics, deleted, .. }, ..
+        } = self;
         if !arguments.accept_data_loss && (backups.backup_count > 0 || !deleted.is_empty()) {
             return self.refuse(&[]);
         }
-        let topics = if arguments.topics.is_empty() {
-            &all_topics(server).await?
-        } else {
-            &arguments.topics
-        };
         // The tombstones are read first, because compaction may remove them.
         let mut all = Vec::new();
         for topic in topics {
@@ -150,13 +150,22 @@ impl Erasure {
     /// Removes all that is deleted from the disks and the bucket.
     async fn purge(&self) -> Result<Vec<Remainder>, Failure> {
         let server = &self.server;
-        for topics in self.deleted.chunks(TOPICS_PER_CALL) {
+        for topics in self.scope.deleted.chunks(TOPICS_PER_CALL) {
             let topic_ids = topics.iter().map(|topic| topic.topic_id.clone()).collect();
             // A topic that is refused stays in the trash, and is named as a remainder.
             let request = proto::DeleteTopicsRequest { names: Vec::new(), topic_ids, now: true };
             server.answer(server.admin().delete_topics(request).await)?;
         }
-        let uncompacted = compact_all(server, &self.arguments.topics, self.end).await?;
+        let uncompacted = compact_all(server, self.scope.claimed.clone(), self.end).await;
+        for name in &self.scope.others {
+            if let Err(failure) =
+                compact::if_compacted(server, &until(name.clone(), self.end)).await
+            {
+                eprintln!(
+                    "thalweg: topic {name} is not named, and may keep its deleted values: {failure}"
+                );
+            }
+        }
         let mut pause = PAUSE_MIN;
         loop {
             let left = erase_deleted(server, true).await?.remainders;
@@ -173,7 +182,7 @@ impl Erasure {
 
     fn refuse<T>(&self, records: &[String]) -> Result<T, Failure> {
         let proto::EraseDeletedResponse { backup_count, oldest_began_ms, .. } = self.backups;
-        let names: Vec<_> = self.deleted.iter().map(|topic| topic.name.as_str()).collect();
+        let names: Vec<_> = self.scope.deleted.iter().map(|topic| topic.name.as_str()).collect();
         let mut lines = records.to_vec();
         lines.extend(names.iter().map(|name| format!("the deleted topic {name}")));
         if backup_count > 0 {
@@ -215,9 +224,12 @@ async fn erase_deleted(
         .answer(server.admin().erase_deleted(proto::EraseDeletedRequest { accept_data_loss }).await)
 }
 
-async fn all_topics(server: &Server) -> Result<Vec<TopicName>, Failure> {
-    let topics = super::topic::listed(server, false).await?;
-    Ok(topics.iter().filter_map(|topic| topic.name.parse().ok()).collect())
+fn until(name: TopicName, end: Instant) -> Selection {
+    Selection {
+        name,
+        partition: None,
+        timeout: Span(end.saturating_duration_since(Instant::now())),
+    }
 }
 
 fn in_topic(topic: &TopicName, reason: String) -> Remainder {
@@ -230,30 +242,24 @@ fn unread(topic: &TopicName, failure: &Failure) -> Remainder {
 
 /// Returns the topics whose old values may be left.
 ///
-/// If a move has copied only a part of a topic, this comes back to it until the copy is whole. With `named` topics, it waits only for those,
-/// because the erasure then claims nothing of the others.
-async fn compact_all(
-    server: &Server,
-    named: &[TopicName],
-    end: Instant,
-) -> Result<Vec<Remainder>, Failure> {
-    let (mut names, mut left, mut pause) = (all_topics(server).await?, Vec::new(), PAUSE_MIN);
+/// If a move has copied only a part of a topic, this comes back to it until the copy is whole.
+async fn compact_all(server: &Server, mut names: Vec<TopicName>, end: Instant) -> Vec<Remainder> {
+    let (mut left, mut pause) = (Vec::new(), PAUSE_MIN);
     loop {
         let mut copied = Vec::new();
         for name in std::mem::take(&mut names) {
-            let timeout = Span(end.saturating_duration_since(Instant::now()));
-            let selection = Selection { name, partition: None, timeout };
+            let selection = until(name, end);
             match compact::if_compacted(server, &selection).await {
-                Ok(Some(copy)) if named.is_empty() || named.contains(&selection.name) => {
+                Ok(Some(copy)) => {
                     copied.push(in_topic(&selection.name, partly_copied(&copy)));
                     names.push(selection.name);
                 }
-                Ok(_) => {}
+                Ok(None) => {}
                 Err(failure) => left.push(in_topic(&selection.name, failure.to_string())),
             }
         }
         let Some(first) = copied.first().filter(|_| Instant::now() + pause < end) else {
-            return Ok([left, copied].concat());
+            return [left, copied].concat();
         };
         eprintln!("thalweg: waiting for {}: {}", first.place, first.reason);
         sleep(pause).await;

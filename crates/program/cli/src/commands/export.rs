@@ -22,7 +22,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Export) -> Result<(), 
         Some(addresses) => {
             kafka::manifest(bootstrap, addresses, mechanism.as_deref(), &sections).await?
         }
-        None => (gateway::manifest(&Server::at(bootstrap)?, &sections).await?, Vec::new()),
+        None => gateway::manifest_with_gaps(&Server::at(bootstrap)?, &sections).await?,
     };
     for (section, what) in
         [(Section::Roles, "roles"), (Section::Compatibility, "compatibility levels")]

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use serde_json::json;
+use thalweg_doctor::View;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_rpc::Error;
@@ -78,9 +79,10 @@ pub(super) async fn listed(
 }
 
 /// The groups that have configs, whether or not they exist.
-pub(super) async fn configured(server: &Server) -> Result<Vec<String>, Failure> {
+pub(super) async fn configured(server: &Server) -> Result<(Vec<String>, View), Failure> {
     let request = proto::ListGroupsRequest { configured: true, ..Default::default() };
-    Ok(all_pages(server, request).await?.groups.into_iter().map(|it| it.group_id).collect())
+    let listed = all_pages(server, request).await?;
+    Ok((listed.groups.into_iter().map(|it| it.group_id).collect(), View::of(listed.filtered)))
 }
 
 async fn all_pages(
@@ -90,6 +92,7 @@ async fn all_pages(
     request.page_size = PAGE;
     let mut groups = Vec::new();
     let mut unreached = Vec::new();
+    let mut view = View::Whole;
     loop {
         let response = server
             .admin()
@@ -98,6 +101,7 @@ async fn all_pages(
             .map_err(|status| server.failed(status))?;
         let page = response.into_inner();
         groups.extend(page.groups);
+        view.add(page.filtered);
         unreached = if page.unreached.is_empty() { unreached } else { page.unreached };
         if page.next_page_token.is_empty() {
             break;
@@ -109,17 +113,23 @@ async fn all_pages(
         }
         request.page_token = page.next_page_token;
     }
-    Ok(proto::ListGroupsResponse { groups, unreached, next_page_token: String::new() })
+    Ok(proto::ListGroupsResponse {
+        groups,
+        unreached,
+        next_page_token: String::new(),
+        filtered: view.filtered(),
+    })
 }
 
-/// The groups of these types that have a position or a member in one of the topics.
+/// The groups of these types that have a position or a member in one of the topics. It says on standard error if there may be others.
 pub(super) async fn reading(
     server: &Server,
     types: &[Type],
     topics: &BTreeSet<String>,
 ) -> Result<Vec<String>, Failure> {
-    let ids: Vec<_> =
-        listed(server, &[], types).await?.groups.into_iter().map(|group| group.group_id).collect();
+    let listed = listed(server, &[], types).await?;
+    server.tell_gap(View::of(listed.filtered), "groups").await;
+    let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
     let lags = lag::of(server, &ids, true).await?.into_iter();
     Ok(lags
         .filter(|lag| lag.partitions.iter().any(|row| topics.contains(&row.topic)))
@@ -134,6 +144,7 @@ async fn list(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let listed = listed(server, states, types).await?;
+    server.tell_gap(View::of(listed.filtered), "groups").await;
     let groups = &listed.groups;
     let facts: Vec<_> = groups
         .iter()
@@ -249,6 +260,7 @@ async fn diagnose(
     let response =
         server.admin().diagnose_group(request).await.map_err(|status| server.failed(status))?;
     let answer = response.into_inner();
+    lag::tell_gaps(server, answer.lag.as_slice()).await;
     let found: Vec<_> = answer
         .diagnoses
         .iter()

@@ -8,6 +8,7 @@ use std::io::Write as _;
 
 use serde::Serialize;
 use serde_json::json;
+use thalweg_doctor::View;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_queue_admin::{Jobs, LETTERS_COUNTED_MAX, Tally, is_queue_config};
 
@@ -31,6 +32,8 @@ struct Summary<'a> {
     jobs: Jobs,
     /// Letters that were neither sent back nor discarded. `None` without a dead-letter topic, or if it cannot be read.
     dead: Option<u64>,
+    /// Whether the counts omit a topic that the caller may not describe.
+    filtered: Option<bool>,
 }
 
 pub(crate) async fn run(bootstrap: &Bootstrap, command: Queue) -> Result<(), Failure> {
@@ -44,8 +47,10 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Queue) -> Result<(), Fai
 
 async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
     let listed = group::listed(server, &[], &[Type::Share]).await?;
+    server.tell_gap(View::of(listed.filtered), "groups").await;
     let ids: Vec<_> = listed.groups.into_iter().map(|group| group.group_id).collect();
     let lags = lag::of(server, &ids, false).await?;
+    lag::tell_gaps(server, &lags).await;
     let (mut summaries, mut failed) = (Vec::new(), 0);
     for lag in &lags {
         match Summary::of(server, lag).await {
@@ -65,6 +70,7 @@ async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
 async fn describe(server: &Server, name: String, format: OutputFormat) -> Result<(), Failure> {
     let lag = lag::of(server, std::slice::from_ref(&name), false).await?.pop().unwrap_or_default();
     let summary = Summary::of(server, &lag).await?;
+    lag::tell_gaps(server, std::slice::from_ref(&lag)).await;
     let mut configs = configs(server, Resource::Group(name)).await?;
     configs.retain(|it| is_queue_config(&it.name));
     let partitions = lag.partitions.iter().map(|row| (row, Jobs::of([row])));
@@ -131,6 +137,7 @@ impl<'a> Summary<'a> {
             workers: lag.members.len(),
             jobs: Jobs::of(&lag.partitions),
             dead,
+            filtered: lag.filtered,
         })
     }
 

@@ -7,6 +7,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use thalweg_doctor::View;
 use thalweg_notation::hidden;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_schema::Format;
@@ -116,7 +117,9 @@ async fn subjects(
 ) -> Result<(), Failure> {
     let request = proto::ListSubjectsRequest { prefix: String::new(), include_deleted };
     let (mut facts, mut rows) = (Vec::new(), Vec::new());
-    for subject in server.answer(server.registry().list_subjects(request).await)?.subjects {
+    let listed = server.answer(server.registry().list_subjects(request).await)?;
+    server.tell_gap(View::of(listed.filtered), "subjects").await;
+    for subject in listed.subjects {
         let proto::Subject { name, version_count, version, id, format, level, deleted } = subject;
         facts.push(json!({
             "subject": name, "type": format, "versions": version_count, "latest_version": version,

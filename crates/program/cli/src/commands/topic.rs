@@ -9,7 +9,7 @@ pub(super) mod trash;
 
 use serde::Serialize;
 use serde_json::json;
-use thalweg_doctor::{advice, growth};
+use thalweg_doctor::{View, advice, growth};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
 use thalweg_rpc::Error;
@@ -216,7 +216,7 @@ async fn add_partitions(
         .collect();
     write_answers(format, &answers)?;
     eprintln!("warning: {}", growth::KEYS_MOVE);
-    let risks = growth::Risks::of(&mut server.admin(), name.as_str()).await;
+    let risks = growth::Risks::of(&mut server.admin(), &mut server.security(), name.as_str()).await;
     for warning in risks.warnings(super::group::names::shown) {
         eprintln!("warning: {warning}");
     }
@@ -227,8 +227,8 @@ async fn add_partitions(
 pub(crate) async fn listed(
     server: &Server,
     internal: bool,
-) -> Result<Vec<proto::TopicListing>, Failure> {
-    let mut topics = Vec::new();
+) -> Result<(Vec<proto::TopicListing>, View), Failure> {
+    let (mut topics, mut view) = (Vec::new(), View::Whole);
     let mut page_token = String::new();
     loop {
         let request = proto::ListTopicsRequest {
@@ -240,6 +240,7 @@ pub(crate) async fn listed(
             server.admin().list_topics(request).await.map_err(|status| server.failed(status))?;
         let page = response.into_inner();
         topics.extend(page.topics);
+        view.add(page.filtered);
         if page.next_page_token.is_empty() {
             break;
         }
@@ -250,11 +251,12 @@ pub(crate) async fn listed(
         }
         page_token = page.next_page_token;
     }
-    Ok(topics)
+    Ok((topics, view))
 }
 
 async fn list(server: &Server, internal: bool, format: OutputFormat) -> Result<(), Failure> {
-    let topics = listed(server, internal).await?;
+    let (topics, view) = listed(server, internal).await?;
+    server.tell_gap(view, "topics").await;
     let facts: Vec<_> = topics
         .iter()
         .map(|topic| {

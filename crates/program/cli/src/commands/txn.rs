@@ -5,6 +5,7 @@ pub(crate) mod arguments;
 pub(crate) mod blocking;
 
 use serde_json::{Value, json};
+use thalweg_doctor::View;
 use thalweg_notation::names::transaction_state as state_name;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
@@ -35,6 +36,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Txn) -> Result<(), Failu
 
 async fn list(server: &Server, states: &[State], format: OutputFormat) -> Result<(), Failure> {
     let listed = listed(server, states).await?;
+    server.tell_gap(View::of(listed.filtered), "transactional ids").await;
     let facts = listed.transactions.iter().map(|one| {
         json!({
             "transactional_id": one.transactional_id,
@@ -61,16 +63,17 @@ async fn listed(
         page_size: PAGE,
         page_token: String::new(),
     };
-    let mut all = proto::ListTransactionsResponse::default();
+    let (mut all, mut view) = (proto::ListTransactionsResponse::default(), View::Whole);
     loop {
         let page = server.admin().list_transactions(request.clone()).await;
         let page = page.map_err(|status| server.failed(status))?.into_inner();
         all.transactions.extend(page.transactions);
+        view.add(page.filtered);
         if !page.unreached.is_empty() {
             all.unreached = page.unreached;
         }
         if page.next_page_token.is_empty() {
-            return Ok(all);
+            return Ok(proto::ListTransactionsResponse { filtered: view.filtered(), ..all });
         }
         if page.next_page_token == request.page_token {
             let message = "the server returned the same page of transactions twice";
@@ -98,6 +101,8 @@ async fn describe(server: &Server, ids: &[String], format: OutputFormat) -> Resu
         let facts: Vec<_> = known.iter().map(facts).collect();
         output::write(format, &facts, &HEADING, known.iter().flat_map(rows).collect())?;
     }
+    let view = known.iter().map(|it| View::of(it.filtered)).max().unwrap_or_default();
+    server.tell_gap(view, "partitions of the transactions").await;
     let mut is_whole = true;
     for one in known.iter().flat_map(|transaction| &transaction.partitions) {
         if let Some(error) = one.error.clone() {

@@ -282,3 +282,8 @@ pub(crate) fn unreached(coordinators: Vec<UnreachedCoordinator>) -> Markup {
     };
     failed.map(|failed| problem(&incomplete(failed))).unwrap_or_default()
 }
+
+/// Says that the visitor's permissions hide some `things`, if the response has said so.
+pub(crate) fn filtered(is_filtered: bool, things: &str) -> Markup {
+    html! { @if is_filtered { p.quiet { "Your permissions hide some " (things) "." } } }
+}

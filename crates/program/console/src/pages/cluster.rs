@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use maud::{Markup, html};
-use thalweg_doctor::Finding;
+use thalweg_doctor::{Finding, Severity};
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
@@ -48,7 +48,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                 None => p.quiet role="status" { "Examining the cluster…" },
                 Some(snapshot) => {
                     @let behind = behind(visit, snapshot).await;
-                    @if report.failure.is_none() { (health::section(snapshot, &findings_for(visit, snapshot), behind.as_deref())) }
+                    @if report.failure.is_none() { (health::section(snapshot, &findings_for(visit, snapshot), behind.as_deref(), hides_trouble(visit, snapshot))) }
                     (summary(snapshot))
                     (charts(&LINES, &history))
                     @if !snapshot.has_all_groups() { p.quiet { "The lag leaves out some groups." } }
@@ -76,6 +76,20 @@ pub(super) fn findings_for<'a>(visit: &Visit, snapshot: &'a Snapshot) -> Vec<&'a
         .iter()
         .filter(|it| it.check != "transactions" || may_see_transactions)
         .collect()
+}
+
+/// Whether the verdict might be worse for a visitor who may see everything.
+fn hides_trouble(visit: &Visit, snapshot: &Snapshot) -> bool {
+    let is_bad = |finding: &&Finding| finding.severity > Severity::Note;
+    let shown = findings_for(visit, snapshot).into_iter().filter(is_bad).count();
+    let hides_lag = snapshot.readers.as_ref().is_some_and(|readers| {
+        readers.behind.iter().any(|group| {
+            let mut topics = readers.by_group.get(group).into_iter().flat_map(|it| &it.topics);
+            !visit.may(Operation::Describe.on_group(group))
+                || topics.any(|topic| !visit.may(Operation::Describe.on_topic(topic)))
+        })
+    });
+    hides_lag || snapshot.findings.iter().filter(is_bad).count() > shown
 }
 
 /// The furthest in time first. `None` without an answer in time.

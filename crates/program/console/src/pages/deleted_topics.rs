@@ -48,6 +48,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
             (widgets::table("Deleted topics, the last first", columns, slice.items.iter().map(row)))
             (slice.links)
         }
+        (widgets::filtered(listed.filtered(), "deleted topics"))
         @if !listed.next_page_token.is_empty() { p.quiet { "This covers " (text::counted(TOPICS_MAX, "topic")) ". The command lists all." } }
         (widgets::same_as(&Command::new("topic list").flag("--deleted")))
     };

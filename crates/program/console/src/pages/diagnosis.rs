@@ -75,5 +75,6 @@ async fn diagnose(visit: &Visit, id: &str, seconds: u32) -> Result<Markup, Probl
             p.quiet { "And " (text::counted(diagnosed.diagnoses.len() - PAGE_ROWS, "more finding")) "." }
         }
         (widgets::figures(figures))
+        @if let Some(lag) = &diagnosed.lag { (group::hidden_topics(lag)) }
     })
 }

@@ -45,6 +45,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         }
         div #group data-live {
             (widgets::figures(figures))
+            (hidden_topics(&lag))
             div.charts {
                 (chart(("Lag", Unit::Count("record")), &history, 0, forecast))
                 (chart(("Members", Unit::Count("member")), &history, 1, None))
@@ -67,6 +68,10 @@ pub(super) async fn history(visit: &Visit, group: &str, subject: Subject<'_>) ->
     }
 }
 
+pub(super) fn hidden_topics(lag: &proto::GroupLag) -> Markup {
+    widgets::filtered(lag.filtered(), "topics of this group, which are not counted here")
+}
+
 pub(super) fn keeps_up(lag: &proto::GroupLag) -> bool {
     lag.lag_records == 0 || lag.lag_ms.is_some_and(|ms| ms <= CURRENT_LAG_MS_MAX)
 }
@@ -74,7 +79,8 @@ pub(super) fn keeps_up(lag: &proto::GroupLag) -> bool {
 /// Whether and when the group catches up, and the change of its lag each second if that is worth drawing.
 fn outlook(lag: &proto::GroupLag, trend: Option<f64>) -> (Markup, Option<f64>) {
     if keeps_up(lag) && lag.partitions.iter().all(|it| it.error.is_none()) {
-        return (cell("it keeps up"), None);
+        let words = if lag.filtered() { "it keeps up where you can see" } else { "it keeps up" };
+        return (cell(words), None);
     }
     let Some(slope) = trend else { return (html! { span.quiet { "not known yet" } }, None) };
     let seconds = lag.lag_records as f64 / -slope;

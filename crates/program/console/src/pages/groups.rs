@@ -39,10 +39,11 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         (true, false) => widgets::empty("No group name contains that text.", html! {}),
         (false, _) => table(visit, Some(&listing), &listed.groups).await,
     };
+    let hidden = widgets::filtered(listed.filtered(), "groups");
     let content = html! {
         h1 { "Groups" }
         (listing.form(""))
-        div #groups data-live { (widgets::unreached(listed.unreached)) (list) (links) }
+        div #groups data-live { (widgets::unreached(listed.unreached)) (list) (links) (hidden) }
     };
     Ok(Page::new("Groups", content).live())
 }
@@ -142,5 +143,6 @@ pub(super) async fn table(
     html! {
         @if let Err(problem) = &lags { (widgets::problem(problem)) }
         (widgets::table_with_headings("Groups", columns, groups.iter().enumerate().map(row), heading))
+        (widgets::filtered(lags.iter().flatten().any(proto::GroupLag::filtered), "topics of these groups, whose lag is not counted"))
     }
 }

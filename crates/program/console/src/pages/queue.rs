@@ -49,6 +49,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         }
         div #jobs data-live {
             (widgets::figures(figures.into_iter().chain(dying)))
+            (group::hidden_topics(&lag))
             @if let Some(window) = failure { p.problem { "Dead letters cannot be written. " (text::sentence(&window.dead_letter_failure)) } }
             div.charts { @for (index, state) in states.iter().enumerate() { (chart((state, Unit::Count("job")), &history, index, None)) } }
         }

@@ -17,6 +17,7 @@ use crate::visit::Visit;
 pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let listed =
         groups::list(visit, &[GroupType::Share], PAGE_ROWS as u32, visit.text("after")).await?;
+    let hides_group = listed.filtered();
     let lags =
         groups::lags(visit, listed.groups.into_iter().map(|it| it.group_id).collect()).await?;
     let report = visit.shared.survey.report(visit.now_ms()).await;
@@ -66,6 +67,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
                 (widgets::table("Queues", columns, lags.iter().map(row)))
             }
             (widgets::continuation(visit, &listed.next_page_token))
+            (widgets::filtered(hides_group, "groups"))
+            (widgets::filtered(lags.iter().any(GroupLag::filtered), "topics of these queues, whose jobs are not counted"))
         }
     };
     Ok(Page::new("Queues", content).live())

@@ -68,13 +68,14 @@ fn form(visit: &Visit, id: &str) -> Markup {
 
 async fn preview(visit: &Visit) -> Result<Markup, Problem> {
     let reset = Reset::of(visit)?;
-    let partitions = visit
-        .gateway
-        .admin()
-        .reset_group_offsets(reset.request(true))
-        .await?
-        .into_inner()
-        .partitions;
+    let trial = visit.gateway.admin().reset_group_offsets(reset.request(true)).await?.into_inner();
+    if trial.filtered() {
+        return Ok(widgets::empty(
+            "Your permissions hide some topics of this group, so it cannot be reset as a whole.",
+            html! { p { "Enter a topic to reset only that one." } },
+        ));
+    }
+    let partitions = trial.partitions;
     if partitions.is_empty() {
         return Ok(widgets::empty(
             "The group has no committed offsets.",

@@ -41,7 +41,10 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let content = html! {
         h1 { "Schemas" }
         p { (change::link(&Route::AddSchema.address(), "Add a schema")) }
-        @if is_empty {
+        (widgets::filtered(listed.filtered(), "subjects"))
+        @if is_empty && listed.filtered() {
+            (widgets::empty("There is no subject that you can see.", html! {}))
+        } @else if is_empty {
             (widgets::empty("There are no schemas yet.", html! {
                 p { "Give your serializers this address with " code { "/registry" } " appended, or add a schema:" }
                 (Command::new("schema add").operand("orders-value").operand("order.avsc"))

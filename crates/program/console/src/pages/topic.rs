@@ -119,6 +119,8 @@ pub(super) fn readers<'a>(
 fn reader_table(visit: &Visit, snapshot: Option<&Snapshot>, topic: &str) -> Markup {
     let readers = readers(visit, snapshot, topic);
     let is_complete = snapshot.is_some_and(Snapshot::has_all_groups);
+    let all = snapshot.and_then(|snapshot| snapshot.readers.as_ref()?.by_topic.get(topic));
+    let is_filtered = all.is_some_and(|all| all.len() > readers.len());
     let rows = readers
         .iter()
         .take(PAGE_ROWS)
@@ -126,11 +128,12 @@ fn reader_table(visit: &Visit, snapshot: Option<&Snapshot>, topic: &str) -> Mark
     html! {
         @if !readers.is_empty() {
             (widgets::table("Groups that read it", [Text("Group"), Number("Lag")], rows))
-        } @else if is_complete {
+        } @else if is_complete && !is_filtered {
             (widgets::empty("No group reads this topic.", html! {
                 (Command::new("consume").operand(topic).option("--group", "my-group"))
             }))
         }
+        (widgets::filtered(is_filtered, "groups that read this topic"))
         @if !is_complete || readers.len() > PAGE_ROWS {
             p.quiet { "Some groups may be missing here. " a href=(Route::Groups.path()) { "See all groups" } "." }
         }

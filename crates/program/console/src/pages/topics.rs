@@ -38,7 +38,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let snapshot = report.snapshot.as_deref();
     let (topics, links) = if is_plain {
         let listed = list(visit, PAGE_ROWS as u32, visit.text("after")).await?;
-        (listed.topics, widgets::continuation(visit, &listed.next_page_token))
+        let next = widgets::continuation(visit, &listed.next_page_token);
+        let links = html! { (next) (widgets::filtered(listed.filtered(), "topics")) };
+        (listed.topics, links)
     } else {
         snapshot
             .map(|snapshot| arranged(visit, &listing, snapshot))

@@ -67,8 +67,9 @@ async fn open(visit: &Visit) -> Result<Markup, Problem> {
     ];
     Ok(html! {
         @if let Some(gaps) = blocking::gaps(&listed) { p.problem { (text::sentence(&gaps)) } }
+        (widgets::filtered(listed.filtered(), blocking::HIDDEN))
         @if listed.transactions.is_empty() {
-            p { "No transaction holds back a consumer." }
+            p { "No transaction holds back a consumer" @if listed.filtered() { " of the topics that you may read" } "." }
         } @else {
             (widgets::table("Open transactions, the oldest first", columns, slice.items.iter().map(row)))
             (slice.links)
@@ -98,6 +99,7 @@ async fn ids(visit: &Visit) -> Result<Markup, Problem> {
     };
     let columns = [Text("Transactional id"), Text("State"), Number("Producer id")];
     Ok(html! {
+        (widgets::filtered(listed.filtered(), "transactional ids"))
         (widgets::unreached(listed.unreached))
         @if listed.transactions.is_empty() {
             (widgets::empty("There is no transactional id that you can see.", html! {

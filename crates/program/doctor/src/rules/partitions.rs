@@ -10,6 +10,9 @@ use thalweg_proto::admin::v1 as proto;
 use super::{agreeing, ids, named};
 use crate::facts::{Facts, Watched};
 use crate::finding::Finding;
+use crate::view::View;
+
+const HIDDEN_ADVICE: &str = "a user with Describe on every topic is told which they are";
 
 pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     let before = findings.len();
@@ -46,6 +49,17 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
             "this is normal shortly after a broker restarts; if it persists, check that broker's \
              disk, network and log",
         ).naming(&short));
+    }
+    // The cluster's counts cover the topics that the caller may not describe, too.
+    let is_partial = facts.view != View::Whole;
+    if is_partial && health.without_leader as usize > offline.len() {
+        let what = "partitions of topics that you may not describe have no leader";
+        findings.push(Finding::error("offline", what, HIDDEN_ADVICE));
+    }
+    let seen_short = named_partitions(facts, |one| one.missing_count() > 0).len();
+    if is_partial && health.under_replicated as usize > seen_short {
+        let what = "partitions of topics that you may not describe have replicas out of sync";
+        findings.push(Finding::warning("under-replicated", what, HIDDEN_ADVICE));
     }
     moves(facts, findings);
     if findings.len() == before {

@@ -8,6 +8,7 @@ use thalweg_proto::common::v1::ErrorDetail;
 use super::*;
 use crate::facts::Watched;
 use crate::finding::Severity;
+use crate::view::View;
 
 const ERROR: Severity = Severity::Error;
 const WARNING: Severity = Severity::Warning;
@@ -69,6 +70,7 @@ fn well() -> Facts {
             members: (1..=3).map(voter).collect(),
             ..Default::default()
         }),
+        view: View::Whole,
         features: Vec::new(),
         storage: proto::DescribeStorageResponse {
             brokers: (1..=3).map(storage).collect(),
@@ -522,4 +524,21 @@ fn the_controller_names_wrong_clocks_of_any_role_and_a_jump_of_all() {
     assert_eq!(said(0, 9_000, false), [(WARNING, "clock")]);
     assert_eq!(said(0, 7_200_000, true), [(ERROR, "clock")]);
     assert_eq!(said(7_200_000, 0, false), [(WARNING, "clock")]);
+}
+
+#[test]
+fn hidden_topics_are_not_called_well_and_their_partitions_still_count() {
+    let found = |view, without_leader, under_replicated| {
+        let mut facts = Facts { view, ..well() };
+        let health = facts.cluster.partitions.as_mut().unwrap();
+        (health.without_leader, health.under_replicated) = (without_leader, under_replicated);
+        let findings = judge(&facts).into_iter();
+        let notable = findings.filter(|it| it.severity >= WARNING || it.check == "partitions");
+        Vec::from_iter(notable.map(|it| (it.check, it.severity)))
+    };
+    let (unseen, fine) = (("permissions", WARNING), ("partitions", Severity::Ok));
+    assert_eq!(found(View::Whole, 0, 0), [fine]);
+    assert_eq!(found(View::Unknown, 0, 0), [unseen, fine]);
+    assert_eq!(found(View::Filtered, 1, 0), [unseen, ("offline", ERROR)]);
+    assert_eq!(found(View::Filtered, 0, 1), [unseen, ("under-replicated", WARNING)]);
 }

@@ -9,6 +9,7 @@ use super::named;
 use crate::blocking;
 use crate::facts::Facts;
 use crate::finding::Finding;
+use crate::view::View;
 
 const CHECK: &str = "transactions";
 
@@ -37,6 +38,13 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
     }
     found.extend(overdue.values().filter_map(|parts| late(parts)));
     found.extend(blocking::gaps(listed).map(|gaps| unchecked(&gaps)));
+    // If the gateway does not say, it is as uncertain as for the topics.
+    let view = listed.filtered.map_or(facts.view, |it| View::of(Some(it)));
+    found.extend(view.gap(blocking::HIDDEN).map(|gap| {
+        let advice =
+            "run this as a user with Read on every topic and Describe on every transactional id";
+        Finding::note(CHECK, format!("not all transactions were checked: {gap}"), advice)
+    }));
     if found.is_empty() {
         found.push(Finding::ok(CHECK, "no transaction holds back readers beyond its timeout"));
     }

@@ -14,6 +14,7 @@ mod leaderless;
 mod log_commands;
 mod manifest;
 mod newest_first;
+mod partial_views;
 mod produce_formats;
 mod profile_command;
 mod records_commands;

@@ -13,6 +13,7 @@ use thalweg_types::{ErrorCode, NodeId, PartitionIndex, RemoteLog, TopicIdPartiti
 use super::TOPICS_MAX;
 use super::changes::active_controller;
 use crate::convert;
+use crate::rights::keep_visible;
 use crate::shared::{Shared, unknown_topic};
 
 const PAGE_SIZE_DEFAULT: u32 = 1_000;
@@ -37,18 +38,18 @@ pub(super) async fn list_topics(
         0 => PAGE_SIZE_DEFAULT,
         size => size,
     };
-    let mut rest = image
-        .topics()
-        .filter(|topic| request.include_internal || !image.is_internal_topic(&topic.name))
-        .skip_while(|topic| topic.name.as_str() <= request.page_token.as_str())
-        .filter(|topic| rights.allows(Describe.on_topic(topic.name.as_str())));
+    let mut all = Vec::from_iter(image.topics());
+    all.retain(|topic| request.include_internal || !image.is_internal_topic(&topic.name));
+    let filtered = keep_visible(&mut all, |it| rights.allows(Describe.on_topic(it.name.as_str())));
+    let mut rest =
+        all.into_iter().skip_while(|topic| topic.name.as_str() <= request.page_token.as_str());
     let topics: Vec<_> =
         rest.by_ref().take(page_size as usize).map(|topic| listing(image, topic)).collect();
     let next_page_token = match (rest.next(), topics.last()) {
         (Some(_), Some(last)) => last.name.clone(),
         _ => String::new(),
     };
-    Ok(proto::ListTopicsResponse { topics, next_page_token })
+    Ok(proto::ListTopicsResponse { topics, next_page_token, filtered: Some(filtered) })
 }
 
 pub(super) async fn describe_topics(

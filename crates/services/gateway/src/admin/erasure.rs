@@ -1,14 +1,17 @@
 //! EraseDeleted: every broker clears its disk and its remote logs, and then the backup task gives up the older backups.
 
 use futures_util::future::join_all;
+use thalweg_access::Rights;
 use thalweg_metadata_core::{Departed, Image, NodeRole};
 use thalweg_proto::admin::v1::{self as proto, Remainder};
 use thalweg_proto::internal::broker::v1::{EraseBackupsRequest, EraseReplicasRequest};
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::BackupStage;
+use thalweg_types::access::Operation::Describe;
+use thalweg_types::{BackupStage, TopicName};
 use tonic::Response;
 
 use super::backups::{audited, backup_broker};
+use crate::rights::keep_visible;
 use crate::shared::Shared;
 
 pub(super) async fn erase(
@@ -21,7 +24,7 @@ pub(super) async fn erase(
     let mut response = proto::EraseDeletedResponse {
         backup_count: stored().count() as u64,
         oldest_began_ms: stored().next().map_or(0, |it| it.began_at.0),
-        remainders: out_of_reach(&image),
+        remainders: out_of_reach(&image, shared.rights(context)?),
     };
     if !request.accept_data_loss {
         return Ok(response);
@@ -39,7 +42,13 @@ pub(super) async fn erase(
                 vec![Remainder { place: format!("broker {id}"), reason, pending: true }]
             })
         }));
-        let mut remainders = answers.await.concat();
+        let mut remainders = Vec::new();
+        // All brokers of a shared disk see the directories that none of them serves.
+        for remainder in answers.await.concat() {
+            if !remainders.contains(&remainder) {
+                remainders.push(remainder);
+            }
+        }
         if let Some(mut backup_broker) = backup_broker {
             remainders.extend(
                 backup_broker.erase_backups(EraseBackupsRequest {}).await?.into_inner().remainders,
@@ -52,7 +61,8 @@ pub(super) async fn erase(
     Ok(response)
 }
 
-fn out_of_reach(image: &Image) -> Vec<Remainder> {
+fn out_of_reach(image: &Image, rights: Rights<'_>) -> Vec<Remainder> {
+    let may_see = |name: &TopicName| rights.allows(Describe.on_topic(name.as_str()));
     let lasting =
         |place, reason: &str| Remainder { place, reason: reason.to_owned(), pending: false };
     let offline = image.nodes().filter(|it| it.role == NodeRole::Broker && !it.is_live());
@@ -64,12 +74,17 @@ fn out_of_reach(image: &Image) -> Vec<Remainder> {
         );
         lasting(format!("broker {id} (last at {address})"), &reason)
     });
-    let trashed = image.trash().map(|(_, it)| {
-        lasting(format!("the deleted topic {}", it.name), "it can still be restored")
-    });
+    let mut trashed = Vec::from_iter(image.trash().map(|(_, it)| &it.name));
+    let hides_trashed = keep_visible(&mut trashed, |name| may_see(name));
+    let trashed = (trashed.into_iter().map(|name| format!("the deleted topic {name}")))
+        .chain(hides_trashed.then(|| "a deleted topic that you may not describe".to_owned()))
+        .map(|place| lasting(place, "it can still be restored"));
     let tiered = image.topics().filter(|topic| image.is_tiered(topic.id));
     let leaderless = tiered.filter(|it| it.partitions.values().any(|it| it.leader.is_none()));
-    let leaderless = leaderless
-        .map(|it| lasting(format!("the remote logs of {}", it.name), "a partition has no leader"));
+    let mut leaderless = Vec::from_iter(leaderless.map(|it| &it.name));
+    let hides_leaderless = keep_visible(&mut leaderless, |name| may_see(name));
+    let leaderless = (leaderless.into_iter().map(TopicName::as_str))
+        .chain(hides_leaderless.then_some("a topic that you may not describe"))
+        .map(|name| lasting(format!("the remote logs of {name}"), "a partition has no leader"));
     offline.chain(departed).chain(trashed).chain(leaderless).collect()
 }

@@ -17,6 +17,7 @@ use crate::groups::{
     describe as groups, diagnose as diagnosis, group_id, lag as lags, offsets, reset as resets,
     share,
 };
+use crate::rights::keep_visible;
 use crate::shared::Shared;
 use proto::reset_group_offsets_request::To;
 
@@ -51,17 +52,23 @@ pub(super) async fn list(
             return Err(Error::invalid_request("configured excludes states and types"));
         }
         let image = shared.feed.image();
-        let ids = image.configured_groups().map(|id| id.as_str());
-        let listed = ids.filter(|id| rights.allows(DescribeConfigs.on_group(id)));
-        let listed =
-            listed.map(|id| proto::GroupListing { group_id: id.into(), ..Default::default() });
+        let mut ids = Vec::from_iter(image.configured_groups().map(|id| id.as_str()));
+        let filtered =
+            Some(keep_visible(&mut ids, |id| rights.allows(DescribeConfigs.on_group(id))));
+        let listed = ids
+            .into_iter()
+            .map(|id| proto::GroupListing { group_id: id.into(), ..Default::default() });
         let (groups, next_page_token) = page.cut(listed, |group| &group.group_id);
-        return Ok(proto::ListGroupsResponse { groups, next_page_token, unreached: Vec::new() });
+        return Ok(proto::ListGroupsResponse {
+            groups,
+            next_page_token,
+            unreached: Vec::new(),
+            filtered,
+        });
     }
     let mut listed = groups::list(shared, context).await?;
-    if !rights.allows(Describe.on_cluster()) {
-        listed.groups.retain(|group| rights.allows(Describe.on_group(&group.group_id)));
-    }
+    let filtered = !rights.allows(Describe.on_cluster())
+        && keep_visible(&mut listed.groups, |it| rights.allows(Describe.on_group(&it.group_id)));
     let passes = |filter: &[i32], value: i32| filter.is_empty() || filter.contains(&value);
     let wanted = listed.groups.into_iter().filter(|group| {
         passes(&request.states, group.state) && passes(&request.types, group.r#type)
@@ -71,6 +78,7 @@ pub(super) async fn list(
         groups,
         next_page_token,
         unreached: unreached(listed.unreached),
+        filtered: Some(filtered),
     })
 }
 
@@ -176,8 +184,7 @@ pub(super) async fn reset(
     let named = request.scopes.iter().map(|scope| scope.partitions.len()).sum::<usize>();
     convert::at_most("the number of partitions", named, SCOPE_PARTITIONS_MAX)?;
     let to = checked_target(request.to)?;
-    let partitions = resets::reset(shared, request, to, context).await?;
-    Ok(proto::ResetGroupOffsetsResponse { partitions })
+    resets::reset(shared, request, to, context).await
 }
 
 fn checked_target(to: Option<To>) -> Result<To, Error> {

@@ -15,6 +15,7 @@ use super::TOPICS_MAX;
 use super::page::Page;
 use crate::convert;
 use crate::coordinators::unreached;
+use crate::rights::keep_visible;
 use crate::shared::{Shared, unknown_topic};
 use crate::transactions::{abort, blocking, describe, transactional_id};
 
@@ -39,13 +40,15 @@ pub(super) async fn list(
         Ok(state) => Ok(state),
     };
     let states = request.states.into_iter().map(state).collect::<Result<BTreeSet<_>, _>>()?;
-    let listed = describe::list(shared, states, Vec::new(), context).await?;
+    let mut listed = describe::list(shared, states, Vec::new(), context).await?;
     let rights = shared.rights(context)?;
-    let shown = (listed.transactions.into_iter())
-        .filter(|one| rights.allows(Describe.on_transactional_id(&one.transactional_id)));
+    let filtered = Some(keep_visible(&mut listed.transactions, |one| {
+        rights.allows(Describe.on_transactional_id(&one.transactional_id))
+    }));
+    let shown = listed.transactions.into_iter();
     let (transactions, next_page_token) = page.cut(shown, |one| &one.transactional_id);
     let unreached = unreached(listed.unreached);
-    Ok(proto::ListTransactionsResponse { transactions, next_page_token, unreached })
+    Ok(proto::ListTransactionsResponse { transactions, next_page_token, unreached, filtered })
 }
 
 pub(super) async fn describe(
@@ -82,7 +85,9 @@ fn visible(
     rights: Rights<'_>,
     mut transaction: proto::TransactionDescription,
 ) -> proto::TransactionDescription {
-    transaction.partitions.retain(|at| rights.allows(Describe.on_topic(&at.topic)));
+    let partitions = &mut transaction.partitions;
+    transaction.filtered =
+        Some(keep_visible(partitions, |at| rights.allows(Describe.on_topic(&at.topic))));
     transaction
 }
 
@@ -92,12 +97,14 @@ pub(super) async fn list_blocking(
     context: &CallContext,
 ) -> Result<proto::ListBlockingTransactionsResponse, Error> {
     convert::at_most("the number of topics", request.topics.len(), TOPICS_MAX)?;
-    let partitions = partitions_of(&shared.feed.image(), shared.rights(context)?, &request.topics)?;
+    let (partitions, skips_topic) =
+        partitions_of(&shared.feed.image(), shared.rights(context)?, &request.topics)?;
     let blocking::Open { mut transactions, unreached } = blocking::open(shared, partitions).await;
     transactions.sort_by_key(|one| Reverse(one.held_records));
     let transactions_left_out = left_out(transactions.len(), BLOCKING_MAX);
     transactions.truncate(BLOCKING_MAX);
-    let mut transactions = blocking::with_visible_owners(shared, transactions, context).await;
+    let (mut transactions, hides_owner) =
+        blocking::with_visible_owners(shared, transactions, context).await;
     transactions.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
     let failure = |(at, error): (TopicPartition, Error)| proto::PartitionResult {
         partition: Some(proto::TopicPartition {
@@ -111,15 +118,16 @@ pub(super) async fn list_blocking(
         transactions_left_out,
         unreached_left_out: left_out(unreached.len(), UNREACHED_MAX),
         unreached: unreached.into_iter().take(UNREACHED_MAX).map(failure).collect(),
+        filtered: Some(skips_topic || hides_owner),
     })
 }
 
-/// The partitions of the named topics, or of all, that can hold a transaction.
+/// The partitions of the named topics, or of all, that can hold a transaction. Also whether the caller may not read one of those topics.
 fn partitions_of(
     image: &Image,
     rights: Rights<'_>,
     named: &[String],
-) -> Result<Vec<TopicPartition>, Error> {
+) -> Result<(Vec<TopicPartition>, bool), Error> {
     let known = |name: &String| {
         let name = convert::topic_name(name)?;
         rights.check(Read.on_topic(name.as_str()))?;
@@ -132,13 +140,14 @@ fn partitions_of(
         image.has_transactions()
             && !topic.name.is_internal()
             && (named.is_empty() || named.contains(&topic.name))
-            && rights.allows(Read.on_topic(topic.name.as_str()))
     });
-    let partitions = topics.flat_map(|topic| {
+    let mut topics = Vec::from_iter(topics);
+    let filtered = keep_visible(&mut topics, |it| rights.allows(Read.on_topic(it.name.as_str())));
+    let partitions = topics.into_iter().flat_map(|topic| {
         let at = |partition| TopicPartition { topic: topic.name.clone(), partition };
         topic.partitions.keys().copied().map(at)
     });
-    Ok(partitions.collect())
+    Ok((partitions.collect(), filtered))
 }
 
 fn left_out(count: usize, max: usize) -> u32 {

@@ -10,6 +10,7 @@ use thalweg_types::{ErrorCode, TopicId};
 use super::changes::CHANGE_TIME_MAX;
 use super::page::Page;
 use crate::convert;
+use crate::rights::keep_visible;
 use crate::shared::Shared;
 use crate::throttle::Changing;
 
@@ -20,13 +21,12 @@ pub(super) async fn list(
 ) -> Result<proto::ListDeletedTopicsResponse, Error> {
     let (image, rights) = (shared.feed.image(), shared.rights(context)?);
     let page = Page::new(request.page_size, request.page_token)?;
-    let visible =
-        image.trash().filter(|(_, it)| rights.allows(Describe.on_topic(it.name.as_str())));
-    let mut all: Vec<_> = visible.map(|(topic, trashed)| listing(topic, trashed)).collect();
+    let mut all: Vec<_> = image.trash().map(|(topic, trashed)| listing(topic, trashed)).collect();
+    let filtered = keep_visible(&mut all, |it| rights.allows(Describe.on_topic(&it.name)));
     // Topic ids sort differently as text than as bytes.
     all.sort_unstable_by(|one, other| one.topic_id.cmp(&other.topic_id));
     let (topics, next_page_token) = page.cut(all.into_iter(), |topic| &topic.topic_id);
-    Ok(proto::ListDeletedTopicsResponse { topics, next_page_token })
+    Ok(proto::ListDeletedTopicsResponse { topics, next_page_token, filtered: Some(filtered) })
 }
 
 fn listing(topic: &Topic, trashed: &Trashed) -> proto::RestorableTopic {

@@ -72,7 +72,8 @@ pub(super) async fn committed(
     if let Some(pair) = names.windows(2).find(|pair| pair.first() == pair.last()) {
         return Err(twice(&pair[0]));
     }
-    let kept = visible_offsets(shared, group, names, request.require_stable, context).await?;
+    let (kept, filtered) =
+        visible_offsets(shared, group, names, request.require_stable, context).await?;
     let answer = |((topic, partition), kept): (Name, offsets::Kept)| {
         let answer = proto::CommittedOffset { topic, partition, ..Default::default() };
         match kept {
@@ -86,23 +87,28 @@ pub(super) async fn committed(
             },
         }
     };
-    Ok(proto::CommittedOffsetsResponse { offsets: kept.into_iter().map(answer).collect() })
+    Ok(proto::CommittedOffsetsResponse {
+        offsets: kept.into_iter().map(answer).collect(),
+        filtered: Some(filtered),
+    })
 }
 
-/// The offsets of the named partitions, or all that the caller may see.
+/// The offsets of the named partitions, or all that the caller may see. Also whether that leaves some out.
 async fn visible_offsets(
     shared: &Shared,
     group: &str,
     mut names: Vec<Name>,
     require_stable: bool,
     context: &CallContext,
-) -> Result<BTreeMap<Name, offsets::Kept>, Error> {
+) -> Result<(BTreeMap<Name, offsets::Kept>, bool), Error> {
     let rights = shared.rights(context)?;
     rights.check(Describe.on_group(group))?;
     if names.is_empty() {
         let mut all = offsets::committed(shared, group, None, require_stable, context).await?;
+        let count = all.len();
         all.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
-        return Ok(all);
+        let filtered = all.len() < count;
+        return Ok((all, filtered));
     }
     let refused = Refused::take(
         &mut names,
@@ -111,7 +117,7 @@ async fn visible_offsets(
     );
     let mut kept = offsets::committed(shared, group, Some(names), require_stable, context).await?;
     kept.extend(refused.among([]));
-    Ok(kept)
+    Ok((kept, false))
 }
 
 fn member(given: proto::GroupMembership) -> Result<Member, Error> {

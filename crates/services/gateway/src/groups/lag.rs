@@ -57,7 +57,7 @@ pub(crate) async fn lag_with_holders(
     let mut oldest = blocking::open(shared, places).await.transactions;
     oldest.sort_by_cached_key(|one| (one.topic.clone(), one.partition, one.first_offset));
     oldest.dedup_by(|one, other| (&one.topic, one.partition) == (&other.topic, other.partition));
-    let holders = blocking::with_visible_owners(shared, oldest, context).await;
+    let (holders, _) = blocking::with_visible_owners(shared, oldest, context).await;
     let mut holders: BTreeMap<Name, _> =
         holders.into_iter().map(|one| ((one.topic.clone(), one.partition), one)).collect();
     for row in lag.partitions.iter_mut().filter(|row| row.held_records > 0) {
@@ -106,7 +106,9 @@ pub(crate) async fn lag(
         }
     };
     let mut rows = rows(committed, &readers);
+    let count = rows.len();
     rows.retain(|(topic, _), _| counts(topic));
+    let filtered = Some(rows.len() < count);
     let near = |(name, row): (&Name, &proto::PartitionLag)| {
         (name.clone(), row.committed_offset.unwrap_or(0))
     };
@@ -129,6 +131,7 @@ pub(crate) async fn lag(
         queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();
     Ok(proto::GroupLag {
         dead_letter_topic,
+        filtered,
         ..summed_up(description, rows.into_values().collect())
     })
 }
@@ -330,6 +333,7 @@ fn summed_up(
         state: description.state,
         r#type: description.r#type,
         dead_letter_topic: String::new(),
+        filtered: None,
         members: members.collect(),
         lag_records: partitions.iter().filter_map(|row| row.lag_records).sum(),
         lag_ms: partitions.iter().filter_map(|row| row.lag_ms).max(),

@@ -35,7 +35,7 @@ pub(crate) async fn reset(
     request: proto::ResetGroupOffsetsRequest,
     to: To,
     context: &CallContext,
-) -> Result<Vec<Row>, Error> {
+) -> Result<proto::ResetGroupOffsetsResponse, Error> {
     let proto::ResetGroupOffsetsRequest { group_id, scopes, dry_run, share_group, .. } = request;
     let group = group_id.as_str();
     let rights = shared.rights(context)?;
@@ -63,7 +63,9 @@ pub(crate) async fn reset(
         }
         kept
     };
+    let count = committed.len();
     committed.retain(|(topic, _), _| rights.allows(Describe.on_topic(topic)));
+    let filtered = Some(scopes.is_empty() && committed.len() < count);
     let names = if scopes.is_empty() {
         committed.keys().cloned().collect()
     } else {
@@ -89,7 +91,9 @@ pub(crate) async fn reset(
         })
         .collect();
     let rows = stream::iter(rows).buffered(LOOKUPS_IN_FLIGHT_MAX).collect::<Vec<Row>>().await;
-    if dry_run { Ok(rows) } else { commit(shared, (group, is_share_group), rows, context).await }
+    let partitions =
+        if dry_run { rows } else { commit(shared, (group, is_share_group), rows, context).await? };
+    Ok(proto::ResetGroupOffsetsResponse { partitions, filtered })
 }
 
 /// Checks that the group has no members, and returns its type. A group that does not exist passes, so offsets can be set in advance.

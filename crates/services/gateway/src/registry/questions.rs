@@ -15,6 +15,7 @@ use thalweg_types::access::Operation::Describe;
 
 use super::parsing::{self, Purpose, Reading};
 use super::{Answer, Registry, rights};
+use crate::rights::keep_visible;
 
 const RESPONSE_BYTES_MAX: usize = 32_000_000;
 
@@ -158,7 +159,13 @@ pub(super) async fn subjects(
         })
     });
     let (size_bytes, max_bytes) = (state.size_bytes() as u64, STATE_BYTES_MAX as u64);
-    Ok(proto::ListSubjectsResponse { subjects: subjects.collect(), size_bytes, max_bytes })
+    let filtered = Some(rights::hides_subject(rights, state, deleted));
+    Ok(proto::ListSubjectsResponse {
+        subjects: subjects.collect(),
+        size_bytes,
+        max_bytes,
+        filtered,
+    })
 }
 
 pub(super) async fn versions(
@@ -172,6 +179,9 @@ pub(super) async fn versions(
         subject => begin(registry, context, subject).await?,
     }
     let (mut versions, stored) = listed(&registry.feed.copy().state, rights, &request, which)?;
+    let deleted = Deleted::shown_if(request.include_deleted);
+    let filtered = request.subject.is_empty()
+        && rights::hides_subject(rights, &registry.feed.copy().state, deleted);
     if request.with_schemas {
         let schemas = registry.shown(context, stored, request.serialized).await?;
         versions
@@ -179,7 +189,7 @@ pub(super) async fn versions(
             .zip(schemas)
             .for_each(|(version, schema)| version.schema = Some(schema));
     }
-    Ok(proto::ListVersionsResponse { versions })
+    Ok(proto::ListVersionsResponse { versions, filtered: Some(filtered) })
 }
 
 fn listed(
@@ -242,12 +252,16 @@ pub(super) async fn settings(
             .normalize
             .or_else(|| state.own_settings("").normalize),
     };
-    let all = state.all_settings().take_while(|_| request.with_all);
-    let all = all.filter(|(subject, _)| rights::allows(rights, Describe, subject));
+    let mut all = Vec::from_iter(state.all_settings().take_while(|_| request.with_all));
+    let filtered = keep_visible(&mut all, |(subject, _)| rights::allows(rights, Describe, subject));
     Ok(proto::DescribeSettingsResponse {
         own: Some(settings_on_the_wire(subject, state.own_settings(subject))),
         effective: Some(settings_on_the_wire(subject, effective)),
-        all: all.map(|(subject, settings)| settings_on_the_wire(subject, settings)).collect(),
+        filtered: Some(filtered),
+        all: all
+            .into_iter()
+            .map(|(subject, settings)| settings_on_the_wire(subject, settings))
+            .collect(),
     })
 }
 

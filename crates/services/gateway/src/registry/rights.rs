@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use thalweg_access::Rights;
 use thalweg_metadata_core::SCHEMAS_TOPIC;
 use thalweg_metadata_core::access::Mode;
-use thalweg_registry_core::{Id, Refusal, State};
+use thalweg_registry_core::{Deleted, Id, Refusal, State};
 use thalweg_rpc::Error;
 use thalweg_types::TopicName;
 use thalweg_types::access::{Operation, Right};
@@ -19,6 +19,12 @@ pub(super) fn check(rights: Rights<'_>, operation: Operation, subject: &str) -> 
 /// Like `check`, but does not report a denial.
 pub(super) fn allows(rights: Rights<'_>, operation: Operation, subject: &str) -> bool {
     rights.mode() != Mode::On || right(operation, subject).is_none_or(|right| rights.allows(right))
+}
+
+/// Whether a list of all subjects would omit one. A request's prefix must not count, or a client could spell out a hidden name.
+pub(super) fn hides_subject(rights: Rights<'_>, state: &State, deleted: Deleted) -> bool {
+    rights.mode() == Mode::On
+        && state.subjects("", deleted).any(|name| !allows(rights, Operation::Describe, name))
 }
 
 /// A caller may read an id if it may read at least one subject that uses it.

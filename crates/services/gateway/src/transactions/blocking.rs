@@ -72,21 +72,22 @@ pub(crate) async fn open(shared: &Shared, places: Vec<TopicPartition>) -> Open {
     open
 }
 
-/// Like [`with_owners`], but an owner that the caller may not describe stays unknown.
+/// Like [`with_owners`], but an owner that the caller may not describe stays unknown. Also returns whether there is such an owner.
 pub(crate) async fn with_visible_owners(
     shared: &Shared,
     open: Vec<BlockingTransaction>,
     context: &CallContext,
-) -> Vec<BlockingTransaction> {
-    let mut transactions = with_owners(shared, open, context).await;
+) -> (Vec<BlockingTransaction>, bool) {
+    let (mut transactions, mut is_any_hidden) = (with_owners(shared, open, context).await, false);
     for one in transactions.iter_mut().filter(|one| !one.transactional_id.is_empty()) {
         let right = Describe.on_transactional_id(&one.transactional_id);
         if !shared.authorizer.allows(&context.caller, right) {
             one.transactional_id.clear();
             one.set_owner(Owner::Unspecified);
+            is_any_hidden = true;
         }
     }
-    transactions
+    (transactions, is_any_hidden)
 }
 
 /// Adds owners and ages, and leaves out the transactions that have ended meanwhile. The order changes.

@@ -116,6 +116,7 @@ pub(super) async fn describe(
     let is_open = UNFINISHED.contains(&state) && found.transaction_start_time_ms >= 0;
     let open_ms = shared.clock.now().0.saturating_sub(found.transaction_start_time_ms).max(0);
     Ok(proto::TransactionDescription {
+        filtered: None,
         transactional_id: id.to_owned(),
         error: None,
         state: state.into(),

@@ -9,6 +9,7 @@ use std::process::Command;
 
 use thalweg_testkit::members::{Member, assert_commits_never_go_back, wait_until_read};
 use thalweg_testkit::network::Party;
+use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{
     Client, Cluster, Extent, Folder, Library, Release, Server, Shape, WayBack, finish,
     rolling_upgrade, skip,
@@ -54,6 +55,35 @@ pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
 fn has_programs(test: &str, programs: &[&str]) -> bool {
     let missing = programs.iter().find(|name| Command::new(name).arg("-V").output().is_err());
     missing.inspect(|name| skip(test, &format!("{name} is not installed"))).is_none()
+}
+
+#[test]
+fn a_list_of_a_gateway_that_does_not_mark_filtered_ones_is_whole_only_for_an_admin() {
+    let (test, folder) = ("lists of release 0.5.0", tempfile::tempdir().expect("a folder"));
+    let Some(old) = unpack_program("0.5.0", folder.path()) else { return };
+    let Some(files) = Files::new(test) else { return };
+    let settings = files.settings();
+    let settings = Vec::from_iter(settings.iter().map(|(key, value)| (*key, value.as_str())));
+    let Some(mut server) = Server::prepare(test, &settings) else { return };
+    let new = server.program().to_owned();
+    server.set_program(old);
+    server.restart();
+    // The commands are this build's.
+    server.set_program(new);
+    let secure = SecureServer { server, files };
+    let run = |user, line: &str| {
+        finish(&mut secure.command(user, ADMIN_PASSWORD, &Vec::from_iter(line.split(' '))), b"")
+    };
+    let password = secure.files.write("password", ADMIN_PASSWORD);
+    run(ADMIN, &format!("user add ann --new-password-file {password}")).expect_success();
+    run(ADMIN, "acl allow ann alter --cluster").expect_success();
+    run(ADMIN, "topic create unseen").expect_success();
+
+    assert_eq!(run(ADMIN, "topic list").stderr, "");
+    let doubt = "your permissions may hide some topics";
+    assert!(run("ann", "topic list").stderr.contains(doubt));
+    let refusal = run("ann", "erase --accept-data-loss").expect_failure();
+    assert!(refusal.contains("nothing was erased") && refusal.contains(doubt), "{refusal}");
 }
 
 #[test]

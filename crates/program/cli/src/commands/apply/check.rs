@@ -77,7 +77,7 @@ pub(super) async fn gaps(
             _ => None,
         };
         if let Some(right) = to_see {
-            match steps::check_right(server, right).await {
+            match server.check_right(right).await {
                 Err(failure) if is_forbidden(&failure) => {
                     gap += &format!(", and may be done already: you also lack {right}");
                 }

@@ -1,5 +1,6 @@
 //! Reads the current setup of a Thalweg cluster over gRPC.
 
+use thalweg_doctor::View;
 use thalweg_metadata_core::access::Membership;
 use thalweg_metadata_feed::rights;
 use thalweg_proto::admin::v1 as admin;
@@ -20,15 +21,28 @@ pub(in crate::commands) async fn manifest(
     server: &Server,
     sections: &[Section],
 ) -> Result<Manifest, Failure> {
-    let mut manifest = Manifest::default();
+    Ok(manifest_with_gaps(server, sections).await?.0)
+}
+
+/// Also says what the caller's permissions hide, a line for each section.
+pub(in crate::commands) async fn manifest_with_gaps(
+    server: &Server,
+    sections: &[Section],
+) -> Result<(Manifest, Vec<String>), Failure> {
+    let (mut manifest, mut gaps) = (Manifest::default(), Vec::new());
     for section in sections {
         match section {
             Section::Configs => {
                 manifest.configs =
                     own_configs(server, &[Resource::AllBrokers]).await?.pop().unwrap_or_default();
             }
-            Section::Topics => topics(server, &mut manifest).await?,
-            Section::Groups => groups(server, &mut manifest).await?,
+            Section::Topics => {
+                gaps.extend(server.gap(topics(server, &mut manifest).await?, "topics").await);
+            }
+            Section::Groups => {
+                let view = groups(server, &mut manifest).await?;
+                gaps.extend(server.gap(view, "groups' configs").await);
+            }
             Section::Roles => {
                 let listed = server.security().list_roles(security::ListRolesRequest {}).await;
                 for security::Role { name, members } in server.answer(listed)?.roles {
@@ -43,14 +57,18 @@ pub(in crate::commands) async fn manifest(
                 }
             }
             Section::Quotas => quotas(server, &mut manifest).await?,
-            Section::Compatibility => levels(server, &mut manifest).await?,
+            Section::Compatibility => {
+                let view = levels(server, &mut manifest).await?;
+                gaps.extend(server.gap(view, "subjects' settings").await);
+            }
         }
     }
-    Ok(manifest)
+    Ok((manifest, gaps))
 }
 
-async fn topics(server: &Server, manifest: &mut Manifest) -> Result<(), Failure> {
-    for listed in topic::listed(server, false).await?.chunks(RESOURCES_PER_CALL) {
+async fn topics(server: &Server, manifest: &mut Manifest) -> Result<View, Failure> {
+    let (all, view) = topic::listed(server, false).await?;
+    for listed in all.chunks(RESOURCES_PER_CALL) {
         let names = listed.iter().map(|topic| TopicName::new(&topic.name).map_err(unexpected));
         let names = names.collect::<Result<Vec<_>, _>>()?;
         let resources: Vec<_> = names.iter().cloned().map(Resource::Topic).collect();
@@ -61,16 +79,17 @@ async fn topics(server: &Server, manifest: &mut Manifest) -> Result<(), Failure>
             manifest.topics.insert(name, Topic { partitions, replication_factor, configs });
         }
     }
-    Ok(())
+    Ok(view)
 }
 
-async fn groups(server: &Server, manifest: &mut Manifest) -> Result<(), Failure> {
-    for names in group::configured(server).await?.chunks(RESOURCES_PER_CALL) {
+async fn groups(server: &Server, manifest: &mut Manifest) -> Result<View, Failure> {
+    let (all, view) = group::configured(server).await?;
+    for names in all.chunks(RESOURCES_PER_CALL) {
         let resources: Vec<_> = names.iter().cloned().map(Resource::Group).collect();
         let groups = names.iter().cloned().zip(own_configs(server, &resources).await?);
         manifest.groups.extend(groups.filter(|(_, configs)| !configs.is_empty()));
     }
-    Ok(())
+    Ok(view)
 }
 
 /// The configs that are set on each resource itself. One that may not be read fails the command, because it would look unset.
@@ -107,20 +126,16 @@ async fn quotas(server: &Server, manifest: &mut Manifest) -> Result<(), Failure>
     Ok(())
 }
 
-async fn levels(server: &Server, manifest: &mut Manifest) -> Result<(), Failure> {
+async fn levels(server: &Server, manifest: &mut Manifest) -> Result<View, Failure> {
     let request = DescribeSettingsRequest { subject: String::new(), with_all: true };
-    match server.answer(server.registry().describe_settings(request).await) {
+    let found = match server.answer(server.registry().describe_settings(request).await) {
         // The cluster has no registry yet.
-        Err(failure) if failure.is(ErrorCode::UnsupportedVersion) => {}
-        found => manifest.levels.extend(
-            found?
-                .all
-                .into_iter()
-                .filter(|it| !it.level.is_empty())
-                .map(|it| (it.subject, it.level)),
-        ),
-    }
-    Ok(())
+        Err(failure) if failure.is(ErrorCode::UnsupportedVersion) => return Ok(View::Whole),
+        found => found?,
+    };
+    let set = found.all.into_iter().filter(|it| !it.level.is_empty());
+    manifest.levels.extend(set.map(|it| (it.subject, it.level)));
+    Ok(View::of(found.filtered))
 }
 
 fn unexpected(reason: impl ToString) -> Failure {

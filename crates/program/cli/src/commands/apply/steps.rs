@@ -10,9 +10,7 @@ use thalweg_proto::common::v1::ErrorDetail;
 use thalweg_proto::registry::v1::{AlterSettingsRequest, DescribeSettingsRequest};
 use thalweg_proto::security::v1 as security;
 use thalweg_registry_core::Mode;
-use thalweg_rpc::Error;
 use thalweg_types::ErrorCode;
-use thalweg_types::access::{ResourceType, Right};
 
 use super::ENTITY_PARTS;
 use super::plan::{Difference, Step};
@@ -84,10 +82,10 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
         }
         // The calls below have no validate-only mode.
         Step::AlterLevel(level) if validate_only => {
-            check_right(server, step.right()).await?;
+            server.check_right(step.right()).await?;
             check_writable(server, &level.key).await
         }
-        _ if validate_only => check_right(server, step.right()).await,
+        _ if validate_only => server.check_right(step.right()).await,
         Step::AlterLevel(Difference { key, to, .. }) => {
             let (subject, level) = (key.clone(), Some(to.clone().unwrap_or_default()));
             let request = AlterSettingsRequest { subject, level, ..Default::default() };
@@ -115,27 +113,6 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             only(server.answer(admin.delete_topics(request).await)?.topics, |it| it.error)
         }
     }
-}
-
-pub(super) async fn check_right(server: &Server, right: Right<'_>) -> Result<(), Failure> {
-    let request = security::ExplainRequest {
-        operation: right.operation.code().into(),
-        resource_type: right.resource.code().into(),
-        name: right.name.to_owned(),
-        ..Default::default()
-    };
-    let answer = server.answer(server.security().explain(request).await)?;
-    if answer.allowed || answer.mode() != security::Mode::On {
-        return Ok(());
-    }
-    let code = match right.resource {
-        ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
-        _ => ErrorCode::ClusterAuthorizationFailed,
-    };
-    Err(Failure::Refused {
-        what: String::new(),
-        error: Error::new(code, answer.reason).not_applied(),
-    })
 }
 
 async fn check_writable(server: &Server, subject: &str) -> Result<(), Failure> {

@@ -62,15 +62,16 @@ pub(super) async fn run(server: &Server, arguments: Reassign) -> Result<(), Fail
     write_results(format, done, results)
 }
 
-/// A move also ends if it is cancelled or replaced. Topics that the caller may not describe are not checked.
+/// A move also ends if it is cancelled or replaced. Topics that the caller may not describe cannot be checked.
 async fn fail_those_elsewhere(
     server: &Server,
     moves: &[proto::Reassignment],
     results: &mut [proto::PartitionResult],
 ) -> Result<(), Failure> {
     let topics = thalweg_doctor::topics(&mut server.admin()).await;
-    let mut replicas = BTreeMap::new();
-    for topic in topics.map_err(|status| server.failed(status))? {
+    let (topics, view) = topics.map_err(|status| server.failed(status))?;
+    let (mut replicas, mut unchecked) = (BTreeMap::new(), 0_usize);
+    for topic in topics {
         replicas.extend(
             topic
                 .partitions
@@ -81,7 +82,9 @@ async fn fail_those_elsewhere(
     for (wanted, result) in moves.iter().zip(results).filter(|(_, it)| it.error.is_none()) {
         let proto::TopicPartition { topic, partition } =
             wanted.partition.clone().unwrap_or_default();
-        if let Some(now) = replicas.get(&(topic, partition))
+        let now = replicas.get(&(topic, partition));
+        unchecked += usize::from(now.is_none());
+        if let Some(now) = now
             && BTreeSet::from_iter(now) != BTreeSet::from_iter(&wanted.replicas)
         {
             let message =
@@ -89,6 +92,10 @@ async fn fail_those_elsewhere(
             result.error =
                 Some(Error::new(ErrorCode::NoReassignmentInProgress, message).to_detail());
         }
+    }
+    if let Some(gap) = server.gap(view, "topics").await.filter(|_| unchecked > 0) {
+        let moves = output::counted(unchecked, "move");
+        eprintln!("thalweg: {moves} ended, but may have been cancelled or replaced: {gap}");
     }
     Ok(())
 }

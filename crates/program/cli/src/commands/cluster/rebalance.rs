@@ -17,6 +17,8 @@ use report::{Layout, Report};
 const SEQUEL: &str = "the moves go on without this command; `thalweg cluster reassignments` shows \
                       them, and `thalweg cluster rebalance --cancel` ends them";
 
+const UNLISTED: &str = "topics, whose moves are neither listed nor counted";
+
 pub(super) async fn run(server: &Server, arguments: Rebalance) -> Result<(), Failure> {
     if arguments.cancel {
         return cancel(server, arguments.output.format).await;
@@ -29,7 +31,8 @@ pub(super) async fn run(server: &Server, arguments: Rebalance) -> Result<(), Fai
     let report = match plan.effects {
         Some(effects) => Report::of_plan(plan.reassignments, effects),
         None => {
-            let before = Layout::read(server).await?;
+            let (before, view) = Layout::read(server).await?;
+            server.tell_gap(view, UNLISTED).await;
             Report::between(&before, &before.after(plan.reassignments))
         }
     };
@@ -42,7 +45,7 @@ async fn execute(
     arguments: &Rebalance,
     plan: proto::PlanReassignmentResponse,
 ) -> Result<(), Failure> {
-    let before = Layout::read(server).await?;
+    let (before, _) = Layout::read(server).await?;
     // People run the command again to go on watching, and that must not lift the throttle.
     let running = older::if_supported(balance::describe(server, false).await)?;
     let throttle = running.and_then(|it| it.throttle_bytes_per_second);
@@ -72,7 +75,9 @@ async fn execute(
                 .to_owned(),
         ));
     }
-    let mut report = Report::between(&before, &Layout::read(server).await?);
+    let (after, view) = Layout::read(server).await?;
+    server.tell_gap(view, UNLISTED).await;
+    let mut report = Report::between(&before, &after);
     report.explain(plan, end);
     report.write(arguments, reassign::ongoing(server).await?.len())
 }

@@ -100,9 +100,9 @@ async fn in_cluster(
             groups.into_iter().map(|it| it.group_id).collect()
         }
         Kind::DeletedTopic => {
-            topic::trash::listed(&server).await?.into_iter().map(|it| it.name).collect()
+            topic::trash::listed(&server).await?.0.into_iter().map(|it| it.name).collect()
         }
-        _ => topic::listed(&server, with_internal).await?.into_iter().map(|it| it.name).collect(),
+        _ => topic::listed(&server, with_internal).await?.0.into_iter().map(|it| it.name).collect(),
     })
 }
 

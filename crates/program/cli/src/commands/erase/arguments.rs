@@ -22,12 +22,14 @@ older backups, and waits until the values are gone from the brokers' files and
 from the bucket. Last, it reads the topics again. It names each place where
 values remain.
 
-Exit code: 0 if nothing remains, 1 if something does or no key is found, and 2
-if it needs --accept-data-loss.")]
+It checks your permissions first. Without --topic, you must see every topic.
+
+Exit code: 0 if nothing remains, 1 if something does, no key is found or a
+permission is missing, and 2 if it needs --accept-data-loss.")]
 #[command(group(ArgGroup::new("keys").multiple(true).requires("topics")))]
 pub(crate) struct Erase {
-    /// Topic that has the keys; may be repeated. Without keys, only these topics are read for values
-    /// that tombstones have missed [default: all].
+    /// Topic that has the keys; may be repeated. Without keys, only these topics are checked for
+    /// deleted values that remain [default: all].
     #[arg(long = "topic", value_name = "TOPIC")]
     pub(crate) topics: Vec<TopicName>,
     /// Key to erase: text, a number, the JSON that it is decoded to, or hex:00ff; may be repeated.

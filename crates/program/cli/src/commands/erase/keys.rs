@@ -7,10 +7,10 @@ use thalweg_notation::Key;
 use thalweg_proto::common::v1::Header;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
-use thalweg_types::TopicName;
+use thalweg_types::{ErrorCode, TopicName};
 
 use super::arguments::Erase;
-use super::matching::{Keys, guesses, is_decided, meaning};
+use super::matching::{Keys, guesses, meaning};
 use super::reading::{self, Keyed, Tally};
 use crate::client::{Failure, Server};
 use crate::commands::config;
@@ -19,6 +19,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 const TOMBSTONES_PER_CALL: usize = 500;
 /// A serializer may name the key's schema here. Consumers need it to read the tombstone.
 const SCHEMA_HEADER: &str = "__key_schema_id";
+const SCHEMA_CHECK: &str = "thalweg.schema.check";
 
 /// The keys that the arguments name.
 pub(super) struct Wanted {
@@ -104,10 +105,8 @@ impl Wanted {
             {
                 return Ok(());
             }
-            let is_suspect = || {
-                !is_decided(it.text(), field)
-                    && guesses(&it.key, it.text()).iter().any(|it| self.texts.contains(it))
-            };
+            let is_suspect =
+                || guesses(&it.key, it.text(), field).iter().any(|it| self.texts.contains(it));
             if !same.is_empty() {
                 found.add(it);
             } else if !self.keys.alike(&it.key, it.text(), field).is_empty() || is_suspect() {
@@ -142,6 +141,15 @@ impl Found {
     }
 
     pub(super) async fn delete(self, server: &Server, topic: &TopicName) -> Result<(), Failure> {
+        match self.write_tombstones(server, topic).await {
+            Err(failure) if failure.is(ErrorCode::InvalidRecord) => {
+                Err(with_way_past_check(server, topic, failure).await)
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn write_tombstones(self, server: &Server, topic: &TopicName) -> Result<(), Failure> {
         let tombstone =
             |(key, headers)| proto::Record { key: Some(key), headers, ..Default::default() };
         for (partition, keys) in self.places {
@@ -189,4 +197,18 @@ impl Found {
             .or_default()
             .insert(keyed.key, headers.map(copied).collect());
     }
+}
+
+/// A tombstone needs the bytes of its key, so a topic that checks keys refuses it if the key is older than the check.
+async fn with_way_past_check(server: &Server, topic: &TopicName, failure: Failure) -> Failure {
+    let configs = config::of_topic(server, topic).await.unwrap_or_default();
+    let Some(check) = configs.get(SCHEMA_CHECK).filter(|it| it.contains("key")) else {
+        return failure;
+    };
+    let without = if check.contains("value") { "value" } else { "" };
+    Failure::Incomplete(format!(
+        "{failure}. A key that was written before {SCHEMA_CHECK} was set cannot get its tombstone while \
+         keys are checked. The backups are untouched. Run `thalweg config set topic {topic} \
+         {SCHEMA_CHECK}={without}`, erase again, and set it back to {check}"
+    ))
 }

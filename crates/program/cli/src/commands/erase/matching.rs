@@ -5,14 +5,18 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
+use std::iter::successors;
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
+use unicode_normalization::UnicodeNormalization as _;
 
 /// Objects that are nested deeper are compared as they are written.
 const DEPTH_MAX: usize = 8;
 /// A topic's keys have a few shapes. If they have more, the indexes are built again as they are needed.
 const SHAPES_MAX: usize = 16;
+/// MongoDB's JSON writes an id of these types as an object with this one field.
+const MONGODB_TYPES: [&str; 5] = ["$oid", "$uuid", "$numberInt", "$numberLong", "$numberDecimal"];
 
 /// The fields of an object, each with its [`meaning`].
 type Fields = BTreeMap<String, String>;
@@ -98,32 +102,45 @@ fn values(fields: &Fields, names: &[String]) -> Vec<String> {
 }
 
 /// Whether the key is an object that has `field`.
-pub(super) fn is_decided(text: Option<&str>, field: Option<&str>) -> bool {
+fn is_decided(text: Option<&str>, field: Option<&str>) -> bool {
     text.zip(field).is_some_and(|(text, field)| value_of(text, field).is_some())
 }
 
 /// The meaning of a field. Dots lead into nested objects, unless a field has them in its name.
 fn value_of(text: &str, field: &str) -> Option<String> {
-    let members = members(payload(text))?;
+    let text = unwrapped(text);
+    let members = members(&text)?;
     members.get(field).map(|it| meaning(it.get(), 1)).or_else(|| {
         let (outer, rest) = field.split_once('.')?;
-        value_of(members.get(outer)?.get(), rest)
+        let inner = members.get(outer)?.get();
+        if MONGODB_TYPES.contains(&rest) { Some(meaning(inner, 1)) } else { value_of(inner, rest) }
     })
 }
 
 /// What a key of an unknown make may stand for, in lower case: itself, a part between brackets or quotes, a value in Avro or
-/// Protobuf whose schema is unknown, or a little-endian integer.
-pub(super) fn guesses(bytes: &[u8], text: Option<&str>) -> Vec<String> {
-    let whole = text.map_or_else(|| String::from_utf8_lossy(bytes), Cow::from).to_lowercase();
-    let parts = whole.split(|it: char| it.is_control() || "{}[](),=\"".contains(it));
-    let parts = parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':']).to_owned());
+/// Protobuf whose schema is unknown, or a little-endian integer. Of an object that has `field`, only that field counts.
+pub(super) fn guesses(bytes: &[u8], text: Option<&str>, field: Option<&str>) -> Vec<String> {
+    if let Some(value) = text.zip(field).and_then(|(text, field)| value_of(text, field)) {
+        return parts(value.into());
+    }
+    let mut guesses = parts(text.map_or_else(|| String::from_utf8_lossy(bytes), Cow::from));
+    // JSON may spell any letter as an escape.
+    guesses.extend(
+        text.filter(|it| it.contains('\\')).into_iter().flat_map(|it| parts(meaning(it, 0).into())),
+    );
     let short = bytes.try_into().map(|it| i64::from(i32::from_le_bytes(it)));
     let number = short.or_else(|_| bytes.try_into().map(i64::from_le_bytes)).ok();
-    parts
-        .filter(|it| !it.is_empty())
-        .chain(without_schema(bytes))
-        .chain(number.map(|it| it.to_string()))
-        .collect()
+    guesses.extend(without_schema(bytes).chain(number.map(|it| it.to_string())));
+    guesses
+}
+
+/// The text and its parts between brackets or quotes, in lower case. A backslash may have escaped the quote after a part.
+fn parts(text: Cow<'_, str>) -> Vec<String> {
+    let whole = composed(text).to_lowercase();
+    let parts = whole.split(|it: char| it.is_control() || "{}[](),=\"".contains(it));
+    let parts =
+        parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':', '\\', '\u{feff}']));
+    parts.filter(|it| !it.is_empty()).map(str::to_owned).collect()
 }
 
 /// The single string or number that the bytes would be in Avro or Protobuf, with or without a registry's prefix.
@@ -133,7 +150,7 @@ fn without_schema(bytes: &[u8]) -> impl Iterator<Item = String> {
         [0, a, b, c, d, body @ ..] if [*a, *b, *c, *d] != [0; 4] => body,
         _ => bytes,
     };
-    let lower = |text| String::from_utf8_lossy(text).to_lowercase();
+    let lower = |text| composed(String::from_utf8_lossy(text)).to_lowercase();
     let avro = varint(body).and_then(|(number, rest)| match rest {
         // A single letter is not taken for a number.
         [] if bytes.len() > 1 => {
@@ -156,18 +173,20 @@ fn varint(mut bytes: &[u8]) -> Option<(u64, &[u8])> {
     Some((prost::encoding::decode_varint(&mut bytes).ok()?, bytes))
 }
 
-/// A string loses its quotes, and an object its blanks and the order of its fields. Numbers keep every digit.
+/// A key loses its wrappings, an object its blanks and the order of its fields, and text the way in which its accents are composed.
+/// Numbers keep every digit.
 pub(super) fn meaning(text: &str, depth: usize) -> String {
     let object = fields(text, depth).map(|fields| format!("{fields:?}"));
-    object.unwrap_or_else(|| {
-        let text = payload(text);
-        let string = text.starts_with('"').then(|| serde_json::from_str(text).ok());
-        string.flatten().unwrap_or_else(|| text.to_owned())
-    })
+    object.unwrap_or_else(|| composed(unwrapped(text)))
+}
+
+fn composed(text: Cow<'_, str>) -> String {
+    if text.is_ascii() { text.into_owned() } else { text.nfc().collect() }
 }
 
 fn fields(text: &str, depth: usize) -> Option<Fields> {
-    let raw = members(payload(text)).filter(|_| depth < DEPTH_MAX)?;
+    let text = unwrapped(text);
+    let raw = members(&text).filter(|_| depth < DEPTH_MAX)?;
     Some(raw.into_iter().map(|(name, json)| (name, meaning(json.get(), depth + 1))).collect())
 }
 
@@ -175,12 +194,29 @@ fn members(text: &str) -> Option<BTreeMap<String, &RawValue>> {
     text.starts_with('{').then(|| serde_json::from_str(text).ok())?
 }
 
-/// Kafka Connect's JSON converter wraps each key, and puts its schema beside it.
-fn payload(text: &str) -> &str {
+/// Tools wrap each other's keys. Debezium, for example, writes MongoDB's JSON as a string into Kafka Connect's envelope.
+fn unwrapped(text: &str) -> Cow<'_, str> {
+    let layers = successors(Some(Cow::from(text)), |outer| inside(outer).map(Cow::from));
+    layers.take(DEPTH_MAX).last().unwrap_or_default()
+}
+
+/// What is behind a byte-order mark, between the quotes of a JSON string, in Kafka Connect's envelope, or in one of [`MONGODB_TYPES`].
+fn inside(text: &str) -> Option<String> {
+    if let Some(rest) = text.strip_prefix('\u{feff}') {
+        return Some(rest.to_owned());
+    }
+    if text.starts_with('"') {
+        return serde_json::from_str(text).ok();
+    }
+    let members =
+        (text.contains("\"payload\"") || text.contains("\"$")).then(|| members(text))??;
     let is_schema = |it: &&RawValue| it.get().starts_with('{') || it.get() == "null";
-    let envelope = text.contains("\"payload\"").then(|| members(text)).flatten();
-    let envelope = envelope.filter(|it| it.len() == 2 && it.get("schema").is_some_and(is_schema));
-    envelope.and_then(|mut it| it.remove("payload")).map_or(text, RawValue::get)
+    let content = match members.len() {
+        1 => MONGODB_TYPES.iter().find_map(|name| members.get(*name)),
+        2 if members.get("schema").is_some_and(is_schema) => members.get("payload"),
+        _ => None,
+    };
+    content.map(|it| it.get().to_owned())
 }
 
 #[cfg(test)]
@@ -195,13 +231,24 @@ mod tests {
             ("42", "*\0\0\0", true),
             ("a-b", "A-B", true),
             ("ann@shops.example.com", "*ann@shops.example.com", true),
+            ("ann", r#"Struct{id={\"name\": \"ann\"}}"#, true),
+            ("zo\u{eb}", r#"{"c": {"id": "\"Zo\\u00eb\""}}"#, true),
+            ("zo\u{eb}", "Struct{id=zoe\u{308}}", true),
             ("ann", "jo.ann", false),
+            ("ann", r"shop\ann", false),
             ("42", "order:42", false),
             ("42", "42.0", false),
         ] {
-            let guesses = guesses(found.as_bytes(), Some(found));
+            let guesses = guesses(found.as_bytes(), Some(found), None);
             assert_eq!(guesses.iter().any(|it| it == wanted), expected, "{wanted} in {found}");
         }
+    }
+
+    #[test]
+    fn a_named_field_is_searched_for_the_key_and_the_other_fields_are_not() {
+        let has =
+            |found: &str| guesses(found.as_bytes(), Some(found), Some("id")).contains(&"7".into());
+        assert!(has(r#"{"id": {"long": 7}}"#) && !has(r#"{"id": 8, "shop": 7}"#));
     }
 
     #[test]
@@ -216,7 +263,7 @@ mod tests {
             (uuid, &[b"\x0a\x24", uuid.as_bytes()].concat(), true),
             ("42", b"T", false),
         ] {
-            let is_guessed = guesses(found, None).iter().any(|it| it == wanted);
+            let is_guessed = guesses(found, None, None).iter().any(|it| it == wanted);
             assert_eq!(is_guessed, expected, "{wanted} in {found:?}");
         }
     }
@@ -241,6 +288,23 @@ mod tests {
             ("7", r#"{"schema":{"type":"struct"},"payload":{"id":7}}"#, Some("id"), "same"),
             ("ann", r#"{"schema":null,"payload":"ann"}"#, None, "same"),
             ("ann", r#"{"schema":"public","payload":"ann"}"#, None, "alike"),
+            ("64b7", r#"{"id":"{\"$oid\": \"64b7\"}"}"#, None, "alike"),
+            ("64b7", r#"{"id":"{\"$oid\": \"64b7\"}"}"#, Some("id"), "same"),
+            ("64b7", r#"{"id":"{\"$oid\": \"64b8\"}"}"#, Some("id"), "other"),
+            ("64b7", r#"{"id":{"$oid":"64b7"}}"#, Some("id.$oid"), "same"),
+            (
+                "7",
+                r#"{"schema":null,"payload":{"id":"{\"$numberLong\":\"7\"}"}}"#,
+                Some("id"),
+                "same",
+            ),
+            ("ann", r#"{"id":"\"ann\""}"#, Some("id"), "same"),
+            ("7", r#""{\"id\":7}""#, Some("id"), "same"),
+            ("ann", "\u{feff}ann", None, "same"),
+            ("7", "\u{feff}{\"id\":7}", Some("id"), "same"),
+            ("zo\u{eb}", "zoe\u{308}", None, "same"),
+            ("zoe\u{308}", r#"{"id":"zo\u00eb"}"#, Some("id"), "same"),
+            ("zoe", "zoe\u{308}", None, "other"),
         ] {
             let mut keys = Keys::default();
             keys.add(wanted.into(), Some(wanted));

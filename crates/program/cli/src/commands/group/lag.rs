@@ -1,6 +1,7 @@
 //! `thalweg group lag`.
 
 use serde_json::json;
+use thalweg_doctor::View;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 
@@ -24,6 +25,7 @@ pub(super) async fn run(
         return show(server, ids, by_member, format).await;
     }
     let listed = super::listed(server, &[], &[]).await?;
+    server.tell_gap(View::of(listed.filtered), "groups").await;
     // Old clients commit under the empty name, which this call cannot ask for.
     let ids = listed.groups.iter().map(|group| group.group_id.clone()).filter(|id| !id.is_empty());
     show(server, ids.collect(), by_member, format).await?;
@@ -43,6 +45,21 @@ pub(crate) async fn of(
     Ok(lags)
 }
 
+/// Says which of these lags may be too low, because they omit topics.
+pub(crate) async fn tell_gaps(server: &Server, lags: &[proto::GroupLag]) {
+    let known = || lags.iter().filter(|lag| lag.error.is_none());
+    let partial = known().filter(|lag| lag.filtered()).map(|lag| names::shown(&lag.group_id));
+    let things = match Vec::from_iter(partial).as_slice() {
+        [] => "topics of the groups".to_owned(),
+        [one] => format!("topics of group {one}"),
+        several => format!("topics of the groups {}", several.join(", ")),
+    };
+    let view = known().map(|lag| View::of(lag.filtered)).max().unwrap_or_default();
+    if let Some(gap) = server.gap(view, &things).await {
+        eprintln!("thalweg: not all lag is counted: {gap}");
+    }
+}
+
 async fn show(
     server: &Server,
     ids: Vec<String>,
@@ -50,6 +67,7 @@ async fn show(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let asked = of(server, &ids, false).await?;
+    tell_gaps(server, &asked).await;
     let count = asked.len();
     let known = super::answered(asked, |group| (group.group_id.clone(), group.error.take()));
     let facts: Vec<_> = known.iter().map(facts).collect();
@@ -163,6 +181,7 @@ pub(super) fn facts(lag: &proto::GroupLag) -> serde_json::Value {
         "state": names::state(lag.state()),
         "lag_records": lag.lag_records,
         "lag_ms": lag.lag_ms,
+        "filtered": lag.filtered,
         "partitions": partitions,
         "members": members,
     })

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use thalweg_doctor::View;
 use thalweg_proto::consumer::v1::CommittedOffsetsRequest;
 use thalweg_proto::consumer::v1::consumer_client::ConsumerClient;
 use thalweg_rpc::MESSAGE_BYTES_MAX;
@@ -20,7 +21,8 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 
 /// In the format of `kafka-consumer-groups --export`.
 pub(super) async fn print(server: &Server, group: &str) -> Result<(), Failure> {
-    let offsets = of_group(server, group).await?;
+    let (offsets, view) = of_group(server, group).await?;
+    server.tell_gap(view, &topics_of(group)).await;
     let mut out = io::BufWriter::new(Stdout);
     for ((topic, partition), offset) in offsets {
         writeln!(out, "{topic},{partition},{offset}")?;
@@ -28,24 +30,33 @@ pub(super) async fn print(server: &Server, group: &str) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
+/// What a filtered list of a group's offsets lacks.
+pub(super) fn topics_of(group: &str) -> String {
+    format!("topics of group {}", names::shown(group))
+}
+
 /// Fails if there are none: an empty file or copy would look like a saved position.
-pub(super) async fn of_group(server: &Server, group: &str) -> Result<Offsets, Failure> {
+pub(super) async fn of_group(server: &Server, group: &str) -> Result<(Offsets, View), Failure> {
     let group_id = group.to_owned();
     let request =
         CommittedOffsetsRequest { group_id, partitions: Vec::new(), require_stable: true };
     let mut client =
         ConsumerClient::new(server.channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let (mut offsets, group) = (Offsets::new(), names::shown(group));
-    for one in server.answer(client.committed_offsets(request).await)?.offsets {
+    let committed = server.answer(client.committed_offsets(request).await)?;
+    let view = View::of(committed.filtered);
+    for one in committed.offsets {
         if let Some(error) = one.error {
             return Err(Failure::refused(format!("group {group}"), error));
         }
         offsets.extend(one.offset.map(|offset| ((one.topic, one.partition), offset)));
     }
     if offsets.is_empty() {
-        Err(Failure::Incomplete(format!("group {group} has no committed offsets")))
+        let seen =
+            if server.gap(view, "topics").await.is_some() { " that you may see" } else { "" };
+        Err(Failure::Incomplete(format!("group {group} has no committed offsets{seen}")))
     } else {
-        Ok(offsets)
+        Ok((offsets, view))
     }
 }
 

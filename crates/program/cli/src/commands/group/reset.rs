@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
+use thalweg_doctor::View;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
+use thalweg_types::access::Operation::Read;
 
 use super::arguments::Reset;
 use super::names;
@@ -33,9 +35,19 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
         (_, Some(records), ..) => vec![(To::Shift(records), scopes)],
         (.., Some(file), _) => by_offset(offsets::of_file(&file)?, &scopes)?,
         (.., other) => {
-            by_offset(offsets::of_group(server, &other.unwrap_or_default()).await?, &scopes)?
+            let other = other.unwrap_or_default();
+            let (offsets, view) = offsets::of_group(server, &other).await?;
+            if scopes.is_empty() {
+                check_view(server, view, &other).await?;
+            }
+            by_offset(offsets, &scopes)?
         }
     };
+    if let [(to, scopes)] = resets.as_slice()
+        && scopes.is_empty()
+    {
+        check_all_topics(server, &group, *to).await?;
+    }
     // Several calls are first made as dry runs, so that a mistake in one line changes nothing.
     let mut is_trial = dry_run || resets.len() > 1;
     let mut rows = reset(server, &group, &resets, is_trial).await?;
@@ -80,6 +92,37 @@ pub(super) async fn run(server: &Server, arguments: Reset) -> Result<(), Failure
     output::write(output.format, &facts, &heading, table.collect())?;
     let failed = rows.iter().filter(|row| row.error.is_some()).count();
     super::all_answered(rows.len() - failed, rows.len())
+}
+
+/// A reset of only some of a group's topics must be asked for by their names.
+async fn check_view(server: &Server, view: View, group: &str) -> Result<(), Failure> {
+    match server.gap(view, &offsets::topics_of(group)).await {
+        Some(gap) if view == View::Filtered => Err(Failure::Incomplete(format!(
+            "nothing was changed: {gap}; to reset only the others, name them with --topic"
+        ))),
+        gap => {
+            gap.iter().for_each(|gap| eprintln!("thalweg: {gap}"));
+            Ok(())
+        }
+    }
+}
+
+/// Fails unless the caller may reset every topic in which the group has an offset.
+async fn check_all_topics(server: &Server, group: &str, to: To) -> Result<(), Failure> {
+    if server.is_unlimited().await {
+        return Ok(());
+    }
+    let (group_id, to) = (group.to_owned(), Some(to));
+    let request =
+        proto::ResetGroupOffsetsRequest { group_id, to, dry_run: true, ..Default::default() };
+    let trial = server.answer(server.admin().reset_group_offsets(request).await)?;
+    check_view(server, View::of(trial.filtered), group).await?;
+    for topic in BTreeSet::from_iter(trial.partitions.iter().map(|row| &row.topic)) {
+        if let Some(why) = server.refusal(Read.on_topic(topic)).await? {
+            return Err(Failure::Incomplete(format!("nothing was changed: {why}")));
+        }
+    }
+    Ok(())
 }
 
 /// One call sets one offset, so partitions with the same one share it.

@@ -78,7 +78,9 @@ async fn exists(server: &Server, name: &str, what: &str) -> Result<bool, Failure
     match lag.error.clone().map(|error| Failure::refused(what, error)) {
         Some(failure) if failure.is(ErrorCode::GroupIdNotFound) => Ok(false),
         Some(failure) => Err(failure),
-        None if lag.r#type() == proto::GroupType::Share => Ok(!lag.partitions.is_empty()),
+        None if lag.r#type() == proto::GroupType::Share => {
+            Ok(lag.filtered() || !lag.partitions.is_empty())
+        }
         None => Err(Failure::Incomplete(format!("{what}: a consumer group has that name"))),
     }
 }

@@ -105,6 +105,7 @@ async fn group_owner(
 ) -> Result<Owner, Failure> {
     let Some(group) = group(server, name).await? else { return Ok(Owner::Nobody) };
     let is_own = (group.r#type() == GroupType::Share) == is_queue
+        && !group.filtered()
         && group.partitions.iter().all(|partition| partition.topic == topic)
         && topic_owner(server, topic).await? != Owner::User;
     Ok(if is_own { Owner::Sample } else { Owner::User })

@@ -9,13 +9,16 @@ mod contents;
 mod foreign;
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io::Write as _;
 
 use serde_json::Value;
+use thalweg_metadata_core::SCHEMAS_TOPIC;
 use thalweg_notation::hidden;
 use thalweg_proto::registry::v1 as proto;
 use thalweg_registry_core::{Mode, check_subject};
+use thalweg_types::TopicName;
+use thalweg_types::access::Operation::{AlterConfigs, Write};
 
 use super::arguments::Import;
 use crate::client::{Failure, Server};
@@ -91,6 +94,10 @@ pub(in crate::commands) async fn import(
         Failure::Incomplete(why) => Failure::Incomplete(format!("{why}; nothing was changed")),
         other => other,
     })?;
+    // A mirror goes on with the subjects that it may copy, and reports the others.
+    if !is_quiet {
+        check_permissions(server, &contents).await?;
+    }
     let request = proto::DescribeSettingsRequest { subject: String::new(), with_all: true };
     let present = server.answer(server.registry().describe_settings(request).await)?;
     let is_repeated = present.effective.unwrap_or_default().mode != Mode::ReadWrite.to_string();
@@ -215,6 +222,26 @@ async fn copy(server: &Server, found: &Version, drops_metadata: bool) -> Result<
         ..Default::default()
     };
     Ok(server.answer(server.registry().register_schema(request).await)?.added)
+}
+
+/// An import that fails half way leaves this registry read-only.
+async fn check_permissions(server: &Server, contents: &Contents) -> Result<(), Failure> {
+    if server.is_unlimited().await {
+        return Ok(());
+    }
+    let written = contents.versions.iter().map(|it| (Write, &it.subject));
+    let configured = contents.settings.keys().map(|subject| (AlterConfigs, subject));
+    let mut asked = HashSet::new();
+    for (operation, subject) in written.chain(configured) {
+        let topic = subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key"));
+        let topic = topic.filter(|it| TopicName::new(it).is_ok()).unwrap_or(SCHEMAS_TOPIC);
+        if asked.insert((operation, topic))
+            && let Some(why) = server.refusal(operation.on_topic(topic)).await?
+        {
+            return Err(Failure::Incomplete(format!("nothing was changed: {why}")));
+        }
+    }
+    Ok(())
 }
 
 async fn copy_configs(

@@ -1,6 +1,7 @@
 //! `thalweg topic list --deleted` and `thalweg topic restore`.
 
 use serde_json::json;
+use thalweg_doctor::View;
 use thalweg_env::{Clock as _, SystemClock};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_types::{ErrorCode, Timestamp, TopicName};
@@ -11,13 +12,16 @@ use crate::client::{Failure, Server};
 use crate::output;
 
 /// All pages as one: by name, and the last deleted first.
-pub(crate) async fn listed(server: &Server) -> Result<Vec<proto::RestorableTopic>, Failure> {
-    let (mut topics, mut page_token) = (Vec::new(), String::new());
+pub(crate) async fn listed(
+    server: &Server,
+) -> Result<(Vec<proto::RestorableTopic>, View), Failure> {
+    let (mut topics, mut page_token, mut view) = (Vec::new(), String::new(), View::Whole);
     loop {
         let request =
             proto::ListDeletedTopicsRequest { page_size: PAGE, page_token: page_token.clone() };
         let page = server.answer(server.admin().list_deleted_topics(request).await)?;
         topics.extend(page.topics);
+        view.add(page.filtered);
         if page.next_page_token <= page_token {
             break;
         }
@@ -26,11 +30,12 @@ pub(crate) async fn listed(server: &Server) -> Result<Vec<proto::RestorableTopic
     topics.sort_by(|one, other| {
         one.name.cmp(&other.name).then(other.deleted_at_ms.cmp(&one.deleted_at_ms))
     });
-    Ok(topics)
+    Ok((topics, view))
 }
 
 pub(super) async fn list(server: &Server, format: OutputFormat) -> Result<(), Failure> {
-    let (topics, now) = (listed(server).await?, SystemClock::new().now());
+    let ((topics, view), now) = (listed(server).await?, SystemClock::new().now());
+    server.tell_gap(view, "deleted topics").await;
     let fact = |topic: &proto::RestorableTopic| {
         json!({
             "name": topic.name,
@@ -58,7 +63,12 @@ pub(super) async fn restore(
         server.answer(server.admin().restore_topic(request).await)?;
     let partitions = match server.describe_led_topic(&name).await {
         // Restoring does not need the permission to describe.
-        Err(failure) if failure.is(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
+        Err(failure) if failure.is(ErrorCode::TopicAuthorizationFailed) => {
+            eprintln!(
+                "thalweg: you may not describe topic {name}, so its leaders were not checked"
+            );
+            Vec::new()
+        }
         described => described?.partitions,
     };
     let leaderless = partitions.iter().filter(|it| it.leader < 0).count();

@@ -1,9 +1,12 @@
 //! `thalweg txn abort`: shows what would be lost, or aborts.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use thalweg_doctor::View;
 use thalweg_proto::admin::v1 as proto;
+use thalweg_types::access::Operation::Read;
 use tokio::time::{Instant, sleep};
 
 use super::arguments::Abort;
@@ -28,13 +31,17 @@ pub(super) async fn run(server: &Server, arguments: Abort) -> Result<(), Failure
             let response = server.admin().abort_transaction(request).await;
             let response = response.map_err(|status| server.failed(status))?.into_inner();
             let one = response.transaction.unwrap_or_default();
+            server.tell_gap(View::of(one.filtered), "partitions of the transaction").await;
             if accept_data_loss {
                 wait_until_ended(server, &one).await?;
             }
             let facts = facts(super::facts(&one));
             output::write(output.format, &facts, &super::HEADING, super::rows(&one))?;
             let name = format!("transaction {:?}", one.transactional_id);
-            let partitions = output::counted(one.partitions.len(), "partition");
+            let mut partitions = output::counted(one.partitions.len(), "partition");
+            if one.filtered() {
+                partitions += " and to those that you may not describe";
+            }
             (name, format!("its producer is fenced, and all that it wrote to {partitions} is lost"))
         }
         (None, Some(topic), Some(partition), Some(producer_id)) => {
@@ -75,6 +82,15 @@ async fn wait_until_ended(
     server: &Server,
     aborted: &proto::TransactionDescription,
 ) -> Result<(), Failure> {
+    if !server.is_unlimited().await {
+        for topic in BTreeSet::from_iter(aborted.partitions.iter().map(|it| &it.topic)) {
+            if server.refusal(Read.on_topic(topic)).await?.is_some() {
+                eprintln!(
+                    "thalweg: you may not read topic {topic}, so the abort is not checked there"
+                );
+            }
+        }
+    }
     let deadline = Instant::now() + LEADER_WAIT;
     loop {
         let request = proto::ListBlockingTransactionsRequest::default();

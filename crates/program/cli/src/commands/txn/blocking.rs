@@ -1,7 +1,8 @@
 //! `thalweg txn list --blocking`, and the words for an open transaction that other commands share.
 
 use serde_json::{Value, json};
-use thalweg_doctor::blocking::{gaps, is_owned, state_name};
+use thalweg_doctor::View;
+use thalweg_doctor::blocking::{HIDDEN, gaps, is_owned, state_name};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::TopicName;
@@ -24,6 +25,7 @@ pub(super) async fn run(
     let request = proto::ListBlockingTransactionsRequest { topics };
     let listed = server.admin().list_blocking_transactions(request).await;
     let listed = listed.map_err(|status| server.failed(status))?.into_inner();
+    server.tell_gap(View::of(listed.filtered), HIDDEN).await;
     let all = &listed.transactions;
     let facts: Vec<_> = all.iter().map(facts).collect();
     output::write(format, &facts, &HEADING, all.iter().map(row).collect())?;

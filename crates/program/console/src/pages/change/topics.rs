@@ -84,7 +84,8 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
         visit.gateway.admin().create_partitions(request).await
     };
     Problem::check(Problem::first(call(true).await?.into_inner().topics)?.error)?;
-    let risks = growth::Risks::of(&mut visit.gateway.admin(), name).await;
+    let risks =
+        growth::Risks::of(&mut visit.gateway.admin(), &mut visit.gateway.security(), name).await;
     Ok(Plan {
         effect: html! {
             p { strong { (text::name(name)) } " grows from " (had) " to " (text::counted(partition_count, "partition")) ". They cannot be removed again." }

@@ -14,9 +14,10 @@ pub(super) fn section(
     snapshot: &Snapshot,
     all: &[&Finding],
     behind: Option<&[proto::GroupLag]>,
+    hides_trouble: bool,
 ) -> Markup {
     let events = &snapshot.story.events;
-    let (tone, line) = verdict(events, all, behind);
+    let (tone, line) = verdict(events, all, behind, hides_trouble);
     let (story, findings) = (story::section(snapshot), unfolding(tone, &line, all));
     if tone == Tone::Bad && !matches!(events.first(), Some(Event::Unwritable(_))) {
         html! { (findings) (story) }
@@ -30,6 +31,7 @@ fn verdict(
     events: &[Event],
     all: &[&Finding],
     behind: Option<&[proto::GroupLag]>,
+    hides_trouble: bool,
 ) -> (Tone, Markup) {
     let late = behind.into_iter().flatten().filter(|lag| lag.lag_ms >= Some(LAG_MS_BAD)).count();
     let untold = |it: &&&Finding| !events.iter().any(|event| tells(event, it));
@@ -45,6 +47,10 @@ fn verdict(
         }
         _ if !events.is_empty() => (Tone::Neutral, html! { "Findings" }),
         Some(it) => (Tone::Warning, html! { (works) (text::sentence(&it.what)) }),
+        None if hides_trouble => (
+            Tone::Neutral,
+            html! { strong { "Nothing that you can see is wrong." } " Your permissions hide some findings or lags." },
+        ),
         None if behind.is_none() => (
             Tone::Neutral,
             html! { (works) "How far groups are behind could not be read in time." },
@@ -98,7 +104,9 @@ mod tests {
         let degraded = Finding::error("brokers", "broker 5 is degraded: disk full", "");
         let files = Finding::warning("open files", "broker 2 has an open file limit of 9", "");
         let down = [Event::Down(vec![4], Repair::AfterDelay)];
-        let line = |events: &[Event], all: &[&Finding]| verdict(events, all, Some(&[])).1.0;
+        let line = |events: &[Event], all: &[&Finding]| verdict(events, all, Some(&[]), false).1.0;
+        assert!(line(&[], &[]).contains("All is well"));
+        assert!(verdict(&[], &[], Some(&[]), true).1.0.contains("Your permissions hide"));
         assert!(line(&[], &[&files]).contains("open file limit"));
         assert_eq!(line(&down, &[&offline, &files]), "Findings");
         assert!(line(&down, &[&offline, &degraded]).ends_with("Broker 5 is degraded: disk full."));

@@ -50,6 +50,7 @@ fn look(
         now_ms,
         asked_for_ms: 0,
         quorum: Ok(Default::default()),
+        view: Default::default(),
         features: Vec::new(),
         blocking: None,
         bucket: Ok(Default::default()),

@@ -147,3 +147,23 @@ fn a_key_with_a_new_field_or_of_an_unknown_format_is_named_and_left() {
     erase("-k ann", 0);
     assert_eq!(holding(&server.data_directory(), "private"), Vec::<PathBuf>::new());
 }
+
+#[test]
+fn keys_as_other_tools_write_them_are_erased_whatever_other_topics_do() {
+    let Some(server) = Server::start(TEST) else { return };
+    server.ok(&format!("topic create history {COMPACTED} -c min.compaction.lag.ms=604800000"));
+    run(&server, "produce history -K =", "price=1");
+    server.ok(&format!("topic create t {COMPACTED}"));
+    let keys = [r#"{"id":"{\"$oid\": \"64b7\"}"}"#, "\u{feff}64b7", "zoe\u{308}"];
+    run(&server, "produce t -K =", &format!("zoe=public\n{}=private", keys.join("=private\n")));
+    run(&server, "schema add t-key - --type avro", r#""string""#);
+    server.ok("config set topic t thalweg.schema.check=key");
+
+    let erase = "erase --topic t -k 64b7 -k zo\u{eb} --key-field id --accept-data-loss";
+    let refusal = said(&server, erase, 1);
+    let way = refusal.split("`thalweg ").nth(1).and_then(|it| it.split('`').next());
+    server.ok(way.unwrap_or_else(|| panic!("no command in {refusal}")));
+    assert_says(&said(&server, erase, 0), "topic history is not named");
+    assert_eq!(holding(&server.data_directory(), "private"), Vec::<PathBuf>::new());
+    assert_eq!(consume(&server, "t").trim(), "public");
+}

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write as _;
 
 use serde_json::{Value, json};
+use thalweg_doctor::View;
 use thalweg_notation::balance::{Shares, traffic};
 use thalweg_proto::admin::v1 as proto;
 
@@ -239,11 +240,12 @@ impl Report {
 }
 
 impl Layout {
-    pub(super) async fn read(server: &Server) -> Result<Self, Failure> {
+    pub(super) async fn read(server: &Server) -> Result<(Self, View), Failure> {
         let sizes = server.partition_sizes().await?;
         let topics = thalweg_doctor::topics(&mut server.admin()).await;
+        let (topics, view) = topics.map_err(|status| server.failed(status))?;
         let mut partitions = BTreeMap::new();
-        for topic in topics.map_err(|status| server.failed(status))? {
+        for topic in topics {
             for proto::PartitionDescription { partition, replicas, leader, .. } in topic.partitions
             {
                 let name = (topic.name.clone(), partition);
@@ -251,10 +253,8 @@ impl Layout {
                 partitions.insert(name, Placed { replicas, leader, size_bytes });
             }
         }
-        Ok(Self {
-            brokers: brokers(server).await?.iter().map(|it| it.node_id).collect(),
-            partitions,
-        })
+        let brokers = brokers(server).await?.iter().map(|it| it.node_id).collect();
+        Ok((Self { brokers, partitions }, view))
     }
 
     pub(super) fn after(&self, moves: Vec<proto::Reassignment>) -> Self {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use thalweg_doctor::View;
 use thalweg_proto::registry::v1 as proto;
 
 use super::contents::{Contents, Version, body};
@@ -43,7 +44,11 @@ impl Both<'_> {
         let theirs =
             BTreeSet::from_iter(contents.versions.iter().map(|it| (&it.subject, it.version)));
         let request = proto::ListVersionsRequest::default();
-        for ours in self.here.answer(self.here.registry().list_versions(request).await)?.versions {
+        let listed = self.here.answer(self.here.registry().list_versions(request).await)?;
+        if let Some(gap) = self.here.gap(View::of(listed.filtered), "subjects here").await {
+            self.report.note("not all subjects were compared", &gap);
+        }
+        for ours in listed.versions {
             if !theirs.contains(&(&ours.subject, ours.version)) {
                 self.report.note(
                     &format!("version {} of {}", ours.version, ours.subject),
