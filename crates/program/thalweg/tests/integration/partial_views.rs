@@ -7,6 +7,8 @@ use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::{ListGroupsRequest, ListTopicsRequest};
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::registry::v1::{ListSubjectsRequest, ListVersionsRequest};
+use thalweg_testkit::network::Party;
+use thalweg_testkit::{Cluster, Shape};
 
 use crate::shell::{Shell, assert_says};
 use stage::{BLIND, SEEING, Stage};
@@ -29,6 +31,34 @@ fn no_command_takes_the_part_that_its_user_sees_for_the_whole() {
     transactions(&stage);
     cluster(&stage);
     erasure(&stage);
+}
+
+#[test]
+fn a_hidden_partition_without_a_leader_fails_doctor_and_an_election_of_all() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [first_user, password] = ["first-user", "password"].map(|name| folder.path().join(name));
+    std::fs::write(&first_user, "admin:a test password").expect("the folder is ours");
+    std::fs::write(&password, "a test password").expect("the folder is ours");
+    let shape = Shape::new(1, 2, 1)
+        .short_sessions()
+        .with("gateway.grpc.protocol", "SASL_PLAINTEXT")
+        .with("security.first_user", &format!("file:{}", first_user.display()));
+    let Some(mut cluster) = Cluster::start("a hidden partition", &shape) else { return };
+    let (shell, password) = (Shell(cluster.grpc(1)), password.display());
+    let by = |user: &str, line: &str| format!("{line} --user {user} --password-file {password}");
+    shell.until(&by("admin", "whoami"), "User:admin");
+    shell.ok(&by("admin", &format!("user add {BLIND} --new-password-file {password}")));
+    shell.ok(&by("admin", &format!("acl allow {BLIND} {OPERATE}")));
+    shell.ok(&by("admin", "topic create secret --partitions 2 --replication-factor 1"));
+
+    cluster.kill(Party::Broker(2));
+
+    shell.until(&by("admin", "doctor"), "no leader: secret");
+    let doctor = shell.fails(&by(BLIND, "doctor"), 1);
+    assert_says(&doctor, "partitions of topics that you may not describe have no leader");
+    let refusal = shell.fails(&by(BLIND, "cluster elect --unclean --all --accept-data-loss"), 1);
+    assert_says(&refusal, "nothing was changed: more partitions have no leader than you see");
+    assert!(!refusal.contains("secret"), "{refusal}");
 }
 
 fn lists(stage: &Stage) {
