@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::config::{topic_config, topic_value};
 
 /// Effective values by name.
@@ -13,6 +14,10 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 const DELETE_RETENTION: &str = "delete.retention.ms";
 const MESSAGE_BYTES: &str = "max.message.bytes";
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+
+/// The endings of the repartition topics of Kafka Streams. The last two serve joins by a foreign key.
+pub(crate) const REPARTITION_ENDINGS: [&str; 3] =
+    ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
 
 /// Before Kafka 3.6 this one config limits timestamps in both directions, and until 4.0 it stands in for the two that are not set.
 const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
@@ -76,6 +81,28 @@ pub fn of_source(get: impl Fn(&str) -> Option<String>) -> Configs {
     FOLLOWED.iter().filter_map(|name| Some(((*name).to_owned(), value(name)?))).collect()
 }
 
+/// Makes the configs say how long the cluster `cluster_id` keeps tombstones. `stated_ms` is the operator's word, for a source that does not tell.
+///
+/// A negative value means for ever, as in Redpanda, where a missing one does too. For another source that would be a guess which could
+/// bring deleted keys back, so the config stays missing.
+pub fn settle_tombstone_life(configs: &mut Configs, cluster_id: &str, stated_ms: Option<i64>) {
+    let implied = cluster_id.starts_with("redpanda.").then_some(-1);
+    if let Some(ms) = number(configs, DELETE_RETENTION).or(stated_ms).or(implied) {
+        let is_for_ever = (ms < 0 && !mutant!(Mutant::M120)) || mutant!(Mutant::M119);
+        let ms = if is_for_ever { i64::MAX } else { ms };
+        configs.insert(DELETE_RETENTION.to_owned(), ms.to_string());
+    }
+}
+
+pub fn tells_tombstone_life(configs: &Configs) -> bool {
+    number(configs, DELETE_RETENTION).is_some()
+}
+
+/// Whether the broker gives each record its timestamp, which then differs between the sides.
+pub fn stamps_records(configs: &Configs) -> bool {
+    configs.get("message.timestamp.type").is_some_and(|it| it == "LogAppendTime")
+}
+
 /// What one look at both sides' configs leads to (N9).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Following {
@@ -121,10 +148,7 @@ pub fn keeps_longer(one: &Configs, other: &Configs) -> bool {
 /// Whether it is a repartition topic of Kafka Streams, whose records only DeleteRecords takes. The configs alone do not tell, because
 /// somebody may have shortened the retention by mistake, and restored it since.
 pub fn is_repartition_topic(name: &str, configs: &Configs) -> bool {
-    // The last two serve joins by a foreign key.
-    let endings =
-        ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
-    endings.iter().any(|it| name.ends_with(it))
+    REPARTITION_ENDINGS.iter().any(|it| name.ends_with(it))
         && tombstone_life_ms(configs).is_none()
         && RETENTION.iter().all(|name| retention(configs, name) == u64::MAX)
 }
@@ -138,7 +162,7 @@ fn retention(configs: &Configs, name: &str) -> u64 {
     limit.and_then(|it| it.try_into().ok()).unwrap_or(u64::MAX)
 }
 
-/// How long a topic keeps tombstones and markers. `None` if it is not compacted.
+/// How long a topic keeps tombstones and markers. `None` if it is not compacted. If the configs do not tell, it may erase them at once.
 pub fn tombstone_life_ms(configs: &Configs) -> Option<i64> {
     configs.get(CLEANUP_POLICY).filter(|policy| policy.contains("compact"))?;
     Some(number(configs, DELETE_RETENTION).unwrap_or(0))
@@ -173,6 +197,26 @@ mod tests {
         );
         assert_eq!(next("1000", true).own, kept("1000"));
         assert_eq!(next("2000", false).followed, kept("2000"));
+    }
+
+    #[test]
+    fn only_a_negative_value_or_redpandas_silence_keeps_tombstones_for_ever() {
+        for (reported, cluster_id, stated_ms, expected) in [
+            (Some("-1"), "kafka", None, Some(i64::MAX)),
+            (Some("5000"), "redpanda.1", Some(-1), Some(5_000)),
+            (None, "redpanda.1", None, Some(i64::MAX)),
+            (None, "redpanda.1", Some(7), Some(7)),
+            (None, "other", Some(-1), Some(i64::MAX)),
+            (None, "other", None, None),
+        ] {
+            let mut found = configs(&[(CLEANUP_POLICY, "compact")]);
+            found.extend(reported.map(|it| (DELETE_RETENTION.to_owned(), it.to_owned())));
+            settle_tombstone_life(&mut found, cluster_id, stated_ms);
+            assert_eq!(tells_tombstone_life(&found), expected.is_some());
+            assert_eq!(tombstone_life_ms(&found), expected.or(Some(0)));
+            let copy = changes(&found, None).set;
+            assert_eq!(number(&copy, DELETE_RETENTION), expected, "the copy keeps them as long");
+        }
     }
 
     #[test]

@@ -42,6 +42,9 @@ pub fn hold(topic: &Topic, direction: Direction) -> Option<String> {
     let is_due = topic.is(|it| it.is_copied() && it.writes_back == (direction == Direction::Back));
     let why = match (topic.standing, direction) {
         (Standing::InUse, Direction::Forward) => "is not copied",
+        (_, Direction::Back) if topic.lacks_way_back() && !mutant!(Mutant::M116) => {
+            return Some(without_way_back(topic.name.as_str()));
+        }
         _ if !is_due => return None,
         // The source has deleted it, so what a group wrote there is gone on purpose.
         (Standing::Unlisted, Direction::Forward) if has_halted => return None,
@@ -51,6 +54,11 @@ pub fn hold(topic: &Topic, direction: Direction) -> Option<String> {
         _ => return None,
     };
     Some(format!("topic {} {why}, so a group that writes to it could skip work", topic.name))
+}
+
+/// The [`hold`] of a topic whose new records stay here. A file's way back holds or fails as a whole.
+pub fn without_way_back(topic: &str) -> String {
+    format!("topic {topic} has no way back, so a group that writes to it could skip work")
 }
 
 /// Whether the offsets here are left from before a demotion that may have lost their results. The source's then replace them.

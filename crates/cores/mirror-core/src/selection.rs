@@ -1,5 +1,7 @@
 //! The topics and groups that a mirror is about.
 
+use crate::configs::REPARTITION_ENDINGS;
+
 /// The source's group whose offsets mark the partitions that have returned while this cluster was down (N8).
 pub const RETURN_GROUP: &str = "thalweg-mirror-returned";
 
@@ -24,6 +26,11 @@ impl Patterns {
     pub fn matches(&self, name: &str) -> bool {
         let any = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, name));
         any(&self.included) && !any(&self.excluded)
+    }
+
+    /// Whether somebody has left the name out on purpose.
+    pub fn excludes(&self, name: &str) -> bool {
+        self.excluded.iter().any(|pattern| matches(pattern, name))
     }
 
     /// The included patterns that match none of `names`, which are often misspelt.
@@ -60,6 +67,14 @@ impl Selection {
     }
 }
 
+/// The group whose Kafka Streams application keeps its state or its intermediate records in `topic`. Streams begins such a name with the
+/// group's id, and one id may begin with another.
+pub fn application_of<'a>(topic: &str, groups: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    REPARTITION_ENDINGS.iter().chain(&["-changelog"]).find(|it| topic.ends_with(*it))?;
+    let owns = |id: &&str| topic.strip_prefix(id).is_some_and(|rest| rest.starts_with('-'));
+    groups.filter(owns).max_by_key(|id| id.len())
+}
+
 fn matches(pattern: &str, name: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else { return pattern == name };
     let (middle, tail) = rest.rsplit_once('*').unwrap_or(("", rest));
@@ -79,6 +94,14 @@ mod tests {
         let patterns = Patterns { included: vec!["shop.*".into()], excluded: vec!["pii.*".into()] };
         let names = ["shop.orders", "pii-customers"];
         assert_eq!(patterns.misread(names.into_iter()), [("pii.*", "pii-customers", false)]);
+    }
+
+    #[test]
+    fn an_internal_topic_belongs_to_the_longest_id_that_begins_it() {
+        let of = |topic| application_of(topic, ["words", "words-v2", "word"].into_iter());
+        assert_eq!(of("words-totals-changelog"), Some("words"));
+        assert_eq!(of("words-v2-by-key-repartition"), Some("words-v2"));
+        assert_eq!([of("words-output"), of("wordsmith-changelog")], [None, None]);
     }
 
     #[test]

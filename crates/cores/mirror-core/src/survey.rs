@@ -179,6 +179,14 @@ impl Survey {
             let returned = returned.contains(&topic.name).then_some(Pause::Returned);
             topic.pause = returned.or_else(|| has_rested.then_some(Pause::Rested));
         }
+        // Only opening a way back clears a mark. So that of a topic without one may be old, unless it came with the others.
+        if self.topics.values().any(|it| it.pause == Some(Pause::Returned)) {
+            for topic in self.topics.values_mut().filter(|it| returned.contains(&it.name)) {
+                if topic.standing == Standing::Linked && topic.is(|it| !it.is_copied()) {
+                    topic.pause = Some(Pause::Returned);
+                }
+            }
+        }
     }
 
     pub fn direction(&self, topic: &TopicName) -> Option<Direction> {
@@ -229,6 +237,17 @@ impl Topic {
             self.mirror().filter(|_| self.standing == Standing::Linked && self.pause.is_none())?;
         let back = mirror.writes_back.then_some(Direction::Back);
         back.or_else(|| mirror.state.admits_copier().then_some(Direction::Forward))
+    }
+
+    /// Whether clients here may have written records that the source's topic will never get.
+    pub fn lacks_way_back(&self) -> bool {
+        match self.standing {
+            Standing::Linked | Standing::Replaced => {
+                self.is(|it| !it.writes_back && !it.state.admits_copier())
+            }
+            Standing::Deleted => self.here.is_some(),
+            Standing::Missing | Standing::InUse | Standing::Unlisted => false,
+        }
     }
 
     /// The source's partitions that have not halted, whether or not they exist here.

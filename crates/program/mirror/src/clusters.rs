@@ -117,6 +117,9 @@ pub trait Setup: Send + Sync {
 
     async fn copy_group_configs(&self, left_out: &BTreeSet<String>) -> Result<(), Error>;
 
+    /// Says who may still write to these topics at the source. If the ACLs are about to change sides, `compares` adds how the two sides differ.
+    async fn review_rights(&self, topics: &[TopicName], compares: bool) -> Vec<String>;
+
     /// Tries all that the calls above would read.
     async fn check(&self, plan: &mut Plan);
 }
@@ -139,6 +142,8 @@ pub struct Group {
     pub id: String,
     /// A share group, whose offsets are its start offsets.
     pub is_queue: bool,
+    /// Its members speak a protocol that this cluster does not serve, which today is that of Kafka Streams.
+    pub is_unserved: bool,
     pub has_members: bool,
 }
 

@@ -1,5 +1,6 @@
 //! The commands. Each makes all its checks before its first change, and succeeds only after it has read the result back.
 
+mod applications;
 mod demote;
 mod finish;
 mod force;
@@ -23,9 +24,10 @@ use thalweg_types::TopicName;
 pub use demote::Loss;
 pub(crate) use demote::paused;
 pub use force::{Forced, force, forcible};
-pub use next_step::next_step;
+pub use next_step::{Next, next_step};
 pub use plan::Plan;
 pub use promote::Promote;
+pub use rescue::Repeats;
 pub use sync::Conflict;
 pub use verify::Verified;
 
@@ -131,6 +133,13 @@ fn again<'a>(survey: &'a Survey, topics: &[&Topic]) -> Result<Vec<&'a Topic>, Er
 fn refuse_all(refusals: impl IntoIterator<Item = Error>) -> Result<(), Error> {
     let all = Vec::from_iter(refusals.into_iter().map(|it| Obstacle::Other(it.message)));
     if all.is_empty() { Ok(()) } else { Err(Error::refusal(in_words(&all))) }
+}
+
+/// For a command after which some of a file's promoted topics have a way back, and `topic` has none.
+fn whole_way_back(topic: &TopicName) -> String {
+    format!(
+        "while topic {topic} has no way back, no group's offsets in this file go back, and a return would lose its new records"
+    )
 }
 
 fn unchanged(error: Error) -> Error {

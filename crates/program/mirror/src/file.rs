@@ -62,6 +62,8 @@ pub struct Source {
     pub token_file: Option<PathBuf>,
     /// Of a source that is a Thalweg.
     pub grpc: Option<String>,
+    /// How long it keeps the tombstones of topics that do not report this. -1 is for ever.
+    pub delete_retention_ms: Option<i64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -130,6 +132,8 @@ impl MirrorFile {
             "topics is empty; [\"*\"] selects all"
         } else if file.replication_factor == Some(0) {
             "replication_factor must be at least 1"
+        } else if file.source.delete_retention_ms.is_some_and(|it| it < -1) {
+            "source.delete_retention_ms must be a number of milliseconds, or -1 for ever"
         } else if bootstrap.is_none() && properties.is_none() {
             "source.bootstrap or source.properties is needed"
         } else if properties.is_some() && has_own_login {
@@ -220,6 +224,7 @@ mod tests {
             );
         }
         assert!(refusal("topics = [\"*\"]\nmax_rate = 0", "").contains("max_rate"));
+        assert!(refusal("topics = [\"*\"]", "delete_retention_ms = -5").contains("-1 for ever"));
         assert!(refusal("topics = []", "").contains("topics is empty"));
         assert!(refusal("topics = [\"*\"]", "user = \"mirror\"").contains("need each other"));
     }

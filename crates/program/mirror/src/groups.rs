@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use thalweg_metadata_core::MirrorState;
 use thalweg_mirror_core::round::{Offsets, has_void_offsets};
 use thalweg_mirror_core::survey::Survey;
 use thalweg_mirror_core::{Direction, Obstacle};
@@ -45,6 +46,13 @@ impl Position {
     pub(crate) fn offsets_in(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Offsets {
         let wanted = self.read.offsets.iter().filter(|(at, _)| is_wanted(&at.topic));
         wanted.map(|(at, it)| (at.clone(), it.clone())).collect()
+    }
+
+    /// Whether it has come further in `topic` at its origin than at the destination.
+    pub(crate) fn is_further(&self, topic: &TopicName) -> bool {
+        self.read.offsets.iter().any(|(at, it)| {
+            at.topic == *topic && self.present.get(at).is_none_or(|other| other.offset < it.offset)
+        })
     }
 
     /// A partition in which it has come further at the destination than at its origin, although the origin owns it.
@@ -104,6 +112,27 @@ impl Position {
         is_unstable.then(|| {
             Obstacle::Other(format!("group {} has offsets in an open transaction", self.group.id))
         })
+    }
+
+    /// Names a group of the source that waits there for records which only this cluster gets. It sees no lag, so nothing else would tell.
+    fn starvation(&self, survey: &Survey, mirrored_back: &BTreeSet<TopicName>) -> Option<String> {
+        let id = &self.group.id;
+        let is_cut_off = |at: &&TopicPartition| {
+            let Some(topic) = survey.topics.get(&at.topic) else { return false };
+            // After a promotion for good, a group that has moved without a command looks like one that has only stopped.
+            let is_reader = self.group.has_members || topic.is(|it| it.writes_back);
+            is_reader
+                && survey.owners.flow(id, &at.topic) == Direction::Forward
+                && topic.is(|it| it.state == MirrorState::Promoted)
+                && topic.pause.is_none()
+                && !topic.is_written_back(at.partition)
+                && !mirrored_back.contains(&at.topic)
+        };
+        let at = self.read.offsets.keys().find(is_cut_off)?;
+        Some(format!(
+            "group {id} reads {at} at the source, which gets no more records from here; stop it, run `{}`, and start it here",
+            sync_command(id, Direction::Forward)
+        ))
     }
 
     fn misplacement(&self, survey: &Survey, direction: Direction) -> Option<String> {
@@ -169,7 +198,12 @@ impl Clusters {
                 }
                 let is_queue = to.as_ref().is_some_and(|it| it.is_queue);
                 Ok(Position {
-                    group: from.unwrap_or(Group { id, is_queue, has_members: false }),
+                    group: from.unwrap_or(Group {
+                        id,
+                        is_queue,
+                        is_unserved: false,
+                        has_members: false,
+                    }),
                     read,
                     present: present.offsets,
                     runs_at_destination: to.is_some_and(|it| it.has_members),
@@ -189,7 +223,7 @@ impl Clusters {
         self.positions(direction, is_wanted, true).await?.into_iter().collect()
     }
 
-    /// Names the groups that run, or have run, on the side that does not own them.
+    /// Names the groups that run, or have run, on the side that does not own them, and those that starve at the source.
     pub(crate) async fn misplaced_groups(&self, survey: &Survey) -> Result<Vec<String>, Error> {
         let (moved, mut found) = (survey.owners.moved_ids(), Vec::new());
         for direction in [Direction::Forward, Direction::Back] {
@@ -198,11 +232,30 @@ impl Clusters {
                     && (direction == Direction::Forward || moved.contains(id))
             };
             let positions = self.positions(direction, &is_wanted, false).await?;
+            if direction == Direction::Forward {
+                found = self.starving(survey, positions.iter().flatten().collect()).await?;
+            }
             found.extend(
                 positions.iter().flatten().filter_map(|it| it.misplacement(survey, direction)),
             );
         }
         Ok(found)
+    }
+
+    /// Names those of the source's groups that get no more records there.
+    pub(crate) async fn starving(
+        &self,
+        survey: &Survey,
+        mut positions: Vec<&Position>,
+    ) -> Result<Vec<String>, Error> {
+        positions.retain(|it| it.starvation(survey, &BTreeSet::new()).is_some());
+        if positions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let reverse = self.reverse_mirrors().await?.into_iter();
+        let fed =
+            reverse.filter(|(_, it)| it.state.admits_copier()).map(|(name, _)| name).collect();
+        Ok(positions.iter().filter_map(|it| it.starvation(survey, &fed)).collect())
     }
 
     pub(crate) async fn commit(

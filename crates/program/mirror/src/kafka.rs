@@ -29,6 +29,7 @@ use thalweg_types::{
 };
 use tokio::sync::OnceCell;
 
+use crate::file::MirrorFile;
 use crate::{Cluster, Commit, Error, Group, GroupOffsets, Producer, Source, SourceWrites};
 use session::Session;
 use throttle::Throttle;
@@ -49,6 +50,9 @@ pub struct Kafka {
     idle: Mutex<BTreeMap<(NodeId, Purpose), Connection>>,
     sessions: Mutex<BTreeMap<NodeId, Session>>,
     throttle: Throttle,
+    /// See [`configs::settle_tombstone_life`].
+    stated_tombstone_life_ms: Option<i64>,
+    cluster_id: OnceCell<String>,
 }
 
 /// A server answers a connection's requests in order, so calls that wait or write have connections of their own.
@@ -61,9 +65,19 @@ enum Purpose {
 
 impl Kafka {
     /// Connects at the first call, so that a copier can start while its source is away.
-    pub fn new(builder: ClientBuilder, bytes_per_second_max: Option<u64>) -> Self {
-        let (client, idle, sessions) = Default::default();
-        Self { builder, client, idle, sessions, throttle: Throttle::new(bytes_per_second_max) }
+    pub fn new(builder: ClientBuilder, file: &MirrorFile) -> Self {
+        let (client, idle, sessions, cluster_id) = Default::default();
+        let (throttle, stated_tombstone_life_ms) =
+            (Throttle::new(file.max_rate), file.source.delete_retention_ms);
+        Self { builder, client, idle, sessions, throttle, stated_tombstone_life_ms, cluster_id }
+    }
+
+    async fn cluster_id(&self) -> Result<&str, Error> {
+        let asked = self.cluster_id.get_or_try_init(async || {
+            let id = self.metadata(Some(&[]), false).await?.cluster_id;
+            Ok::<_, Error>(id.as_deref().unwrap_or_default().to_owned())
+        });
+        Ok(asked.await?)
     }
 
     pub async fn admin(&self) -> Result<Admin, Error> {
@@ -135,8 +149,9 @@ impl Cluster for Kafka {
     }
 
     async fn configs(&self, topics: &[TopicName]) -> Vec<Result<Configs, Error>> {
-        let admin = match self.admin().await {
-            Ok(admin) => admin,
+        let known = async { Ok::<_, Error>((self.admin().await?, self.cluster_id().await?)) };
+        let (admin, cluster_id) = match known.await {
+            Ok(known) => known,
             Err(error) => return vec![Err(error); topics.len()],
         };
         let mut all = Vec::new();
@@ -147,7 +162,10 @@ impl Cluster for Kafka {
             all.extend(resources.iter().map(|resource| {
                 let entries =
                     found.get(resource).ok_or_else(left_out)?.as_ref().map_err(Clone::clone)?;
-                Ok(configs::of_source(|name| entries.get(name)?.value.clone()))
+                let mut found = configs::of_source(|name| entries.get(name)?.value.clone());
+                let stated_ms = self.stated_tombstone_life_ms;
+                configs::settle_tombstone_life(&mut found, cluster_id, stated_ms);
+                Ok(found)
             }));
         }
         all

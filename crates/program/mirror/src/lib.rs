@@ -37,7 +37,8 @@ pub use clusters::{
     Target, TopicReport,
 };
 pub use commands::{
-    Chosen, Conflict, Done, Forced, Loss, Plan, Promote, Run, Verified, force, forcible, next_step,
+    Chosen, Conflict, Done, Forced, Loss, Next, Plan, Promote, Repeats, Run, Verified, force,
+    forcible, next_step,
 };
 pub use copier::run_copier;
 pub use error::Error;

@@ -69,12 +69,26 @@ impl<'a> Round<'a> {
 
 /// Fails if some topic's records do not arrive, so that no round can be complete.
 pub(crate) fn check_unheld(survey: &Survey, direction: Direction) -> Result<(), Error> {
-    match survey.topics.values().find_map(|topic| hold(topic, direction)) {
-        Some(why) => {
-            Err(Error::refusal(why).advising("mend that, or exclude the topic in the file"))
-        }
-        None => Ok(()),
-    }
+    check_unheld_by(survey.topics.values(), direction)
+}
+
+/// The same, if the records of all other topics are known to have arrived.
+pub(crate) fn check_unheld_by<'a>(
+    topics: impl IntoIterator<Item = &'a Topic>,
+    direction: Direction,
+) -> Result<(), Error> {
+    let Some((topic, why)) = topics.into_iter().find_map(|it| Some((it, hold(it, direction)?)))
+    else {
+        return Ok(());
+    };
+    let cure = match direction == Direction::Back && topic.is(|it| !it.is_copied()) {
+        true => format!(
+            "a file's way back holds or fails as a whole, so run `thalweg mirror promote FILE {} --back`, or give it up with `thalweg mirror finish FILE --all`. If the topic is another application's, exclude it in the file",
+            topic.name
+        ),
+        false => "mend that, or exclude the topic in the file".to_owned(),
+    };
+    Err(Error::refusal(why).advising(cure))
 }
 
 fn flows(topic: &Topic, direction: Direction) -> bool {

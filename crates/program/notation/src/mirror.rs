@@ -67,10 +67,10 @@ pub fn halt(topic: &str, link: &Link, halt: &Halt) -> (String, String) {
             format!("the return cannot be completed; `{command}` calls it off")
         }
         HaltCause::Diverged if link.writes_back && !is_rescued => format!(
-            "stop its producers at the source; `thalweg mirror rescue FILE {topic}` brings their records here. If the way back stays halted, `{command}` gives it up"
+            "stop its producers at the source; `thalweg mirror rescue FILE {topic}` brings their records here, and asks first if they may be repeats. If the way back stays halted, `{command}` gives it up for the whole file"
         ),
         _ if link.writes_back => format!(
-            "the source cannot get the same records any more; `{command}` gives up the way back"
+            "the source cannot get the same records any more; `{command}` gives up the way back of the whole file"
         ),
         HaltCause::Stale => {
             format!("raise delete.retention.ms at the source; then `{command}` copies it anew")
@@ -89,7 +89,7 @@ pub fn halt(topic: &str, link: &Link, halt: &Halt) -> (String, String) {
 pub fn cure(topic: &str, link: &Link) -> String {
     match (link.writes_back, link.state()) {
         (true, State::Demoted) => format!("thalweg mirror promote FILE {topic} --back"),
-        (true, _) => format!("thalweg mirror finish FILE {topic}"),
+        (true, _) => "thalweg mirror finish FILE --all".to_owned(),
         (false, _) => format!("thalweg mirror recopy FILE {topic}"),
     }
 }
@@ -104,7 +104,7 @@ pub fn late(
             "topic {name} is promoted, but the source has records that are not here, in {count}"
         ),
         format!(
-            "stop its producers there; `thalweg mirror rescue FILE {name}` brings the records here"
+            "stop its producers there; `thalweg mirror rescue FILE {name}` brings the records here, and asks first if they may be repeats"
         ),
     ))
 }

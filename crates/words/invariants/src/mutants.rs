@@ -43,6 +43,7 @@ macro_rules! catalogue {
             /// Whether it is a bug of mirrors, which have a simulated operator of their own.
             pub fn is_of_mirrors(self) -> bool {
                 (Self::M88..=Self::M100).contains(&self)
+                    || (Self::M116..=Self::M120).contains(&self)
             }
 
             /// Whether it is a bug of the balancer or its planner, whose seeded clusters find it.
@@ -188,6 +189,11 @@ catalogue! {
     M113 "No move counts as stuck, so others wait for one that never ends.",
     M114 "A partition whose move is stuck is not repaired.",
     M115 "A cancelled move is tried again at once.",
+    M116 "Offsets go back although a promoted topic of the file has no way back.",
+    M117 "The copier deletes records at the source that a group would need there after a return.",
+    M118 "A rescue brings over what may be repeats without asking.",
+    M119 "A source that erases tombstones is taken to keep them for ever.",
+    M120 "A source that keeps tombstones for ever is taken to erase them at once.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

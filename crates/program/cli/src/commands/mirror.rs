@@ -15,8 +15,8 @@ use thalweg_env::{OsRandom, Random as _};
 use thalweg_metadata_core::MirrorState;
 use thalweg_mirror::file::MirrorFile;
 use thalweg_mirror::{
-    Chosen, Clusters, Conflict, Done, Forced, Gateway, Kafka, Loss, Patience, Promote, Run,
-    SourceWriter, Target,
+    Chosen, Clusters, Conflict, Done, Forced, Gateway, Kafka, Loss, Patience, Promote, Repeats,
+    Run, SourceWriter, Target,
 };
 use thalweg_mirror_core::Direction;
 use thalweg_node::signals::{StopSignal, StopSignals};
@@ -99,23 +99,21 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
         }
         Mirror::Promote { file, topics, back, producers_stopped, manner, .. } => {
             let options = Promote { writes_back: back, producers_stopped };
-            let mut promoted = connect(file)?
+            let promoted = connect(file)?
                 .promote(&topics.chosen(), options, &run(&manner), stop_requested())
                 .await?;
-            let advice = "if the source still takes writes to these topics, remove their producers' Write ACLs there";
-            promoted.notes.extend((!manner.dry_run).then(|| advice.to_owned()));
             manner.report(if back { "promoted, with a way back" } else { "promoted" }, &promoted)
         }
         Mirror::Demote { file, topics, force: true, accept_data_loss, manner, .. } => {
             let run = Run { is_dry: manner.dry_run || !accept_data_loss, ..run(&manner) };
             let returned = connect(file)?.give_back(&topics.chosen(), &run).await?;
             if run.is_dry && !manner.dry_run {
-                return Err(Failure::Usage(format!(
-                    "{}. Nothing was changed; add --accept-data-loss",
-                    returned.notes.join("; ")
-                )));
+                returned.notes.iter().for_each(|note| warn(note));
+                return Err(Failure::Usage(
+                    "nothing was changed; add --accept-data-loss".to_owned(),
+                ));
             }
-            manner.report("returned to the source", &returned)
+            manner.report("marked at the source, and no longer written back", &returned)
         }
         Mirror::Demote { file, topics, drop_history, accept_data_loss, manner, .. } => {
             let loss = match (drop_history, accept_data_loss) {
@@ -126,10 +124,16 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             let demoted = connect(file)?.demote(&topics.chosen(), loss, &run(&manner)).await?;
             manner.report("demoted, and read-only here", &demoted)
         }
-        Mirror::Rescue { file, topics, manner } => {
-            let rescued =
-                connect(file)?.rescue(&topics.chosen(), OsRandom.next_u64(), &run(&manner)).await?;
-            manner.report("complete here", &rescued)
+        Mirror::Rescue { file, topics, accept_repeats, leave, manner } => {
+            let repeats = match (accept_repeats, leave) {
+                (true, _) => Repeats::Accept,
+                (_, true) => Repeats::Leave,
+                _ => Repeats::Ask,
+            };
+            let (chosen, id) = (topics.chosen(), OsRandom.next_u64());
+            let rescued = connect(file)?.rescue(&chosen, repeats, id, &run(&manner)).await?;
+            let result = if leave { "left without their late records" } else { "complete here" };
+            manner.report(result, &rescued)
         }
         Mirror::Finish { file, topics, force, manner } => {
             let finished = connect(file)?.finish(&topics.chosen(), force, &run(&manner)).await?;
@@ -156,7 +160,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
 impl Sides {
     /// Opens no connection yet. `log` hears of every change at the source.
     fn of(server: &Server, file: &MirrorFile, log: fn(&str)) -> Result<Self, Failure> {
-        let source = Arc::new(Kafka::new(logins::client(file)?, file.max_rate));
+        let source = Arc::new(Kafka::new(logins::client(file)?, file));
         let target = Arc::new(gateway(server.clone(), file.replication_factor));
         let clusters = Clusters {
             source: source.clone(),

@@ -15,7 +15,7 @@ use thalweg_types::{Offset, TopicName, TopicPartition};
 use super::{Chosen, Done, Run, again, refuse_all, unchanged};
 use crate::groups::{Moves, at_once, queue_notes, sync_command};
 use crate::logs::Logs;
-use crate::round::{Round, check_unheld};
+use crate::round::{Round, check_unheld_by};
 use crate::topics::{
     Changes, RAISE_LEVEL, check_linked, check_unhalted, here, names, too_few_partitions,
 };
@@ -247,7 +247,22 @@ impl<'a> Demotion<'a> {
             changes.push(here(topic), steps.into_iter().flatten());
         }
         if self.topics.iter().any(|(_, route)| *route != Route::None) {
-            let lost = with_unpromoted(survey, &self.by(&[Route::Lost]));
+            let mut lost = with_unpromoted(survey, &self.by(&[Route::Lost]));
+            if !lost.is_empty() {
+                // Any group may have written the records that are given up, so none takes its offsets along (N6).
+                let stays = |name: &&TopicName| {
+                    survey
+                        .topics
+                        .get(*name)
+                        .is_some_and(|it| it.is(|it| it.writes_back) && !all.contains(&it))
+                };
+                if let Some(name) = survey.owners.moved_groups().map(|it| it.1).find(stays) {
+                    return Err(Error::refusal(format!(
+                        "the groups of topic {name} would take their offsets back without the records that are given up; demote it too, or run `thalweg mirror finish FILE --all` first"
+                    )));
+                }
+                lost.extend(self.by(&[Route::WayBack]));
+            }
             changes.owners =
                 returned_owners(survey, &all, &[self.by(&[Route::Standby]), lost].concat());
         }
@@ -350,7 +365,12 @@ impl<'a> Demotion<'a> {
         if all.is_empty() {
             return Ok(found);
         }
-        let held = check_unheld(survey, Direction::Back).err().filter(|_| !returning.is_empty());
+        // The source is seen to have all records of those that need no way back.
+        let unseen = survey
+            .topics
+            .values()
+            .filter(|it| returning.contains(&it.name) || !all.contains(&it.name));
+        let held = check_unheld_by(unseen, Direction::Back).err().filter(|_| !returning.is_empty());
         found.notes.extend(held.iter().map(|why| format!("no group returns: {why}")));
         let is_wanted = |id: &str| {
             self.clusters.selection.has_group(id) || survey.owners.moved_ids().contains(id)

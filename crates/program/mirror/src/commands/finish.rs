@@ -7,7 +7,7 @@ use thalweg_mirror_core::survey::{Registry, Standing, Survey};
 use thalweg_mirror_core::{Direction, Owners};
 use thalweg_types::TopicName;
 
-use super::{Chosen, Done, Run, refuse_all, unchanged};
+use super::{Chosen, Done, Run, refuse_all, unchanged, whole_way_back};
 use crate::groups::sync_command;
 use crate::topics::{Changes, check_unreturned};
 use crate::{Clusters, Error};
@@ -52,6 +52,14 @@ impl Clusters {
         let left = view.topics.keys().find(needs_source);
         notes.extend(
             left.map(|name| format!("topic {name} is still copied, so keep the copier running")),
+        );
+        let keeps_way_back = |name: &TopicName| {
+            is_promoted(name)
+                && !names.contains(name)
+                && mirror(name).is_some_and(|it| it.writes_back)
+        };
+        notes.extend(
+            names.first().filter(|_| view.topics.keys().any(keeps_way_back)).map(whole_way_back),
         );
         if !run.is_dry {
             let (owners, mut changes) = (Owners::new(source, &view.owners), Changes::default());

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use thalweg_metadata_core::MIRROR_VERSION;
-use thalweg_mirror_core::configs::{changes, tombstone_life_ms};
+use thalweg_mirror_core::configs::{changes, tells_tombstone_life, tombstone_life_ms};
 use thalweg_mirror_core::follow::next_append;
 use thalweg_mirror_core::survey::{Registry, Standing, Survey, Topic};
 use thalweg_mirror_core::{Bounds, Direction, Obstacle, Selection};
@@ -15,11 +15,15 @@ use thalweg_types::{TopicName, TopicPartition};
 use super::promote::{Need, need};
 use super::{Run, is_mirrored, paused};
 use crate::patience::in_words;
+use crate::round::check_unheld_by;
 use crate::topics::{RAISE_LEVEL, check_unhalted, names};
 use crate::{Clusters, Error, Gateway, Group, Kafka, Patience};
 
 /// A copier that is stopped for a restart or a night must not make a topic stale.
 const TOMBSTONE_LIFE_MS_MIN: i64 = 12 * 3_600_000;
+
+/// A copier learns no more often than this that it has caught up, so with a shorter life every gap halts the topic.
+const TOMBSTONE_LIFE_MS_HOPELESS: i64 = 500;
 
 /// The default of a cluster with three brokers or more.
 const REPLICAS_ASSUMED: usize = 3;
@@ -174,13 +178,18 @@ impl Plan {
                     .iter()
                     .map(|why| format!("topic {name} keeps a default: {why}")),
             );
-            if let Some(life_ms) =
-                tombstone_life_ms(&configs).filter(|ms| *ms < TOMBSTONE_LIFE_MS_MIN)
-            {
-                self.notes.push(format!(
+            match tombstone_life_ms(&configs) {
+                Some(_) if !tells_tombstone_life(&configs) => self.problems.push(format!(
+                    "the source does not say how long topic {name} keeps tombstones, so its copy would halt as stale; set source.delete_retention_ms in the file"
+                )),
+                Some(life_ms @ ..TOMBSTONE_LIFE_MS_HOPELESS) => self.problems.push(format!(
+                    "topic {name} keeps tombstones for {life_ms} ms, so its copy would halt as stale; raise delete.retention.ms at the source"
+                )),
+                Some(life_ms @ ..TOMBSTONE_LIFE_MS_MIN) => self.notes.push(format!(
                     "topic {name} halts as stale if its copy is behind for {}; raise delete.retention.ms at the source",
                     amounts::age(Some(life_ms))
-                ));
+                )),
+                _ => {}
             }
         }
     }
@@ -265,7 +274,8 @@ impl Plan {
         }
         let positions =
             clusters.positions(Direction::Forward, &|id| selection.has_group(id), false).await?;
-        super::refuse_all(positions.into_iter().filter_map(Result::err))?;
+        super::refuse_all(positions.iter().filter_map(|it| it.as_ref().err().cloned()))?;
+        let positions = Vec::from_iter(positions.into_iter().flatten());
         self.problems.extend(clusters.misplaced_groups(survey).await?);
         let mirroring = Vec::from_iter(
             survey
@@ -275,6 +285,8 @@ impl Plan {
         );
         if self.problems.is_empty() && !mirroring.is_empty() {
             self.notes.extend(clusters.review(survey, &mirroring, false).await?.notes);
+        } else {
+            self.notes.extend(clusters.gaps(survey, &positions).await?.into_notes());
         }
         Ok(())
     }
@@ -292,6 +304,11 @@ impl Plan {
     }
 
     fn check_owners(&mut self, clusters: &Clusters, survey: &Survey) {
+        if survey.topics.values().any(|it| it.is(|it| it.writes_back)) {
+            let cut_off = survey.topics.values().filter(|it| it.lacks_way_back());
+            self.problems
+                .extend(check_unheld_by(cut_off, Direction::Back).err().map(|it| it.message));
+        }
         if survey.has_own_rights() {
             self.notes.push("ACLs, roles and quotas belong to this cluster since a promotion, and are not copied".to_owned());
         }

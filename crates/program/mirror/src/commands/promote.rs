@@ -119,6 +119,7 @@ impl Clusters {
         let (watches, ends, moves, notes) = Default::default();
         let mut promotion =
             Promotion { clusters: self, topics, writes_back, watches, ends, moves, notes };
+        run.patience.retry(async || self.forewarn(survey, chosen, writes_back, run).await).await?;
         if !promotion.topics.is_empty() {
             run.patience
                 .retry(async || promotion.check(options.producers_stopped, run).await)

@@ -1,7 +1,8 @@
 //! Brings over the records that the source took after a promotion (N7). They get new offsets, at the end of the same partitions.
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::{MirrorChange, MirrorProgress, MirrorState};
-use thalweg_mirror_core::configs::{Configs, message_bytes_max, tombstone_life_ms};
+use thalweg_mirror_core::configs::{Configs, message_bytes_max, stamps_records, tombstone_life_ms};
 use thalweg_mirror_core::late::Late;
 use thalweg_mirror_core::survey::{Pair, Standing, Survey, Topic};
 use thalweg_mirror_core::{Direction, Obstacle};
@@ -9,7 +10,9 @@ use thalweg_notation::amounts::counted;
 use thalweg_types::Timestamp;
 
 use super::{Chosen, Done, Run, again, refuse_all, unchanged};
+use crate::groups::Position;
 use crate::logs::{Logs, PAGE_BYTES, page};
+use crate::patience::in_words;
 use crate::source_writer::HALT_SEEN_AFTER;
 use crate::topics::{RAISE_LEVEL, check_linked, check_unreturned, here, names};
 use crate::{Clusters, Error, Report, TopicReport};
@@ -20,6 +23,15 @@ const PART_BYTES_MAX: usize = 16 * PART_BYTES;
 
 const HALT_MAY_STAY: &str = "the way back stays halted if the partitions were also written here, or if the late records are in transactions";
 const OTHER_RESCUE: &str = "another rescue has these topics, or was stopped in the last 30 seconds";
+
+/// What to do with late records that may repeat work which was done here. Only the operator can find out whether they do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Repeats {
+    Ask,
+    Accept,
+    /// All late records stay at the source, and are no longer reported.
+    Leave,
+}
 
 /// The sole right to bring the topics' late records over.
 #[derive(Clone, Copy)]
@@ -33,6 +45,7 @@ impl Clusters {
     pub async fn rescue(
         &self,
         chosen: &Chosen,
+        repeats: Repeats,
         command: u64,
         run: &Run<'_>,
     ) -> Result<Done, Error> {
@@ -43,7 +56,7 @@ impl Clusters {
             Ok(Vec::from_iter((!is_free).then(|| Obstacle::Other(OTHER_RESCUE.to_owned()))))
         });
         claimed.await.map_err(unchanged)?;
-        let done = self.rescue_alone(chosen, command, run).await;
+        let done = self.rescue_alone(chosen, repeats, command, run).await;
         // After another failure, a batch may still be on its way.
         if !run.is_dry && done.as_ref().err().is_none_or(|it| it.is_final) {
             self.claim(Lease { command, topics: &[] }, false).await.ok();
@@ -67,6 +80,7 @@ impl Clusters {
     async fn rescue_alone(
         &self,
         chosen: &Chosen,
+        repeats: Repeats,
         command: u64,
         run: &Run<'_>,
     ) -> Result<Done, Error> {
@@ -75,6 +89,15 @@ impl Clusters {
         let lease = (!run.is_dry).then_some(Lease { command, topics: &topics });
         let mut late = Vec::new();
         run.wait(async || self.find_late(&topics, &mut late).await).await.map_err(unchanged)?;
+        let mut notes = Vec::new();
+        if repeats == Repeats::Ask && !late.is_empty() && !mutant!(Mutant::M118) {
+            let doubt = run.patience.retry(async || self.doubt(&survey, &late).await).await;
+            match doubt.map_err(unchanged)? {
+                Some(doubt) if run.is_dry => notes.push(doubt),
+                Some(doubt) => return Err(unchanged(Error::refusal(doubt))),
+                None => {}
+            }
+        }
         if !run.is_dry
             && late.iter().any(|(pair, _)| survey.topics[&pair.at.topic].is(|it| it.writes_back))
         {
@@ -89,11 +112,10 @@ impl Clusters {
                 .await
                 .map_err(unchanged)?;
         }
-        let (configs, mut notes) =
-            (self.configs(&topics).await.into_iter().collect::<Result<Vec<_>, _>>()?, Vec::new());
+        let configs = self.configs(&topics).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         for (topic, (ours, _)) in topics.iter().zip(&configs) {
             for (pair, logs) in late.iter().filter(|(pair, _)| pair.at.topic == topic.name) {
-                let brought = self.rescue_partition(topic, pair, *logs, ours, lease).await;
+                let brought = self.rescue_partition(topic, pair, *logs, ours, repeats, lease).await;
                 (run.tell)(&brought.map_err(|error| {
                     error.of(&pair.at).advising("this command can be repeated")
                 })?);
@@ -113,6 +135,53 @@ impl Clusters {
             notes.push(HALT_MAY_STAY.to_owned());
         }
         Ok(Done { topics: names(&topics), notes })
+    }
+
+    /// Why the late records may be repeats, and what the operator can do (N7). A repeated result has a timestamp of its own, so no comparison finds it.
+    async fn doubt(&self, survey: &Survey, late: &[(Pair, Logs)]) -> Result<Option<String>, Error> {
+        let positions = self.positions(Direction::Back, &|_| true, false).await?;
+        let positions = positions.into_iter().collect::<Result<Vec<_>, _>>()?;
+        // Nothing tells which topics a group's program writes, and one that has run on both sides may have equal offsets.
+        let may_have_run_here = |it: &&Position| {
+            it.read.offsets.keys().filter_map(|at| survey.topics.get(&at.topic)).any(|topic| {
+                it.group.has_members
+                    || survey.owners.flow(&it.group.id, &topic.name) == Direction::Back
+                    || topic.lacks_way_back()
+                    || it.is_further(&topic.name)
+            })
+        };
+        let groups = Vec::from_iter(positions.iter().filter(may_have_run_here).map(|it| {
+            let runs = if it.runs_at_destination { ", which runs at the source now" } else { "" };
+            Obstacle::Other(format!("group {}{runs}", it.group.id))
+        }));
+        let mut topics =
+            Vec::from_iter(late.iter().map(|(pair, _)| &survey.topics[&pair.at.topic]));
+        topics.dedup_by(|one, other| one.name == other.name);
+        let mut why = (!groups.is_empty()).then(|| {
+            format!(
+                "an old instance at the source may have done work again that was done here, by {}",
+                in_words(&groups)
+            )
+        });
+        for (topic, configs) in topics.iter().zip(self.configs(&topics).await) {
+            // Where the source's ends are recorded, the way back has written nothing after them.
+            let is_unmarked = |(Pair { at, .. }, _): &(Pair, Logs)| {
+                at.topic == topic.name && topic.is(|it| !it.source_ends.contains_key(&at.partition))
+            };
+            let (ours, theirs) = configs?;
+            if (stamps_records(&ours) || stamps_records(&theirs)) && late.iter().any(is_unmarked) {
+                why.get_or_insert_with(|| {
+                    format!(
+                        "topic {} has LogAppendTime, so its records cannot be recognised here",
+                        topic.name
+                    )
+                });
+            }
+        }
+        let names = Vec::from_iter(topics.iter().map(|it| it.name.as_str())).join(" ");
+        Ok(why.map(|why| format!(
+            "the late records may be repeats: {why}. Find out who wrote them, and read them at the source from the offsets that --dry-run shows. Then bring them over with `thalweg mirror rescue FILE {names} --accept-repeats`, or give them up with `thalweg mirror rescue FILE {names} --leave`"
+        )))
     }
 
     async fn find_late(
@@ -150,6 +219,7 @@ impl Clusters {
         pair: &Pair,
         logs: Logs,
         configs: &Configs,
+        repeats: Repeats,
         lease: Option<Lease<'_>>,
     ) -> Result<String, Error> {
         let (Logs { ours, theirs }, agreed) = (logs, self.agreement(pair, logs).await?.end);
@@ -158,6 +228,7 @@ impl Clusters {
         let has_gap = known
             .map_or_else(|| from == ours.start.max(theirs.start) && from.0 > 0, |end| end < from);
         let gap = has_gap.then(|| format!("; any before offset {from} can no longer be found"));
+        let (first, is_left) = (from, repeats == Repeats::Leave);
         loop {
             let mut late = Late::default();
             while from < theirs.end && (late.size_bytes() < PART_BYTES || !late.is_decided()) {
@@ -179,7 +250,8 @@ impl Clusters {
                 left.start = reach;
             }
             if let Some(lease) = lease {
-                for batch in late.to_batches(message_bytes_max(configs).unwrap_or(usize::MAX))? {
+                let bytes_max = message_bytes_max(configs).unwrap_or(usize::MAX);
+                for batch in if is_left { Vec::new() } else { late.to_batches(bytes_max)? } {
                     if !self.claim(lease, true).await? {
                         return Err(Error::refusal(
                             "another command or a new controller has come in between",
@@ -201,7 +273,9 @@ impl Clusters {
         let superseded = (superseded > 0)
             .then(|| format!("; left out for a newer value of their key here: {superseded}"));
         let rest = String::from_iter([present, superseded, gap].into_iter().flatten());
-        Ok(format!("{}: {} only at the source{rest}", pair.at, counted(brought, "record")))
+        let (at, count) = (&pair.at, counted(brought, "record"));
+        let fate = if is_left { ", and given up" } else { "" };
+        Ok(format!("{at}: {count} only at the source{fate}, from offset {first} on{rest}"))
     }
 
     /// If nothing was written here in between, the records have got the source's offsets, and the way back goes on.
@@ -215,14 +289,17 @@ impl Clusters {
                 match self.reopening(&[topic]).await {
                     Ok(changes) => self.make(&survey, changes).await?,
                     Err(error) if error.is_final => notes.push(format!(
-                        "{error}; `thalweg mirror finish FILE {}` gives it up",
-                        topic.name
+                        "{error}, and no group of this file can return with its work; `thalweg mirror finish FILE --all` gives the file's way back up"
                     )),
                     Err(error) => return Err(error),
                 }
             }
         }
-        self.report_once(seen).await.map(|()| notes)
+        self.report_once(seen).await?;
+        let (survey, is_wanted) = (self.survey().await?, |id: &str| self.selection.has_group(id));
+        let positions = self.positions(Direction::Forward, &is_wanted, false).await?;
+        notes.extend(self.starving(&survey, positions.iter().flatten().collect()).await?);
+        Ok(notes)
     }
 
     /// Names the source's records that have no partition here: a forgotten producer has created its topic anew, or somebody has added partitions.

@@ -7,6 +7,7 @@ use thalweg_mirror_core::survey::{Standing, Survey};
 use thalweg_mirror_core::{Direction, Obstacle};
 use thalweg_types::{Offset, TopicName};
 
+use super::applications::Gaps;
 use super::{Run, refuse_all, unchanged};
 use crate::groups::{Moves, Position, queue_notes, sync_command};
 use crate::logs::Logs;
@@ -101,6 +102,16 @@ impl Clusters {
         .await?;
         let ((positions, mut round), mut planned) =
             (begun.expect("the last look has succeeded"), None);
+        let mut notes = Vec::new();
+        if direction == Direction::Forward {
+            let gaps =
+                run.patience.retry(async || self.gaps(&self.survey().await?, &positions).await);
+            let Gaps { lost_state, others } = gaps.await?;
+            refuse_all(lost_state.into_iter().map(Error::refusal)).map_err(|it| {
+                it.advising("add them to topics and restart the copier, or add them to exclude_topics to go without")
+            })?;
+            notes = others;
+        }
         run.wait(async || {
             let survey = self.survey().await?;
             check_topics(&survey)?;
@@ -130,7 +141,17 @@ impl Clusters {
             Ok(obstacles)
         })
         .await?;
-        Ok(planned.expect("the last look has succeeded"))
+        let (mut handover, survey) = planned.expect("the last look has succeeded");
+        handover.notes.extend(notes);
+        let is_ahead_of_topic = |(_, offsets): &&(_, Offsets)| {
+            direction == Direction::Forward
+                && offsets.keys().any(|at| survey.direction(&at.topic) == Some(direction))
+        };
+        handover.notes.extend(handover.moves.iter().filter(is_ahead_of_topic).map(|(group, _)| format!(
+            "group {} moves before its topics, so its offsets at the source stand still, and expire there after offsets.retention.minutes. A return without this cluster then leaves it to its reset policy",
+            group.id
+        )));
+        Ok((handover, survey))
     }
 
     /// An offset means the same on both sides only where the logs do. Returns a note for each one that had to be lowered.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use thalweg_invariants::{Mutant, mutant};
 use thalweg_metadata_core::{MirrorChange, MirrorState, Owned};
 use thalweg_mirror_core::Direction;
 use thalweg_mirror_core::configs::is_repartition_topic;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 use super::Copier;
 use crate::commands::paused;
 use crate::logs::Logs;
+use crate::round::check_unheld;
 use crate::source_writer::MARK_SEEN_AFTER;
 use crate::topics::{Changes, here};
 use crate::{Clusters, Error};
@@ -82,12 +84,16 @@ async fn watch_ways_back(
 }
 
 /// Deletes at the source what was deleted here, in repartition topics, which would grow there for ever. In other topics the source's own retention
-/// decides, so that a mistake here leaves it its history. Nothing goes that a group of the source has yet to read.
+/// decides, so that a mistake here leaves it its history. Nothing goes that a group would read there, now or after a return (N8).
 async fn trim(
     clusters: &Clusters,
     survey: &Survey,
     mut starts: BTreeMap<TopicPartition, (Offset, Offset)>,
 ) -> Result<Vec<String>, Error> {
+    // The rounds report the hold.
+    if check_unheld(survey, Direction::Back).is_err() {
+        return Ok(Vec::new());
+    }
     let mut topics = Vec::from_iter(starts.keys().map(|at| &survey.topics[&at.topic]));
     topics.dedup_by(|one, other| one.name == other.name);
     let mut purged = Vec::new();
@@ -111,15 +117,20 @@ async fn trim(
             position => position?,
         };
         let id = &position.group.id;
-        for (at, committed) in position.offsets_in(|it| {
-            position.group.has_members || survey.owners.flow(id, it) == Direction::Forward
-        }) {
-            if let Some((_, wanted)) =
-                starts.get_mut(&at).filter(|(_, wanted)| committed.offset < *wanted)
-            {
-                *wanted = committed.offset;
-                readers.insert(at.topic, format!("group {id} has yet to read them there"));
+        for (at, (start, wanted)) in &mut starts {
+            let has_moved = survey.owners.flow(id, &at.topic) == Direction::Back;
+            // Its offset here is on its way to the source, so the wait is no problem.
+            let is_followed =
+                has_moved && !position.group.has_members && position.present.contains_key(at);
+            let there = position.read.offsets.get(at).map(|it| it.offset);
+            let needed = there.or_else(|| is_followed.then_some(*start));
+            let Some(needed) = needed.filter(|it| it < wanted) else { continue };
+            if !is_followed {
+                readers.insert(at.topic.clone(), format!("group {id} has yet to read them there"));
+            } else if mutant!(Mutant::M117) {
+                continue;
             }
+            *wanted = needed;
         }
     }
     let mut problems = Vec::new();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use thalweg_mirror_core::round::{Offsets, Positions, has_void_offsets};
-use thalweg_mirror_core::survey::{Pair, Registry, Survey};
+use thalweg_mirror_core::survey::{Pair, Registry, Standing, Survey};
 use thalweg_mirror_core::{Direction, Obstacle, Owners};
 use thalweg_types::{TopicId, TopicPartition};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -54,7 +54,7 @@ pub(super) async fn name_misplaced(copier: &Copier) -> Infallible {
     loop {
         sleep(pause).await;
         let (view, began) = (copier.view(), Instant::now());
-        let found = match view.survey.topics.values().any(|it| it.direction().is_some()) {
+        let found = match view.survey.topics.values().any(|it| it.standing == Standing::Linked) {
             true => copier.clusters.misplaced_groups(&view.survey).await,
             false => Ok(Vec::new()),
         };

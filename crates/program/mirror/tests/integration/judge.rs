@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use thalweg_metadata_core::{HaltCause, Mirror, MirrorState};
 use thalweg_mirror_core::RETURN_GROUP;
 use thalweg_mirror_core::round::Offsets;
-use thalweg_types::{Offset, PartitionIndex};
+use thalweg_types::{Offset, PartitionIndex, TopicPartition};
 
 use crate::log::Log;
 use crate::programs::{NIGHTLY, WORKER, position};
-use crate::world::{OUTPUT, Side, TABLE, TOPICS, World};
+use crate::world::{INPUT, OUTPUT, Side, TABLE, TOPICS, World};
 
 #[derive(Default)]
 pub(crate) struct Judge {
@@ -84,6 +84,26 @@ impl World {
         }
     }
 
+    /// N8 and N9: the source loses only what was deleted here, what no group there is before, and nothing while a way back is missing.
+    pub(crate) fn judge_deletion(&mut self, at: &TopicPartition, start: Offset) {
+        let mut offsets = self[Side::Source].groups.values().filter_map(|it| it.offsets.get(at));
+        let why = if offsets.any(|it| it.offset < start) {
+            "a group would go on there"
+        } else if start > self[Side::Here].first_log(at.topic.as_str()).bounds().start {
+            "they were not deleted here"
+        } else if self.is_way_back_torn() {
+            "a topic has no way back"
+        } else {
+            return;
+        };
+        self.judge.fail(format!("N8: the source loses {at} before {start}, although {why}"));
+    }
+
+    /// Some promoted topics have a way back, and others have none.
+    pub(crate) fn is_way_back_torn(&self) -> bool {
+        !self.all_mirrors(|it| !it.writes_back) && !self.all_mirrors(Mirror::is_copied)
+    }
+
     pub(crate) fn judge_write_back(&mut self) {
         if self.judge.has_returned {
             self.judge.fail("N8: the source is written after the return".to_owned());
@@ -126,7 +146,7 @@ impl World {
         for name in TOPICS.into_iter().filter(|name| !self.judge.damaged.contains(name)) {
             let Some(mirror) = self.mirror(name) else { continue };
             // The way back cannot tell a marker from a gap, so a long delay alone halts it.
-            let may_be_stale = name == TABLE && (self.judge.has_compacted || mirror.writes_back)
+            let may_be_stale = name == TABLE && !self.keeps_tombstones && (self.judge.has_compacted || mirror.writes_back)
                 // The records that the source deleted too early may have included a marker.
                 || self.logs(name).any(|(_, ours, theirs)| ours.bounds().end < theirs.bounds().start);
             if let Some((cause, halt)) =
@@ -208,9 +228,21 @@ impl World {
         if must_be_named && !self.problems.iter().any(|it| it.contains(NIGHTLY)) {
             return Err("N9: a group has run on the wrong side, and nobody says so".to_owned());
         }
+        let says = |text: &str| self.problems.iter().any(|it| it.contains(text));
+        if self.is_way_back_torn() && !says("offsets are not copied") {
+            return Err("N8: a topic has no way back, and nobody says so".to_owned());
+        }
+        let is_cut_off = self.mirror(INPUT).is_some_and(|it| {
+            it.state == MirrorState::Promoted && it.writes_back && !it.halts.is_empty()
+        });
+        if is_cut_off && !says("group nightly reads input-0 at the source") {
+            return Err("N8: a group starves at the source, and nobody says so".to_owned());
+        }
         let has_cause = |it: &String| {
             it.contains("before they were")
                 || (it.contains(NIGHTLY) && here > there)
+                || (it.contains("has no way back") && self.is_way_back_torn())
+                || (it.contains("gets no more records") && is_cut_off)
                 || (it.contains("has halted") && !self.halted().is_empty())
         };
         match self.problems.iter().find(|it| !has_cause(it)) {

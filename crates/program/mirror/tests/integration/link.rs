@@ -17,7 +17,7 @@ use thalweg_mirror::{
     Cluster, Commit, Error, Group, GroupOffsets, NewTopic, Plan, Producer, Report, Setup, Source,
     SourceWrites, Target,
 };
-use thalweg_mirror_core::configs::Configs;
+use thalweg_mirror_core::configs::{Configs, settle_tombstone_life};
 use thalweg_mirror_core::follow::{Append, Fetched};
 use thalweg_mirror_core::round::Offsets;
 use thalweg_mirror_core::survey::{
@@ -169,8 +169,14 @@ impl Cluster for Link {
     }
 
     async fn configs(&self, topics: &[TopicName]) -> Vec<Result<Configs, Error>> {
-        self.each(topics, |world, name| Ok(world[self.side].topics[name.as_str()].configs.clone()))
-            .await
+        self.each(topics, |world, name| {
+            let mut configs = world[self.side].topics[name.as_str()].configs.clone();
+            if self.side == Side::Source {
+                settle_tombstone_life(&mut configs, "kafka", None);
+            }
+            Ok(configs)
+        })
+        .await
     }
 
     async fn groups(&self) -> Result<Vec<Group>, Error> {
@@ -180,6 +186,7 @@ impl Cluster for Link {
                 .map(|(id, it)| Group {
                     id: id.clone(),
                     is_queue: false,
+                    is_unserved: false,
                     has_members: it.has_members,
                 })
                 .collect())
@@ -256,11 +263,14 @@ impl SourceWrites for Link {
     }
 
     async fn delete_records(&self, before: &[(TopicPartition, Offset)]) -> Result<(), Error> {
-        self.world
-            .lock()
-            .judge
-            .fail(format!("N9: nothing was deleted here, but the source loses {before:?}"));
-        Ok(())
+        self.call(|world| {
+            for (at, start) in before {
+                world.judge_deletion(at, *start);
+                world[self.side].first_log(at.topic.as_str()).core.move_log_start(*start);
+            }
+            Ok(())
+        })
+        .await
     }
 
     async fn grow(&self, topic: &TopicName, _: usize) -> Result<(), Error> {
@@ -472,6 +482,10 @@ impl Setup for Link {
     }
 
     async fn check(&self, _: &mut Plan) {}
+
+    async fn review_rights(&self, _: &[TopicName], _: bool) -> Vec<String> {
+        Vec::new()
+    }
 
     async fn import_schemas(&self, _: Registry, _: bool) -> Result<Vec<String>, Error> {
         self.call(|_| Ok(Vec::new())).await

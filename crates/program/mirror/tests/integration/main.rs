@@ -37,11 +37,19 @@ fn whatever_an_operator_does_the_rules_of_a_mirror_hold() {
 }
 
 #[test]
+fn a_purge_goes_back_only_behind_the_offsets_and_with_a_whole_way_back() {
+    operator::purge().unwrap_or_else(|what| panic!("{what}"));
+}
+
+#[test]
 fn each_planted_bug_is_found() {
     let mut missed = Vec::<&Mutant>::new();
     for bug in Mutant::ALL.iter().filter(|it| it.is_of_mirrors()) {
         let _planted = Plant::new(*bug);
-        let found = (0..300).find_map(|seed| operator::run(seed).err());
+        let found = match bug {
+            Mutant::M117 => operator::purge().err(),
+            _ => (0..300).find_map(|seed| operator::run(seed).err()),
+        };
         println!("{}: {:?}", bug.name(), found.as_ref().and_then(|it| it.lines().next()));
         missed.extend(found.is_none().then_some(bug));
     }

@@ -1,6 +1,7 @@
 //! The operator's steps, and the faults between them.
 
 mod commands;
+mod purges;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,6 +14,8 @@ use thalweg_mirror_core::{Patterns, Selection};
 use thalweg_types::{Offset, Timestamp, TopicName};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+
+pub(crate) use purges::purge;
 
 use crate::link::Link;
 use crate::log::Log;
@@ -106,11 +109,18 @@ struct Operator {
 
 /// Fails with the broken rule, and the steps that led there.
 pub(crate) fn run(seed: u64) -> Result<(), String> {
+    tell(seed, async |operator| operator.work().await)
+}
+
+fn tell(
+    seed: u64,
+    story: impl AsyncFnOnce(&mut Operator) -> Result<(), String>,
+) -> Result<(), String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     runtime.unwrap().block_on(async {
         let mut operator = Operator::new(seed);
-        let outcome = Box::pin(operator.work()).await;
+        let outcome = Box::pin(story(&mut operator)).await;
         let problems = operator.world.lock().problems.join("\n");
         outcome.map_err(|what| {
             format!("seed {seed}: {what}\n{}\n{problems}", operator.story.join("\n"))
@@ -185,7 +195,9 @@ impl Operator {
             | Step::Promote { .. } => is_there,
             Step::WriteAstray | Step::Finish => is_here,
             Step::Rescue => is_here && !self.world.lock().judge.astray.is_empty(),
-            Step::GiveBack => is_here && self.world.lock().all_mirrors(|it| it.writes_back),
+            Step::GiveBack => {
+                is_here && self.world.lock().mirror(INPUT).is_some_and(|it| it.writes_back)
+            }
             Step::Trial => position(&self.world.lock(), Side::Here, NIGHTLY).is_some(),
             Step::Force => !is_here,
             Step::Demote => !is_there && self.below(3) == 0,
@@ -270,13 +282,11 @@ impl Operator {
             }
             Step::Compact => {
                 world.judge.has_compacted = true;
-                let empties_markers = world.one_in(2);
+                let empties_markers = world.one_in(2) && !world.keeps_tombstones;
+                let horizon = if world.keeps_tombstones { 0 } else { now.0 - TOMBSTONE_LIFE_MS };
                 for side in [Side::Source, side] {
                     for log in &mut world[side].topics.get_mut(TABLE).unwrap().logs {
-                        log.compact(
-                            Timestamp(now.0 - TOMBSTONE_LIFE_MS),
-                            empties_markers && side == Side::Source,
-                        );
+                        log.compact(Timestamp(horizon), empties_markers && side == Side::Source);
                     }
                 }
             }

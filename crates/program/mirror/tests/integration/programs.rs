@@ -115,6 +115,14 @@ pub(crate) fn write_astray(world: &mut World, topic: &'static str) {
     Producer::new(world, Side::Source, topic).write(world);
 }
 
+/// Writes one batch here, in a transaction that stays open until the caller ends it.
+pub(crate) fn begin_transaction(world: &mut World, topic: &'static str) -> ProducerId {
+    let mut producer =
+        Producer { is_transactional: true, ..Producer::new(world, Side::Here, topic) };
+    producer.write(world).unwrap();
+    producer.id
+}
+
 impl Producer {
     fn new(world: &mut World, side: Side, topic: &'static str) -> Self {
         let (id, topic_id) = (world[side].new_producer(), world[side].topics[topic].id);

@@ -69,6 +69,8 @@ pub(crate) struct World {
     pub(crate) clock: SimulatedTime,
     pub(crate) random: SeededRandom,
     pub(crate) judge: Judge,
+    /// The source never erases a tombstone or a marker, and says so as Redpanda does.
+    pub(crate) keeps_tombstones: bool,
 }
 
 /// Follows the paused clock of the runtime.
@@ -106,6 +108,7 @@ impl World {
             clock: SimulatedTime(Instant::now()),
             random: SeededRandom::new(seed),
             judge: Judge::default(),
+            keeps_tombstones: seed % 4 == 3,
         };
         world.elect_controller();
         world[Side::Source].leader_epoch = 7;
@@ -127,10 +130,9 @@ impl World {
 
     pub(crate) fn create_at_source(&mut self, name: &str) {
         let policy = if name == TABLE { "compact" } else { "delete" };
-        let configs = [
-            ("cleanup.policy", policy.to_owned()),
-            ("delete.retention.ms", TOMBSTONE_LIFE_MS.to_string()),
-        ];
+        let life_ms = if self.keeps_tombstones { -1 } else { TOMBSTONE_LIFE_MS };
+        let configs =
+            [("cleanup.policy", policy.to_owned()), ("delete.retention.ms", life_ms.to_string())];
         let configs = configs.map(|(name, value)| (name.to_owned(), value)).into();
         let topic = Topic { id: self.new_topic_id(), logs: vec![Log::new()], configs };
         self[Side::Source].replace(name, topic);

@@ -1,8 +1,12 @@
 //! Copies the groups' configs, ACLs, roles and quotas of a mirror's source, by the steps that `apply` takes.
 
+use std::collections::BTreeSet;
+
 use thalweg_client::Admin;
-use thalweg_metadata_core::access::{ADMIN_ROLE, Permission};
+use thalweg_metadata_core::access::{ADMIN_ROLE, EVERYONE, Pattern, Permission, Rule, WILDCARD};
 use thalweg_proto::security::v1::WhoAmIRequest;
+use thalweg_types::TopicName;
+use thalweg_types::access::{Operation, ResourceType};
 
 use super::arguments::Section;
 use super::kafka::Reader;
@@ -77,6 +81,27 @@ impl Settings {
         self.manifest.rules.len()
     }
 
+    /// The principals whose ACLs let them write to one of `topics`. `None` if the ACLs are not known.
+    pub(in crate::commands) fn writers(&self, topics: &[TopicName]) -> Option<BTreeSet<&str>> {
+        self.sections.contains(&Section::Rules).then(|| writers(&self.manifest.rules, topics))
+    }
+
+    /// The ACLs, members of roles and quotas that only one side has.
+    pub(in crate::commands) async fn differences(
+        &self,
+        server: &Server,
+    ) -> Result<Vec<String>, Failure> {
+        let present = gateway::manifest(server, &self.sections).await?;
+        let steps = plan::steps(&present, &self.manifest, true, false).unwrap_or_default();
+        let steps = steps.into_iter().filter(|step| self.sections.contains(&step.section()));
+        let told = steps.map(|step| match step {
+            Step::AddRule(rule) => format!("only at the source: {rule}"),
+            Step::RemoveRule(rule) => format!("only here: {rule}"),
+            other => format!("to be equal, this cluster would {other}"),
+        });
+        Ok(told.collect())
+    }
+
     /// With `removes`, the ACLs, roles and quotas that the source lacks are removed. Admins and the caller's own rights always stay,
     /// because the source's users may have no password here.
     pub(in crate::commands) async fn copy_to(
@@ -113,4 +138,27 @@ impl Settings {
         }
         Ok(())
     }
+}
+
+/// An ACL that denies only some hosts, or a role, may leave the principal a way in, so it is still named.
+fn writers<'a>(rules: &'a BTreeSet<Rule>, topics: &[TopicName]) -> BTreeSet<&'a str> {
+    let mut found = BTreeSet::new();
+    for topic in topics.iter().map(TopicName::as_str) {
+        let applies = |it: &&Rule| {
+            let is_named = match it.pattern {
+                Pattern::Literal => it.name == WILDCARD || it.name == topic,
+                Pattern::Prefix => topic.starts_with(&it.name),
+            };
+            is_named
+                && it.resource == ResourceType::Topic
+                && matches!(it.operation, Operation::Write | Operation::All)
+        };
+        let (allowing, denying): (Vec<_>, Vec<_>) =
+            rules.iter().filter(applies).partition(|it| it.permission == Permission::Allow);
+        let is_denied = |who: &str| {
+            denying.iter().any(|it| it.host.is_any() && [who, EVERYONE].contains(&&*it.principal))
+        };
+        found.extend(allowing.iter().map(|it| it.principal.as_str()).filter(|it| !is_denied(it)));
+    }
+    found
 }

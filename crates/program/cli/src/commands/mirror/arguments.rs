@@ -41,7 +41,7 @@ harm.")]
         #[arg(long, value_enum, default_value_t = LogFormat::Text, value_name = "FORMAT")]
         log_format: LogFormat,
     },
-    /// Show each mirror topic's state, lag and recovery point, what has gone wrong, and what to do next.
+    /// Show what to do next, each mirror topic's state, lag and recovery point, and what has gone wrong.
     #[command(after_help = "Example:
   thalweg mirror status")]
     Status {
@@ -94,7 +94,8 @@ until the group has no members, and until everything that it wrote is copied.")]
   thalweg mirror promote mirror.toml --all --force --accept-data-loss
 
 Name together all topics that one transactional program writes. The command
-waits until the producers have left the source, no transaction is open, and
+shows who may still write to them at the source; take those rights away first.
+It waits until the producers have left the source, no transaction is open, and
 everything is copied. Unless the source is read-only or you say that they have
 stopped, each topic must be silent for three times its longest recent gap. If it
 gives up, producers here go on waiting: repeat it, or call it off with demote.")]
@@ -149,18 +150,28 @@ them. With a way back, the stopped groups that were handed over return too.")]
   thalweg mirror rescue mirror.toml orders
 
 Stop their producers first. The records are appended to the same partitions,
-with new offsets. The command can be repeated.")]
+with new offsets. The command can be repeated. If the records may repeat work
+that was done here, it says why, and needs --accept-repeats or --leave.")]
     Rescue {
         #[command(flatten)]
         file: File,
         #[command(flatten)]
         topics: Topics,
+        /// Bring them over although they may repeat work that was done here.
+        #[arg(long, conflicts_with = "leave")]
+        accept_repeats: bool,
+        /// Give them up: they stay at the source, and are no longer reported.
+        #[arg(long)]
+        leave: bool,
         #[command(flatten)]
         manner: Manner,
     },
     /// Give up the way back of promoted topics, and let this cluster's registry take new schemas.
     #[command(after_help = "Example:
-  thalweg mirror finish mirror.toml --all")]
+  thalweg mirror finish mirror.toml --all
+
+A file's way back holds or fails as a whole. Once one of its promoted topics has
+none, no group's offsets go back.")]
     Finish {
         #[command(flatten)]
         file: File,

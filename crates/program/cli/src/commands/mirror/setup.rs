@@ -12,7 +12,7 @@ use thalweg_mirror_core::Patterns;
 use thalweg_mirror_core::survey::Registry;
 use thalweg_proto::registry::v1::{DescribeSettingsRequest, ReserveIdsRequest};
 use thalweg_registry_core::Mode;
-use thalweg_types::ErrorCode;
+use thalweg_types::{ErrorCode, TopicName};
 use tokio::sync::Mutex;
 
 use super::logins;
@@ -27,6 +27,11 @@ const IMPORT_TIME_MAX: Duration = Duration::from_secs(900);
 
 /// After an import that had to leave something out.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Producers are waiting while a promotion looks at the ACLs.
+const REVIEW_TIME_MAX: Duration = Duration::from_secs(10);
+
+const DIFFERENCES_SHOWN_MAX: usize = 20;
 
 pub(super) struct Setup {
     server: Server,
@@ -83,6 +88,40 @@ impl Setup {
         }
         settings.copy_to(&self.server, removes).await?;
         settings.refusal.map_or(Ok(()), |why| Err(Failure::Incomplete(why)))
+    }
+
+    async fn review(&self, topics: &[TopicName], compares: bool) -> Result<Vec<String>, Failure> {
+        let rights = self.rights().await?;
+        let who = match rights.writers(topics).map(Vec::from_iter) {
+            None => "anybody, as far as its ACLs tell".to_owned(),
+            Some(all) if all.is_empty() => "super users, and no others by its ACLs".to_owned(),
+            Some(all) => format!(
+                "super users, {}; take Write away from all but the copier, which needs it for a way back",
+                all.join(", ")
+            ),
+        };
+        let mut found = vec![format!("who may still write to these topics at the source: {who}")];
+        match self.acls {
+            Acls::Follow if compares => found.push(
+                "ACLs, roles and quotas stop following the source with this promotion, for all topics"
+                    .to_owned(),
+            ),
+            Acls::Once if compares => match rights.differences(&self.server).await {
+                Ok(all) if all.is_empty() => {}
+                Ok(all) => {
+                    found.push(format!(
+                        "ACLs, roles and quotas were copied only once, and the two sides now have {}, which this command leaves:",
+                        output::counted(all.len(), "difference")
+                    ));
+                    let more = all.len().saturating_sub(DIFFERENCES_SHOWN_MAX);
+                    found.extend(all.iter().take(DIFFERENCES_SHOWN_MAX).map(|it| format!("  {it}")));
+                    found.extend((more > 0).then(|| format!("  and {more} more")));
+                }
+                Err(failure) => found.push(format!("cannot tell how the ACLs differ: {failure}")),
+            },
+            _ => {}
+        }
+        Ok(found)
     }
 
     async fn is_open(&self) -> Result<bool, Failure> {
@@ -167,6 +206,14 @@ impl thalweg_mirror::Setup for Setup {
                 .notes
                 .push("schemas stay behind, because the file has no [registry]".to_owned()),
         }
+    }
+
+    async fn review_rights(&self, topics: &[TopicName], compares: bool) -> Vec<String> {
+        limited(REVIEW_TIME_MAX, self.review(topics, compares)).await.unwrap_or_else(|error| {
+            vec![format!(
+                "cannot tell who may still write at the source, or how the ACLs differ: {error}"
+            )]
+        })
     }
 
     async fn import_schemas(

@@ -5,6 +5,7 @@ use std::io::Write as _;
 
 use serde_json::{Value, json};
 use thalweg_env::{Clock as _, SystemClock};
+use thalweg_mirror::Next;
 use thalweg_notation::{hidden, mirror};
 use thalweg_proto::mirror::v1::{
     DescribeMirrorsRequest, Link, MirrorTopic, OwnedKind, Owner, Ownership,
@@ -35,8 +36,8 @@ pub(super) async fn run(
         .filter(|it| only.is_empty() || only.iter().any(|name| name.as_str() == it.name));
     let topics: Vec<_> = shown.filter_map(|topic| Some((topic, topic.link.as_ref()?))).collect();
     let now_ms = if found.now_ms > 0 { found.now_ms } else { SystemClock::new().now().0 };
-    let ((when, next), ours) = (
-        thalweg_mirror::next_step(&topics, &found.problems),
+    let (Next { when, command: next }, ours) = (
+        thalweg_mirror::next_step(&super::gateway(server.clone(), None), &found, &topics).await,
         owned_here(&found.owners, &found.topics),
     );
     if format == OutputFormat::Json {
@@ -46,6 +47,8 @@ pub(super) async fn run(
             &json!({ "topics": topics, "problems": found.problems, "owned_here": ours, "next": next }),
         )?);
     }
+    let first = format!("next{}{when}: {next}", if when.is_empty() { "" } else { ", " });
+    writeln!(Stdout, "{}", hidden::escaped(&first, &[]))?;
     let table = output::table(
         &HEADING,
         topics.iter().map(|(topic, link)| row(topic, link, now_ms)).collect(),
@@ -69,7 +72,6 @@ pub(super) async fn run(
     }) {
         notes.push("note: where the lag is unknown, the state has just changed, or no copier runs; see `thalweg mirror run`".to_owned());
     }
-    notes.push(format!("next{}{when}: {next}", if when.is_empty() { "" } else { ", " }));
     Ok(notes.iter().try_for_each(|note| writeln!(Stdout, "{}", hidden::escaped(note, &[])))?)
 }
 

@@ -7,7 +7,7 @@ use thalweg_mirror_core::survey::{Survey, Topic};
 use thalweg_mirror_core::{Direction, Obstacle};
 use thalweg_types::TopicName;
 
-use crate::commands::refuse_all;
+use crate::commands::{Run, refuse_all, whole_way_back};
 use crate::groups::{Moves, queue_notes, sync_command};
 use crate::round::check_unheld;
 use crate::topics::{check_linked, check_unhalted, check_unreturned, here, too_few_partitions};
@@ -74,9 +74,10 @@ impl Clusters {
     ) -> Result<Review, Error> {
         let (names, mut review, mut refusals) =
             (BTreeSet::from_iter(topics.iter().map(|it| &it.name)), Review::default(), Vec::new());
-        for position in
-            self.stable_positions(Direction::Forward, &|id| self.selection.has_group(id)).await?
-        {
+        let positions =
+            self.stable_positions(Direction::Forward, &|id| self.selection.has_group(id)).await?;
+        review.notes.extend(self.gaps(survey, &positions).await?.into_notes());
+        for position in positions {
             let id = &position.group.id;
             let is_due = |name: &TopicName| {
                 names.contains(name) && survey.owners.flow(id, name) == Direction::Forward
@@ -134,11 +135,38 @@ impl Clusters {
                     .to_owned(),
             );
         }
-        if !survey.has_own_rights()
-            && survey.mirrors.iter().any(|(name, it)| it.is_copied() && !names.contains(name))
-        {
-            review.notes.push("ACLs, roles and quotas stop following the source with this promotion, also for the other topics".to_owned());
-        }
         Ok(review)
+    }
+
+    /// Tells what a promotion of `chosen` does to the file's way back, and who could make records come late.
+    pub(super) async fn forewarn(
+        &self,
+        survey: &Survey,
+        chosen: &[&Topic],
+        writes_back: bool,
+        run: &Run<'_>,
+    ) -> Result<(), Error> {
+        let mut others = survey.topics.values().filter(|it| !chosen.contains(it));
+        let odd = match writes_back {
+            true => others.find(|it| it.lacks_way_back()),
+            false => {
+                others.find(|it| it.is(|it| it.writes_back)).and_then(|_| chosen.first().copied())
+            }
+        };
+        if let Some(topic) = odd {
+            (run.tell)(&whole_way_back(&topic.name));
+        }
+        // A source that mirrors this cluster is read-only, and gets its ACLs from here.
+        let reverse = self.reverse_mirrors().await?;
+        let open = chosen.iter().filter(|it| {
+            it.is(|it| it.state.admits_copier())
+                && reverse.get(&it.name).is_none_or(|it| it.state == MirrorState::Promoted)
+        });
+        let open = Vec::from_iter(open.map(|it| it.name.clone()));
+        if !open.is_empty() {
+            let found = self.setup.review_rights(&open, !survey.has_own_rights()).await;
+            found.iter().for_each(|it| (run.tell)(it));
+        }
+        Ok(())
     }
 }

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use thalweg_env::Clock as _;
 use thalweg_metadata_core::{Mirror, MirrorState};
-use thalweg_mirror::{Chosen, Conflict, Error, Loss, Patience, Promote, Run, force, forcible};
+use thalweg_mirror::{
+    Chosen, Conflict, Error, Loss, Patience, Promote, Repeats, Run, force, forcible,
+};
 use thalweg_mirror_core::Direction;
 use thalweg_types::{TopicName, TransactionResult};
 use tokio::time::{sleep, timeout};
 
 use super::Operator;
 use crate::log::Log;
-use crate::programs::{NIGHTLY, READER, WORKER, write_astray};
+use crate::programs::{NIGHTLY, READER, WORKER, position, write_astray};
 use crate::world::{OUTPUT, Side, TABLE, TOMBSTONE_LIFE_MS, TOPICS};
 
 const UNCHANGED: &str = "nothing was changed";
@@ -21,7 +23,7 @@ fn patience() -> Patience<'static> {
     Patience::new(Duration::from_secs(70), &|_| {})
 }
 
-fn run() -> Run<'static> {
+pub(super) fn run() -> Run<'static> {
     Run { is_dry: false, patience: patience(), tell: &|_| {} }
 }
 
@@ -67,18 +69,31 @@ impl Operator {
     }
 
     pub(super) async fn finish(&mut self) {
-        let finished = self.clusters.finish(&Chosen::All, self.below(2) == 0, &run()).await;
+        let one = Chosen::Named([TopicName::new(OUTPUT).unwrap()].into());
+        let chosen = if self.story.len().is_multiple_of(3) { Chosen::All } else { one };
+        let finished = self.clusters.finish(&chosen, self.below(2) == 0, &run()).await;
         self.note(&finished);
     }
 
     pub(super) async fn rescue(&mut self) -> Result<(), String> {
-        let id = 3 * self.story.len() as u64;
+        let id = 4 * self.story.len() as u64;
+        let has_worked = position(&self.world.lock(), Side::Here, WORKER).is_some();
+        if has_worked && self.world.lock().all_mirrors(|it| !it.is_forced) {
+            let asked = self.clusters.rescue(&Chosen::All, Repeats::Ask, id + 3, &run()).await;
+            self.note(&asked);
+            if asked.is_ok() {
+                return Err(
+                    "N7: the worker's results may be doubled, and nobody was asked".to_owned()
+                );
+            }
+        }
+        let (chosen, repeats) = (Chosen::All, Repeats::Accept);
         let first =
-            killed(self.rare_moment(), self.clusters.rescue(&Chosen::All, id, &run())).await;
+            killed(self.rare_moment(), self.clusters.rescue(&chosen, repeats, id, &run())).await;
         self.note(&first);
         self.calm();
         // Two operators answer the same alert.
-        let rescue = async |id| self.clusters.rescue(&Chosen::All, id, &run()).await;
+        let rescue = async |id| self.clusters.rescue(&chosen, repeats, id, &run()).await;
         let (one, other) = tokio::join!(rescue(id + 1), rescue(id + 2));
         let rescued = one.or(other);
         self.note(&rescued);
