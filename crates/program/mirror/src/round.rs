@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use thalweg_metadata_core::MirrorState;
 use thalweg_mirror_core::round::{hold, obstacle};
 use thalweg_mirror_core::survey::{Pair, Standing, Survey, Topic};
 use thalweg_mirror_core::{Direction, Obstacle};
@@ -86,6 +87,10 @@ pub(crate) fn check_unheld_by<'a>(
             "a file's way back holds or fails as a whole, so run `thalweg mirror promote FILE {} --back`, or give it up with `thalweg mirror finish FILE --all`. If the topic is another application's, exclude it in the file",
             topic.name
         ),
+        false if topic.is(|it| it.state == MirrorState::Demoted && !it.writes_back) => {
+            "it must follow the source first, and `thalweg mirror status` shows what that needs"
+                .to_owned()
+        }
         false => "mend that, or exclude the topic in the file".to_owned(),
     };
     Err(Error::refusal(why).advising(cure))

@@ -80,12 +80,10 @@ impl Clusters {
                 return Err(history_at_risk(topic));
             }
             let first = (mirror.state == MirrorState::Demoted).then_some(MirrorChange::Force);
-            let steps = [
-                MirrorChange::Finish,
-                MirrorChange::Demote(mirror.source.clone()),
-                MirrorChange::KeepsHistory(keeps),
-            ];
-            changes.push(here(topic), first.into_iter().chain(steps));
+            let finish = mirror.writes_back.then_some(MirrorChange::Finish);
+            let steps =
+                [MirrorChange::Demote(mirror.source.clone()), MirrorChange::KeepsHistory(keeps)];
+            changes.push(here(topic), first.into_iter().chain(finish).chain(steps));
         }
         changes.owners = returned_owners(survey, &topics, &with_unpromoted(survey, &topics));
         self.make(survey, changes).await?;

@@ -37,6 +37,11 @@ pub async fn next_step(
         let hold = without_way_back(&topic.name);
         !mirror::is_copied(link) && found.problems.iter().any(|it| it.contains(&hold))
     };
+    let is_stranded = |topic: &MirrorTopic, link: &Link| {
+        let cure = format!("`{}`", mirror::cure(&topic.name, link));
+        (link.state(), link.writes_back) == (State::Demoted, false)
+            && found.problems.iter().any(|it| it.contains(&cure))
+    };
     let finish = async |when| match left_behind(here, &found.owners, topics).await {
         Some(id) => Next {
             when: "when that group has stopped at the source, to start it here",
@@ -52,6 +57,8 @@ pub async fn next_step(
             State::Promoted => finish(when).await,
             _ => Next { when, command: mirror::cure(&topic.name, link) },
         };
+    } else if let Some(names) = named(&is_stranded) {
+        ("after saving the records that only this cluster has", format!("recopy FILE {names}"))
     } else if let Some(names) = named(&holds_up_its_file) {
         ("to mend the file's way back", format!("promote FILE {names} --back"))
     } else if topics.is_empty() {

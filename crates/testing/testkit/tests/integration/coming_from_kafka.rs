@@ -191,7 +191,11 @@ fn move_in_and_back(release: KafkaRelease) {
     wait_until("the late records are named", || {
         status(&terminal, "orders")["late_partitions"] == 1
     });
-    follow("rescue");
+    let mut rescue =
+        terminal.command_of(script(PAGE, "rescue").strip_prefix("thalweg ").expect("a command"));
+    let question = finish(rescue.current_dir(directory), b"").expect_failure();
+    assert!(question.contains("may be repeats") && question.contains("billing"), "{question}");
+    follow("repeats");
     assert_eq!(here.records("orders", "read-committed"), there.records("orders", "read-committed"));
 
     here.write(82..85);

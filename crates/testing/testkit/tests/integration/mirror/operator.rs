@@ -1,7 +1,8 @@
 //! A seeded operator types the real commands against Apache Kafka, and follows the advice that they print.
 //!
-//! `users` has the programs and the judge, which sees only what Java's clients see.
+//! `users` has the programs and the judge, which sees only what Java's clients see. `next` obeys `thalweg mirror status`.
 
+mod next;
 mod users;
 
 use std::thread;
@@ -13,7 +14,7 @@ use thalweg_testkit::{
 };
 
 use super::kafka_source::now_ms;
-use super::{Target, status, wait_for_status};
+use super::{Target, assert_says, status, wait_for_status};
 use users::Side::{self, Here, Kafka};
 use users::{AUDIT, BILLING, CLICKS, INVOICES, NIGHTLY, ORDERS, SCRATCH, Users};
 
@@ -33,6 +34,11 @@ enum Step {
     /// Promotes the file's topics, or demotes them.
     Switch,
     WriteAstray,
+    /// An old instance of the job comes back on Kafka, and writes an invoice again.
+    OldInstance,
+    /// The job's output loses its way back, and the job works on.
+    Tear,
+    TearBeforeOutage,
     ShortenRetention,
     DeleteScratch,
     Finish,
@@ -41,7 +47,7 @@ enum Step {
 }
 
 /// Each with its weight. Those that are seldom possible have more, and those that end a way back have less.
-const CHOICES: [(Step, usize); 10] = [
+const CHOICES: [(Step, usize); 13] = [
     (Step::Switch, 8),
     (Step::Trial, 2),
     (Step::Reset, 2),
@@ -51,6 +57,9 @@ const CHOICES: [(Step, usize); 10] = [
     (Step::DeleteScratch, 1),
     (Step::Outage, 8),
     (Step::WriteAstray, 1),
+    (Step::OldInstance, 1),
+    (Step::Tear, 3),
+    (Step::TearBeforeOutage, 4),
     (Step::Finish, 1),
 ];
 
@@ -60,6 +69,27 @@ struct Operator {
     here: Target,
     _kafka: ApacheKafka,
     dice: Dice,
+    /// Otherwise a promotion may go without a way back.
+    is_careful: bool,
+}
+
+/// Random steps would seldom have all of these in one run, because some end the way back for good.
+#[test]
+#[ignore = "needs scripts/install-kafka; part of make soak"]
+fn a_job_has_its_results_on_kafka_after_planned_and_forced_returns() {
+    use Step::{OldInstance, Outage, Switch, Tear, TearBeforeOutage};
+    let Some(mut operator) = Operator::start(0) else { return };
+    operator.is_careful = true;
+    for step in
+        [Switch, Tear, Switch, Switch, TearBeforeOutage, Switch, Outage, Switch, OldInstance]
+    {
+        assert!(operator.take(step, 0), "{step:?} is not possible");
+        eprintln!("-- that was {step:?}");
+        operator.follow_next(0, false);
+        operator.users.work(usize::MAX);
+        operator.users.judge();
+    }
+    operator.end();
 }
 
 #[test]
@@ -82,6 +112,10 @@ fn whatever_an_operator_types_kafka_is_unharmed_and_no_work_is_skipped() {
                     (steps[operator.below(steps.len())], operator.below(FILES.len()));
                 if operator.take(step, file) {
                     taken.push(step);
+                    // Otherwise a trial would be cleared away before any other command meets it.
+                    if !matches!(step, Step::Trial | Step::Reset) && operator.below(2) == 0 {
+                        operator.follow_next(file, false);
+                    }
                     break eprintln!("-- that was {step:?}, {}", FILES[file].0);
                 }
             }
@@ -106,8 +140,8 @@ impl Operator {
                 format!("topics = {topics:?}\n[source]\nbootstrap = \"{}\"\n", kafka.bootstrap()),
             );
         }
-        let mut operator =
-            Self { users, copiers: [None, None], here, _kafka: kafka, dice: Dice::new(seed) };
+        let (copiers, dice) = ([None, None], Dice::new(seed));
+        let mut operator = Self { users, copiers, here, _kafka: kafka, dice, is_careful: false };
         for file in 0..FILES.len() {
             operator.must(file, "plan FILE");
             operator.restart_copier(file);
@@ -121,6 +155,7 @@ impl Operator {
         let topic = FILES[file].1[0];
         let (home, has_way_back) = (self.users.home(topic), self.has_way_back(file));
         match step {
+            Step::Trial | Step::Reset if self.users.place(NIGHTLY, ORDERS) == Here => return false,
             Step::Trial => self.users.try_nightly_here(),
             Step::Reset => self.users.reset_nightly(),
             Step::RestartCopier => self.restart_copier(file),
@@ -131,10 +166,13 @@ impl Operator {
             Step::Switch => self.demote(file),
             Step::WriteAstray if home == Here => {
                 self.users.write_astray(topic);
-                let said = wait_for_status(&self.here, &format!("late: topic {topic}"));
-                let rescued = self.must(file, advice(&said, "rescue").unwrap());
-                self.sync(file, AUDIT, Here, "");
-                advice(&rescued, "finish").iter().for_each(|line| drop(self.must(file, line)));
+                wait_for_status(&self.here, &format!("late: topic {topic}"));
+                self.follow_next(file, false);
+            }
+            Step::OldInstance if topic == ORDERS && home == Here => {
+                self.users.bill_again_on_kafka();
+                wait_for_status(&self.here, "late: topic invoices");
+                self.follow_next(file, false);
             }
             Step::ShortenRetention if self.has_way_back(1) => self.users.keep_history_only_here(),
             Step::DeleteScratch if self.users.home(ORDERS) == Here => {
@@ -148,20 +186,38 @@ impl Operator {
                     &format!("{} --accept-data-loss", advice(&said, "promote --force").unwrap()),
                 );
             }
-            Step::Finish if home == Here => {
-                self.must(file, "finish FILE --all");
-                self.sync(file, AUDIT, Here, "");
+            Step::Finish if home == Here => self.follow_next(file, true),
+            Step::Tear if topic == ORDERS && has_way_back => {
+                self.tear();
+                self.follow_next(file, false);
+                assert!(self.has_way_back(file), "the advice has not mended it");
             }
-            Step::Outage
-                if has_way_back
-                    && (self.has_way_back(1 - file)
-                        || self.users.home(FILES[1 - file].1[0]) == Kafka) =>
-            {
-                self.return_without_thalweg()
+            Step::TearBeforeOutage if topic == ORDERS && self.can_return_alone(file) => {
+                self.tear();
+                self.return_without_thalweg();
             }
+            Step::Outage if self.can_return_alone(file) => self.return_without_thalweg(),
             _ => return false,
         }
         true
+    }
+
+    fn can_return_alone(&self, file: usize) -> bool {
+        self.has_way_back(file)
+            && (self.has_way_back(1 - file) || self.users.home(FILES[1 - file].1[0]) == Kafka)
+    }
+
+    fn tear(&mut self) {
+        assert_says(
+            &self.must(0, "finish FILE invoices"),
+            &["no group's offsets in this file go back"],
+        );
+        self.users.write_once_more();
+        self.users.work(usize::MAX);
+        wait_for_status(&self.here, "topic invoices has no way back");
+        // Two more rounds, in which the job's offset could pass its results.
+        thread::sleep(Duration::from_secs(11));
+        self.users.judge();
     }
 
     fn restart_copier(&mut self, file: usize) {
@@ -172,7 +228,8 @@ impl Operator {
     }
 
     fn promote(&mut self, file: usize) {
-        let (topic, back) = (FILES[file].1[0], if self.below(4) == 0 { "" } else { "--back" });
+        let is_for_good = self.below(4) == 0 && !self.is_careful;
+        let (topic, back) = (FILES[file].1[0], if is_for_good { "" } else { "--back" });
         self.wait_round(file);
         self.users.hand_over(FILES[file].1);
         // The operator's restart reaches the slow producer only while the command waits.
@@ -218,6 +275,10 @@ impl Operator {
         self.users.move_topics(FILES[file].1, if outcome.is_ok() { Kafka } else { Here });
         if outcome.is_ok() {
             self.return_groups(file, "");
+            if topic == ORDERS && self.users.place(NIGHTLY, ORDERS) == Here {
+                self.sync(file, NIGHTLY, Kafka, "");
+            }
+            self.users.judge_job_done();
         }
     }
 
@@ -230,10 +291,12 @@ impl Operator {
         self.here.server.kill();
         let promoted =
             Vec::from_iter((0..FILES.len()).filter(|it| self.users.home(FILES[*it].1[0]) == Here));
-        promoted.iter().for_each(|file| {
-            drop(self.must(*file, "demote FILE --all --force --accept-data-loss"))
-        });
+        for file in &promoted {
+            let said = self.must(*file, "demote FILE --all --force --accept-data-loss");
+            assert_says(&said, &["groups repeat their work", "one that had none", AUDIT]);
+        }
         let stranded = self.users.return_all();
+        self.users.judge_results(Kafka);
         self.here.server.restart();
         for line in ["promote FILE --all --back", "finish FILE --all", "rescue FILE --all"] {
             let said = self.mirror(promoted[0], line).unwrap_err();
@@ -241,14 +304,10 @@ impl Operator {
         }
         (0..FILES.len()).for_each(|file| self.restart_copier(file));
         for (topic, records) in stranded {
-            let said = wait_for_status(&self.here, &format!("recopy FILE {topic}"));
+            wait_for_status(&self.here, &format!("recopy FILE {topic}"));
             self.users.assert_here(topic, &records);
-            let line = format!(
-                "{} --accept-data-loss",
-                advice(&said, &format!("recopy FILE {topic}")).unwrap()
-            );
-            self.must(usize::from(topic == CLICKS), &line);
         }
+        (0..FILES.len()).for_each(|file| self.recopy_as_told(file));
         for (file, (_, topics)) in FILES.iter().enumerate() {
             self.wait_round(file);
             self.users.judge();
@@ -258,6 +317,7 @@ impl Operator {
                 self.users.work(usize::MAX);
             }
         }
+        self.users.judge_job_done();
     }
 
     fn return_groups(&mut self, file: usize, flags: &str) {

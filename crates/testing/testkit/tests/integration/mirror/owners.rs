@@ -48,7 +48,7 @@ fn a_trial_against_the_copy_makes_no_group_skip_work() {
     assert_says(&here.ok("group offsets nightly"), &["unread,0,0"]);
     assert_eq!(read(&here, "nightly", 2), lines(2..4));
     here.ok("mirror sync mirror.toml nightly");
-    assert_says(&here.ok("mirror status"), &["owned here: group nightly", "\nnext"]);
+    assert_says(&here.ok("mirror status"), &["owned here: group nightly"]);
     assert_says(&source.ok("group offsets nightly"), &["orders,0,2"]);
     let returned = finish(&mut here.command_of("mirror sync mirror.toml nightly --back"), b"");
     assert_says(&returned.stderr, &["group nightly has moved: orders-0 from 2 to 4"]);
@@ -78,7 +78,10 @@ fn what_was_promoted_stays_here_and_late_records_come_over_once() {
     produce(&here, "orders", 5..6);
     produce(&source, "orders", 6..8);
     let said = wait_for_status(&here, "late: topic orders");
-    assert!(said.ends_with(": thalweg mirror rescue FILE orders\n"), "{said}");
+    assert!(
+        said.lines().next().unwrap().ends_with(": thalweg mirror rescue FILE orders"),
+        "{said}"
+    );
     assert_refused(&here, "mirror finish mirror.toml orders", &["mirror rescue"]);
     for flags in ["--dry-run", "", ""] {
         let rescue = || here.ok(&format!("mirror rescue mirror.toml orders {flags}"));
@@ -90,6 +93,32 @@ fn what_was_promoted_stays_here_and_late_records_come_over_once() {
     assert_says(&here.ok("mirror status"), &["deleted topic scratch"]);
     assert!(!here.ok("topic list").contains("scratch"));
     wait_until("the alert has ended", || status(&here, "orders")["late_partitions"] == 0);
+}
+
+#[test]
+fn an_application_moves_with_its_state_and_its_results_are_not_doubled_unasked() {
+    let Some((source, here)) = Target::with_source("mirror: application") else { return };
+    let store = "billing-totals-changelog";
+    ["orders", "invoices", store].iter().for_each(|topic| produce(&source, topic, 0..2));
+    read(&source, "billing", 2);
+    let file = file_for(source.kafka()).replace("*", "orders\", \"invoices");
+    here.write("mirror.toml", &file);
+    assert_says(&here.ok("mirror plan mirror.toml"), &[store]);
+    let _copier = here.copier();
+    wait_copied(&here, "orders", 2);
+    wait_copied(&here, "invoices", 2);
+    assert_refused(&here, "mirror sync mirror.toml billing", &[store, "nothing was changed"]);
+    let promoted = finish(&mut here.command_of(PROMOTE), b"");
+    assert_says(&promoted.stderr, &[store, "who may still write"]);
+    promoted.expect_success();
+
+    produce(&source, "invoices", 0..2);
+    let question = ["may be repeats", "group billing", "--accept-repeats", "nothing was changed"];
+    assert_refused(&here, "mirror rescue mirror.toml --all", &question);
+    here.ok("mirror rescue mirror.toml --all --leave");
+    produce(&source, "invoices", 2..3);
+    here.ok("mirror rescue mirror.toml --all --accept-repeats");
+    assert_eq!(here.ok("consume invoices"), lines(0..3));
 }
 
 #[test]
@@ -135,7 +164,10 @@ fn a_group_whose_results_are_given_up_does_not_take_its_offsets_back() {
     read(&here, "billing", 3);
     produce(&here, "invoices", 5..8);
     here.ok("mirror demote mirror.toml invoices --accept-data-loss");
-    assert_refused(&here, "mirror sync mirror.toml billing --back", &["would skip to offset 4"]);
+    let back = "mirror sync mirror.toml billing --back";
+    assert_refused(&here, back, &["topic invoices has no way back"]);
+    here.ok("mirror recopy mirror.toml invoices --accept-data-loss");
+    assert_refused(&here, back, &["would skip to offset 4"]);
     assert_eq!(read(&source, "billing", 1), lines(1..2));
 }
 

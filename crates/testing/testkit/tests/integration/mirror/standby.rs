@@ -201,3 +201,34 @@ fn a_standby_takes_over_as_planned_and_after_a_disaster() {
     terminal.0.run(&import, &[terminal.profiles(), ("REGISTRY", registry.as_ref())]);
     assert_eq!(schemas(&west), schemas(&east));
 }
+
+#[test]
+fn a_promotion_names_who_may_still_write_and_how_the_acls_differ() {
+    let test = "mirror: ACLs";
+    let (Some(east), Some(west)) = (Site::start(test), Site::start(test)) else { return };
+    let Some(terminal) = Terminal::open(test, [("east", &east), ("west", &west)]) else { return };
+    let path = terminal.0.directory().join("from-east.toml");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("\"follow\"", "\"once\"")).unwrap();
+    east.ok("acl allow mirror read,describe-configs --topic *");
+    east.ok("acl allow mirror describe,describe-configs --group * --cluster");
+    east.ok("acl allow departed write --topic orders");
+    ["orders", "payments"].iter().for_each(|topic| produce(&east, topic, 0..1));
+    let _copier = Watched::start(&mut west.command_of(&format!("mirror run {}", path.display())));
+    wait_copied(&west, "orders", 1);
+    east.ok("acl remove departed write --topic orders");
+    east.ok("acl allow newcomer write --topic ord --prefix");
+    east.ok("acl allow banned write --topic *");
+    east.ok("acl deny banned write --topic orders");
+    east.ok("acl allow bystander write --topic payments");
+
+    let line = format!("mirror promote {} orders --producers-stopped --dry-run", path.display());
+    let done = finish(&mut west.command_of(&line), b"");
+    let parts = [
+        "at the source: super users, User:newcomer; take Write away",
+        "only here: allow User:departed Write",
+        "only at the source: allow User:newcomer Write",
+    ];
+    assert_says(&done.stderr, &parts);
+    assert!(!done.stderr.contains("stop following"), "{}", done.stderr);
+    done.expect_success();
+}

@@ -43,6 +43,10 @@ pub(super) struct Users {
     groups: BTreeMap<(Name, Name), Group>,
     /// It was deleted here, and must stay so.
     is_scratch_deleted: bool,
+    /// How many invoices an order may have beyond the first, because a forced return has announced that, or an old instance wrote them.
+    repeats: BTreeMap<String, usize>,
+    /// The orders that an old instance has billed again. Only Kafka may have those invoices, until it owns the topic again.
+    billed_again: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -104,9 +108,18 @@ impl Users {
             addresses,
             acknowledged: Arc::default(),
         };
-        let (producers, topics, groups) = Default::default();
-        let mut users =
-            Self { producers, sides, writer, topics, groups, is_scratch_deleted: false };
+        let (producers, topics, groups, is_scratch_deleted, repeats, billed_again) =
+            Default::default();
+        let mut users = Self {
+            producers,
+            sides,
+            writer,
+            topics,
+            groups,
+            is_scratch_deleted,
+            repeats,
+            billed_again,
+        };
         users.on(Kafka).ask("create scratch 1");
         for name in [ORDERS, INVOICES, CLICKS] {
             users.on(Kafka).ask(&format!("create {name} 1 retention.ms=86400000"));
@@ -179,7 +192,8 @@ impl Users {
     }
 
     pub(super) fn forget_nightly_here(&mut self) {
-        self.on(Here).ask("forget nightly");
+        // It may be gone already.
+        self.on(Here).attempt("forget nightly").ok();
     }
 
     pub(super) fn reset_nightly(&mut self) {
@@ -194,6 +208,16 @@ impl Users {
         self.writer.write(Kafka, topic, None);
         if self.topics[topic].left.is_some() {
             self.leave_kafka(&[topic]);
+        }
+    }
+
+    pub(super) fn bill_again_on_kafka(&mut self) {
+        self.work(usize::MAX);
+        let (_, order) = self.read(Kafka, ORDERS).swap_remove(0);
+        self.writer.write(Kafka, INVOICES, Some(&order));
+        self.billed_again.push(order);
+        if self.topics[INVOICES].left.is_some() {
+            self.leave_kafka(&[INVOICES]);
         }
     }
 
@@ -244,6 +268,9 @@ impl Users {
 
     /// Starts their producer on that side.
     pub(super) fn move_topics(&mut self, names: &[Name], side: Side) {
+        if side == Kafka && names.contains(&INVOICES) {
+            self.billed_again.drain(..).for_each(|it| *self.repeats.entry(it).or_default() += 1);
+        }
         self.is_scratch_deleted &= side == Here || !names.contains(&SCRATCH);
         for &name in names.iter().filter(|it| **it != SCRATCH) {
             let (surplus, writer) =
@@ -274,7 +301,11 @@ impl Users {
 
     /// All clients go on at Kafka. Returns the records that have not arrived there, which Thalweg must still have and name.
     pub(super) fn return_all(&mut self) -> Vec<(Name, Values)> {
-        let mut stranded = Vec::new();
+        let (mut stranded, from) = (Vec::new(), self.committed(Kafka, BILLING, ORDERS).unwrap());
+        let counts = self.invoice_counts(Kafka);
+        for (_, order) in self.read(Kafka, ORDERS).into_iter().filter(|it| it.0 >= from) {
+            self.repeats.extend(counts.get(&order).map(|count| (order, *count)));
+        }
         for name in [ORDERS, INVOICES, CLICKS] {
             let missing = self.missing(Kafka, name);
             if !missing.is_empty() {
@@ -301,6 +332,10 @@ impl Users {
 
     /// Holds after every step.
     pub(super) fn judge(&mut self) {
+        self.judge_results(Kafka);
+        if self.home(INVOICES) == Here {
+            self.judge_results(Here);
+        }
         for name in [ORDERS, INVOICES, CLICKS] {
             assert_eq!(
                 self.missing(self.home(name), name),
@@ -349,6 +384,43 @@ impl Users {
         );
     }
 
+    /// The job skips nothing if it goes on in `side` now, and has doubled nothing unannounced. On Kafka that holds in every state of the
+    /// mirror, because Thalweg may fail at any moment.
+    pub(super) fn judge_results(&mut self, side: Side) {
+        // The offset comes first, because the way back goes on meanwhile.
+        let next = self.committed(side, BILLING, ORDERS).unwrap();
+        let (orders, counts) = (self.read(side, ORDERS), self.invoice_counts(side));
+        for (offset, order) in orders {
+            let count = counts.get(&order).copied().unwrap_or(0);
+            assert!(
+                offset >= next || count > 0,
+                "{order} has no invoice in {side:?}, and is skipped"
+            );
+            let again =
+                self.billed_again.iter().filter(|it| side == Kafka && **it == order).count();
+            let count_max = 1 + again + self.repeats.get(&order).unwrap_or(&0);
+            assert!(count <= count_max, "{order} has {count} invoices in {side:?}");
+        }
+    }
+
+    /// After a return: the job catches up, and its results are counted where it runs.
+    pub(super) fn judge_job_done(&mut self) {
+        let side = self.place(BILLING, ORDERS);
+        let orders = self.values(side, ORDERS);
+        self.work(usize::MAX);
+        self.judge_results(side);
+        let counts = self.invoice_counts(side);
+        assert!(orders.iter().all(|it| counts.contains_key(it)), "orders have no invoice");
+        let total: usize = orders.iter().map(|it| counts[it]).sum();
+        eprintln!("-- {} orders have {total} invoices in {side:?}", orders.len());
+    }
+
+    fn invoice_counts(&mut self, side: Side) -> BTreeMap<String, usize> {
+        let mut counts = BTreeMap::new();
+        self.read(side, INVOICES).into_iter().for_each(|it| *counts.entry(it.1).or_default() += 1);
+        counts
+    }
+
     /// The producers have stopped.
     pub(super) fn judge_all_work_done(&mut self) {
         let due = Vec::from_iter(self.groups.iter().map(|(key, it)| (*key, it.place)));
@@ -363,8 +435,7 @@ impl Users {
                 "{key:?} has skipped work"
             );
         }
-        let [orders, invoices] = [ORDERS, INVOICES].map(|it| self.values(self.home(it), it));
-        assert_eq!(&orders - &invoices, Values::new(), "orders have no invoice");
+        self.judge_job_done();
     }
 
     fn missing(&mut self, side: Side, name: Name) -> Values {

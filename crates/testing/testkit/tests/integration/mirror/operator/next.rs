@@ -1,0 +1,103 @@
+//! The operator types what the first line of `thalweg mirror status` says, and answers what that command asks.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use thalweg_testkit::Operator as _;
+
+use super::users::Side::Here;
+use super::users::{AUDIT, BILLING, INVOICES, NIGHTLY};
+use super::{FILES, Operator, advice};
+use crate::mirror::status;
+
+/// Advice that leads nowhere fails the test after this time.
+const PATIENCE: Duration = Duration::from_secs(240);
+
+impl Operator {
+    /// Goes on until the next step is a move that the team has yet to decide on, and makes a dry run of that. If it `is_leaving`,
+    /// the team has decided to give up the way back.
+    pub(super) fn follow_next(&mut self, file: usize, is_leaving: bool) {
+        let begun = Instant::now();
+        loop {
+            let (line, said) = self.next(file);
+            assert!(begun.elapsed() < PATIENCE, "the advice leads nowhere:\n{said}");
+            let is_wanted = is_leaving || said.contains("\nhalted: ");
+            match Vec::from_iter(line.split(' '))[..] {
+                // The copier runs, and has yet to report.
+                ["status"] | ["run", "FILE"] => {}
+                ["plan", "FILE"] => {
+                    if said.contains("group nightly belongs at the source") {
+                        self.users.forget_nightly_here();
+                    }
+                    self.mirror(file, &line).ok();
+                    thread::sleep(Duration::from_secs(3));
+                }
+                ["promote", .., "--dry-run"] => {
+                    let refusal = self.mirror(file, &line).err();
+                    let causes = ["add --producers-stopped", "group nightly belongs at the source"];
+                    return assert!(
+                        refusal.is_none_or(|it| causes.iter().any(|why| it.contains(why)))
+                    );
+                }
+                ["rescue", .., "--dry-run"] => return drop(self.must(file, &line)),
+                ["sync" | "finish", ..] if !is_wanted => {
+                    let refusal = self.mirror(file, &format!("{line} --dry-run")).err();
+                    return assert!(refusal.is_none_or(|it| it.contains("--replace-offsets")));
+                }
+                ["sync", "FILE", id] => {
+                    let group = [AUDIT, BILLING, NIGHTLY].into_iter().find(|it| *it == id).unwrap();
+                    let refusal = self.mirror(file, &line).err();
+                    assert!(refusal.as_ref().is_none_or(|it| it.contains("--replace-offsets")));
+                    // Only trials and resets make such a conflict.
+                    refusal
+                        .inspect(|_| drop(self.must(file, &format!("{line} --replace-offsets"))));
+                    self.users.move_group(group, FILES[file].1[0], Here);
+                }
+                ["finish", ..] | ["promote", .., "--back"] => drop(self.must(file, &line)),
+                ["rescue", ..] => self.rescue(file, &line),
+                _ => panic!("nothing calls for this advice:\n{said}"),
+            }
+            thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    /// After a return without Thalweg, until the file's topics follow Kafka again.
+    pub(super) fn recopy_as_told(&mut self, file: usize) {
+        let begun = Instant::now();
+        loop {
+            let (line, said) = self.next(file);
+            assert!(begun.elapsed() < PATIENCE, "the advice leads nowhere:\n{said}");
+            if line.starts_with("recopy") {
+                self.must(file, &format!("{line} --accept-data-loss"));
+            } else if !["demoted", "writing-back"]
+                .iter()
+                .any(|it| said.contains(&format!("  {it}")))
+            {
+                return;
+            }
+            thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    /// The team finds out who wrote the late records: only an old instance of the job writes invoices.
+    fn rescue(&mut self, file: usize, line: &str) {
+        let are_repeats = line.contains(INVOICES);
+        match self.mirror(file, line) {
+            Ok(_) => assert!(!are_repeats, "repeats were brought over without a question"),
+            Err(said) => {
+                let flag = if are_repeats { "--leave" } else { "--accept-repeats" };
+                self.must(file, advice(&said, &format!("{line} {flag}")).unwrap());
+            }
+        }
+    }
+
+    /// The command for one file's topics, and all that `status` says.
+    fn next(&self, file: usize) -> (String, String) {
+        let topics = FILES[file].1.iter().filter(|it| !status(&self.here, it).is_null());
+        let said =
+            self.here.ok(&format!("mirror status {}", Vec::from_iter(topics.copied()).join(" ")));
+        let first = said.lines().next().filter(|it| it.starts_with("next")).unwrap();
+        eprintln!("{first}");
+        (first.rsplit_once(": thalweg mirror ").unwrap().1.to_owned(), said)
+    }
+}
