@@ -13,6 +13,7 @@ use crate::{Clusters, Error};
 pub(super) struct Gaps {
     /// A program would start here without its state, and the file does not say that this is meant.
     pub(super) lost_state: Vec<String>,
+    pub(super) other_inputs: Vec<String>,
     pub(super) others: Vec<String>,
 }
 
@@ -37,7 +38,7 @@ impl Clusters {
             let inputs =
                 BTreeSet::from_iter(topics.filter(|it| is_left_out(it) && !own.contains(it)));
             if !inputs.is_empty() {
-                gaps.others.push(format!(
+                gaps.other_inputs.push(format!(
                     "group {id} also reads {}, which this file leaves out",
                     in_a_row(&inputs)
                 ));
@@ -64,7 +65,7 @@ impl Clusters {
 
 impl Gaps {
     pub(super) fn into_notes(self) -> impl Iterator<Item = String> {
-        self.lost_state.into_iter().chain(self.others)
+        self.lost_state.into_iter().chain(self.other_inputs).chain(self.others)
     }
 }
 

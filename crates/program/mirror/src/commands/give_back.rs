@@ -39,31 +39,29 @@ impl Clusters {
                 )));
             }
         }
-        let notes = run.patience.renewed().retry(async || self.losses(&topics).await).await?;
-        Ok(Done { topics: names(&topics), notes })
+        Ok(Done { topics: names(&topics), notes: self.losses(&topics).await })
     }
 
     /// The source cannot tell which topics had a way back, or which groups had moved. So this says what each case loses.
-    async fn losses(&self, topics: &[&Topic]) -> Result<Vec<String>, Error> {
-        let mut groups =
-            self.source.groups().await.map_err(|it| it.of("cannot list the groups"))?;
+    async fn losses(&self, topics: &[&Topic]) -> Vec<String> {
+        // A failed read must not hold up a return. It only makes the list of groups with offsets shorter.
+        let mut groups = self.source.groups().await.unwrap_or_default();
         groups.retain(|it| self.selection.has_group(&it.id));
         let read = at_once(groups.iter().map(|it| self.source.offsets(it, false)).collect()).await;
         let names = BTreeSet::from_iter(names(topics));
-        // One that cannot be read must not hold up a return. It is not named as having offsets.
         let placed = groups.iter().zip(read).filter(|(_, read)| {
             read.as_ref().is_ok_and(|it| it.offsets.keys().any(|at| names.contains(&at.topic)))
         });
         let placed = Vec::from_iter(placed.map(|(group, _)| group.id.as_str()));
         let placed = if placed.is_empty() { "none".to_owned() } else { placed.join(", ") };
-        Ok(vec![
+        vec![
             "the source lacks the records that were not written back, so its last transactions can be torn. This command cannot see which topics had a way back: one that had none, or whose way back had halted, lacks all records since then".to_owned(),
             "groups repeat their work since their offsets last went back, also exactly-once programs, whose counts and sums then stay too high".to_owned(),
             format!(
                 "the groups seen to have offsets in these topics at the source: {placed}. Those of any other never went back or have expired, so it begins by its reset policy, and may skip records; set its offsets before it starts"
             ),
             "keep the clients away from this cluster until its copier has demoted the topics. If none of them had a way back, they stay writable there".to_owned(),
-        ])
+        ]
     }
 
     /// The copier's half: the topics become read-only, and they and their groups belong to the source.

@@ -14,7 +14,7 @@ use crate::groups::{GROUPS_AT_ONCE, at_once, sync_command};
 
 pub struct Next {
     /// When or why to run it. It is empty for at once.
-    pub when: &'static str,
+    pub when: String,
     pub command: String,
 }
 
@@ -44,7 +44,7 @@ pub async fn next_step(
     };
     let finish = async |when| match left_behind(here, &found.owners, topics).await {
         Some(id) => Next {
-            when: "when that group has stopped at the source, to start it here",
+            when: "when that group has stopped at the source, to start it here".to_owned(),
             command: sync_command(&id, Direction::Forward),
         },
         None => Next { when, command: "thalweg mirror finish FILE --all".to_owned() },
@@ -54,8 +54,10 @@ pub async fn next_step(
     } else if let Some((topic, link)) = topics.iter().find(|(_, link)| !link.halts.is_empty()) {
         let when = "after reading about the halt";
         return match link.state() {
-            State::Promoted => finish(when).await,
-            _ => Next { when, command: mirror::cure(&topic.name, link) },
+            State::Promoted => {
+                finish(format!("{when}, with the file of topic {}", topic.name)).await
+            }
+            _ => Next { when: when.to_owned(), command: mirror::cure(&topic.name, link) },
         };
     } else if let Some(names) = named(&is_stranded) {
         ("after saving the records that only this cluster has", format!("recopy FILE {names}"))
@@ -87,12 +89,16 @@ pub async fn next_step(
             "to see what a move needs, with --back for a way back",
             format!("promote FILE {names} --dry-run"),
         )
-    } else if in_state(State::Promoted, true).is_some() {
-        return finish("when you no longer need the way back").await;
+    } else if let Some((topic, _)) = topics.iter().find(|(_, link)| link.writes_back) {
+        let name = &topic.name;
+        return finish(format!(
+            "when you no longer need the way back of topic {name} and its file"
+        ))
+        .await;
     } else {
         ("before you stop the copier and the source", "rescue FILE --all --dry-run".to_owned())
     };
-    Next { when, command: format!("thalweg mirror {command}") }
+    Next { when: when.to_owned(), command: format!("thalweg mirror {command}") }
 }
 
 /// A group that depends on a way back, because it still belongs to the source. `status` needs no permission on groups, so one that cannot be

@@ -114,8 +114,13 @@ impl Clusters {
             let checked = self.source.check_way_back(&names(chosen)).await;
             checked.map_err(|error| error.of("there would be no way back"))?;
         }
-        let (topics, changes) =
-            (needing(Need::Promotion), self.reopening(&needing(Need::WayBack)).await?);
+        let reopened =
+            self.reopening(&needing(Need::WayBack)).await.map_err(|it| match it.is_final {
+                true => it
+                    .advising("`thalweg mirror finish FILE --all` gives up that of the whole file"),
+                false => it,
+            });
+        let (topics, changes) = (needing(Need::Promotion), reopened?);
         let (watches, ends, moves, notes) = Default::default();
         let mut promotion =
             Promotion { clusters: self, topics, writes_back, watches, ends, moves, notes };

@@ -139,7 +139,9 @@ impl Clusters {
 
     /// Why the late records may be repeats, and what the operator can do (N7). A repeated result has a timestamp of its own, so no comparison finds it.
     async fn doubt(&self, survey: &Survey, late: &[(Pair, Logs)]) -> Result<Option<String>, Error> {
-        let positions = self.positions(Direction::Back, &|_| true, false).await?;
+        let is_wanted =
+            |id: &str| self.selection.has_group(id) || survey.owners.moved_ids().contains(id);
+        let positions = self.positions(Direction::Back, &is_wanted, false).await?;
         let positions = positions.into_iter().collect::<Result<Vec<_>, _>>()?;
         // Nothing tells which topics a group's program writes, and one that has run on both sides may have equal offsets.
         let may_have_run_here = |it: &&Position| {

@@ -106,7 +106,12 @@ impl Clusters {
         if direction == Direction::Forward {
             let gaps =
                 run.patience.retry(async || self.gaps(&self.survey().await?, &positions).await);
-            let Gaps { lost_state, others } = gaps.await?;
+            // The handover itself names the other inputs.
+            let Gaps { mut lost_state, mut others, .. } = gaps.await?;
+            if conflict == Conflict::Keep {
+                // It has moved already, so a refusal would prevent nothing.
+                others.append(&mut lost_state);
+            }
             refuse_all(lost_state.into_iter().map(Error::refusal)).map_err(|it| {
                 it.advising("add them to topics and restart the copier, or add them to exclude_topics to go without")
             })?;

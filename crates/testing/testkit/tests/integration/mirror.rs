@@ -10,6 +10,7 @@ mod old_kafka;
 mod operator;
 mod owners;
 mod promotion;
+mod redpanda;
 mod scale;
 mod speed;
 mod standby;
