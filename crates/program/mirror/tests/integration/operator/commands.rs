@@ -340,3 +340,49 @@ async fn finish_never_overlooks_a_partition_that_it_cannot_read() {
     }
     assert!((1..200).contains(&refusal_count), "{refusal_count} refusals");
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_offset_returns_with_a_demotion_that_gives_results_up() {
+    let mut operator = Operator::new(0);
+    operator.start_programs();
+    operator.start_copier(0);
+    sleep(Duration::from_secs(20)).await;
+    operator.stop_programs();
+    let options = Promote { writes_back: true, producers_stopped: true };
+    operator.clusters.promote(&Chosen::All, options, &run(), pending()).await.unwrap();
+    operator.sync_worker(Side::Here).await.unwrap();
+    let output = Chosen::Named([TopicName::new(OUTPUT).unwrap()].into());
+    operator.clusters.finish(&output, false, &run()).await.unwrap();
+    operator.home = Some(Side::Here);
+    operator.start_programs();
+    sleep(Duration::from_secs(40)).await;
+    operator.stop_programs();
+    let offset = |side| position(&operator.world.lock(), side, WORKER).unwrap().offset;
+    let left_at = offset(Side::Source);
+    assert!(left_at < offset(Side::Here));
+
+    let refusal = operator.clusters.demote(&output, Loss::Unsent, &run()).await.unwrap_err();
+    assert!(refusal.message.contains("the groups of topic input would take"), "{refusal}");
+    operator.clusters.demote(&Chosen::All, Loss::Unsent, &run()).await.unwrap();
+    operator.clusters.recopy(&output, false).await.unwrap();
+    sleep(Duration::from_secs(30)).await;
+    let back = [WORKER.to_owned()].into();
+    operator.clusters.sync(&back, Direction::Back, Conflict::Refuse, &run()).await.ok();
+    assert_eq!(offset(Side::Source), left_at);
+    operator.world.lock().judge_always().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reader_that_stays_at_the_source_without_a_way_back_is_named() {
+    let mut operator = Operator::new(0);
+    operator.start_programs();
+    operator.start_copier(0);
+    sleep(Duration::from_secs(20)).await;
+    operator.stop_programs();
+    operator.with_programs(|programs, world| programs.move_reader(world, Some(Side::Source)));
+    let options = Promote { writes_back: false, producers_stopped: true };
+    operator.clusters.promote(&Chosen::All, options, &run(), pending()).await.unwrap();
+    sleep(Duration::from_secs(30)).await;
+    let problems = operator.world.lock().problems.clone();
+    assert!(matches!(&problems[..], [one] if one.contains("sync FILE reader")), "{problems:?}");
+}

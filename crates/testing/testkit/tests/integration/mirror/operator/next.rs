@@ -83,7 +83,10 @@ impl Operator {
     fn rescue(&mut self, file: usize, line: &str) {
         let are_repeats = line.contains(INVOICES);
         match self.mirror(file, line) {
-            Ok(_) => assert!(!are_repeats, "repeats were brought over without a question"),
+            // The advice stands until the copier's next report, and a second rescue finds nothing.
+            Ok(said) => {
+                assert!(!(are_repeats && said.contains("only at the source")), "nobody was asked")
+            }
             Err(said) => {
                 let flag = if are_repeats { "--leave" } else { "--accept-repeats" };
                 self.must(file, advice(&said, &format!("{line} {flag}")).unwrap());
