@@ -35,6 +35,9 @@ pub fn obstacle(at: &TopicPartition, end: Offset, copy: Bounds) -> Option<Obstac
     }
 }
 
+/// Said of a topic that [may be hidden](Topic::may_be_hidden).
+pub const MAY_BE_HIDDEN: &str = "is not copied yet, or is hidden by your permissions here";
+
 /// Why no offset may follow in `direction`: records of this topic do not arrive, and any group may have written them.
 pub fn hold(topic: &Topic, direction: Direction) -> Option<String> {
     let (there, here) = topic.partition_counts();
@@ -45,6 +48,7 @@ pub fn hold(topic: &Topic, direction: Direction) -> Option<String> {
         (_, Direction::Back) if topic.lacks_way_back() && !mutant!(Mutant::M116) => {
             return Some(without_way_back(topic.name.as_str()));
         }
+        (_, Direction::Back) if topic.may_be_hidden => MAY_BE_HIDDEN,
         _ if !is_due => return None,
         // The source has deleted it, so what a group wrote there is gone on purpose.
         (Standing::Unlisted, Direction::Forward) if has_halted => return None,
@@ -119,6 +123,20 @@ mod tests {
             leader_epoch: LeaderEpoch(40),
             metadata: "kept".to_owned(),
         }
+    }
+
+    #[test]
+    fn a_topic_that_permissions_may_hide_holds_the_way_back() {
+        let missing = |may_be_hidden| Topic {
+            name: "orders".parse().unwrap(),
+            standing: Standing::Missing,
+            there: None,
+            here: None,
+            pause: None,
+            may_be_hidden,
+        };
+        assert_eq!(hold(&missing(false), Direction::Back), None);
+        assert!(hold(&missing(true), Direction::Back).is_some_and(|it| it.contains("hidden")));
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub struct TargetView {
     pub owners: Vec<Ownership>,
     /// False until `mirror.version` is raised after an upgrade.
     pub records_owners: bool,
+    /// The user's permissions hide a mirror topic.
+    pub is_filtered: bool,
 }
 
 /// A topic of this cluster.
@@ -67,6 +69,8 @@ pub struct Topic {
     pub there: Option<SourceTopic>,
     pub here: Option<TargetTopic>,
     pub pause: Option<Pause>,
+    /// It only seems to be [missing](Standing::Missing) if it is among the mirror topics that the user may not describe.
+    pub may_be_hidden: bool,
 }
 
 /// Why a way back must write nothing (N8).
@@ -129,7 +133,7 @@ impl Survey {
     pub fn new(
         selection: &Selection,
         SourceView { cluster_id, topics: mut there }: SourceView,
-        TargetView { topics: mut here, owners, records_owners }: TargetView,
+        TargetView { topics: mut here, owners, records_owners, is_filtered }: TargetView,
         began: Moment,
     ) -> Self {
         let names =
@@ -157,7 +161,8 @@ impl Survey {
                 }
                 (Some(_), Some(_)) => Standing::Replaced,
             };
-            Some((name.clone(), Topic { name, standing, there, here, pause: None }))
+            let may_be_hidden = is_filtered && standing == Standing::Missing;
+            Some((name.clone(), Topic { name, standing, there, here, pause: None, may_be_hidden }))
         };
         let topics = names.into_iter().filter_map(topic).collect();
         Self {

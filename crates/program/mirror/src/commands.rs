@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 
 use thalweg_metadata_core::MirrorState;
 use thalweg_mirror_core::Obstacle;
+use thalweg_mirror_core::round::MAY_BE_HIDDEN;
 use thalweg_mirror_core::survey::{Standing, Survey, Topic};
 use thalweg_types::TopicName;
 
@@ -61,14 +62,16 @@ pub enum Chosen {
 }
 
 impl Chosen {
-    /// Fails for a name that the survey lacks, and if nothing is chosen.
+    /// Fails for a name that the survey lacks, if a chosen topic may be hidden, and if nothing is chosen.
     pub(crate) fn of<'a>(
         &self,
         survey: &'a Survey,
         applies: fn(&Topic) -> bool,
     ) -> Result<Vec<&'a Topic>, Error> {
         let topics: Vec<_> = match self {
-            Self::All => survey.topics.values().filter(|topic| applies(topic)).collect(),
+            Self::All => {
+                survey.topics.values().filter(|it| it.may_be_hidden || applies(it)).collect()
+            }
             Self::Named(names) => {
                 let find = |name| {
                     survey.topics.get(name).ok_or_else(|| {
@@ -80,6 +83,8 @@ impl Chosen {
                 names.iter().map(find).collect::<Result<_, _>>()?
             }
         };
+        let hidden = topics.iter().filter(|it| it.may_be_hidden);
+        refuse_all(hidden.map(|it| Error::refusal(format!("topic {} {MAY_BE_HIDDEN}", it.name))))?;
         if topics.is_empty() {
             return Err(Error::refusal("the file selects no topic to which this command applies"));
         }

@@ -290,6 +290,7 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
             topics: ordinary.chain(mirrored).map(topic).collect::<Result<_, Error>>()?,
             owners: owners.collect::<Result<_, _>>()?,
             records_owners: mirrors.records_owners,
+            is_filtered: mirrors.filtered == Some(true),
         })
     }
 

@@ -16,6 +16,7 @@ use tonic::Response;
 
 use crate::admin::{CHANGE_TIME_MAX, audited, methods};
 use crate::convert;
+use crate::rights::keep_visible;
 use crate::shared::Shared;
 use crate::throttle::Changing;
 
@@ -46,11 +47,12 @@ async fn describe(
 ) -> Result<proto::DescribeMirrorsResponse, Error> {
     // A controller of an earlier release lacks the call, and `doctor` asks every cluster.
     if !shared.feed.with_image(has_mirrors) {
-        return Ok(proto::DescribeMirrorsResponse::default());
+        return Ok(proto::DescribeMirrorsResponse { filtered: Some(false), ..Default::default() });
     }
     let mut found = shared.controller_for(context, CHANGE_TIME_MAX).describe_mirrors().await?;
     let rights = shared.rights(context)?;
-    found.topics.retain(|topic| rights.allows(Describe.on_topic(&topic.name)));
+    found.filtered =
+        Some(keep_visible(&mut found.topics, |it| rights.allows(Describe.on_topic(&it.name))));
     found.owners.retain(|it| {
         (it.topic.is_empty() || rights.allows(Describe.on_topic(&it.topic)))
             && (it.group_id.is_empty() || rights.allows(Describe.on_group(&it.group_id)))

@@ -45,6 +45,12 @@ impl Clusters {
                 unchanged(it).advising("--force gives the way back up all the same")
             })?;
         }
+        if view.is_filtered && matches!(chosen, Chosen::All) {
+            notes.push(
+                "your permissions hide some mirror topics, which this command leaves as they are"
+                    .to_owned(),
+            );
+        }
         let needs_source = |name: &&TopicName| {
             !names.contains(*name)
                 && mirror(name).is_some_and(|it| it.is_copied() && it.source.cluster_id == *source)

@@ -332,6 +332,7 @@ impl Target for Link {
                 topics: topics.collect(),
                 owners: world.image.owners().collect(),
                 records_owners: true,
+                is_filtered: false,
             })
         })
         .await

@@ -5,13 +5,15 @@ mod stage;
 use serde_json::json;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::{ListGroupsRequest, ListTopicsRequest};
+use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
+use thalweg_proto::mirror::v1::{CreateMirrorsRequest, NewMirror, Source};
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::registry::v1::{ListSubjectsRequest, ListVersionsRequest};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{Cluster, Shape};
 
 use crate::shell::{Shell, assert_says};
-use stage::{BLIND, SEEING, Stage};
+use stage::{ADMIN, BLIND, SEEING, Stage};
 
 const CLUSTER: &str = "describe --cluster";
 const OPERATE: &str = "alter --cluster";
@@ -31,6 +33,7 @@ fn no_command_takes_the_part_that_its_user_sees_for_the_whole() {
     transactions(&stage);
     cluster(&stage);
     erasure(&stage);
+    mirror(&stage);
 }
 
 #[test]
@@ -153,6 +156,31 @@ fn import(stage: &Stage) {
         assert_says(&stage.any_name(BLIND, &import, 1), "nothing was changed");
         assert_says(&stage.admin("schema mode"), "READWRITE");
         stage.whole(&import);
+    });
+}
+
+fn mirror(stage: &Stage) {
+    let Some((source, shell)) = Shell::standalone(&[]) else { return };
+    shell.ok("topic create secret-copy --partitions 1");
+    stage.call(async |channel| {
+        let topics = vec![NewMirror {
+            name: "secret-copy".to_owned(),
+            partition_count: 1,
+            source: Some(Source { cluster_id: "another".to_owned(), ..Default::default() }),
+            ..Default::default()
+        }];
+        let request = stage::by(ADMIN, CreateMirrorsRequest { topics });
+        MirrorClient::new(channel).create_mirrors(request).await
+    });
+    let file = format!("topics = [\"*\"]\n[source]\nbootstrap = \"{}\"\n", source.kafka());
+    let file = stage.write("mirror.toml", &file);
+    stage.with(&[OPERATE, READ], || {
+        stage.tells("mirror status", "hide some mirror topics");
+        for command in ["verify", "promote --all", "demote --all", "rescue --all"] {
+            let line = format!("mirror {command} {file}");
+            assert_says(&stage.any_name(BLIND, &line, 1), "hidden by your permissions");
+            assert!(!stage.run(SEEING, &line, 1).contains("permissions"), "{line}");
+        }
     });
 }
 

@@ -193,7 +193,7 @@ impl Board {
             problems,
             owners,
             records_owners: image.records_owners(),
-            now_ms: 0,
+            ..Default::default()
         }
     }
 

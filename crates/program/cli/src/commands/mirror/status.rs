@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 
 use serde_json::{Value, json};
+use thalweg_doctor::View;
 use thalweg_env::{Clock as _, SystemClock};
 use thalweg_mirror::Next;
 use thalweg_notation::{hidden, mirror};
@@ -25,6 +26,7 @@ pub(super) async fn run(
     format: OutputFormat,
 ) -> Result<(), Failure> {
     let found = server.answer(server.mirror().describe_mirrors(DescribeMirrorsRequest {}).await)?;
+    server.tell_gap(View::of(found.filtered), "mirror topics").await;
     if let Some(name) =
         only.iter().find(|name| !found.topics.iter().any(|it| it.name == name.as_str()))
     {
@@ -44,7 +46,7 @@ pub(super) async fn run(
         let topics: Vec<_> =
             topics.iter().map(|(topic, link)| facts(topic, link, now_ms)).collect();
         return Ok(output::write_json(
-            &json!({ "topics": topics, "problems": found.problems, "owned_here": ours, "next": next }),
+            &json!({ "topics": topics, "problems": found.problems, "owned_here": ours, "next": next, "filtered": found.filtered }),
         )?);
     }
     let first = format!("next{}{when}: {next}", if when.is_empty() { "" } else { ", " });

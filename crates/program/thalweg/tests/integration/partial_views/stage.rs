@@ -16,7 +16,7 @@ use crate::shell::{Shell, assert_says};
 
 pub(super) const SEEING: &str = "seeing";
 pub(super) const BLIND: &str = "blind";
-const ADMIN: &str = "admin";
+pub(super) const ADMIN: &str = "admin";
 /// Of all three users.
 const PASSWORD: &str = "a test password";
 
