@@ -102,6 +102,9 @@ impl Erasure {
             return Err(Failure::Found(NOT_FOUND.to_owned()));
         }
         wanted.unseen().iter().for_each(|it| eprintln!("thalweg: {it}"));
+        for (topic, _) in all.iter().filter(|(_, found)| found.values.in_words().is_none()) {
+            eprintln!("thalweg: in {topic}, no value has one of these keys");
+        }
         if !self.arguments.accept_data_loss {
             return self.refuse(&records);
         }

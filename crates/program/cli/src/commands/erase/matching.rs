@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::iter::successors;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use unicode_normalization::UnicodeNormalization as _;
@@ -136,11 +137,28 @@ pub(super) fn guesses(bytes: &[u8], text: Option<&str>, field: Option<&str>) -> 
 
 /// The text and its parts between brackets or quotes, in lower case. A backslash may have escaped the quote after a part.
 fn parts(text: Cow<'_, str>) -> Vec<String> {
+    let decoded = Vec::from_iter(text.split(['"', '\\']).filter_map(from_base64));
     let whole = composed(text).to_lowercase();
     let parts = whole.split(|it: char| it.is_control() || "{}[](),=\"".contains(it));
+    // Python prints `{'id': 42}`. Elsewhere an apostrophe belongs to its word.
+    let parts = parts.flat_map(|it| it.split("': "));
     let parts =
-        parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':', '\\', '\u{feff}']));
-    parts.filter(|it| !it.is_empty()).map(str::to_owned).collect()
+        parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':', '\'', '\\', '\u{feff}']));
+    parts.filter(|it| !it.is_empty()).map(str::to_owned).chain(decoded).collect()
+}
+
+/// Kafka Connect writes a decimal as its bytes in base64, so 42 is `Kg==`. MongoDB does the same with a UUID.
+fn from_base64(text: &str) -> Option<String> {
+    let bytes = BASE64_STANDARD.decode(Some(text).filter(|it| it.len() <= 24)?).ok()?;
+    let sign = i128::from(bytes.first()?.cast_signed() >> 7);
+    let number = bytes.iter().fold(sign, |number, byte| number << 8 | i128::from(*byte));
+    Some(match bytes.len() {
+        16 => {
+            let hex = format!("{number:032x}");
+            [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| &hex[part]).join("-")
+        }
+        _ => number.to_string(),
+    })
 }
 
 /// The single string or number that the bytes would be in Avro or Protobuf, with or without a registry's prefix.
@@ -234,6 +252,16 @@ mod tests {
             ("ann", r#"Struct{id={\"name\": \"ann\"}}"#, true),
             ("zo\u{eb}", r#"{"c": {"id": "\"Zo\\u00eb\""}}"#, true),
             ("zo\u{eb}", "Struct{id=zoe\u{308}}", true),
+            ("42", "{'id': 42}", true),
+            ("o'neil", "Struct{id=O'Neil}", true),
+            ("42", r#"{"id":"Kg=="}"#, true),
+            ("-129", r#"{"id":"/38="}"#, true),
+            ("43", r#"{"id":"Kg=="}"#, false),
+            (
+                "0f1e2d3c-4b5a-6978-8796-a5b4c3d2e1f0",
+                r#"{"id":"{\"$binary\": \"Dx4tPEtaaXiHlqW0w9Lh8A==\",\"$type\": \"04\"}"}"#,
+                true,
+            ),
             ("ann", "jo.ann", false),
             ("ann", r"shop\ann", false),
             ("42", "order:42", false),
@@ -248,6 +276,7 @@ mod tests {
     fn a_named_field_is_searched_for_the_key_and_the_other_fields_are_not() {
         let has =
             |found: &str| guesses(found.as_bytes(), Some(found), Some("id")).contains(&"7".into());
+        assert!(has(r#"{"schema": {}, "payload": {"id": "Bw=="}}"#));
         assert!(has(r#"{"id": {"long": 7}}"#) && !has(r#"{"id": 8, "shop": 7}"#));
     }
 

@@ -43,7 +43,8 @@ impl Scope {
         }
         // A gateway that does not say so here still reports a hidden deleted topic as a remainder.
         if deleted_view == View::Filtered {
-            missing.extend(deleted_view.gap("deleted topics, which have to be erased too"));
+            let things = "deleted topics, which have to be erased too; that needs Delete on them";
+            missing.extend(deleted_view.gap(things));
         }
         missing.extend(scope.refusals(server, has_keys).await?);
         if !missing.is_empty() {
