@@ -80,7 +80,7 @@ impl Position {
         let (read, present, sync) =
             (self.read.offsets[at].offset, self.present[at].offset, sync_command(id, direction));
         format!(
-            "group {id} belongs {origin}, where it is at offset {read} of {at}, but is at {present} {destination}. If it has moved, run `{sync} --keep-offsets`. If that was a trial, or it was reset, move it with `{sync} --replace-offsets`, or delete it {destination}"
+            "group {id} belongs {origin}, where it is at offset {read} of {at}, but is at {present} {destination}. If it has moved, run `{sync} --keep-offsets`. If that was a trial, it was reset, or a demotion has given its results up, move it with `{sync} --replace-offsets`, or delete it {destination}"
         )
     }
 

@@ -91,7 +91,7 @@ pub(crate) fn check_unheld_by<'a>(
             "it must follow the source first, and `thalweg mirror status` shows what that needs"
                 .to_owned()
         }
-        false => "mend that, or exclude the topic in the file".to_owned(),
+        false => "mend that, or exclude the topic in the file if no group writes to it".to_owned(),
     };
     Err(Error::refusal(why).advising(cure))
 }

@@ -144,7 +144,8 @@ async fn sizes(kafka: &Kafka, found: &mut Plan) -> Result<BTreeMap<TopicName, u6
 impl Plan {
     fn check_names(&mut self, clusters: &Clusters, survey: &Survey) {
         let patterns = &clusters.selection.topics;
-        let unused = patterns.unused(survey.topics.keys().map(TopicName::as_str));
+        let excluded = survey.source_names.iter().filter(|it| patterns.excludes(it.as_str()));
+        let unused = patterns.unused(survey.topics.keys().chain(excluded).map(TopicName::as_str));
         self.problems.extend(unused.iter().map(|pattern| {
             format!("{pattern:?} selects no topic that the source's user may describe")
         }));

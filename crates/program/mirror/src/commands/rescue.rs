@@ -93,7 +93,9 @@ impl Clusters {
         if repeats == Repeats::Ask && !late.is_empty() && !mutant!(Mutant::M118) {
             let doubt = run.patience.retry(async || self.doubt(&survey, &late).await).await;
             match doubt.map_err(unchanged)? {
-                Some(doubt) if run.is_dry => notes.push(doubt),
+                Some(doubt) if run.is_dry => {
+                    notes.push(format!("it would refuse at first, because {doubt}"))
+                }
                 Some(doubt) => return Err(unchanged(Error::refusal(doubt))),
                 None => {}
             }

@@ -278,7 +278,7 @@ impl Handover {
                     let ((origin, destination), sync) =
                         (direction.places(), sync_command(id, direction));
                     return Err(Error::refusal(format!(
-                        "group {id} belongs {destination}, and would skip to offset {} of {at}. If it has really done that work {origin}, run `{sync} --replace-offsets`",
+                        "group {id} belongs {destination}, and would skip to offset {} of {at}. If it has really done that work {origin}, and no demotion has given the results up, run `{sync} --replace-offsets`. Otherwise start it {destination} as it is",
                         offsets[at].offset
                     )));
                 }
