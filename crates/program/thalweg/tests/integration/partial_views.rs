@@ -36,23 +36,57 @@ fn no_command_takes_the_part_that_its_user_sees_for_the_whole() {
     mirror(&stage);
 }
 
-#[test]
-fn a_hidden_partition_without_a_leader_fails_doctor_and_an_election_of_all() {
+/// A cluster with the topic `secret`, of which each broker has a partition. The blind user may only operate the cluster.
+/// The function makes a command line for a user.
+fn operated(
+    test: &str,
+    broker_count: usize,
+) -> Option<(Cluster, Shell, impl Fn(&str, &str) -> String + use<>)> {
     let folder = tempfile::tempdir().expect("a folder");
     let [first_user, password] = ["first-user", "password"].map(|name| folder.path().join(name));
     std::fs::write(&first_user, "admin:a test password").expect("the folder is ours");
     std::fs::write(&password, "a test password").expect("the folder is ours");
-    let shape = Shape::new(1, 2, 1)
+    let shape = Shape::new(1, broker_count, 1)
         .short_sessions()
         .with("gateway.grpc.protocol", "SASL_PLAINTEXT")
         .with("security.first_user", &format!("file:{}", first_user.display()));
-    let Some(mut cluster) = Cluster::start("a hidden partition", &shape) else { return };
-    let (shell, password) = (Shell(cluster.grpc(1)), password.display());
-    let by = |user: &str, line: &str| format!("{line} --user {user} --password-file {password}");
-    shell.until(&by("admin", "whoami"), "User:admin");
-    shell.ok(&by("admin", &format!("user add {BLIND} --new-password-file {password}")));
-    shell.ok(&by("admin", &format!("acl allow {BLIND} {OPERATE}")));
-    shell.ok(&by("admin", "topic create secret --partitions 2 --replication-factor 1"));
+    let cluster = Cluster::start(test, &shape)?;
+    let shell = Shell(cluster.grpc(1));
+    let by = move |user: &str, line: &str| {
+        format!("{line} --user {user} --password-file {}/password", folder.path().display())
+    };
+    shell.until(&by(ADMIN, "whoami"), "User:admin");
+    shell.ok(&by(ADMIN, &format!("user add {BLIND} --new-password-file {}", password.display())));
+    shell.ok(&by(ADMIN, &format!("acl allow {BLIND} {OPERATE}")));
+    shell.ok(&by(ADMIN, &format!("topic create secret -p {broker_count} --replication-factor 1")));
+    Some((cluster, shell, by))
+}
+
+#[test]
+fn a_decommission_moves_the_replicas_that_its_user_cannot_see() {
+    let Some((mut cluster, shell, by)) = operated("a hidden replica", 4) else { return };
+    let holders = || {
+        let described = shell.json(&by(ADMIN, "topic describe secret"));
+        let partitions = described[0]["partitions"].as_array().expect("a list").clone();
+        Vec::from_iter(partitions.into_iter().map(|it| it["replicas"][0].clone()))
+    };
+    shell.ok(&by(BLIND, "cluster features --latest"));
+    let [stopping, leaving] = [3, 4].map(|broker| cluster.id_of_broker(broker));
+    assert!(holders().contains(&leaving.into()));
+
+    shell.ok(&by(BLIND, &format!("cluster decommission {leaving} --wait")));
+
+    assert!(cluster.wait_end(Party::Broker(4)).success());
+    assert!(!holders().contains(&leaving.into()));
+    shell.ok(&by(BLIND, &format!("cluster shutdown-broker {stopping}")));
+    assert!(cluster.wait_end(Party::Broker(3)).success());
+    let waited = shell.fails(&by(BLIND, "cluster wait --timeout 1s"), 1);
+    assert_says(&waited, "cannot be written");
+}
+
+#[test]
+fn a_hidden_partition_without_a_leader_fails_doctor_and_an_election_of_all() {
+    let Some((mut cluster, shell, by)) = operated("a hidden partition", 2) else { return };
 
     cluster.kill(Party::Broker(2));
 
@@ -237,6 +271,12 @@ fn cluster(stage: &Stage) {
             stage.run(BLIND, line, 0);
         });
     }
+    stage.with(&["read,delete,create --topic grown"], || {
+        for user in [SEEING, BLIND] {
+            stage.admin("topic delete grown");
+            assert!(!stage.run(user, "topic restore grown", 0).contains("not checked"));
+        }
+    });
     stage.with(&[OPERATE, TOPICS], || {
         stage.tells("backup now", "not all topics were checked for tiered storage");
         stage.whole("backup verify");
