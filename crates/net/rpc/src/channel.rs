@@ -1,9 +1,13 @@
 //! Channels: the calling side, with the same tuning as the server's.
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
 use http::uri::Authority;
 use hyper_util::rt::TokioIo;
 use thalweg_tls::Connector;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, service_fn};
 
@@ -14,6 +18,9 @@ use crate::limits::{
 };
 use crate::memory::MemoryConnector;
 use crate::simulation::{self, Io};
+
+/// An attempt to connect wakes its channel this often, to find out whether a call still waits for it.
+const WAKE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The address is not one a channel can be opened to.
 #[derive(Debug, thiserror::Error)]
@@ -60,18 +67,40 @@ pub fn channel_in_memory(connector: MemoryConnector) -> Channel {
 /// A channel whose connections `connect` opens.
 pub(crate) fn connected_by<F: Future<Output = Result<Box<dyn Io>, BoxError>> + Send + 'static>(
     endpoint: &Endpoint,
-    connect: impl Fn(Uri) -> F + Send + 'static,
+    connect: impl Fn(Uri) -> F + Send + Sync + 'static,
 ) -> Channel {
-    // With tonic's own timeout, the error would not say that the call was never sent.
+    let connect = Arc::new(connect);
     let connect = service_fn(move |uri: Uri| {
-        let connecting = timeout(CONNECT_TIMEOUT, Box::pin(connect(uri.clone())));
+        let connect = Arc::clone(&connect);
         async move {
+            // With tonic's own timeout, the error would not say that the call was never sent.
+            let attempt = || timeout(CONNECT_TIMEOUT, Box::pin(connect(uri.clone())));
             let late =
                 |_| format!("no connection to {} within {CONNECT_TIMEOUT:?}", address_of(&uri));
-            connecting.await.map_err(late)?.map(TokioIo::new)
+            loop {
+                let (outcome, was_abandoned) = watched(attempt()).await;
+                // The failure was for a call that has given up, and another machine may have the address by now.
+                if !was_abandoned || matches!(outcome, Ok(Ok(_))) {
+                    return outcome.map_err(late)?.map(TokioIo::new);
+                }
+            }
         }
     });
     endpoint.connect_with_connector_lazy(connect)
+}
+
+/// Also returns whether the attempt was abandoned meanwhile. While no call waits, tonic keeps an attempt without polling it, and hands its
+/// outcome to the next call, however much later that comes.
+async fn watched<F: Future>(attempt: F) -> (F::Output, bool) {
+    let (mut attempt, mut was_abandoned) = (pin!(attempt), false);
+    loop {
+        let polled_at = Instant::now();
+        let outcome = timeout(WAKE_INTERVAL, &mut attempt).await;
+        was_abandoned |= polled_at.elapsed() > 2 * WAKE_INTERVAL;
+        if let Ok(outcome) = outcome {
+            return (outcome, was_abandoned);
+        }
+    }
 }
 
 pub(crate) fn address_of(uri: &Uri) -> &str {
@@ -112,12 +141,13 @@ pub(crate) fn tuned(endpoint: Endpoint) -> Endpoint {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
 
     use thalweg_tls::Role;
     use thalweg_types::Outcome;
     use tower::ServiceExt as _;
 
+    use super::*;
     use crate::simulation::Network;
     use crate::{Dialer, Error};
 
@@ -129,5 +159,25 @@ mod tests {
         let error = Error::from(tonic::Status::from_error(Box::new(error)));
         assert_eq!(error.outcome, Outcome::NotApplied);
         assert_eq!(error.message, "no connection to gone:9190 within 5s");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_never_gets_the_failure_of_an_abandoned_attempt() {
+        for pause in [1, 60].map(Duration::from_secs) {
+            let is_replaced = AtomicBool::new(false);
+            let _network =
+                Network::begin(Arc::new(move |_| match is_replaced.swap(true, Ordering::SeqCst) {
+                    false => Box::pin(std::future::pending()),
+                    true => Box::pin(async { Err(std::io::Error::other("the new machine")) }),
+                }));
+            let channel = Dialer::default().channel("replaced:9190", Role::Broker).unwrap();
+            let call = || channel.clone().oneshot(http::Request::default());
+            timeout(Duration::from_millis(500), call()).await.unwrap_err();
+            tokio::time::sleep(pause).await;
+
+            let error = Error::from(tonic::Status::from_error(Box::new(call().await.unwrap_err())));
+
+            assert_eq!(error.message, "the new machine", "after {pause:?}");
+        }
     }
 }

@@ -50,15 +50,17 @@ impl GrpcTransport {
         let channel = match channels.get(endpoint) {
             Some(channel) => channel.clone(),
             None => {
-                let channel = self
-                    .dialer
-                    .channel(endpoint, Role::Controller)
-                    .map_err(|error| TransportError::Unreachable(error.to_string()))?;
+                let channel = self.new_channel(endpoint)?;
                 channels.insert(endpoint.to_owned(), channel.clone());
                 channel
             }
         };
         Ok(RaftClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX))
+    }
+
+    fn new_channel(&self, endpoint: &str) -> Result<Channel, TransportError> {
+        let channel = self.dialer.channel(endpoint, Role::Controller);
+        channel.map_err(|error| TransportError::Unreachable(error.to_string()))
     }
 }
 
@@ -135,7 +137,8 @@ impl Transport for GrpcTransport {
         endpoint: &str,
         deadline: Duration,
     ) -> Result<proto::IdentifyResponse, TransportError> {
-        let mut client = self.client(endpoint)?;
+        // The question is who has the address now. The shared channel may still be waiting for the machine that had it before.
+        let mut client = RaftClient::new(self.new_channel(endpoint)?);
         within(deadline, client.identify(timed(proto::IdentifyRequest {}, deadline))).await
     }
 }

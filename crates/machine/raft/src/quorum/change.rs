@@ -133,11 +133,7 @@ impl Quorum {
     /// For a voter that has another certificate than it is known by, this records the new one.
     pub async fn add_voter(&self, node_id: u64, endpoint: &str) -> Result<(), ChangeError> {
         let _alone = self.begin_change()?;
-        let answer = match self.ask(endpoint).await {
-            Ok(answer) => answer,
-            // The first call may only get the failure of an earlier attempt to connect to a dead machine of this name.
-            Err(_) => self.ask(endpoint).await?,
-        };
+        let answer = self.ask(endpoint).await?;
         let state = self.describe();
         let known = state.members.iter().find(|known| known.member.node_id == node_id);
         if let Some(known) = known
