@@ -68,6 +68,8 @@ pub(crate) struct Seen {
     pub(crate) logs: Logs,
     pub(crate) trace: Trace,
     pub(crate) flush_delays: FlushDelays,
+    /// The least time between two stalls of a broker's disk.
+    pub(crate) stall_gap: Duration,
     pub(crate) wrong_clock: WrongClock,
     /// The metrics of every life of every broker.
     registries: Arc<Mutex<Vec<Registry>>>,
@@ -146,8 +148,15 @@ async fn start(name: &str, fs: SimFs, bucket: Option<Bucket>, seen: &Seen) -> Re
     let clock = seen.wrong_clock.clock_of(name);
     let controller = ControllerClient::new(channel).setting(Arc::clone(&clock));
     controller.ask_time().await;
-    let disk = Disk::open(fs, clock.clone(), Arc::clone(&events), name, &seen.flush_delays)
-        .map_err(Ended::Unreadable)?;
+    let disk = Disk::open(
+        fs,
+        clock.clone(),
+        Arc::clone(&events),
+        name,
+        &seen.flush_delays,
+        seen.stall_gap,
+    )
+    .map_err(Ended::Unreadable)?;
     let registry = Registry::new();
     let metrics = registry.register(Metrics::register);
     seen.registries.lock().push(registry);

@@ -21,7 +21,7 @@ use crate::clock::Jumps;
 use crate::controllers::{self, CONTROLLERS, Timing};
 use crate::coordinators::{self, COORDINATORS};
 use crate::kafka::Bootstrap;
-use crate::lasting::{Lasting, LastingFault};
+use crate::lasting::{Lasting, LastingFault, STALL_GAP};
 use crate::nemesis::{Machine, Nemesis};
 use crate::outages::Outages;
 use crate::pace::WORK_TIME;
@@ -70,7 +70,8 @@ pub fn run_cluster(seed: u64, bug: Option<Mutant>, variant: Variant) -> Report {
     let _simulation = Simulation::begin(seed);
     let _network = Network::begin(network::dial());
     let _panics = Panics::heard();
-    let seen = Seen::default();
+    let mut seen = Seen::default();
+    seen.stall_gap = variant.lasting.map(|_| STALL_GAP).unwrap_or_default();
     let record = Record::new(seen.trace.clone());
     let offsets = groups::History::default();
     let mut sim = simulation(seed);

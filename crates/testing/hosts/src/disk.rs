@@ -34,6 +34,9 @@ const JOURNAL_FILE_BYTES: u64 = 64 << 10;
 const JOURNAL_BYTES_MAX: u64 = 384 << 10;
 const TAIL_BYTES_MAX: u64 = 96 << 10;
 
+/// A wait from this length on is a stall.
+const STALL_MIN: Duration = Duration::from_millis(500);
+
 /// Where the logs are.
 pub(crate) const PLACE: &str = "/logs";
 
@@ -63,6 +66,7 @@ impl Disk {
         events: Arc<LogEvents>,
         host: &str,
         delays: &FlushDelays,
+        stall_gap: Duration,
     ) -> Result<Self, OpenError> {
         let (host, delays) = (host.to_owned(), Arc::clone(delays));
         let delay = move || delays.lock().get(&host).copied().unwrap_or_default();
@@ -84,7 +88,7 @@ impl Disk {
         options.reserve = Reserve::Bytes(0);
         let dir = Arc::new(LogDir::open(options)?);
         let loops = [
-            tokio::spawn(flush_forever(Arc::clone(&dir), Arc::clone(&watched), delay)),
+            tokio::spawn(flush_forever(Arc::clone(&dir), Arc::clone(&watched), delay, stall_gap)),
             tokio::spawn(write_behind_forever(Arc::clone(&dir), watched)),
             tokio::spawn(clean_forever(Arc::clone(&dir))),
             tokio::spawn(scrub_forever(Arc::clone(&dir))),
@@ -102,12 +106,25 @@ impl Disk {
     }
 }
 
-async fn flush_forever(dir: Arc<LogDir>, watched: Arc<Watched>, delay: impl Fn() -> Duration) {
+async fn flush_forever(
+    dir: Arc<LogDir>,
+    watched: Arc<Watched>,
+    delay: impl Fn() -> Duration,
+    stall_gap: Duration,
+) {
+    let mut may_stall_at = Instant::now();
     loop {
         // Late or not, there may be something.
         let _ = timeout(LAZY, watched.flush.notified()).await;
         let (began, waiting) = (Instant::now(), watched.events.wait_for_disk());
-        sleep(patience()).await;
+        let mut wait = patience();
+        while wait >= STALL_MIN && began < may_stall_at {
+            wait = patience();
+        }
+        if wait >= STALL_MIN {
+            may_stall_at = began + wait + stall_gap;
+        }
+        sleep(wait).await;
         while began.elapsed() < delay() {
             sleep(PAUSE / 10).await;
         }

@@ -19,6 +19,9 @@ use crate::topics;
 const TIMES: [Duration; 3] =
     [Duration::from_secs(3), Duration::from_secs(12), Duration::from_millis(15_900)];
 
+/// Several stalls within the window by which disks are judged would be a second fault, for which the broker rightly loses its leaderships.
+pub(crate) const STALL_GAP: Duration = brokers::SESSION_TIMEOUT.saturating_mul(3);
+
 const SLOW_FLUSH: Duration = Duration::from_millis(400);
 
 /// Unless it says otherwise, it befalls the leader of one partition.
