@@ -77,6 +77,11 @@ fn an_unnamed_index_is_kept_and_titles_and_expired_records_are_warned_of() {
     for (content, warning) in [
         ("Customers,March\nid,name\n1,ann\n", Some("line 2 looks like the header")),
         ("Customers;as of 5.1.2026\nname;city\nann;Bern\n", Some("line 1 looks like a title")),
+        ("name\nann\n\"\"\nbob\n", Some("line 3 has only empty cells, and is not sent")),
+        ("a,b\n1,2\n\"\",\"\"\n", Some("line 3 has only empty cells")),
+        (",name\n0,ann\n,name\n0,bob\n", Some("line 3 repeats the header")),
+        ("a, b\n1,2\na, b\n", Some("line 3 repeats the header")),
+        ("\u{feff}\"a\",\"b\"\n1,2\n\u{feff}\"a\",\"b\"\n", Some("line 3 repeats the header")),
         ("name,city\nann,Bern\nbob,Chur\n", None),
         ("name,age\nann,NA\nbob,7\n", None),
     ] {
@@ -90,11 +95,11 @@ fn an_unnamed_index_is_kept_and_titles_and_expired_records_are_warned_of() {
     let dump = "{\"key\":\"k\",\"value\":\"new\"}\n{\"key\":\"k\",\"value\":\"old\",\"timestamp_ms\":1700000000000}";
     let said = finish(&mut shell.command("produce t --input json"), dump.as_bytes()).stderr;
     assert_says(&said, "line 2 has an old timestamp, so retention will soon delete");
-    for (topic, config) in [
-        ("kept", "retention.ms=-1"),
-        ("compacted", "cleanup.policy=compact"),
-        ("stamped", "message.timestamp.type=LogAppendTime"),
-    ] {
+    shell.ok("topic create stamped -c message.timestamp.type=LogAppendTime");
+    let said = produce(&shell, "stamped --input json", dump).stderr;
+    assert_says(&said, "line 2 has a timestamp, which the topic replaces");
+    assert!(!said.contains("retention"), "{said}");
+    for (topic, config) in [("kept", "retention.ms=-1"), ("compacted", "cleanup.policy=compact")] {
         shell.ok(&format!("topic create {topic} -c {config}"));
         let said = produce(&shell, &format!("{topic} --input json"), dump).stderr;
         assert!(said.starts_with("2 records"), "{config}: {said}");

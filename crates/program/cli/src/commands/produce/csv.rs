@@ -98,6 +98,10 @@ impl Csv {
         let row = std::mem::take(&mut self.row);
         row.check_quotes()?;
         if row.cells.iter().all(|cell| cell.trim().is_empty()) {
+            // Quotes are how a program tells a row of empty values from an empty line.
+            if row.text.contains('"') {
+                warnings.give(row.line_number, "has only empty cells, and is not sent");
+            }
             Ok(None)
         } else if self.names.is_empty() {
             self.take_header(&row, warnings).map(|()| None)
@@ -159,9 +163,12 @@ impl Csv {
         if cells.len() < count {
             return Err(format!("the header has {count} columns, and this row {}", cells.len()));
         }
-        let is_name =
-            |(cell, name): (&String, &String)| cell.trim_start_matches('\u{feff}') == name;
-        if cells.iter().zip(&self.names).all(is_name) {
+        // In files that were joined, a byte-order mark before a quote keeps the parser from removing it.
+        let is_name = |(cell, name): (&String, &String)| {
+            let bare = cell.trim_start_matches('\u{feff}').trim();
+            [bare, bare.trim_matches('"')].iter().any(|it| it.eq_ignore_ascii_case(name))
+        };
+        if cells.iter().zip(&self.names).skip(self.index_count).all(is_name) {
             warnings.give(row.line_number, "repeats the header, and is sent as a record");
         }
         let mut fields = Vec::with_capacity(count);

@@ -1,7 +1,5 @@
 //! Lines and JSON values to records, by the format of the input.
 
-use std::ops::Range;
-
 use memchr::memmem;
 use serde::Deserialize;
 use serde_json::Value;
@@ -17,9 +15,6 @@ use super::retention::Retention;
 use super::text::{self, Text};
 use super::warnings::Warnings;
 use super::{dumps, guess};
-
-/// As seconds, these are the years from 1973 on. As milliseconds, they are the first months of 1970.
-const LIKELY_SECONDS: Range<i64> = 100_000_000..10_000_000_000;
 
 const IGNORED_PARTITION: &str = "has a `partition`, which is ignored without --keep-partitions; a record's key chooses its partition";
 
@@ -174,11 +169,7 @@ impl<'a> Records<'a> {
 
     fn send_dumped(&mut self, (parsed, named): (Parsed<'_>, Option<i32>)) -> Result<(), Stopped> {
         let Parsed { timestamp, key, value, headers } = parsed;
-        if timestamp.is_some_and(|time| LIKELY_SECONDS.contains(&time.0)) {
-            let what = "has a timestamp that looks like seconds; it is sent as a time in 1970, so \
-                        retention may delete the record at once";
-            self.warnings.give(self.line_number, what);
-        } else if let Some(time) = timestamp {
+        if let Some(time) = timestamp {
             self.retention.check(self.line_number, time, &mut self.warnings);
         }
         let partition = self.kept(named).map_err(Stopped::BadLine)?;
