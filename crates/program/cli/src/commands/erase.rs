@@ -35,6 +35,10 @@ use tombstones::Tombstones;
 /// Each round takes a backup, so the pause doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// A wait ends at `--timeout`. A call may take this much longer, so that its answer can still say where values remain.
+const GRACE: Duration = Duration::from_secs(5);
+
 const TOPICS_PER_CALL: usize = 100;
 
 const ERASED: &str = "Erased. No file of a broker and no object in the bucket has";
@@ -53,11 +57,14 @@ struct Erasure {
 pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), Failure> {
     let (wanted, server) = (Wanted::of(&arguments)?, Server::at(bootstrap)?);
     let (end, format) = (Instant::now() + arguments.timeout.0, arguments.output.format);
-    for topic in &arguments.topics {
-        server.describe_topic(topic.as_str()).await?;
-    }
-    let backups = erase_deleted(&server, false).await?;
-    let scope = Scope::of(&server, &arguments.topics, wanted.is_some()).await?;
+    let checks = async {
+        for topic in &arguments.topics {
+            server.describe_topic(topic.as_str()).await?;
+        }
+        let backups = erase_deleted(&server, false).await?;
+        Ok((backups, Scope::of(&server, &arguments.topics, wanted.is_some()).await?))
+    };
+    let (backups, scope) = before(end + GRACE, "before anything was erased", checks).await?;
     let named = Vec::from_iter(arguments.topics.iter().map(TopicName::as_str)).join(", ");
     let erasure = Erasure { server, arguments, end, backups, scope };
     let mut not_found = Vec::new();
@@ -88,7 +95,7 @@ impl Erasure {
         let (mut all, mut records) = (Vec::new(), Vec::new());
         for topic in topics {
             let found = self.in_time(wanted.find(server, topic)).await?;
-            found.check_policy(server, topic).await?;
+            self.in_time(found.check_policy(server, topic)).await?;
             records.extend(found.values.in_words().map(|it| format!("in {topic}, {it}")));
             all.push((topic, found));
         }
@@ -110,7 +117,8 @@ impl Erasure {
         }
         records.iter().for_each(|it| eprintln!("thalweg: deleting, {it}"));
         for (topic, found) in all {
-            found.delete(server, topic).await?;
+            let when = "while writing tombstones; run the command again";
+            before(self.end + GRACE, when, found.delete(server, topic)).await?;
         }
         let mut remainders = self.purge().await?;
         for topic in topics {
@@ -152,6 +160,21 @@ impl Erasure {
 
     /// Removes all that is deleted from the disks and the bucket.
     async fn purge(&self) -> Result<Vec<Remainder>, Failure> {
+        let mut left = Vec::new();
+        match timeout_at(self.end + GRACE, self.purge_noting(&mut left)).await {
+            Ok(outcome) => outcome?,
+            Err(_) => left.push(Remainder {
+                place: "the brokers' files and the bucket".to_owned(),
+                reason: "--timeout has passed before they were checked; run the command again"
+                    .to_owned(),
+                pending: false,
+            }),
+        }
+        Ok(left)
+    }
+
+    /// At any time, `left` has the remainders that are known so far.
+    async fn purge_noting(&self, left: &mut Vec<Remainder>) -> Result<(), Failure> {
         let server = &self.server;
         for topics in self.scope.deleted.chunks(TOPICS_PER_CALL) {
             let topic_ids = topics.iter().map(|topic| topic.topic_id.clone()).collect();
@@ -160,6 +183,7 @@ impl Erasure {
             server.answer(server.admin().delete_topics(request).await)?;
         }
         let uncompacted = compact_all(server, self.scope.claimed.clone(), self.end).await;
+        left.clone_from(&uncompacted);
         for name in &self.scope.others {
             if let Err(failure) =
                 compact::if_compacted(server, &until(name.clone(), self.end)).await
@@ -171,11 +195,11 @@ impl Erasure {
         }
         let mut pause = PAUSE_MIN;
         loop {
-            let left = erase_deleted(server, true).await?.remainders;
+            *left = [uncompacted.clone(), erase_deleted(server, true).await?.remainders].concat();
             let Some(pending) =
                 left.iter().find(|it| it.pending && Instant::now() + pause < self.end)
             else {
-                return Ok([uncompacted, left].concat());
+                return Ok(());
             };
             eprintln!("thalweg: waiting for {}: {}", pending.place, pending.reason);
             sleep(pause).await;
@@ -214,9 +238,17 @@ impl Erasure {
         &self,
         reading: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        let late = |_| Failure::TimedOut("--timeout has passed while reading the topic".to_owned());
-        timeout_at(self.end, reading).await.map_err(late)?
+        before(self.end, "while reading the topic", reading).await
     }
+}
+
+async fn before<T>(
+    end: Instant,
+    when: &str,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let late = |_| Failure::TimedOut(format!("--timeout has passed {when}"));
+    timeout_at(end, work).await.map_err(late)?
 }
 
 async fn erase_deleted(

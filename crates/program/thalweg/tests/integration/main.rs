@@ -9,6 +9,7 @@ mod config_command;
 mod daily_commands;
 mod delete_command;
 mod dev_command;
+mod erase_command;
 mod kafka_flag;
 mod leaderless;
 mod log_commands;

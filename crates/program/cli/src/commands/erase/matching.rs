@@ -1,7 +1,8 @@
 //! When two keys mean the same, although their bytes differ.
 //!
 //! Keys are the *same* if they say the same: `42` as text, as a JSON string, as a 64-bit integer, or in any version of a schema. They are
-//! *alike* if one says more than the other, as after a field was added to the schema. Only a person can tell whether those are the same.
+//! *alike* if one says more than the other, as after a field was added to the schema, or if they spell a number differently, as `42.0` does.
+//! Only a person can tell whether those are the same.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
@@ -32,6 +33,8 @@ pub(super) struct Keys {
     count: usize,
     by_bytes: Index<Bytes>,
     by_meaning: Index<String>,
+    /// Only the keys that [`whole_number`] spells differently.
+    by_number: Index<String>,
     objects: Vec<(usize, Fields)>,
     /// For each shape that was looked up: the objects with more or fewer fields, by the values of the common ones.
     by_shape: HashMap<Shape, HashMap<Shape, Index<Vec<String>>>>,
@@ -42,8 +45,12 @@ impl Keys {
     pub(super) fn add(&mut self, bytes: Bytes, text: Option<&str>) {
         self.by_bytes.entry(bytes).or_default().push(self.count);
         if let Some(text) = text {
-            self.by_meaning.entry(meaning(text, 0)).or_default().push(self.count);
-            self.objects.extend(fields(text, 0).map(|it| (self.count, it)));
+            let meaning = meaning(text, 0);
+            if let Some(number) = whole_number(&meaning) {
+                self.by_number.entry(number).or_default().push(self.count);
+            }
+            self.by_meaning.entry(meaning).or_default().push(self.count);
+            self.objects.extend(fields(text, 0).map(|it| (self.count, with_whole_numbers(it))));
         }
         self.count += 1;
     }
@@ -56,7 +63,7 @@ impl Keys {
         found.chain(self.by_bytes.get(bytes)).flatten().copied().collect()
     }
 
-    /// An object that has `field` is decided by it, and so is never alike.
+    /// Of an object that has `field`, only that field counts.
     pub(super) fn alike(
         &mut self,
         bytes: &[u8],
@@ -67,13 +74,15 @@ impl Keys {
             // The bytes of an integer can happen to be letters.
             let short = bytes.try_into().map(|it| i64::from(i32::from_be_bytes(it)));
             let number = short.or_else(|_| bytes.try_into().map(i64::from_be_bytes)).ok();
-            return number
-                .and_then(|it| self.by_meaning.get(&it.to_string()).cloned())
-                .unwrap_or_default();
+            let meanings = number.map(|it| it.to_string()).into_iter();
+            let meanings = meanings.chain(text.map(|it| meaning(it, 0)));
+            return meanings.flat_map(|it| self.in_any_spelling(&it)).collect();
         };
-        if is_decided(text, field) {
-            return Vec::new();
+        if let Some(value) = text.zip(field).and_then(|(text, field)| value_of(text, field)) {
+            return self.in_any_spelling(&value);
         }
+        let mut found = Vec::from_iter(own.values().flat_map(|it| self.in_any_spelling(it)));
+        let own = with_whole_numbers(own);
         if self.by_shape.len() > SHAPES_MAX {
             self.by_shape.clear();
         }
@@ -81,9 +90,35 @@ impl Keys {
         let indexes =
             self.by_shape.entry(shape).or_insert_with(|| overlapping(&self.objects, &own));
         let objects = indexes.iter().filter_map(|(common, index)| index.get(&values(&own, common)));
-        let parts = own.values().filter_map(|value| self.by_meaning.get(value));
-        objects.chain(parts).flatten().copied().collect()
+        found.extend(objects.flatten());
+        found
     }
+
+    fn in_any_spelling(&self, meaning: &str) -> Vec<usize> {
+        let number = whole_number(meaning);
+        let plain = number.as_deref().unwrap_or(meaning);
+        let indexes = [&self.by_meaning, &self.by_number].into_iter();
+        indexes.filter_map(|it| it.get(plain)).flatten().copied().collect()
+    }
+}
+
+/// The digits of a whole number that is written with a fraction or an exponent. Tools that keep numbers as floats write 42 as `42.0`.
+fn whole_number(text: &str) -> Option<String> {
+    let text = Some(text).filter(|it| it.len() < 64 && it.contains(['.', 'e', 'E']))?;
+    let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let shift = exponent.parse::<i32>().ok()?.checked_sub(fraction.len().try_into().ok()?)?;
+    let number: i128 = [whole, fraction].concat().parse().ok()?;
+    let scale = 10_i128.checked_pow(shift.unsigned_abs())?;
+    let number = match shift {
+        0.. => number.checked_mul(scale),
+        _ => (number % scale == 0).then_some(number / scale),
+    };
+    number.map(|it| it.to_string())
+}
+
+fn with_whole_numbers(fields: Fields) -> Fields {
+    fields.into_iter().map(|(name, value)| (name, whole_number(&value).unwrap_or(value))).collect()
 }
 
 fn overlapping(objects: &[(usize, Fields)], own: &Fields) -> HashMap<Shape, Index<Vec<String>>> {
@@ -100,11 +135,6 @@ fn overlapping(objects: &[(usize, Fields)], own: &Fields) -> HashMap<Shape, Inde
 
 fn values(fields: &Fields, names: &[String]) -> Vec<String> {
     names.iter().filter_map(|name| fields.get(name).cloned()).collect()
-}
-
-/// Whether the key is an object that has `field`.
-fn is_decided(text: Option<&str>, field: Option<&str>) -> bool {
-    text.zip(field).is_some_and(|(text, field)| value_of(text, field).is_some())
 }
 
 /// The meaning of a field. Dots lead into nested objects, unless a field has them in its name.
@@ -144,7 +174,11 @@ fn parts(text: Cow<'_, str>) -> Vec<String> {
     let parts = parts.flat_map(|it| it.split("': "));
     let parts =
         parts.chain([whole.as_str()]).map(|it| it.trim_matches([' ', ':', '\'', '\\', '\u{feff}']));
-    parts.filter(|it| !it.is_empty()).map(str::to_owned).chain(decoded).collect()
+    let parts = parts.filter(|it| !it.is_empty());
+    parts
+        .flat_map(|it| whole_number(it).into_iter().chain([it.to_owned()]))
+        .chain(decoded)
+        .collect()
 }
 
 /// Kafka Connect writes a decimal as its bytes in base64, so 42 is `Kg==`. MongoDB does the same with a UUID.
@@ -265,7 +299,8 @@ mod tests {
             ("ann", "jo.ann", false),
             ("ann", r"shop\ann", false),
             ("42", "order:42", false),
-            ("42", "42.0", false),
+            ("42", "Struct{id=42.0}", true),
+            ("42", "42.5", false),
         ] {
             let guesses = guesses(found.as_bytes(), Some(found), None);
             assert_eq!(guesses.iter().any(|it| it == wanted), expected, "{wanted} in {found}");
@@ -303,6 +338,15 @@ mod tests {
             ("ann", r#""\u0061nn""#, None, "same"),
             ("ann", "anna", None, "other"),
             ("7", "07", None, "other"),
+            ("42", "42.0", None, "alike"),
+            ("42.00", "42", None, "alike"),
+            ("12345678", "1.2345678E7", None, "alike"),
+            ("42", "42.01", None, "other"),
+            ("42", "1e999999", None, "other"),
+            ("42", r#"{"id":42.0}"#, None, "alike"),
+            ("42", r#"{"id":42.0}"#, Some("id"), "alike"),
+            ("42", r#"{"id":43.0,"shop":42.0}"#, Some("id"), "other"),
+            (r#"{"id":42}"#, r#"{"id":42.0,"shop":1}"#, None, "alike"),
             ("1633837924", "abcd", None, "alike"),
             (r#"{"a": 1, "b": {"c": "x"}}"#, r#"{"b":{"c":"x"},"a":1}"#, None, "same"),
             (r#"{"a":18446744073709551617}"#, r#"{"a":18446744073709551618}"#, None, "other"),

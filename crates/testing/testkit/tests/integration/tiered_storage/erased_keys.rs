@@ -106,7 +106,10 @@ fn a_tombstone_that_misses_is_warned_of_and_is_not_called_erased() {
     let both = "erase --topic moved --topic plain -k ann --accept-data-loss";
     assert_says(&said(&server, both, 2), "nothing was erased: topic plain is not compacted");
     assert_says(&consume(&server, "moved"), "1\n");
-    server.ok("erase --topic moved -k ann --accept-data-loss");
+    server.ok(&format!("topic create other {COMPACTED}"));
+    let told = said(&server, "erase --topic moved --topic other -k ann --accept-data-loss", 0);
+    assert_says(&told, "in other, no value has one of these keys");
+    assert!(!told.contains("in moved, no value"), "{told}");
     server.ok("erase --topic moved");
     assert_eq!(consume(&server, "moved").trim(), "again");
 }
@@ -143,6 +146,10 @@ fn a_key_with_a_new_field_or_of_an_unknown_format_is_named_and_left() {
     let told = erase("-k 42", 1);
     assert_says(&told, "similar key has 1 record, such as Struct{id=42}");
     assert_says(&told, "nothing was erased: no record has such a key");
+    run(&server, "produce t -K |", r#"{"id":43.0}|float"#);
+    for keys in ["-k 43", "-k 43 --key-field id", r#"-k {"id":43}"#] {
+        assert_says(&erase(keys, 1), r#"similar key has 1 record, such as {"id":43.0}"#);
+    }
     run(&server, "produce t --tombstone -H mail=private", "ann");
     erase("-k ann", 0);
     assert_eq!(holding(&server.data_directory(), "private"), Vec::<PathBuf>::new());
