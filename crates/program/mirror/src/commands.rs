@@ -83,8 +83,7 @@ impl Chosen {
                 names.iter().map(find).collect::<Result<_, _>>()?
             }
         };
-        let hidden = topics.iter().filter(|it| it.may_be_hidden);
-        refuse_all(hidden.map(|it| Error::refusal(format!("topic {} {MAY_BE_HIDDEN}", it.name))))?;
+        check_visible(topics.iter().copied())?;
         if topics.is_empty() {
             return Err(Error::refusal("the file selects no topic to which this command applies"));
         }
@@ -114,6 +113,11 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+fn check_visible<'a>(topics: impl Iterator<Item = &'a Topic>) -> Result<(), Error> {
+    let hidden = topics.filter(|it| it.may_be_hidden);
+    refuse_all(hidden.map(|it| Error::refusal(format!("topic {} {MAY_BE_HIDDEN}", it.name))))
 }
 
 /// Whether `--all` means it. A topic that should have been copied and was not must not be passed over.

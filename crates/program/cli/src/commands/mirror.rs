@@ -22,6 +22,7 @@ use thalweg_mirror_core::Direction;
 use thalweg_node::signals::{StopSignal, StopSignals};
 use thalweg_notation::hidden;
 use thalweg_types::TopicName;
+use thalweg_types::access::Operation::{Alter, Write};
 
 use crate::arguments::values::Bootstrap;
 use crate::client::{Channel, Failure, Server};
@@ -58,6 +59,12 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
         patience: Patience::new(it.span.0, &tell),
         tell: &warn,
     };
+    // Otherwise a dry run would pass, and `sync` would fail after moving the offsets. If this cluster is down, the command says what to do.
+    if command.alters_cluster()
+        && let Ok(Some(why)) = server.refusal(Alter.on_cluster()).await
+    {
+        return Err(Failure::Incomplete(format!("{why}; nothing was changed")));
+    }
     match command {
         Mirror::Status { topics, output } => status::run(&server, &topics, output.format).await,
         Mirror::Plan { file, output } => {
@@ -75,10 +82,19 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             let all = topics.is_empty();
             verify(&connect(file)?, &Topics { names: topics, all }.chosen()).await
         }
-        Mirror::Sync { file, groups, back, keep_offsets, replace_offsets, manner } => {
+        Mirror::Sync {
+            file,
+            groups,
+            back,
+            keep_offsets,
+            replace_offsets,
+            accept_data_loss,
+            manner,
+        } => {
             let direction = if back { Direction::Back } else { Direction::Forward };
             let conflict = match (keep_offsets, replace_offsets) {
                 (true, _) => Conflict::Keep,
+                (_, true) if accept_data_loss => Conflict::Skip,
                 (_, true) => Conflict::Replace,
                 _ => Conflict::Refuse,
             };
@@ -132,6 +148,9 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Mirror) -> Result<(), Fa
             };
             let (chosen, id) = (topics.chosen(), OsRandom.next_u64());
             let rescued = connect(file)?.rescue(&chosen, repeats, id, &run(&manner)).await?;
+            for topic in rescued.topics.iter().filter(|_| manner.dry_run && !leave) {
+                server.check_right(Write.on_topic(topic.as_str())).await?;
+            }
             let result = if leave { "left without their late records" } else { "complete here" };
             manner.report(result, &rescued)
         }

@@ -388,9 +388,14 @@ impl<'a> Demotion<'a> {
             if others.iter().any(|(at, it)| {
                 position.present.get(at).is_none_or(|there| there.offset < it.offset)
             }) {
-                found.notes.push(format!(
-                    "group {id} is further here, but was not handed over, so it stays as it is at the source. If it had moved, run `{sync} --replace-offsets`"
-                ));
+                found.notes.push(match self.by(&[Route::Lost]).is_empty() {
+                    true => format!(
+                        "group {id} is further here, but was not handed over, so it stays as it is at the source. If it had moved, run `{sync} --replace-offsets`"
+                    ),
+                    false => format!(
+                        "group {id} is further here, but its results may be among the records that are given up, so it repeats that work at the source"
+                    ),
+                });
             }
             if let Some(at) = position.ahead(survey, Direction::Back, is_due) {
                 found.notes.push(position.conflict(at, Direction::Back));

@@ -89,16 +89,15 @@ impl Clusters {
         let lease = (!run.is_dry).then_some(Lease { command, topics: &topics });
         let mut late = Vec::new();
         run.wait(async || self.find_late(&topics, &mut late).await).await.map_err(unchanged)?;
-        let mut notes = Vec::new();
+        let (mut notes, mut asked) = (Vec::new(), Ok(()));
         if repeats == Repeats::Ask && !late.is_empty() && !mutant!(Mutant::M118) {
             let doubt = run.patience.retry(async || self.doubt(&survey, &late).await).await;
-            match doubt.map_err(unchanged)? {
-                Some(doubt) if run.is_dry => {
-                    notes.push(format!("it would refuse at first, because {doubt}"))
-                }
-                Some(doubt) => return Err(unchanged(Error::refusal(doubt))),
-                None => {}
-            }
+            let doubt = doubt.map_err(unchanged)?;
+            asked = doubt.map_or(Ok(()), |doubt| Err(unchanged(Error::refusal(doubt))));
+        }
+        // A dry run refuses too, but first shows where the records are.
+        if !run.is_dry {
+            asked.clone()?;
         }
         if !run.is_dry
             && late.iter().any(|(pair, _)| survey.topics[&pair.at.topic].is(|it| it.writes_back))
@@ -136,7 +135,7 @@ impl Clusters {
         {
             notes.push(HALT_MAY_STAY.to_owned());
         }
-        Ok(Done { topics: names(&topics), notes })
+        asked.map(|()| Done { topics: names(&topics), notes })
     }
 
     /// Why the late records may be repeats, and what the operator can do (N7). A repeated result has a timestamp of its own, so no comparison finds it.

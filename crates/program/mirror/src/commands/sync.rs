@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use thalweg_mirror_core::round::{Committed, Offsets};
 use thalweg_mirror_core::survey::{Standing, Survey};
 use thalweg_mirror_core::{Direction, Obstacle};
-use thalweg_types::{Offset, TopicName};
+use thalweg_types::{Offset, TopicName, TopicPartition};
 
 use super::applications::Gaps;
-use super::{Run, refuse_all, unchanged};
+use super::{Run, check_visible, refuse_all, unchanged};
 use crate::groups::{Moves, Position, queue_notes, sync_command};
 use crate::logs::Logs;
 use crate::round::{Round, check_unheld};
@@ -23,6 +23,8 @@ pub enum Conflict {
     Keep,
     /// The origin's offsets replace them.
     Replace,
+    /// The same, even if a group of the source then skips records there.
+    Skip,
 }
 
 #[derive(Default)]
@@ -78,6 +80,8 @@ impl Clusters {
     ) -> Result<(Handover, Survey), Error> {
         let (origin, mut begun) = (direction.places().0, None);
         let check_topics = |survey: &Survey| {
+            // The groups may have written to any topic of the file.
+            check_visible(survey.topics.values())?;
             if conflict == Conflict::Keep { Ok(()) } else { check_unheld(survey, direction) }
         };
         run.wait(async || {
@@ -252,8 +256,9 @@ impl Handover {
         if let Some(at) = tried.first().filter(|_| conflict == Conflict::Refuse) {
             return Err(Error::refusal(position.trial(at)));
         }
+        let has_moved = |name: &TopicName| owners.flow(id, name) != direction;
         match conflict {
-            Conflict::Replace => offsets.extend(tried.into_iter().map(|at| {
+            Conflict::Replace | Conflict::Skip => offsets.extend(tried.into_iter().map(|at| {
                 (at.clone(), Committed { offset: Offset::NONE, ..position.present[at].clone() })
             })),
             Conflict::Keep => offsets.retain(|at, _| {
@@ -264,25 +269,26 @@ impl Handover {
                     return Err(Error::refusal(position.conflict(at, direction)));
                 }
                 // Where the destination owns the group already, a repeated command must not undo its work there.
-                let has_moved = |name: &TopicName| owners.flow(id, name) != direction;
                 offsets.retain(|at, it| {
                     !has_moved(&at.topic)
                         || position.present.get(at).is_none_or(|old| old.offset < it.offset)
                 });
-                // At the source, even a first offset may be a trial's, and would make the group skip.
-                let pushed = offsets.keys().find(|at| {
-                    has_moved(&at.topic)
-                        && (direction == Direction::Back || position.present.contains_key(*at))
-                });
-                if let Some(at) = pushed.filter(|_| owners.knows_all_groups()) {
-                    let ((origin, destination), sync) =
-                        (direction.places(), sync_command(id, direction));
-                    return Err(Error::refusal(format!(
-                        "group {id} belongs {destination}, and would skip to offset {} of {at}. If it has really done that work {origin}, and no demotion has given the results up, run `{sync} --replace-offsets`. Otherwise start it {destination} as it is",
-                        offsets[at].offset
-                    )));
-                }
             }
+        }
+        // At the source, even a first offset may be a trial's. And nothing records that a demotion has given a group's results up, so no
+        // flag that only chooses a side is consent to skip there.
+        let is_back = direction == Direction::Back;
+        let needs_consent = match conflict {
+            Conflict::Refuse => owners.knows_all_groups(),
+            Conflict::Keep | Conflict::Replace => is_back && owners.knows_all_groups(),
+            Conflict::Skip => false,
+        };
+        let pushed = offsets.iter().find(|(at, it)| {
+            has_moved(&at.topic)
+                && position.present.get(*at).map_or(is_back, |old| old.offset < it.offset)
+        });
+        if let Some((at, to)) = pushed.filter(|_| needs_consent) {
+            return Err(would_skip(id, at, to.offset, direction));
         }
         let differs = offsets
             .iter()
@@ -293,6 +299,20 @@ impl Handover {
             Ok(offsets)
         }
     }
+}
+
+fn would_skip(id: &str, at: &TopicPartition, offset: Offset, direction: Direction) -> Error {
+    let ((origin, destination), sync) = (direction.places(), sync_command(id, direction));
+    let (risk, flag) = match direction {
+        Direction::Forward => ("", ""),
+        Direction::Back => (
+            " If a demotion has given up records, its results may be among them, and would be lost for good.",
+            " --accept-data-loss",
+        ),
+    };
+    Error::refusal(format!(
+        "group {id} belongs {destination}, and would skip to offset {offset} of {at}.{risk} To skip nothing, start it {destination} as it is. Only if it has done that work {origin}, and the results are {destination}, run `{sync} --replace-offsets{flag}`"
+    ))
 }
 
 fn has_members(id: &str, direction: Direction) -> Error {

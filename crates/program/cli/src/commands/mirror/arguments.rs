@@ -85,6 +85,9 @@ until the group has no members, and until everything that it wrote is copied.")]
         /// Replace the offsets where they move to, even if they have run there.
         #[arg(long)]
         replace_offsets: bool,
+        /// Confirm that a group which belongs to the source skips records there.
+        #[arg(long, requires_all = ["back", "replace_offsets"])]
+        accept_data_loss: bool,
         #[command(flatten)]
         manner: Manner,
     },
@@ -199,6 +202,17 @@ brings the old records back for as long as deleted topics are kept.")]
         #[arg(long)]
         accept_data_loss: bool,
     },
+}
+
+impl Mirror {
+    /// Whether it changes mirror topics or owners here, or would without --dry-run. The copier reports its refusals by itself.
+    pub(super) fn alters_cluster(&self) -> bool {
+        use Mirror::{Demote, Plan, Run, Status, Verify};
+        !matches!(
+            self,
+            Plan { .. } | Run { .. } | Status { .. } | Verify { .. } | Demote { force: true, .. }
+        )
+    }
 }
 
 #[derive(Debug, Args)]

@@ -363,13 +363,28 @@ async fn no_offset_returns_with_a_demotion_that_gives_results_up() {
 
     let refusal = operator.clusters.demote(&output, Loss::Unsent, &run()).await.unwrap_err();
     assert!(refusal.message.contains("the groups of topic input would take"), "{refusal}");
-    operator.clusters.demote(&Chosen::All, Loss::Unsent, &run()).await.unwrap();
+    let demoted = operator.clusters.demote(&Chosen::All, Loss::Unsent, &run()).await.unwrap();
+    let notes = demoted.notes.join("\n");
+    assert!(notes.contains("repeats that work") && !notes.contains("--replace"), "{notes}");
+    let sync = async |conflict| {
+        operator.clusters.sync(&[WORKER.to_owned()].into(), Direction::Back, conflict, &run()).await
+    };
+    let refusal = sync(Conflict::Skip).await.unwrap_err();
+    assert!(refusal.message.contains("must follow the source first"), "{refusal}");
+
+    // From now on, nothing shows that the results were given up.
     operator.clusters.recopy(&output, false).await.unwrap();
     sleep(Duration::from_secs(30)).await;
-    let back = [WORKER.to_owned()].into();
-    operator.clusters.sync(&back, Direction::Back, Conflict::Refuse, &run()).await.ok();
+    for conflict in [Conflict::Refuse, Conflict::Replace] {
+        let refusal = sync(conflict).await.unwrap_err();
+        assert!(refusal.message.contains("would be lost for good"), "{refusal}");
+    }
+    sync(Conflict::Keep).await.unwrap();
     assert_eq!(offset(Side::Source), left_at);
     operator.world.lock().judge_always().unwrap();
+
+    sync(Conflict::Skip).await.unwrap();
+    assert_eq!(offset(Side::Source), offset(Side::Here));
 }
 
 #[tokio::test(start_paused = true)]

@@ -42,8 +42,13 @@ fn a_trial_against_the_copy_makes_no_group_skip_work() {
     assert_says(&here.ok("group offsets nightly"), &["orders,0,7"]);
 
     read(&here, "tried", 1);
-    assert_refused(&here, "mirror sync mirror.toml tried --back", &["would skip to offset 1"]);
-    here.ok("group delete tried");
+    let back = "mirror sync mirror.toml tried --back";
+    for flag in ["", "--keep-offsets", "--replace-offsets"] {
+        let question = ["would skip to offset 1", "--replace-offsets --accept-data-loss"];
+        assert_refused(&here, &format!("{back} {flag}"), &question);
+    }
+    here.ok(&format!("{back} --replace-offsets --accept-data-loss"));
+    assert_says(&source.ok("group offsets tried"), &["orders,0,1"]);
     here.ok("mirror sync mirror.toml nightly --replace-offsets");
     assert_says(&here.ok("group offsets nightly"), &["unread,0,0"]);
     assert_eq!(read(&here, "nightly", 2), lines(2..4));
@@ -115,6 +120,8 @@ fn an_application_moves_with_its_state_and_its_results_are_not_doubled_unasked()
     produce(&source, "invoices", 0..2);
     let question = ["may be repeats", "group billing", "--accept-repeats", "nothing was changed"];
     assert_refused(&here, "mirror rescue mirror.toml --all", &question);
+    let shown = [&question[..], &["only at the source, from offset"]].concat();
+    assert_refused(&here, "mirror rescue mirror.toml --all --dry-run", &shown);
     here.ok("mirror rescue mirror.toml --all --leave");
     produce(&source, "invoices", 2..3);
     here.ok("mirror rescue mirror.toml --all --accept-repeats");
