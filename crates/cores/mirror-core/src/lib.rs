@@ -10,6 +10,7 @@
 //! | N8 | the requests that give Kafka the same offsets | `way_back.rs` |
 //! | N9 | which side owns what | `owners.rs` |
 //! | | lag and the time left | `pace.rs` |
+//! | | which topics a reported problem names | `problem.rs` |
 //!
 //! The servers' rules are in `metadata-core/src/mirror.rs` (N3) and `log-core/src/mirror.rs` (N2, N5).
 
@@ -22,6 +23,7 @@ pub mod late;
 pub mod old_formats;
 mod owners;
 mod pace;
+pub mod problem;
 pub mod promotion;
 pub mod round;
 mod selection;

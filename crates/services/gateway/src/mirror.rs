@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use thalweg_access::NamedTopic;
 use thalweg_metadata_core::Image;
+use thalweg_mirror_core::problem::topics_in;
 use thalweg_proto::mirror::v1 as proto;
 use thalweg_proto::mirror::v1::mirror_change::Change;
 use thalweg_rpc::{CallContext, Error};
@@ -26,6 +27,9 @@ const CREATED_MAX: usize = 1_000;
 const ITEMS_MAX: usize = 10_000;
 
 const PROBLEMS_MAX: usize = 100;
+
+/// It stands for all such problems, because one of them can hold up the offsets of the topics that the caller sees.
+const HIDDEN_PROBLEM: &str = "a copier has a problem with a topic that your permissions hide";
 
 /// Implements `thalweg.mirror.v1.Mirror`.
 pub(crate) struct MirrorService(pub(crate) Arc<Shared>);
@@ -53,6 +57,14 @@ async fn describe(
     let rights = shared.rights(context)?;
     found.filtered =
         Some(keep_visible(&mut found.topics, |it| rights.allows(Describe.on_topic(&it.name))));
+    let image = shared.feed.image();
+    let is_visible = |problem: &String| {
+        let names = topics_in(problem, |name| image.topic(name).is_some());
+        names.into_iter().all(|name| rights.allows(Describe.on_topic(name)))
+    };
+    if keep_visible(&mut found.problems, is_visible) {
+        found.problems.push(HIDDEN_PROBLEM.to_owned());
+    }
     found.owners.retain(|it| {
         (it.topic.is_empty() || rights.allows(Describe.on_topic(&it.topic)))
             && (it.group_id.is_empty() || rights.allows(Describe.on_group(&it.group_id)))

@@ -14,7 +14,7 @@ use thalweg_proto::admin::v1 as proto;
 use thalweg_types::access::Operation;
 use tokio::time::timeout;
 
-use super::{broker, group, groups};
+use super::{broker, group, groups, mirrors};
 use crate::html::chart::{Unit, charts};
 use crate::html::widgets::Column::{Number, Text};
 use crate::html::widgets::{self, Tone, badge, cell};
@@ -75,6 +75,7 @@ pub(super) fn findings_for<'a>(visit: &Visit, snapshot: &'a Snapshot) -> Vec<&'a
         .findings
         .iter()
         .filter(|it| it.check != "transactions" || may_see_transactions)
+        .filter(|it| it.check != "mirrors" || mirrors::is_visible(visit, snapshot, it))
         .collect()
 }
 

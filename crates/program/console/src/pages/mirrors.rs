@@ -1,7 +1,8 @@
 //! The mirror topics: how far each has come, and what the doctor finds about them.
 
 use maud::{Markup, html};
-use thalweg_doctor::Severity;
+use thalweg_doctor::{Finding, Severity};
+use thalweg_mirror_core::problem::topics_in;
 use thalweg_notation::mirror;
 use thalweg_proto::mirror::v1::{Link, MirrorTopic};
 use thalweg_types::access::Operation;
@@ -28,9 +29,12 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
 fn status(visit: &Visit, snapshot: &Snapshot) -> Result<Markup, Problem> {
     let found =
         snapshot.findings.iter().filter(|it| it.check == "mirrors" && it.severity > Severity::Ok);
-    let found: Vec<_> = found.take(PAGE_ROWS).collect();
+    let (found, hidden): (Vec<_>, Vec<_>) = found.partition(|it| is_visible(visit, snapshot, it));
     let topics = snapshot.facts.mirrors.iter().flat_map(|it| &it.topics);
-    let topics: Vec<_> = topics.filter_map(|topic| Some((topic, topic.link.as_ref()?))).collect();
+    let topics = topics.filter_map(|topic| Some((topic, topic.link.as_ref()?)));
+    let (topics, others): (Vec<_>, Vec<_>) =
+        topics.partition(|(topic, _)| visit.may(Operation::Describe.on_topic(&topic.name)));
+    let is_filtered = !hidden.is_empty() || !others.is_empty();
     let slice = widgets::slice(visit, "skip", &topics)?;
     let columns = [
         Text("Topic"),
@@ -45,14 +49,23 @@ fn status(visit: &Visit, snapshot: &Snapshot) -> Result<Markup, Problem> {
         (Command::new("mirror plan").operand("mirror.toml"))
     };
     Ok(html! {
-        @if !found.is_empty() { ul.findings { @for finding in found { (findings::of_doctor(finding)) } } }
+        @if !found.is_empty() { ul.findings { @for finding in found.iter().take(PAGE_ROWS) { (findings::of_doctor(finding)) } } }
         @if !topics.is_empty() {
             (widgets::table("Mirror topics", columns, slice.items.iter().map(|(topic, link)| row(topic, link, snapshot.time_ms))))
             (slice.links)
-        } @else if snapshot.facts.mirrors.is_ok() {
+        } @else if snapshot.facts.mirrors.is_ok() && !is_filtered {
             (widgets::empty("There are no mirror topics.", first_step))
         }
+        (widgets::filtered(is_filtered, "mirror topics, and their problems"))
     })
+}
+
+/// Whether the visitor may describe every topic that a finding about mirrors names.
+pub(super) fn is_visible(visit: &Visit, snapshot: &Snapshot, finding: &Finding) -> bool {
+    let mirrors = || snapshot.facts.mirrors.iter().flat_map(|it| &it.topics);
+    let named = topics_in(&finding.what, |name| mirrors().any(|it| it.name == name));
+    let mut names = named.into_iter().chain(finding.topics.iter().map(String::as_str));
+    names.all(|name| visit.may(Operation::Describe.on_topic(name)))
 }
 
 fn row(topic: &MirrorTopic, link: &Link, now_ms: i64) -> [Markup; 6] {
