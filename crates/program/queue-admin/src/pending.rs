@@ -26,6 +26,8 @@ pub struct Pending<'a, G> {
     topic: String,
     /// The topics that the group has progress in.
     sources: BTreeSet<String>,
+    /// The caller's permissions hide further ones.
+    pub(crate) hides_sources: bool,
     /// With the end of each partition.
     partitions: BTreeMap<i32, (Progress, i64)>,
     /// A new leader may have written a letter again, so a record's letters are dealt with together.
@@ -58,7 +60,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
         group: &'a str,
         choice: &'a Choice,
     ) -> Result<Self, G::Error> {
-        let (topic, sources) = topics_of(gateway, group).await?;
+        let (topic, sources, hides_sources) = topics_of(gateway, group).await?;
         let ends = ends(gateway, &topic, partitions_of(gateway, &topic).await?).await?;
         let place = |&partition: &i32| proto::PartitionRef { topic: topic.clone(), partition };
         let request = proto::CommittedOffsetsRequest {
@@ -81,6 +83,7 @@ impl<'a, G: Gateway> Pending<'a, G> {
             choice,
             topic,
             sources,
+            hides_sources,
             partitions,
             seen,
             left,
@@ -245,15 +248,15 @@ impl Tally {
 }
 
 /// Also the transactional id of a redrive. The coordinator knows this suffix, and never expires such a group's offsets.
-pub(crate) fn progress_group(group: &str) -> String {
+pub fn progress_group(group: &str) -> String {
     format!("{group}.dead-letters")
 }
 
-/// The dead-letter topic, and those that the group reads.
+/// The dead-letter topic, those that the group reads, and whether permissions hide some of those.
 async fn topics_of<G: Gateway>(
     gateway: &G,
     group: &str,
-) -> Result<(String, BTreeSet<String>), G::Error> {
+) -> Result<(String, BTreeSet<String>, bool), G::Error> {
     let what = format!("group {}", escaped(group, &[]));
     let request = admin::GroupLagRequest { group_ids: vec![group.to_owned()], records_only: true };
     let lags = admin(gateway).group_lag(request).await;
@@ -266,7 +269,12 @@ async fn topics_of<G: Gateway>(
     if lag.dead_letter_topic.is_empty() {
         return unfit("has no errors.deadletterqueue.topic.name");
     }
-    Ok((lag.dead_letter_topic, lag.partitions.into_iter().map(|it| it.topic).collect()))
+    let is_filtered = lag.filtered();
+    Ok((
+        lag.dead_letter_topic,
+        lag.partitions.into_iter().map(|it| it.topic).collect(),
+        is_filtered,
+    ))
 }
 
 async fn partitions_of<G: Gateway>(gateway: &G, topic: &str) -> Result<Vec<i32>, G::Error> {

@@ -14,6 +14,9 @@ use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use crate::pending::progress_group;
 use crate::{Choice, Fault, Gateway, Letter, Origin, Pending, answer, check};
 
+const MAY_BE_HIDDEN: &str = "your permissions hide some topics of this group, and a dead letter may belong to one of them; \
+                             it stays pending, so choose others with --only";
+
 const LOOKUPS_IN_FLIGHT_MAX: usize = 4;
 
 /// Small letters can stand for large records, so a page of letters may need several transactions.
@@ -42,6 +45,9 @@ pub enum IfMissing {
 pub struct Sent {
     pub record_count: u64,
     pub topics: BTreeSet<String>,
+    /// The key and the value of the largest record.
+    pub record_bytes_max: usize,
+    pub has_keyless_record: bool,
     /// See [`Pending::unmatched`].
     pub unmatched: Vec<Origin>,
 }
@@ -90,6 +96,9 @@ impl Redrive {
                         let Record { key, value, headers, .. } = record;
                         let (place, timestamp_ms) = (self.place_of(letter), None);
                         sent.record_count += 1;
+                        let content_bytes = key.iter().chain(&value).map(Bytes::len).sum();
+                        sent.record_bytes_max = sent.record_bytes_max.max(content_bytes);
+                        sent.has_keyless_record |= key.is_none();
                         sent.topics.insert(place.0.clone());
                         copies.entry(place).or_default().push(proto::Record {
                             key,
@@ -98,6 +107,12 @@ impl Redrive {
                             timestamp_ms,
                         });
                         pending.finish(letter);
+                    }
+                    // Its record is not known to be missing, so the letter must not be discarded as such.
+                    (Err(_), IfMissing::Stop | IfMissing::Discard)
+                        if pending.hides_sources && !pending.reads_origin_of(letter) =>
+                    {
+                        return Err(gateway.error(Fault::Unfit(MAY_BE_HIDDEN.to_owned())));
                     }
                     (Err(why), IfMissing::Stop) => return Err(gateway.error(Fault::Missing(why))),
                     (Err(why), IfMissing::Discard) => {

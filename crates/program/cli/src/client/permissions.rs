@@ -25,6 +25,8 @@ impl Server {
     pub(crate) async fn check_right(&self, right: Right<'_>) -> Result<(), Failure> {
         let code = match right.resource {
             ResourceType::Topic => ErrorCode::TopicAuthorizationFailed,
+            ResourceType::Group => ErrorCode::GroupAuthorizationFailed,
+            ResourceType::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
             _ => ErrorCode::ClusterAuthorizationFailed,
         };
         self.refusal(right).await?.map_or(Ok(()), |reason| {

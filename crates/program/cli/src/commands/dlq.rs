@@ -1,6 +1,7 @@
 //! `thalweg dlq`: list, show, redrive, discard.
 
 pub(crate) mod arguments;
+mod dry_run;
 
 use std::io::{self, Write as _};
 
@@ -186,6 +187,9 @@ async fn redrive(server: &Server, arguments: &arguments::Redrive) -> Result<(), 
     };
     let warn = |why| eprintln!("thalweg: {why}");
     let sent = redrive.run(server, &letters.group, &letters.choice(), warn).await?;
+    if *dry_run {
+        dry_run::check(server, &letters.group, &sent).await?;
+    }
     warn_of_unmatched(&sent.unmatched);
     let names = |names: Vec<String>| escaped(&names.join(", "), &[]);
     let to = match sent.topics.is_empty() {
