@@ -1,5 +1,6 @@
 //! Resets a group's offsets, after a preview of what will be read again or skipped.
 
+use http::StatusCode;
 use maud::{Markup, html};
 use thalweg_notation::StartAt;
 use thalweg_proto::admin::v1 as proto;
@@ -14,6 +15,10 @@ use crate::html::{Page, text};
 use crate::problem::Problem;
 use crate::route::Route;
 use crate::visit::Visit;
+
+const PARTLY_HIDDEN: &str =
+    "permissions hide some topics of this group, so it cannot be reset as a whole";
+const ENTER_TOPIC: &str = "Enter a topic to reset only that one.";
 
 /// What the form asks for.
 struct Reset<'a> {
@@ -38,9 +43,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
 
 pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
     let reset = Reset::of(visit)?;
-    let applied = visit.gateway.admin().reset_group_offsets(reset.request(false)).await;
-    let applied =
-        applied.map(|applied| applied.into_inner().partitions).map_err(Problem::of_change);
+    let applied = reset.apply(visit).await;
     let content = match &applied {
         Ok(partitions) if partitions.iter().all(|partition| partition.error.is_none()) => {
             let result = Route::Group.of_group(reset.group);
@@ -71,8 +74,8 @@ async fn preview(visit: &Visit) -> Result<Markup, Problem> {
     let trial = visit.gateway.admin().reset_group_offsets(reset.request(true)).await?.into_inner();
     if trial.filtered() {
         return Ok(widgets::empty(
-            "Your permissions hide some topics of this group, so it cannot be reset as a whole.",
-            html! { p { "Enter a topic to reset only that one." } },
+            &format!("Your {PARTLY_HIDDEN}."),
+            html! { p { (ENTER_TOPIC) } },
         ));
     }
     let partitions = trial.partitions;
@@ -148,6 +151,19 @@ impl<'a> Reset<'a> {
     fn of(visit: &'a Visit) -> Result<Self, Problem> {
         let topic = Some(visit.text("topic").trim()).filter(|topic| !topic.is_empty());
         Ok(Self { group: visit.required("group")?, topic, to: parse(visit.text("to").trim())? })
+    }
+
+    /// The gateway would reset only the visible topics, and the group may have got a hidden one since the preview.
+    async fn apply(&self, visit: &Visit) -> Result<Vec<proto::ResetPartition>, Problem> {
+        let mut admin = visit.gateway.admin();
+        if self.topic.is_none()
+            && admin.reset_group_offsets(self.request(true)).await?.get_ref().filtered()
+        {
+            let what = format!("your {PARTLY_HIDDEN}");
+            return Err(Problem::new(StatusCode::FORBIDDEN, what, ENTER_TOPIC));
+        }
+        let applied = admin.reset_group_offsets(self.request(false)).await;
+        applied.map(|applied| applied.into_inner().partitions).map_err(Problem::of_change)
     }
 
     fn request(&self, dry_run: bool) -> proto::ResetGroupOffsetsRequest {

@@ -8,6 +8,7 @@
 
 use thalweg_proto::admin::v1::Node;
 use thalweg_types::ErrorCode;
+use thalweg_types::access::Operation::{Alter, AlterConfigs};
 
 use super::arguments::{Decommission, Fit, Rebalance};
 use super::decommission::{self, CORDON_CONFIG};
@@ -62,6 +63,10 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
         starting.or_else(|| Some(format!("broker {} to stop", left?.node_id)))
     };
     let (kept, others) = split(wait_for_brokers(server, timeout.0, missing).await?, &keep);
+    server.check_right(Alter.on_cluster()).await?;
+    if kept.iter().filter(|it| !it.fenced).chain(&others).any(|broker| broker.cordoned) {
+        server.check_right(AlterConfigs.on_cluster()).await?;
+    }
     for broker in others {
         match unregister(server, &broker).await {
             Ok(()) => eprintln!("thalweg: unregistered broker {}", broker.node_id),

@@ -6,6 +6,7 @@
 
 use thalweg_metadata_core::config::DISK_LOST_CONFIG;
 use thalweg_proto::admin::v1::Node;
+use thalweg_types::access::Operation::Alter;
 
 use super::arguments::Decommission;
 use super::{brokers, configure, decommission, kafka_endpoint, unknown_broker, wait_for_brokers};
@@ -35,6 +36,8 @@ pub(super) async fn run(
     let running_there = |brokers: &[Node]| {
         brokers.iter().find(|it| !it.fenced && kafka_endpoint(it) == Some(at)).map(|it| it.node_id)
     };
+    // Admitting a disk needs another permission than the decommission that must follow.
+    server.check_right(Alter.on_cluster()).await?;
     // An earlier run may have come this far.
     if running_there(&all).is_none() {
         configure(server, node_id, DISK_LOST_CONFIG, Some("true")).await?;
