@@ -114,7 +114,7 @@ fn bash_completes_names_and_never_runs_them() {
 #[test]
 fn a_server_that_refuses_or_hangs_gives_no_names_and_no_message() {
     let home = Home::new();
-    let Some((_server, shell, admin)) = Shell::with_admin(home.0.path()) else { return };
+    let Some((_server, shell, admin)) = Shell::with_admin(home.0.path(), &[]) else { return };
     shell.ok(&format!("topic create orders {admin}"));
     let grpc = shell.0.to_string();
     home.expect(&grpc, &[("consume --user admin --password-file ~/password o\t", "[orders]")]);

@@ -1,19 +1,19 @@
 //! Commands that judge the whole, run by a user with exactly the documented permissions, and by one who cannot see everything.
 
+mod brokers;
+mod console;
+mod dead_letters;
+mod mirror;
 mod stage;
 
 use serde_json::json;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_proto::admin::v1::{ListGroupsRequest, ListTopicsRequest};
-use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
-use thalweg_proto::mirror::v1::{CreateMirrorsRequest, NewMirror, Source};
 use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_proto::registry::v1::{ListSubjectsRequest, ListVersionsRequest};
-use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape};
 
 use crate::shell::{Shell, assert_says};
-use stage::{ADMIN, BLIND, SEEING, Stage};
+use stage::{BLIND, SEEING, Stage};
 
 const CLUSTER: &str = "describe --cluster";
 const OPERATE: &str = "alter --cluster";
@@ -29,73 +29,11 @@ fn no_command_takes_the_part_that_its_user_sees_for_the_whole() {
     groups(&stage);
     files(&stage);
     import(&stage);
-    console(&stage);
+    console::pages(&stage);
     transactions(&stage);
     cluster(&stage);
     erasure(&stage);
-    mirror(&stage);
-}
-
-/// A cluster with the topic `secret`, of which each broker has a partition. The blind user may only operate the cluster.
-/// The function makes a command line for a user.
-fn operated(
-    test: &str,
-    broker_count: usize,
-) -> Option<(Cluster, Shell, impl Fn(&str, &str) -> String + use<>)> {
-    let folder = tempfile::tempdir().expect("a folder");
-    let [first_user, password] = ["first-user", "password"].map(|name| folder.path().join(name));
-    std::fs::write(&first_user, "admin:a test password").expect("the folder is ours");
-    std::fs::write(&password, "a test password").expect("the folder is ours");
-    let shape = Shape::new(1, broker_count, 1)
-        .short_sessions()
-        .with("gateway.grpc.protocol", "SASL_PLAINTEXT")
-        .with("security.first_user", &format!("file:{}", first_user.display()));
-    let cluster = Cluster::start(test, &shape)?;
-    let shell = Shell(cluster.grpc(1));
-    let by = move |user: &str, line: &str| {
-        format!("{line} --user {user} --password-file {}/password", folder.path().display())
-    };
-    shell.until(&by(ADMIN, "whoami"), "User:admin");
-    shell.ok(&by(ADMIN, &format!("user add {BLIND} --new-password-file {}", password.display())));
-    shell.ok(&by(ADMIN, &format!("acl allow {BLIND} {OPERATE}")));
-    shell.ok(&by(ADMIN, &format!("topic create secret -p {broker_count} --replication-factor 1")));
-    Some((cluster, shell, by))
-}
-
-#[test]
-fn a_decommission_moves_the_replicas_that_its_user_cannot_see() {
-    let Some((mut cluster, shell, by)) = operated("a hidden replica", 4) else { return };
-    let holders = || {
-        let described = shell.json(&by(ADMIN, "topic describe secret"));
-        let partitions = described[0]["partitions"].as_array().expect("a list").clone();
-        Vec::from_iter(partitions.into_iter().map(|it| it["replicas"][0].clone()))
-    };
-    shell.ok(&by(BLIND, "cluster features --latest"));
-    let [stopping, leaving] = [3, 4].map(|broker| cluster.id_of_broker(broker));
-    assert!(holders().contains(&leaving.into()));
-
-    shell.ok(&by(BLIND, &format!("cluster decommission {leaving} --wait")));
-
-    assert!(cluster.wait_end(Party::Broker(4)).success());
-    assert!(!holders().contains(&leaving.into()));
-    shell.ok(&by(BLIND, &format!("cluster shutdown-broker {stopping}")));
-    assert!(cluster.wait_end(Party::Broker(3)).success());
-    let waited = shell.fails(&by(BLIND, "cluster wait --timeout 1s"), 1);
-    assert_says(&waited, "cannot be written");
-}
-
-#[test]
-fn a_hidden_partition_without_a_leader_fails_doctor_and_an_election_of_all() {
-    let Some((mut cluster, shell, by)) = operated("a hidden partition", 2) else { return };
-
-    cluster.kill(Party::Broker(2));
-
-    shell.until(&by("admin", "doctor"), "no leader: secret");
-    let doctor = shell.fails(&by(BLIND, "doctor"), 1);
-    assert_says(&doctor, "partitions of topics that you may not describe have no leader");
-    let refusal = shell.fails(&by(BLIND, "cluster elect --unclean --all --accept-data-loss"), 1);
-    assert_says(&refusal, "nothing was changed: more partitions have no leader than you see");
-    assert!(!refusal.contains("secret"), "{refusal}");
+    mirror::hidden_topic(&stage);
 }
 
 fn lists(stage: &Stage) {
@@ -190,49 +128,6 @@ fn import(stage: &Stage) {
         assert_says(&stage.any_name(BLIND, &import, 1), "nothing was changed");
         assert_says(&stage.admin("schema mode"), "READWRITE");
         stage.whole(&import);
-    });
-}
-
-fn mirror(stage: &Stage) {
-    let Some((source, shell)) = Shell::standalone(&[]) else { return };
-    shell.ok("topic create secret-copy --partitions 1");
-    stage.call(async |channel| {
-        let topics = vec![NewMirror {
-            name: "secret-copy".to_owned(),
-            partition_count: 1,
-            source: Some(Source { cluster_id: "another".to_owned(), ..Default::default() }),
-            ..Default::default()
-        }];
-        let request = stage::by(ADMIN, CreateMirrorsRequest { topics });
-        MirrorClient::new(channel).create_mirrors(request).await
-    });
-    let file = format!("topics = [\"*\"]\n[source]\nbootstrap = \"{}\"\n", source.kafka());
-    let file = stage.write("mirror.toml", &file);
-    stage.with(&[OPERATE, READ], || {
-        stage.tells("mirror status", "hide some mirror topics");
-        for command in ["verify", "promote --all", "demote --all", "rescue --all"] {
-            let line = format!("mirror {command} {file}");
-            assert_says(&stage.any_name(BLIND, &line, 1), "hidden by your permissions");
-            assert!(!stage.run(SEEING, &line, 1).contains("permissions"), "{line}");
-        }
-    });
-}
-
-fn console(stage: &Stage) {
-    stage.with(&[CLUSTER, READ, GROUPS, IDS], || {
-        let [seeing, blind] = [SEEING, BLIND].map(|user| stage.log_in(user));
-        for path in [
-            "/topics",
-            "/deleted-topics",
-            "/group?group=billing",
-            "/queues",
-            "/schemas",
-            "/transactions",
-        ] {
-            let (whole, part) = (stage.page(&seeing, path), stage.page(&blind, path));
-            assert!(!whole.contains("permissions hide"), "{path}: {whole}");
-            assert_says(&part, "Your permissions hide some");
-        }
     });
 }
 

@@ -12,7 +12,7 @@ fn the_current_profile_applies_unless_something_else_is_named() {
     let home = tempfile::tempdir().unwrap();
     let folder = home.path().join("thalweg");
     fs::create_dir(&folder).unwrap();
-    let Some((_secured, secured, _)) = Shell::with_admin(&folder) else { return };
+    let Some((_secured, secured, _)) = Shell::with_admin(&folder, &[]) else { return };
     let Some((open_server, open)) = Shell::standalone(&[]) else { return };
     let (secured, open) = (secured.0.to_string(), open.0.to_string());
     let written = format!(

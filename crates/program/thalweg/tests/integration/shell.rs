@@ -20,14 +20,17 @@ impl Shell {
     }
 
     /// A server that requires a login, and the flags of its admin, whose password is in the file `password` of `directory`.
-    pub(crate) fn with_admin(directory: &Path) -> Option<(Server, Self, String)> {
+    pub(crate) fn with_admin(
+        directory: &Path,
+        settings: &[(&str, &str)],
+    ) -> Option<(Server, Self, String)> {
         let [first_user, password] = ["first-user", "password"].map(|name| directory.join(name));
         fs::write(&first_user, "admin:a test password").expect("the folder is ours");
         fs::write(&password, "a test password").expect("the folder is ours");
-        let (server, shell) = Self::standalone(&[
-            ("gateway.grpc.protocol", "SASL_PLAINTEXT"),
-            ("security.first_user", &format!("file:{}", first_user.display())),
-        ])?;
+        let first_user = format!("file:{}", first_user.display());
+        let login =
+            [("gateway.grpc.protocol", "SASL_PLAINTEXT"), ("security.first_user", &first_user)];
+        let (server, shell) = Self::standalone(&[&login, settings].concat())?;
         let admin = format!("--user admin --password-file {}", password.display());
         shell.until(&format!("whoami {admin}"), "User:admin");
         Some((server, shell, admin))

@@ -10,7 +10,7 @@ use crate::shell::{Shell, assert_says};
 #[test]
 fn a_reader_gets_the_plan_and_is_told_what_was_not_validated() {
     let directory = tempfile::tempdir().unwrap();
-    let Some((_server, shell, admin)) = Shell::with_admin(directory.path()) else { return };
+    let Some((_server, shell, admin)) = Shell::with_admin(directory.path(), &[]) else { return };
     let reader = admin.replace("--user admin", "--user ci");
     let password = directory.path().join("password");
     shell.ok(&format!("user add ci --new-password-file {} {admin}", password.display()));

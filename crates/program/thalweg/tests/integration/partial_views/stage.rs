@@ -4,6 +4,8 @@ use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
+use thalweg_proto::mirror::v1::mirror_client::MirrorClient;
+use thalweg_proto::mirror::v1::{CreateMirrorsRequest, NewMirror, Source};
 use thalweg_proto::producer::v1 as producer;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 use thalweg_testkit::secure::basic;
@@ -21,7 +23,7 @@ pub(super) const ADMIN: &str = "admin";
 const PASSWORD: &str = "a test password";
 
 pub(super) struct Stage {
-    server: Server,
+    pub(super) server: Server,
     shell: Shell,
     folder: TempDir,
 }
@@ -33,13 +35,24 @@ pub(super) fn by<T>(user: &str, message: T) -> Request<T> {
 }
 
 impl Stage {
-    pub(super) fn start() -> Option<Self> {
+    /// A source for a mirror. It has only the admin.
+    pub(super) fn with_kafka_login() -> Option<Self> {
+        Self::with_settings(&[
+            ("gateway.kafka.protocol", "SASL_PLAINTEXT"),
+            ("broker.kafka.protocol", "SASL_PLAINTEXT"),
+        ])
+    }
+
+    fn with_settings(settings: &[(&str, &str)]) -> Option<Self> {
         let folder = TempDir::new().expect("a folder");
-        let (server, shell, _) = Shell::with_admin(folder.path())?;
-        let stage = Self { server, shell, folder };
-        let (password, records) =
-            (stage.path("password"), stage.write("records", "ann=private\nbob=2"));
-        let schema = stage.write("schema", r#""string""#);
+        let (server, shell, _) = Shell::with_admin(folder.path(), settings)?;
+        Some(Self { server, shell, folder })
+    }
+
+    /// It has the users, and no topic.
+    pub(super) fn empty() -> Option<Self> {
+        let stage = Self::with_settings(&[])?;
+        let password = stage.path("password");
         for line in [
             &format!("user add {SEEING} --new-password-file {password}"),
             &format!("user add {BLIND} --new-password-file {password}"),
@@ -47,6 +60,17 @@ impl Stage {
             &format!(
                 "acl deny {BLIND} all --topic secret --group secret --transactional-id secret --prefix"
             ),
+        ] {
+            stage.admin(line);
+        }
+        Some(stage)
+    }
+
+    pub(super) fn start() -> Option<Self> {
+        let stage = Self::empty()?;
+        let records = stage.write("records", "ann=private\nbob=2");
+        let schema = stage.write("schema", r#""string""#);
+        for line in [
             "topic create open -p 1 -c cleanup.policy=compact -c remote.storage.enable=true",
             "topic create secret -p 1 -c cleanup.policy=compact",
             "topic create grown -p 1",
@@ -55,7 +79,7 @@ impl Stage {
             &format!("produce open -K = --file {records}"),
             &format!("produce secret -K = --file {records}"),
             "group reset billing --to latest --topic open --topic secret",
-            "group reset secret-readers --to latest --topic open",
+            "group reset secret-readers --to earliest --topic open",
             "config set group secret-readers thalweg.read.added.partitions=true",
             "queue create workers --topic open --topic secret",
             &format!("schema add secret-value {schema} --type avro"),
@@ -123,8 +147,25 @@ impl Stage {
 
     /// Its findings. Its exit code depends on this machine's free disk space.
     pub(super) fn doctor(&self, user: &str) -> String {
-        let finished = finish(&mut self.shell.command(&self.line(user, "doctor")), b"");
-        String::from_utf8(finished.stdout).expect("text")
+        String::from_utf8(finish(&mut self.command(user, "doctor"), b"").stdout).expect("text")
+    }
+
+    pub(super) fn command(&self, user: &str, line: &str) -> Command {
+        self.shell.command(&self.line(user, line))
+    }
+
+    /// A mirror topic that no copier fills.
+    pub(super) fn create_mirror(&self, name: &str) {
+        self.call(async |channel| {
+            let topics = vec![NewMirror {
+                name: name.to_owned(),
+                partition_count: 1,
+                source: Some(Source { cluster_id: "another".to_owned(), ..Default::default() }),
+                ..Default::default()
+            }];
+            let request = by(ADMIN, CreateMirrorsRequest { topics });
+            MirrorClient::new(channel).create_mirrors(request).await
+        });
     }
 
     pub(super) fn admin(&self, line: &str) -> String {
@@ -184,24 +225,34 @@ impl Stage {
     pub(super) fn log_in(&self, user: &str) -> String {
         let cookies = self.path(&format!("cookies-of-{user}"));
         let form = self.page(&cookies, "/login");
-        let token =
-            form.split(r#"name="token" value=""#).nth(1).and_then(|it| it.split('"').next());
-        let fields = [("token", token.expect("a token")), ("user", user), ("password", PASSWORD)];
-        let mut curl = self.curl(&cookies, "/login");
-        for (name, value) in fields {
-            curl.args(["--data-urlencode", &format!("{name}={value}")]);
-        }
-        finish(curl.args(["--header", "sec-fetch-site: same-origin"]), b"").expect_success();
+        self.submit(&cookies, &form, "/login", &[("user", user), ("password", PASSWORD)]);
         cookies
     }
 
+    /// Posts the fields with the token of the page `form`, and returns the answer, whatever its status.
+    pub(super) fn submit(
+        &self,
+        cookies: &str,
+        form: &str,
+        path: &str,
+        fields: &[(&str, &str)],
+    ) -> String {
+        let token =
+            form.split(r#"name="token" value=""#).nth(1).and_then(|it| it.split('"').next());
+        let mut curl = self.curl(cookies, path);
+        for (name, value) in fields.iter().chain(&[("token", token.expect("a token"))]) {
+            curl.args(["--data-urlencode", &format!("{name}={value}")]);
+        }
+        finish(curl.args(["--header", "sec-fetch-site: same-origin"]), b"").expect_success()
+    }
+
     pub(super) fn page(&self, cookies: &str, path: &str) -> String {
-        finish(&mut self.curl(cookies, path), b"").expect_success()
+        finish(self.curl(cookies, path).arg("--fail"), b"").expect_success()
     }
 
     fn curl(&self, cookies: &str, path: &str) -> Command {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--show-error", "--fail", "--noproxy", "*"]);
+        curl.args(["--silent", "--show-error", "--noproxy", "*"]);
         curl.args(["--cookie", cookies, "--cookie-jar", cookies]);
         curl.arg(format!("http://{}{path}", self.server.http()));
         curl
@@ -215,7 +266,7 @@ impl Stage {
         format!("{line} --user {user} --password-file {}", self.path("password"))
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.folder.path().join(name).display().to_string()
     }
 }
