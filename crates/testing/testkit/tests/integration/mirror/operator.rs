@@ -186,11 +186,10 @@ impl Operator {
                     &format!("{} --accept-data-loss", advice(&said, "promote --force").unwrap()),
                 );
             }
-            Step::Finish if home == Here => self.follow_next(file, true),
+            Step::Finish if home == Here => _ = self.follow_next(file, true),
             Step::Tear if topic == ORDERS && has_way_back => {
                 self.tear();
-                self.follow_next(file, false);
-                assert!(self.has_way_back(file), "the advice has not mended it");
+                assert!(self.follow_next(file, false), "the advice has not mended it");
             }
             Step::TearBeforeOutage if topic == ORDERS && self.can_return_alone(file) => {
                 self.tear();

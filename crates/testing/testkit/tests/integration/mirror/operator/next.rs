@@ -14,14 +14,21 @@ use crate::mirror::status;
 const PATIENCE: Duration = Duration::from_secs(240);
 
 impl Operator {
-    /// Goes on until the next step is a move that the team has yet to decide on, and makes a dry run of that. If it `is_leaving`,
-    /// the team has decided to give up the way back.
-    pub(super) fn follow_next(&mut self, file: usize, is_leaving: bool) {
-        let begun = Instant::now();
+    /// Types each command as it is printed, up to the dry run with which the advice ends. That gives up a sound way back too. Unless the
+    /// team `is_leaving`, it then opens that again, so that later steps can still return. Returns whether the advice led through one.
+    pub(super) fn follow_next(&mut self, file: usize, is_leaving: bool) -> bool {
+        let was_sound = self.follow_to_the_end(file);
+        if was_sound && !is_leaving {
+            self.must(file, "promote FILE --all --back");
+        }
+        was_sound
+    }
+
+    fn follow_to_the_end(&mut self, file: usize) -> bool {
+        let (begun, mut was_sound) = (Instant::now(), false);
         loop {
             let (line, said) = self.next(file);
             assert!(begun.elapsed() < PATIENCE, "the advice leads nowhere:\n{said}");
-            let is_wanted = is_leaving || said.contains("\nhalted: ");
             match Vec::from_iter(line.split(' '))[..] {
                 // The copier runs, and has yet to report.
                 ["status"] | ["run", "FILE"] => {}
@@ -35,14 +42,12 @@ impl Operator {
                 ["promote", .., "--dry-run"] => {
                     let refusal = self.mirror(file, &line).err();
                     let causes = ["add --producers-stopped", "group nightly belongs at the source"];
-                    return assert!(
-                        refusal.is_none_or(|it| causes.iter().any(|why| it.contains(why)))
-                    );
+                    assert!(refusal.is_none_or(|it| causes.iter().any(|why| it.contains(why))));
+                    return was_sound;
                 }
-                ["rescue", .., "--dry-run"] => return drop(self.must(file, &line)),
-                ["sync" | "finish", ..] if !is_wanted => {
-                    let refusal = self.mirror(file, &format!("{line} --dry-run")).err();
-                    return assert!(refusal.is_none_or(|it| it.contains("--replace-offsets")));
+                ["rescue", .., "--dry-run"] => {
+                    self.must(file, &line);
+                    return was_sound;
                 }
                 ["sync", "FILE", id] => {
                     let group = [AUDIT, BILLING, NIGHTLY].into_iter().find(|it| *it == id).unwrap();
@@ -53,7 +58,11 @@ impl Operator {
                         .inspect(|_| drop(self.must(file, &format!("{line} --replace-offsets"))));
                     self.users.move_group(group, FILES[file].1[0], Here);
                 }
-                ["finish", ..] | ["promote", .., "--back"] => drop(self.must(file, &line)),
+                ["finish", ..] => {
+                    was_sound = self.has_way_back(file) && !said.contains("\nhalted: ");
+                    self.must(file, &line);
+                }
+                ["promote", .., "--back"] => drop(self.must(file, &line)),
                 ["rescue", ..] => self.rescue(file, &line),
                 _ => panic!("nothing calls for this advice:\n{said}"),
             }
