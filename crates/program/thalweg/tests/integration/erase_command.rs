@@ -21,7 +21,7 @@ fn a_frozen_broker_does_not_keep_an_erasure_beyond_its_timeout() {
 
     let said = shell.fails("erase --accept-data-loss --timeout 1s", 1);
 
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}: {said}", begun.elapsed());
+    assert!(begun.elapsed() < Duration::from_secs(13), "{:?}: {said}", begun.elapsed());
     assert_says(&said, "--timeout has passed before");
     assert!(!said.contains("Erased"), "{said}");
     cluster.resume(Party::Broker(2));

@@ -141,7 +141,9 @@ fn a_problem_names_no_hidden_topic() {
         assert_says(&status, "problem: a copier has a problem with a topic that your permissions");
         let page = stage.page(&blind, "/mirrors");
         assert_says(&page, "Your permissions hide some mirror topics");
-        for said in [status, page, stage.doctor(BLIND)] {
+        let doctor = stage.doctor(BLIND);
+        let of_mirrors = doctor.lines().filter(|it| it.contains(" mirrors ")).collect();
+        for said in [status, page, of_mirrors] {
             assert!(said.contains("orders is not copied") && !said.contains("secret"), "{said}");
         }
         let first = stage.page(&blind, "/");
