@@ -68,9 +68,10 @@ pub struct ShareAnswer {
 pub type AcquireResult = (TopicIdPartition, Result<Acquisition, ShareError>);
 
 /// The state of a loaded share-partition, as it is shown to operators.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharePartitionStatus {
     pub counts: RecordCounts,
+    pub due: crate::Due,
     /// The offset of the record that blocks the most records with its key, and how many it blocks.
     pub longest_key_queue: Option<(Offset, usize)>,
     /// The number of acquisition locks that have expired since the share-partition was loaded.

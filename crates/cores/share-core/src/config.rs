@@ -1,6 +1,6 @@
 //! The configs of one share group. The catalogue of `metadata-core` has checked their values.
 
-use thalweg_types::{IsolationLevel, ShareStart, TopicName};
+use thalweg_types::{IsolationLevel, ShareStart, Timestamp, TopicName};
 
 /// The header with a record's earliest time of delivery: milliseconds since 1970, as decimal text.
 pub const DELIVER_AT_HEADER: &str = "thalweg.deliver.at";
@@ -73,4 +73,9 @@ impl ShareConfig {
     pub(crate) fn needs_records(&self) -> bool {
         self.is_ordered || self.is_scheduled
     }
+}
+
+/// The time in a value of [`DELIVER_AT_HEADER`]. `None` if it is not a number.
+pub fn delivery_time(value: &[u8]) -> Option<Timestamp> {
+    str::from_utf8(value).ok()?.trim().parse().ok().map(Timestamp)
 }

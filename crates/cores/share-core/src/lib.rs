@@ -22,6 +22,7 @@
 //! | what happens if order by key is switched on later? | `share_partition/keys.rs` |
 //! | which records does a fetch acquire? | `share_partition/acquire.rs` |
 //! | how does a delivery end? | `share_partition/acknowledge.rs` |
+//! | which records count as lag? | `share_partition/due.rs` |
 //! | what do other nodes ask of a leader? | `call.rs` |
 //! | what is stored? | `share_partition/store.rs`, `block.rs` |
 
@@ -35,9 +36,9 @@ pub use call::{
     Acknowledgements, AcquireRequest, AcquireResult, Leaders, RequestedPartition, ShareAnswer,
     ShareCall, ShareError, SharePartitionStatus,
 };
-pub use config::{DELAY_MS_MAX, DELIVER_AT_HEADER, DeadLetters, ShareConfig};
+pub use config::{DELAY_MS_MAX, DELIVER_AT_HEADER, DeadLetters, ShareConfig, delivery_time};
 pub use share_partition::{
-    Ack, AckError, AckType, AcquiredRange, Acquisition, CAUSE_BYTES_MAX, Changes, FetchBudget,
+    Ack, AckError, AckType, AcquiredRange, Acquisition, CAUSE_BYTES_MAX, Changes, Due, FetchBudget,
     Outcomes, PendingAcquisition, PendingDeadLetter, Read, RecordCounts, SessionEnd,
     SharePartition, UNFINISHED_MAX,
 };

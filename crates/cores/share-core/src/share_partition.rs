@@ -2,6 +2,7 @@
 
 mod acknowledge;
 mod acquire;
+mod due;
 mod keys;
 mod store;
 #[cfg(test)]
@@ -20,6 +21,7 @@ use crate::config::{DELAY_MS_MAX, ShareConfig};
 
 pub use acknowledge::{Ack, AckError, AckType, CAUSE_BYTES_MAX, SessionEnd};
 pub use acquire::{AcquiredRange, Acquisition, FetchBudget, PendingAcquisition, Read};
+pub use due::Due;
 pub use store::Changes;
 
 /// The frontier stops at this many unfinished records (Q7).
@@ -55,6 +57,7 @@ pub struct SharePartition {
     /// The average over the last batch that was read. It is used to estimate the size of the next read.
     bytes_per_offset: usize,
     outcomes: Outcomes,
+    lookahead: due::Lookahead,
 }
 
 /// The data that a record keeps in every state.

@@ -1,6 +1,6 @@
 //! The share-partitions that one leader has loaded.
 //!
-//! A share-partition is loaded when a member first asks for it. It is unloaded when it is idle or fenced, or when this node stops leading the
+//! A share-partition is loaded when a member first asks for it, or when its lag is measured. It is unloaded when it is idle or fenced, or when this node stops leading the
 //! partition. Everything that a member may rely on is stored before the member gets its answer: its acknowledgements (Q1) and, with order by
 //! key, its acquisitions (Q3). The coordinator refuses the stores of a replaced leader, so leaders need no lease.
 //!
@@ -10,8 +10,10 @@
 //! | which fetch is woken when a record becomes available? | `manager/waiting.rs` |
 //! | how is a share-partition loaded and stored? | `manager/loaded.rs`, `manager/store_task.rs` |
 //! | how are dead letters written, even when no member is fetching? | `manager/dead_letters.rs` |
+//! | how is the lag known without members? | `manager/examining.rs` |
 
 mod dead_letters;
+mod examining;
 mod loaded;
 mod serving;
 mod store_task;
@@ -100,6 +102,16 @@ impl SharePartitionManager {
     pub fn describe(&self, group: &GroupId, at: TopicIdPartition) -> Option<SharePartitionStatus> {
         let config = self.0.host.config(group);
         Some(self.0.loaded(group, at, &config)?.describe(&self.0, &config))
+    }
+
+    /// Prepares [`Self::describe`] to know which records are due. Returns the status of the partitions that cannot be loaded, because the
+    /// group has no position in them.
+    pub async fn examine(
+        &self,
+        group: &GroupId,
+        partitions: &[TopicIdPartition],
+    ) -> Vec<(TopicIdPartition, SharePartitionStatus)> {
+        examining::examine(&self.0, group, partitions).await
     }
 
     /// Loads those of these share-partitions that have unfinished records, so that pending dead letters are written even if no member

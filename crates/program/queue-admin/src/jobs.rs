@@ -19,13 +19,13 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// A partition that no worker asks for has no live window, so all its unfinished records count as waiting.
+    /// If a partition's leader has not described it, all its unfinished records count as waiting.
     pub fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionLag>) -> Self {
         let mut jobs = Self::default();
         for row in partitions {
             let window = row.queue.clone().unwrap_or_default();
-            let others = window.held_records + window.delayed_records + window.dying_records;
-            jobs.waiting += (row.lag_records() - others).max(0);
+            let others = window.held_records + window.dying_records;
+            jobs.waiting += (row.due_records() - others).max(0);
             jobs.held += window.held_records;
             jobs.delayed += window.delayed_records;
             jobs.dying += window.dying_records;

@@ -396,19 +396,19 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<proto::DescribeWindowsRequest>,
     ) -> Result<Response<proto::DescribeWindowsResponse>, Status> {
-        let proto::DescribeWindowsRequest { group, partitions } = request.into_inner();
-        let (group, mut windows) = (group.as_str().into(), Vec::new());
-        for at in partitions {
-            let described = self
-                .broker
-                .share_partitions
-                .describe(&group, wire::share::decode_partition(Some(at.clone()))?);
-            windows.extend(described.map(|it| proto::DescribedWindow {
-                at: Some(at),
-                window: Some(wire::share::encode_status(it)),
-            }));
-        }
-        Ok(Response::new(proto::DescribeWindowsResponse { windows }))
+        let proto::DescribeWindowsRequest { group, partitions, examine } = request.into_inner();
+        let (group, manager) = (group.as_str().into(), &self.broker.share_partitions);
+        let partitions = partitions.into_iter().map(|at| wire::share::decode_partition(Some(at)));
+        let partitions = partitions.collect::<Result<Vec<_>, _>>()?;
+        let mut found =
+            if examine { manager.examine(&group, &partitions).await } else { Vec::new() };
+        found
+            .extend(partitions.iter().filter_map(|at| Some((*at, manager.describe(&group, *at)?))));
+        let windows = found.into_iter().map(|(at, status)| proto::DescribedWindow {
+            at: Some(wire::share::encode_partition(at)),
+            window: Some(wire::share::encode_status(status)),
+        });
+        Ok(Response::new(proto::DescribeWindowsResponse { windows: windows.collect() }))
     }
 
     async fn await_metadata(

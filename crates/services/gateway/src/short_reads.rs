@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
 use thalweg_rpc::Error;
+use thalweg_share_core::{DELIVER_AT_HEADER, delivery_time};
 use thalweg_types::{IsolationLevel, LeaderEpoch, Offset, Timestamp};
 
 use crate::convert;
@@ -20,6 +21,14 @@ pub(crate) struct First {
     pub(crate) offset: Offset,
     /// By the record's timestamp. `None` without a record or a timestamp.
     pub(crate) age_ms: Option<i64>,
+    /// The time since the record's delivery time. `None` if it has none.
+    pub(crate) due_for_ms: Option<i64>,
+}
+
+impl First {
+    pub(crate) fn none_before(offset: Offset) -> Self {
+        Self { offset, age_ms: None, due_for_ms: None }
+    }
 }
 
 pub(crate) async fn first_record(
@@ -40,9 +49,12 @@ pub(crate) async fn first_record(
         let hidden = Hidden::new(fetched.aborted);
         let decoded = decode(Form::Records, fetched.batches, &hidden, from, 1).await?;
         if let Some(record) = decoded.records.first() {
-            let age_ms = (record.timestamp_ms != Timestamp::NONE.0)
-                .then(|| shared.clock.now().0.saturating_sub(record.timestamp_ms).max(0));
-            return Ok(First { offset: Offset(record.offset), age_ms });
+            let since = |time: Timestamp| shared.clock.now().0.saturating_sub(time.0).max(0);
+            let written = Some(Timestamp(record.timestamp_ms)).filter(|it| *it != Timestamp::NONE);
+            let header = record.headers.iter().rfind(|header| header.key == DELIVER_AT_HEADER);
+            let due = header.and_then(|header| delivery_time(header.value.as_ref()?));
+            let (age_ms, due_for_ms) = (written.map(since), due.map(since));
+            return Ok(First { offset: Offset(record.offset), age_ms, due_for_ms });
         }
         let Some(next) = decoded.next_offset else { break };
         from = next;
@@ -50,7 +62,7 @@ pub(crate) async fn first_record(
             break;
         }
     }
-    Ok(First { offset: from, age_ms: None })
+    Ok(First::none_before(from))
 }
 
 pub(crate) fn at(

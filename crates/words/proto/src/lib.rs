@@ -11,6 +11,7 @@
 //! the service that receives it checks.
 
 pub mod compaction;
+mod lag;
 mod replicas;
 pub mod stubs;
 

@@ -163,19 +163,24 @@ impl RoutedBrokers {
         answer
     }
 
-    /// Describes those of these share-partitions that are loaded. The partitions of a leader that does not answer are left out.
+    /// Describes those of these share-partitions that are loaded. With `examine`, their leaders first load them and find the records that
+    /// are due. The partitions of a leader that does not answer are left out.
     pub async fn describe_windows(
         &self,
         group: &GroupId,
         partitions: &[TopicIdPartition],
+        examine: bool,
     ) -> HashMap<TopicIdPartition, QueueWindow> {
         let image = &self.feed.image();
         let parts =
             split(image, partitions.iter().map(|at| (*at, wire::encode_partition(*at))), |_, _| {});
         let asked = parts.into_iter().map(|Part { route, items }| async move {
             let mut client = self.reads.nodes.reads(image, route.0).ok()?;
-            let request =
-                proto::DescribeWindowsRequest { group: group.to_string(), partitions: items };
+            let request = proto::DescribeWindowsRequest {
+                group: group.to_string(),
+                partitions: items,
+                examine,
+            };
             Some(
                 timeout(ANSWER_TIME_MAX, client.describe_windows(request))
                     .await

@@ -150,11 +150,12 @@ pub(crate) fn decode_answer(
 }
 
 pub fn encode_status(
-    SharePartitionStatus { counts, longest_key_queue, expired_locks, dead_letter_failure }: SharePartitionStatus,
+    SharePartitionStatus { counts, due, longest_key_queue, expired_locks, dead_letter_failure }: SharePartitionStatus,
 ) -> QueueWindow {
     QueueWindow {
         held_records: counts.acquired as i64,
-        delayed_records: counts.delayed as i64,
+        delayed_records: (counts.delayed + due.delayed_ahead) as i64,
+        first_due_offset: Some(due.first.0),
         dying_records: counts.dead_lettering as i64,
         blocked_records: counts.blocked as i64,
         is_full: counts.is_full,

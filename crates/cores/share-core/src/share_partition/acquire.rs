@@ -18,7 +18,7 @@ use thalweg_types::{Offset, Timestamp};
 
 use super::{Progress, SharePartition};
 use crate::block::{ShareMemberId, hash};
-use crate::config::{DELIVER_AT_HEADER, ShareConfig};
+use crate::config::{DELIVER_AT_HEADER, ShareConfig, delivery_time};
 
 const READ_BYTES_MIN: usize = 32 << 10;
 const READ_BYTES_MAX: usize = 4 << 20;
@@ -346,11 +346,11 @@ fn retry_records_max(deliveries: u8, deliveries_max: u8) -> Option<u32> {
 }
 
 /// The time in the record's last [`DELIVER_AT_HEADER`]. If that header is not a number, the record is due at once.
-fn deliver_at(record: &Record<'_>) -> Option<Timestamp> {
+pub(super) fn deliver_at(record: &Record<'_>) -> Option<Timestamp> {
     let header = record
         .headers
         .clone()
         .filter(|header| header.key == DELIVER_AT_HEADER.as_bytes())
         .last()?;
-    std::str::from_utf8(header.value?).ok()?.trim().parse().ok().map(Timestamp)
+    delivery_time(header.value?)
 }

@@ -278,3 +278,34 @@ fn order_that_is_switched_on_later_holds_for_the_records_in_flight() {
         }
     }
 }
+
+#[test]
+fn a_look_ahead_finds_what_is_due_and_changes_no_delivery() {
+    let mut rig = Rig::new(&[("thalweg.share.schedule", "true")]);
+    let due = |rig: &mut Rig| {
+        rig.share_partition.advance(&rig.config, rig.now);
+        while let Some(from) = rig.share_partition.next_look(Offset(rig.end), &rig.config) {
+            let read = Read { from, batches: rig.log.clone(), hidden: Hidden::default() };
+            assert!(rig.share_partition.look_ahead(&read).unwrap());
+        }
+        let due = rig.share_partition.due(&rig.config, rig.now.wall);
+        (due.first.0, due.delayed_ahead + rig.share_partition.counts().delayed)
+    };
+    rig.append("ab", Some("2000"));
+    rig.append("c", Some("1000"));
+    assert_eq!(due(&mut rig), (3, 3));
+    rig.append("d", Some("not a time"));
+    assert_eq!(due(&mut rig), (3, 3));
+    rig.pass(1000);
+    assert_eq!(due(&mut rig), (2, 2));
+    assert!(!rig.share_partition.has_changes());
+
+    assert_eq!(rig.acquire(ANN, 1), [2]);
+    assert_eq!(due(&mut rig), (2, 2), "a record that the frontier has passed counts once");
+    rig.acknowledge(ANN, &[(2, 2)], &AckType::Accept).unwrap();
+    rig.share_partition.follow_log_start(Offset(4));
+    assert_eq!(due(&mut rig), (4, 0));
+
+    rig.append(&"e".repeat(UNFINISHED_MAX + 5), Some("9000"));
+    assert_eq!(due(&mut rig), (4 + UNFINISHED_MAX as i64, UNFINISHED_MAX));
+}

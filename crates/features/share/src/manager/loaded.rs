@@ -240,12 +240,19 @@ impl LoadedPartition {
         manager: &ManagerInner,
         config: &ShareConfig,
     ) -> SharePartitionStatus {
-        self.with(manager, config, |state, _| SharePartitionStatus {
-            counts: state.share_partition.counts(),
-            longest_key_queue: state.share_partition.longest_key_queue(),
-            expired_locks: state.expired_locks,
-            dead_letter_failure: state.dead_letter_failure.clone(),
-        })
+        self.with(manager, config, |state, now| state.status(config, now))
+    }
+}
+
+impl State {
+    pub(super) fn status(&self, config: &ShareConfig, now: Now) -> SharePartitionStatus {
+        SharePartitionStatus {
+            counts: self.share_partition.counts(),
+            due: self.share_partition.due(config, now.wall),
+            longest_key_queue: self.share_partition.longest_key_queue(),
+            expired_locks: self.expired_locks,
+            dead_letter_failure: self.dead_letter_failure.clone(),
+        }
     }
 }
 
@@ -266,7 +273,7 @@ pub(super) async fn store(
     }
 }
 
-async fn first_position(
+pub(super) async fn first_position(
     manager: &ManagerInner,
     at: TopicIdPartition,
     view: &View,

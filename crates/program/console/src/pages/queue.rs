@@ -33,8 +33,8 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
     let figures = [
         ("Topics", queues::topics(&lag)),
         ("Workers", cell(lag.members.len())),
-        ("Unfinished", cell(text::counted(lag.lag_records, "job"))),
-        ("Oldest job", widgets::behind_by(lag.lag_ms)),
+        ("Due", cell(text::counted(lag.lag_records, "job"))),
+        ("Oldest due job", widgets::behind_by(lag.lag_ms)),
     ];
     let failure = lag
         .partitions

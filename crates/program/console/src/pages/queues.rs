@@ -52,7 +52,7 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         Number("Held"),
         Number("Delayed"),
         Number("Dead"),
-        Number("Oldest job"),
+        Number("Oldest due job"),
     ];
     let content = html! {
         h1 { "Queues" }

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Lag is a difference of offsets, so it includes records removed by compaction. Records removed by retention are not counted. In an
-//! added partition without a committed offset, it begins at the log start.
+//! added partition without a committed offset, it begins at the log start. A share group's lag is its unfinished records that are due.
 //!
 //! A coordinator does not know its members' isolation level. A group is taken to read committed records, and so is not blamed for what an open
 //! transaction holds back, unless it has committed an offset beyond the last stable one.
@@ -121,11 +121,12 @@ pub(crate) async fn lag(
             with_ends(row, ends, added.contains(name));
         }
     }
-    if with_time {
-        add_times(shared, &mut rows, &ends).await;
-    }
     if queue.is_some() {
         share::add_share_partitions(shared, group, &unfinished, &mut rows).await;
+    }
+    if with_time {
+        let is_scheduled = queue.as_ref().is_some_and(|config| config.is_scheduled);
+        add_times(shared, &mut rows, &ends, is_scheduled).await;
     }
     let dead_letter_topic =
         queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();
@@ -273,11 +274,12 @@ fn ends_of(fetched: &Fetched) -> Ends {
 
 // ------------------------------------------------------------------- First unread records
 
-/// Lets the lag begin at the first unread record, and adds that record's age.
+/// Lets the lag begin at the first unread record, and adds that record's age. A scheduled record ages from its delivery time.
 async fn add_times(
     shared: &Shared,
     rows: &mut BTreeMap<Name, proto::PartitionLag>,
     ends: &BTreeMap<Name, Result<Ends, Error>>,
+    is_scheduled: bool,
 ) {
     let looks = rows.iter_mut().filter_map(|(name, row)| {
         // A row with a lag and no committed offset is that of an added partition.
@@ -285,18 +287,21 @@ async fn add_times(
         let ends = *ends.get(name)?.as_ref().ok()?;
         Some(async move {
             let (isolation, end) = view(committed, ends);
-            let from = Offset(committed).max(ends.start);
+            let first_due = row.queue.as_ref().and_then(|window| window.first_due_offset);
+            let from = Offset(committed.max(first_due.unwrap_or(0))).max(ends.start);
             let first = if from < end {
                 short_reads::first_record(shared, name, from, isolation).await
             } else {
-                Ok(short_reads::First { offset: from, age_ms: None })
+                Ok(short_reads::First::none_before(from))
             };
             match first {
                 Ok(first) if first.offset >= end => {
                     (row.lag_records, row.lag_ms) = (Some(0), Some(0))
                 }
                 Ok(first) => {
-                    (row.lag_records, row.lag_ms) = (Some(end.0 - first.offset.0), first.age_ms)
+                    row.lag_records = Some(row.lag_records().min(end.0 - first.offset.0));
+                    let due_for_ms = first.due_for_ms.filter(|_| is_scheduled);
+                    row.lag_ms = first.age_ms.into_iter().chain(due_for_ms).min();
                 }
                 Err(error) => row.error = Some(error.to_detail()),
             }

@@ -143,6 +143,13 @@ fn by_topic(lag: &proto::GroupLag) -> BTreeMap<Labels, TopicLag> {
         let topic = topics.entry(labels).or_default();
         topic.records = topic.records.saturating_add(records);
         topic.ms = topic.ms.max(row.lag_ms);
+        if lag.r#type() == proto::GroupType::Share {
+            let (jobs, window) =
+                (topic.jobs.get_or_insert_default(), row.queue.clone().unwrap_or_default());
+            let others = window.held_records + window.blocked_records + window.dying_records;
+            jobs.waiting += (row.due_records() - others).max(0);
+            jobs.held += window.held_records;
+        }
     }
     topics
 }
@@ -173,7 +180,7 @@ mod tests {
             Looked {
                 id,
                 has_members,
-                topics: [(labels, TopicLag { records: ms, ms: Some(ms) })].into(),
+                topics: [(labels, TopicLag { records: ms, ms: Some(ms), jobs: None })].into(),
             }
         };
         let mut rotation = Rotation::default();
@@ -204,7 +211,7 @@ mod tests {
             ],
             ..Default::default()
         };
-        let expected = TopicLag { records: 7, ms: Some(70) };
+        let expected = TopicLag { records: 7, ms: Some(70), jobs: None };
         assert_eq!(by_topic(&lag), BTreeMap::from([(labels("a"), expected)]));
     }
 }

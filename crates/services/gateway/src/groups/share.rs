@@ -126,7 +126,7 @@ pub(super) async fn add_unread(
     }
 }
 
-/// Takes the finished records out of the rows' lag, and adds what the leaders know.
+/// Takes the finished and the delayed records out of the rows' lag, and adds what the leaders know.
 pub(super) async fn add_share_partitions(
     shared: &Shared,
     group: &str,
@@ -140,13 +140,27 @@ pub(super) async fn add_share_partitions(
             partition: PartitionIndex(*index),
         })
     };
-    let places: Vec<_> = rows.keys().filter_map(place).collect();
-    let mut windows = shared.broker.routed().describe_windows(&group.into(), &places).await;
-    for (name, row) in rows {
+    let (mut behind, mut current) = (Vec::new(), Vec::new());
+    for (name, row) in rows.iter_mut() {
         row.lag_records = row
             .lag_records
             .map(|lag| unfinished.get(name).map_or(lag, |unfinished| lag.min(*unfinished)));
+        if row.lag_records() > 0 { &mut behind } else { &mut current }.extend(place(name));
+    }
+    let (brokers, group) = (shared.broker.routed(), group.into());
+    let (mut windows, others) = tokio::join!(
+        brokers.describe_windows(&group, &behind, true),
+        brokers.describe_windows(&group, &current, false),
+    );
+    windows.extend(others);
+    for (name, row) in rows {
         row.queue = place(name).and_then(|at| windows.remove(&at));
+        let Some(window) = &row.queue else { continue };
+        let Some(first_due) = window.first_due_offset else { continue };
+        // Transaction markers between delayed records would otherwise remain as lag.
+        let due_max = row.log_end_offset() - row.held_records - first_due;
+        row.lag_records =
+            row.lag_records.map(|lag| (lag - window.delayed_records).min(due_max).max(0));
     }
 }
 

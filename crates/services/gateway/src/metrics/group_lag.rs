@@ -18,6 +18,8 @@ pub(crate) struct Labels {
 pub(crate) struct LagMetrics {
     records: Family<Labels, Gauge>,
     seconds: Family<Labels, Gauge<f64, AtomicU64>>,
+    waiting_jobs: Family<Labels, Gauge>,
+    held_jobs: Family<Labels, Gauge>,
     left_out: Gauge,
     shown: parking_lot::Mutex<Vec<Labels>>,
 }
@@ -28,6 +30,16 @@ pub(crate) struct TopicLag {
     pub(crate) records: i64,
     /// Of the partition that is behind the longest; `None`: not known.
     pub(crate) ms: Option<i64>,
+    /// `None` for a consumer group.
+    pub(crate) jobs: Option<Jobs>,
+}
+
+/// The jobs of a queue that need a worker.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct Jobs {
+    /// A worker could take them now.
+    pub(crate) waiting: i64,
+    pub(crate) held: i64,
 }
 
 impl LagMetrics {
@@ -44,6 +56,16 @@ impl LagMetrics {
             self.seconds.clone(),
         );
         registry.register(
+            "queue_waiting_jobs",
+            "Jobs of a queue that are due, and that a worker could take now",
+            self.waiting_jobs.clone(),
+        );
+        registry.register(
+            "queue_held_jobs",
+            "Jobs of a queue that workers have acquired",
+            self.held_jobs.clone(),
+        );
+        registry.register(
             "group_lag_left_out",
             "Groups whose lag is not reported because there are too many groups or the lookup \
              failed",
@@ -58,7 +80,15 @@ impl LagMetrics {
             self.records.remove(labels);
             self.seconds.remove(labels);
         }
+        for labels in shown.iter().filter(|it| found.get(it).is_none_or(|lag| lag.jobs.is_none())) {
+            self.waiting_jobs.remove(labels);
+            self.held_jobs.remove(labels);
+        }
         for (labels, lag) in &found {
+            if let Some(jobs) = lag.jobs {
+                self.waiting_jobs.get_or_create(labels).set(jobs.waiting);
+                self.held_jobs.get_or_create(labels).set(jobs.held);
+            }
             self.records.get_or_create(labels).set(lag.records);
             match lag.ms {
                 Some(ms) => {
@@ -93,7 +123,7 @@ mod tests {
     #[test]
     fn metrics_of_topics_that_are_gone_are_not_shown_any_more() {
         let metrics = LagMetrics::default();
-        let lag = |records, ms| TopicLag { records, ms };
+        let lag = |records, ms| TopicLag { records, ms, jobs: None };
         let found =
             [(labels("a"), lag(3, Some(1_500))), (labels("b"), lag(0, None))].into_iter().collect();
         metrics.show(found, 2);

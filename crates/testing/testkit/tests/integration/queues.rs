@@ -3,6 +3,7 @@
 mod calls;
 mod chaos;
 mod commands;
+mod due;
 mod guide;
 mod kills;
 mod streams;

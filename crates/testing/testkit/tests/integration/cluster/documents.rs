@@ -169,6 +169,7 @@ fn use_it(cluster: &Cluster, grpcurl: &Grpcurl, client: &Client) {
     call("thalweg.mirror.v1.Mirror/ReportProgress", json!({ "copierId": 1, "topics": [report] }));
     client.produce(cluster.gateway_kafka(1), "seen", 0, "none", &sample(5));
     thalweg_testkit::Operator::ok(cluster, "config set topic seen remote.storage.enable=true");
+    thalweg_testkit::Operator::ok(cluster, "queue create workers --topic seen");
 }
 
 #[test]
@@ -195,6 +196,7 @@ fn every_metric_is_described_and_what_is_described_exists() {
             &thalweg_testkit::cluster::get(edge.operations, "/metrics").expect("it answers"),
         );
         if told.contains("\nthalweg_gateway_group_lag_seconds{")
+            && told.contains("\nthalweg_gateway_queue_waiting_jobs{")
             && told.contains("\nthalweg_broker_compaction_last_round_seconds{")
             && told.contains("\nthalweg_edge_connections_unreachable_total{")
             && told.contains("\nthalweg_backup_recovery_point_age_seconds ")

@@ -242,7 +242,7 @@ fn delayed_records_fill_a_window_of_bounded_size() {
     });
     assert_eq!(
         (metric(&server, "thalweg_share_delayed_records"), lag(&server, "far")),
-        (100_000.0, Some(150_000))
+        (100_000.0, Some(0))
     );
     assert!(queue.diagnosis().starts_with("full-window"), "{}", queue.diagnosis());
 

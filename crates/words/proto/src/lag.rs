@@ -1,0 +1,11 @@
+//! A queue's lag, whichever release has measured it.
+
+use crate::admin::v1::PartitionLag;
+
+impl PartitionLag {
+    /// The lag without delayed records, which releases up to 0.5.0 include in it.
+    pub fn due_records(&self) -> i64 {
+        let included = self.queue.as_ref().filter(|window| window.first_due_offset.is_none());
+        (self.lag_records() - included.map_or(0, |window| window.delayed_records)).max(0)
+    }
+}
