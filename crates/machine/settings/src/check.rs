@@ -233,7 +233,7 @@ fn text_fits(kind: Kind, text: &str) -> bool {
 }
 
 /// As a browser sends it, or as its address bar shows it. A wildcard would let every site use its visitors' credentials.
-fn is_origin(text: &str) -> bool {
+pub(crate) fn is_origin(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
     let host = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));
     let host = host.map(|host| host.strip_suffix('/').unwrap_or(host)).unwrap_or_default();

@@ -34,6 +34,9 @@ pub enum Problem {
     /// Another setting needs a key that is not set.
     #[error("`{key}` is not set, but {reason}")]
     Needed { key: &'static str, reason: String },
+    /// Another setting cannot work with the value of a key.
+    #[error("`{key}` does not fit: {reason}")]
+    Unfit { key: &'static str, reason: &'static str },
     /// A listener is open, and that is not allowed.
     #[error("`security.open` is `refuse`, but {0}; {remedy}", remedy = .0.remedy)]
     Open(OpenListener),

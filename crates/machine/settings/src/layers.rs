@@ -137,6 +137,7 @@ impl Layers {
                 problems.extend(loaded.settings.missing_tls_files(service));
                 problems.extend(loaded.settings.security_problems(service));
                 problems.extend(loaded.settings.sasl.token.missing());
+                problems.extend(loaded.settings.sso_problems(service));
                 if problems.is_empty() { Ok(loaded) } else { Err(SettingsError { problems }) }
             }
             Err(error) => Err(SettingsError { problems: vec![Problem::Typed(error.to_string())] }),

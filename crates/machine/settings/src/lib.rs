@@ -29,6 +29,7 @@ mod secret;
 mod sections;
 mod security;
 mod spelling;
+mod sso;
 
 pub use bucket::{Bucket, BucketCredentials};
 pub use catalogue::Service;
@@ -47,3 +48,4 @@ pub use sections::{
     Transactions,
 };
 pub use security::{InternalTls, OpenListener, OpenListeners, Security};
+pub use sso::SingleSignOn;

@@ -243,6 +243,7 @@ pub struct Gateway {
     pub kafka: Kafka,
     pub grpc: Grpc,
     pub http: HttpApi,
+    pub sso: crate::SingleSignOn,
 }
 
 /// Records and gRPC calls on the operations listener.

@@ -546,3 +546,39 @@ fn a_list_means_the_same_as_its_items_with_commas() {
         assert!(error.contains(told), "{error}");
     }
 }
+
+#[test]
+fn single_sign_on_that_could_never_succeed_is_refused() {
+    let good = [
+        ("standalone.data_dir", "data"),
+        ("operations.protocol", "SASL_SSL"),
+        ("tls.certificate_file", "server.pem"),
+        ("tls.key_file", "server.key"),
+        ("sasl.token.keys", "keys.json"),
+        ("sasl.token.issuer", "https://login.example"),
+        ("sasl.token.audience", "thalweg"),
+        ("gateway.sso.client_id", "console"),
+        ("gateway.sso.console_url", "https://log.example/"),
+    ];
+    let load = |change: Option<(&'static str, &str)>| {
+        let all = good.into_iter().chain(change);
+        let layers = all.fold(Layers::new(), |it, (key, value)| it.flag(key, key, Some(value)));
+        layers.load(Service::Standalone).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(load(None), Ok(()));
+    for (key, value) in [
+        ("sasl.token.keys", ""),
+        ("sasl.token.issuer", "http://login.example"),
+        ("sasl.mechanisms", "PLAIN"),
+        ("operations.protocol", "SSL"),
+        ("gateway.sso.client_id", ""),
+        ("gateway.sso.client_secret", "planted"),
+        ("gateway.sso.console_url", ""),
+        ("gateway.sso.console_url", "http://log.example"),
+        ("gateway.sso.console_url", "https://log.example/console"),
+        ("gateway.sso.token", "id"),
+    ] {
+        let error = load(Some((key, value))).unwrap_err();
+        assert!(error.contains(key) && !error.contains("planted"), "{key}: {error}");
+    }
+}

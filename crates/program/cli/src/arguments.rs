@@ -47,6 +47,10 @@ pub(crate) struct Cli {
 
     #[command(flatten)]
     connection: connection::Connection,
+
+    /// Only for `login` and `logout`.
+    #[arg(skip)]
+    pub(crate) account: Option<connection::stored_login::Account>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -130,6 +134,17 @@ pub(crate) enum Command {
     #[command(after_help = "Example:
   thalweg whoami --user alice")]
     Whoami(Output),
+    /// Log in at the identity provider of a profile, with a browser on any device.
+    #[command(after_help = "Example:
+  thalweg login --profile prod
+
+The profile needs the keys issuer and client_id, and may have issuer_ca, scopes
+and token_kind. Commands with that profile then renew the token by themselves.")]
+    Login,
+    /// Delete the tokens of `thalweg login`, and revoke them at the provider.
+    #[command(after_help = "Example:
+  thalweg logout --profile prod")]
+    Logout,
     /// List the connection profiles, and choose the current one.
     #[command(subcommand)]
     Profile(profile::arguments::Profile),
@@ -190,6 +205,10 @@ impl Cli {
         let to = match &cli.command {
             Command::Doctor(doctor) if !doctor.is_local() => doctor.to.as_ref(),
             Command::Profile(_) => return Ok(cli),
+            Command::Login | Command::Logout => {
+                let (bootstrap, account) = cli.connection.account(&cli.bootstrap, &matches)?;
+                return Ok(Self { bootstrap, account: Some(account), ..cli });
+            }
             // These must not fail on a client's settings, nor ask for a password.
             Command::Standalone(_)
             | Command::Dev(_)

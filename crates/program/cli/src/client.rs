@@ -160,6 +160,16 @@ impl Server {
         }
     }
 
+    /// Whether a stream has ended only because its token has expired, and `thalweg login` has a newer one.
+    pub(crate) fn has_renewed(&self, code: ErrorCode) -> bool {
+        code == ErrorCode::SaslAuthenticationFailed && self.channel.is_renewed()
+    }
+
+    /// Whether another stream may go on where this one has ended.
+    pub(crate) fn may_resume(&self, status: &tonic::Status) -> bool {
+        resume::is_broken(status) || self.has_renewed(thalweg_rpc::Error::from(status.clone()).code)
+    }
+
     pub(crate) fn answer<T>(
         &self,
         result: tonic::Result<tonic::Response<T>>,

@@ -17,6 +17,7 @@ pub(crate) mod export;
 pub(crate) mod group;
 pub(crate) mod health;
 pub(crate) mod log;
+pub(crate) mod login;
 pub(crate) mod mirror;
 pub(crate) mod produce;
 pub(crate) mod profile;
@@ -37,6 +38,8 @@ use thalweg_settings::Service;
 
 use crate::arguments::{Cli, Command};
 use crate::client;
+
+const HAS_ACCOUNT: &str = "`Cli::read` fails without one";
 
 pub(crate) fn run(cli: Cli) -> ExitCode {
     match cli.command {
@@ -87,6 +90,10 @@ pub(crate) fn run(cli: Cli) -> ExitCode {
         Command::Apply(arguments) => client::run(apply::run(&cli.bootstrap, arguments)),
         Command::Audit(command) => client::run(audit::run(&cli.bootstrap, command)),
         Command::Sample(arguments) => client::run(sample::run(&cli.bootstrap, arguments)),
+        Command::Login => {
+            client::run(login::log_in(&cli.bootstrap, &cli.account.expect(HAS_ACCOUNT)))
+        }
+        Command::Logout => client::run(login::log_out(&cli.account.expect(HAS_ACCOUNT))),
         Command::Whoami(output) => client::run(user::whoami(&cli.bootstrap, output.format)),
         Command::Produce(arguments) => client::run(produce::run(&cli.bootstrap, *arguments)),
         Command::Consume(arguments) => {

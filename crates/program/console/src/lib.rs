@@ -9,7 +9,7 @@
 //! A page has no permissions of its own: it calls the public services as the user who has logged in. Only the survey sees everything, so a
 //! page checks the user's permissions before it shows any of that. The console keeps no sessions, so any gateway can serve any request.
 //!
-//! `admission` and `session` decide who may use it.
+//! `admission`, `identity` and `session` decide who may use it, and `sign_on` gets a token from an identity provider.
 
 mod admission;
 mod command;
@@ -17,6 +17,7 @@ mod cookies;
 mod field;
 mod gateway;
 mod html;
+mod identity;
 mod json;
 mod listing;
 mod live;
@@ -27,6 +28,7 @@ mod reading;
 mod route;
 mod server;
 mod session;
+mod sign_on;
 mod survey;
 mod visit;
 
@@ -34,6 +36,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use thalweg_access::Authorizer;
+use thalweg_auth::token::Expectations;
 use thalweg_env::Clock;
 use thalweg_login::Authenticator;
 use thalweg_metadata_feed::Feed;
@@ -41,6 +44,7 @@ use thalweg_panics::essential;
 use thalweg_rpc::Routes;
 use tokio::sync::{Semaphore, watch};
 
+pub use sign_on::SignOn;
 use survey::Survey;
 
 /// Pages that are rendered at a time. Others wait.
@@ -55,6 +59,9 @@ const READS_MAX: usize = 8;
 /// Open streams of events, one for each visible tab.
 const STREAMS_MAX: usize = 128;
 
+/// Logins that call the provider at a time. Strangers can begin them, so this bounds what they can ask of it.
+const SIGN_ONS_MAX: usize = 16;
+
 /// What the console needs from its process.
 pub struct Parts {
     /// The gateway's public services, which check their caller's permissions.
@@ -65,6 +72,9 @@ pub struct Parts {
     pub clock: Arc<dyn Clock>,
     /// The names under which a trusted network reaches this process.
     pub host_names: Vec<String>,
+    /// What `authenticator` compares tokens with. It serves only to explain a refusal.
+    pub expectations: Expectations,
+    pub sign_on: Option<SignOn>,
 }
 
 /// Who may use the console.
@@ -91,6 +101,7 @@ struct Shared {
     renderings: Semaphore,
     diagnoses: Semaphore,
     reads: Semaphore,
+    sign_ons: Semaphore,
     streams: Arc<Semaphore>,
     /// Closed when the console stops.
     running: watch::Receiver<()>,
@@ -107,6 +118,7 @@ impl Console {
             renderings: Semaphore::new(RENDERINGS_MAX),
             diagnoses: Semaphore::new(DIAGNOSES_MAX),
             reads: Semaphore::new(READS_MAX),
+            sign_ons: Semaphore::new(SIGN_ONS_MAX),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             running,
         });

@@ -5,6 +5,7 @@
 //! | `page` | the page's content again; the script replaces the elements marked `data-live` |
 //! | `records` | new rows for the tail, newest first |
 //! | `problem` | why the tail has stopped |
+//! | `expired` | nothing; the script reloads the page, because a stream cannot follow a redirect to the provider |
 //!
 //! The next event is made only when the browser has taken the previous one, so a slow browser costs
 //! no memory. Each one is made with the user's current permissions.
@@ -22,6 +23,7 @@ use tokio::time::sleep;
 
 use crate::Shared;
 use crate::html::widgets;
+use crate::identity::Credential;
 use crate::pages::{self, Tail};
 use crate::problem::Problem;
 use crate::route::Route;
@@ -32,14 +34,26 @@ pub(crate) const MEDIA_TYPE: &str = "text/event-stream";
 /// Sent when there is no news, so that a browser that has gone is noticed.
 const COMMENT: &str = ":\n\n";
 
+const EXPIRED: &str = "event: expired\ndata: null\n\n";
+
+/// The whole stream for a browser whose session the provider can renew.
+pub(crate) fn expired() -> Response {
+    ([(header::CONTENT_TYPE, MEDIA_TYPE)], EXPIRED).into_response()
+}
+
 pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
     let shared = Arc::clone(&visit.shared);
+    // Behind a login proxy it is enough that the browser connects again.
+    let last = stream::iter([visit.clone()]).filter_map(async |visit| {
+        (visit.credential == Credential::Session && visit.awaits_renewal())
+            .then(|| EXPIRED.to_owned())
+    });
     let permit = place(&shared)?;
     let events = match visit.address.route() {
         Route::Tail => tail(visit).boxed(),
         _ => page(visit).boxed(),
     };
-    let events = events.take_until(async move {
+    let events = events.chain(last).take_until(async move {
         shared.stopped().await;
         drop(permit);
     });
@@ -74,6 +88,7 @@ fn tail(visit: Visit) -> impl Stream<Item = String> {
         let (visit, mut tail) = state?;
         sleep(tail.pause()).await;
         Some(match tail.next(&visit).await {
+            Err(_) if visit.awaits_renewal() => return None,
             Ok(items) if items.0.is_empty() => (COMMENT.to_owned(), Some((visit, tail))),
             Ok(items) => (event("records", &items), Some((visit, tail))),
             Err(problem) => (event("problem", &widgets::problem(&problem)), None),

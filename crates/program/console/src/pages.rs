@@ -13,7 +13,8 @@ mod diagnosis;
 mod group;
 mod groups;
 mod home;
-mod login;
+pub(crate) mod late_form;
+pub(crate) mod login;
 mod mirrors;
 mod queue;
 mod queues;
@@ -94,6 +95,9 @@ pub(crate) async fn show(visit: &Visit) -> Page {
         Route::Security => security::show(visit).await,
         Route::Audit => audit::show(visit).await,
         Route::Login | Route::Logout => Ok(login::form(visit, None)),
+        Route::SignOn | Route::Callback => {
+            Err(Problem::not_found("this gateway has no single sign-on; see gateway.sso.client_id"))
+        }
         Route::Change(action) => Ok(Box::pin(change::show(visit, action)).await),
     };
     page.unwrap_or_else(|problem| Page::of_problem(&problem))

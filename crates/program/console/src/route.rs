@@ -38,6 +38,8 @@ pub(crate) enum Route {
     Audit,
     Login,
     Logout,
+    SignOn,
+    Callback,
     Change(Action),
 }
 
@@ -67,7 +69,7 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 53] = [
+const PATHS: [(Route, &str); 55] = [
     (Route::Cluster, "/"),
     (Route::Broker, "/broker"),
     (Route::Backups, "/backups"),
@@ -101,6 +103,8 @@ const PATHS: [(Route, &str); 53] = [
     (Route::Audit, "/audit"),
     (Route::Login, "/login"),
     (Route::Logout, "/logout"),
+    (Route::SignOn, "/login/provider"),
+    (Route::Callback, "/login/callback"),
     (Route::Change(Action::CreateTopic), "/topic/create"),
     (Route::Change(Action::AddPartitions), "/topic/add-partitions"),
     (Route::Change(Action::EmptyTopic), "/topic/empty"),
@@ -154,8 +158,13 @@ impl Route {
 
     /// Whether the page is a step of a change, and so no place to return to.
     pub(crate) fn is_form(self) -> bool {
-        use Route::{AddSchema, Change, Config, Login, Logout, QueueConfig, Reset};
-        matches!(self, Change(_) | Config | QueueConfig | Reset | AddSchema | Login | Logout)
+        use Route::{AddSchema, Change, Config, QueueConfig, Reset};
+        matches!(self, Change(_) | Config | QueueConfig | Reset | AddSchema) || self.is_login()
+    }
+
+    /// Whether it begins or ends a session, and so is open to anybody.
+    pub(crate) fn is_login(self) -> bool {
+        matches!(self, Self::Login | Self::Logout | Self::SignOn | Self::Callback)
     }
 
     /// The entry of the main navigation that it belongs to.

@@ -3,22 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::to_bytes;
+use axum::body::{Body, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use subtle::ConstantTimeEq as _;
+use thalweg_auth::token::TokenError;
+use thalweg_login::Failure;
 use thalweg_telemetry::ops::Client;
-use thalweg_types::{Caller, Identity, Proof};
+use thalweg_types::{Caller, Proof};
 use tokio::time::timeout;
 
 use crate::gateway::Gateway;
 use crate::html::{Page, layout};
-use crate::pages::{self, Changed, download};
+use crate::identity::{self, Credential};
+use crate::pages::{self, Changed, download, late_form};
 use crate::problem::Problem;
 use crate::route::{Address, Route};
-use crate::session::SessionKey;
 use crate::visit::Visit;
 use crate::{Shared, admission, cookies, live};
 
@@ -61,6 +63,7 @@ pub(crate) async fn answer(
     ConnectInfo(client): ConnectInfo<Client>,
     request: Request,
 ) -> Response {
+    let has_sign_on = shared.parts.sign_on.is_some();
     let asset = ASSETS.iter().find(|(path, ..)| *path == request.uri().path());
     let mut response = match asset {
         Some((_, kind, content)) => ([(header::CONTENT_TYPE, *kind)], *content).into_response(),
@@ -68,9 +71,13 @@ pub(crate) async fn answer(
             document(problem.status, layout::document(None, None, &Page::of_problem(&problem)))
         }),
     };
-    response
-        .headers_mut()
-        .extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    let headers = response.headers_mut();
+    headers.extend(HEADERS.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    // A stranger's connection is cut after ten seconds (S1). The provider's callback must not arrive on one whose time is nearly over, because
+    // its code works only once.
+    if has_sign_on && client.session.is_some_and(|session| session.is_stranger()) {
+        headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
     response
 }
 
@@ -84,42 +91,55 @@ async fn respond(
     let needs_identity =
         admission::needs_identity(options, &shared.parts.host_names, client, &head.headers)?;
     let path = head.uri.path_and_query().map_or("/", |path| path.as_str());
-    let mut address = Address::parse(path).ok_or_else(|| Problem::not_found("no such page"))?;
-    let identity = identity(&shared, client, &head.headers).await?;
-    let is_login = address.route() == Route::Login;
-    if needs_identity && identity.proof == Proof::None && (!is_login || wants_events(&head.headers))
-    {
-        return Ok(ask_to_log_in(&head, &address));
-    }
-    if let Some(session) = client.session.as_ref().filter(|_| identity.proof != Proof::None) {
+    let address = Address::parse(path).ok_or_else(|| Problem::not_found("no such page"))?;
+    let (identity, credential) = identity::identify(&shared, client, &head.headers).await?;
+    let is_known = identity.proof != Proof::None;
+    if let Some(session) = client.session.as_ref().filter(|_| is_known) {
         session.recognise();
     }
     let sent = cookies::token(&head.headers, options);
-    let token = sent.map_or_else(cookies::new_token, str::to_owned);
-    if head.method == Method::POST {
-        admission::check_origin(&head.headers)?;
-        let bytes_max = if is_login { LOGIN_BYTES_MAX } else { FORM_BYTES_MAX };
-        let form =
-            timeout(FORM_TIME_MAX, to_bytes(body, bytes_max)).await.ok().and_then(Result::ok);
-        let too_large =
-            || Problem::input(format!("the form is incomplete or over {} KiB", bytes_max >> 10));
-        address = address.route().address().with_encoded(&form.ok_or_else(too_large)?);
-        check_token(&address, &token)?;
-    }
     let caller = Arc::new(Caller { identity, ..Caller::clone(connected) });
-    let gateway = Gateway::new(&shared.parts, Arc::clone(&caller));
-    let new_token = sent.is_none().then(|| cookies::set_token(&token, options));
-    let (referrer, is_update) = (admission::referrer(&head.headers), wants_events(&head.headers));
-    let visit = Visit { shared, caller, address, token, gateway, referrer, is_update };
-    let mut response = dispatch(&head, visit).await?;
-    if let Some(cookie) = new_token {
-        response.headers_mut().append(header::SET_COOKIE, cookie);
+    let mut visit = Visit {
+        gateway: Gateway::new(&shared.parts, Arc::clone(&caller)),
+        unused_logins: shared
+            .parts
+            .sign_on
+            .as_ref()
+            .and_then(|_| cookies::unused_logins(&head.headers, options)),
+        token: sent.map_or_else(cookies::new_token, str::to_owned),
+        referrer: admission::referrer(&head.headers),
+        is_update: wants_events(&head.headers),
+        shared,
+        caller,
+        credential,
+        address,
+    };
+    let is_login = visit.address.route().is_login();
+    let must_log_in = !is_known && (needs_identity || visit.unused_logins.is_some());
+    if must_log_in && (!is_login || visit.is_update) {
+        return ask_to_log_in(&head, body, visit).await;
     }
-    Ok(response)
+    if head.method == Method::POST {
+        read_form(&head, body, &mut visit, if is_login { LOGIN_BYTES_MAX } else { FORM_BYTES_MAX })
+            .await?;
+    }
+    let is_first_use = is_known && !is_login && visit.unused_logins > Some(0);
+    let set = [
+        sent.is_none().then(|| cookies::set_token(&visit.token, options)),
+        is_first_use.then(|| cookies::set_unused_logins(Some(0), options)),
+    ];
+    Ok(with_cookies(set.into_iter().flatten(), dispatch(&head, visit).await?))
 }
 
 async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
     let options = visit.shared.options;
+    if let (&Method::GET, Some(sign_on)) = (&head.method, &visit.shared.parts.sign_on) {
+        match visit.address.route() {
+            Route::SignOn => return Ok(Box::pin(sign_on.begin(&visit, &head.headers)).await),
+            Route::Callback => return Ok(Box::pin(sign_on.finish(&visit, &head.headers)).await),
+            _ => {}
+        }
+    }
     let page = match head.method {
         Method::GET if wants_events(&head.headers) => return live::stream(visit),
         Method::GET if visit.address.route() == Route::Download => {
@@ -136,9 +156,10 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
                 return Ok((set, redirect(&address)).into_response());
             }
             Changed::Session(session, address) => {
-                let set = cookies::set_session(&session, options);
-                let set = AppendHeaders(set.map(|cookie| (header::SET_COOKIE, cookie)));
-                return Ok((set, redirect(&address)).into_response());
+                let unrenewed =
+                    visit.unused_logins.map(|_| cookies::set_unused_logins(None, options));
+                let set = cookies::set_session(&session, options).into_iter().chain(unrenewed);
+                return Ok(with_cookies(set, redirect(&address)));
             }
         },
         _ => return Ok(StatusCode::METHOD_NOT_ALLOWED.into_response()),
@@ -149,56 +170,67 @@ async fn dispatch(head: &Parts, visit: Visit) -> Result<Response, Problem> {
     Ok((shown, document(page.status, markup)).into_response())
 }
 
-/// The user of the session, or else of the connection's certificate, or else anonymous.
-async fn identity(
-    shared: &Shared,
-    client: &Client,
-    headers: &HeaderMap,
-) -> Result<Identity, Problem> {
-    match (of_session(shared, client, headers).await, &client.session) {
-        (Some(identity), _) => Ok(identity),
-        (None, Some(connection)) if client.connected.identity.proof == Proof::Certificate => {
-            let caller = connection.caller(&client.connected, None).await.map_err(|failure| {
-                Problem::new(
-                    StatusCode::FORBIDDEN,
-                    failure.to_string(),
-                    "Use another certificate, or none.",
-                )
-            })?;
-            Ok(caller.identity.clone())
-        }
-        (None, _) => Ok(Identity::anonymous()),
-    }
-}
-
-async fn of_session(shared: &Shared, client: &Client, headers: &HeaderMap) -> Option<Identity> {
-    let (parts, session) = (&shared.parts, cookies::session(headers, shared.options));
-    let (ticket, end) = SessionKey::of(&parts.feed).open(&session, parts.clock.now())?;
-    let identity = parts.authenticator.redeem(&client.connected, &ticket).await.ok()?;
-    Some(Identity { end: Some(identity.end.map_or(end, |own| own.min(end))), ..identity })
-}
-
-fn check_token(form: &Address, token: &str) -> Result<(), Problem> {
-    if bool::from(form.get("token").as_bytes().ct_eq(token.as_bytes())) {
+/// Adds the form's fields to the visit's address. A proxy adds its token to forged requests too, so these checks apply to every user.
+async fn read_form(
+    head: &Parts,
+    body: Body,
+    visit: &mut Visit,
+    bytes_max: usize,
+) -> Result<(), Problem> {
+    admission::check_origin(&head.headers)?;
+    let form = timeout(FORM_TIME_MAX, to_bytes(body, bytes_max)).await.ok().and_then(Result::ok);
+    let too_large =
+        || Problem::input(format!("the form is incomplete or over {} KiB", bytes_max >> 10));
+    visit.address = visit.address.route().address().with_encoded(&form.ok_or_else(too_large)?);
+    if bool::from(visit.text("token").as_bytes().ct_eq(visit.token.as_bytes())) {
         return Ok(());
     }
     let advice = "Nothing was changed. Allow cookies, reload the page and try again.";
     Err(Problem::new(StatusCode::FORBIDDEN, "the form's token is missing or outdated", advice))
 }
 
-fn ask_to_log_in(head: &Parts, address: &Address) -> Response {
-    match wants_events(&head.headers) {
-        true => StatusCode::FORBIDDEN.into_response(),
-        false if head.method == Method::POST => redirect(&Route::Login.address()),
-        false => redirect(&Route::Login.address().with("next", address)),
-    }
+async fn ask_to_log_in(head: &Parts, body: Body, mut visit: Visit) -> Result<Response, Problem> {
+    let renews = visit.unused_logins.is_some();
+    Ok(match &visit.credential {
+        _ if visit.is_update && renews => live::expired(),
+        _ if visit.is_update => StatusCode::FORBIDDEN.into_response(),
+        Credential::EndedSession(failure) if head.method == Method::POST => {
+            // A token is found to have expired only if its signature is right, so this is no stranger's form.
+            let was_known = *failure == Failure::Token(TokenError::Expired);
+            read_form(
+                head,
+                body,
+                &mut visit,
+                if was_known { FORM_BYTES_MAX } else { LOGIN_BYTES_MAX },
+            )
+            .await?;
+            page(&visit, &late_form::show(&visit))
+        }
+        _ if head.method == Method::POST => redirect(&Route::Login.address()),
+        _ => {
+            let login = if renews { Route::SignOn } else { Route::Login };
+            redirect(&login.address().with("next", &visit.address))
+        }
+    })
 }
 
 fn wants_events(headers: &HeaderMap) -> bool {
     headers.get(header::ACCEPT).is_some_and(|accept| accept == live::MEDIA_TYPE)
 }
 
-fn redirect(address: &Address) -> Response {
+pub(crate) fn with_cookies(
+    cookies: impl IntoIterator<Item = HeaderValue>,
+    response: Response,
+) -> Response {
+    let set = cookies.into_iter().map(|cookie| (header::SET_COOKIE, cookie));
+    (AppendHeaders(set), response).into_response()
+}
+
+pub(crate) fn page(visit: &Visit, page: &Page) -> Response {
+    document(page.status, layout::document(Some(visit), None, page))
+}
+
+pub(crate) fn redirect(address: &Address) -> Response {
     (StatusCode::SEE_OTHER, [(header::LOCATION, address.to_string())]).into_response()
 }
 

@@ -3,13 +3,13 @@
 use std::str::FromStr;
 use std::sync::Arc;
 
-use thalweg_login::Mechanism;
 use thalweg_notation::StartAt;
 use thalweg_types::Caller;
 use thalweg_types::access::Right;
 
 use crate::Shared;
 use crate::gateway::Gateway;
+use crate::identity::{self, Credential};
 use crate::problem::Problem;
 use crate::route::Address;
 
@@ -17,6 +17,9 @@ use crate::route::Address;
 pub(crate) struct Visit {
     pub(crate) shared: Arc<Shared>,
     pub(crate) caller: Arc<Caller>,
+    pub(crate) credential: Credential,
+    /// `Some` if the browser has logged in at the provider, and goes there again when its session has ended. See [`crate::cookies::unused_logins`].
+    pub(crate) unused_logins: Option<u8>,
     /// For a change, it includes the fields of the form.
     pub(crate) address: Address,
     /// Every form that changes something must send it back.
@@ -81,8 +84,13 @@ impl Visit {
     }
 
     pub(crate) fn takes_tokens(&self) -> bool {
-        let mut mechanisms = self.shared.parts.authenticator.mechanisms(&self.caller);
-        mechanisms.any(|mechanism| mechanism == Mechanism::OAuthBearer)
+        identity::takes_tokens(&self.shared.parts, &self.caller)
+    }
+
+    /// Whether the token has expired since the request came, and the next request will get a new one without the user's help.
+    pub(crate) fn awaits_renewal(&self) -> bool {
+        (self.credential == Credential::Header || self.unused_logins.is_some())
+            && !self.shared.parts.authenticator.holds(&self.caller.identity)
     }
 
     pub(crate) fn now_ms(&self) -> i64 {

@@ -1,10 +1,15 @@
 //! The web console of a process that has a gateway, and who may use it.
 
-use thalweg_console::{Console, Options, Parts};
+use std::error::Error;
+
+use thalweg_console::{Console, Options, Parts, SignOn};
 use thalweg_gateway::GatewayHandle;
 use thalweg_metadata_feed::Feed;
-use thalweg_settings::{OpenListeners, Protocol, Service, Settings};
+use thalweg_oidc::{Https, Provider, Registration, TokenKind};
+use thalweg_settings::{OpenListeners, Protocol, SecretSource, Service, Settings};
 
+use super::error::StartError;
+use super::logins;
 use super::machine::Machine;
 use super::operations::Operations;
 
@@ -15,7 +20,10 @@ pub(super) fn start(
     feed: &Feed,
     machine: &Machine,
     operations: &Operations,
-) -> Option<Console> {
+) -> Result<Option<Console>, StartError> {
+    if !settings.gateway.console {
+        return Ok(None);
+    }
     let parts = Parts {
         services: gateway.services(),
         authenticator: machine.authenticator.clone(),
@@ -23,13 +31,39 @@ pub(super) fn start(
         feed: feed.clone(),
         clock: machine.clock.clone(),
         host_names: host_names(settings, machine.service),
+        expectations: logins::expectations(&settings.sasl.token),
+        sign_on: sign_on(settings)?,
     };
-    let console = settings.gateway.console.then(|| Console::start(parts, options(settings)))?;
+    let console = Console::start(parts, options(settings));
     operations.listener().mount(console.router());
     let scheme = if settings.operations.protocol.has_tls() { "https" } else { "http" };
     let url = format!("{scheme}://{}/", operations.listener().local_address());
     tracing::info!(%url, "console is open");
-    Some(console)
+    Ok(Some(console))
+}
+
+/// The provider need not answer yet, so that its outage does not keep this process down.
+fn sign_on(settings: &Settings) -> Result<Option<SignOn>, StartError> {
+    let (sso, tokens) = (&settings.gateway.sso, &settings.sasl.token);
+    if sso.client_id.is_empty() {
+        return Ok(None);
+    }
+    let failed =
+        |key, reason: &dyn Error| StartError::SingleSignOn { key, reason: reason.to_string() };
+    let secret = sso.client_secret.as_ref().map(SecretSource::read).transpose();
+    let registration = Registration {
+        issuer: tokens.issuer.clone(),
+        client_id: sso.client_id.clone(),
+        client_secret: secret.map_err(|error| failed("gateway.sso.client_secret", &error))?,
+        scopes: sso.scopes.clone(),
+        token: if sso.uses_id_token() { TokenKind::Id } else { TokenKind::Access },
+    };
+    let https =
+        Https::new(tokens.ca_file.clone()).map_err(|error| failed("sasl.token.ca_file", &error))?;
+    Ok(Some(SignOn {
+        provider: Provider { registration, https },
+        console_url: sso.console_url.trim_end_matches('/').to_owned(),
+    }))
 }
 
 /// The hosts that this process advertises to Kafka clients. The operator chose them, so no other site controls them.

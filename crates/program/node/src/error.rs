@@ -25,6 +25,8 @@ pub enum StartError {
     TokenClaim(#[from] thalweg_auth::token::PathError),
     #[error("sasl.token.keys: {location}: {reason}")]
     TokenKeys { location: thalweg_settings::KeysLocation, reason: String },
+    #[error("{key}: {reason}")]
+    SingleSignOn { key: &'static str, reason: String },
     #[error(transparent)]
     Bucket(#[from] thalweg_bucket::OpenError),
     #[error("controller: {0}")]

@@ -137,7 +137,7 @@ impl Composition for Gateway {
         };
         let gateway = serve(settings, grpc, cluster, &machine).await?;
         http_api::open(&gateway, &feed, &machine, &operations);
-        let console = console::start(settings, &gateway, &feed, &machine, &operations);
+        let console = console::start(settings, &gateway, &feed, &machine, &operations)?;
         // This comes last, because the edge sends HTTP clients only to a gateway whose Kafka port is open.
         let kafka =
             kafka.serve(kafka::options(&settings.gateway.kafka), backend, &feed, &machine)?;

@@ -66,6 +66,16 @@ pub(super) fn policy(
     }
 }
 
+pub(super) fn expectations(settings: &thalweg_settings::Tokens) -> Expectations {
+    Expectations {
+        issuer: settings.issuer.clone(),
+        audience: settings.audience.clone(),
+        name_claim: settings.name_claim.clone(),
+        groups_claim: Some(settings.groups_claim.clone()).filter(|claim| !claim.is_empty()),
+        clock_skew_ms: settings.clock_skew_ms,
+    }
+}
+
 fn tokens(
     settings: &thalweg_settings::Tokens,
     registry: &Registry,
@@ -73,13 +83,7 @@ fn tokens(
     let Some(location) = &settings.keys else { return Ok(None) };
     let source = KeySource::open(location, settings.ca_file.clone())
         .map_err(|reason| StartError::TokenKeys { location: location.clone(), reason })?;
-    let expectations = Expectations {
-        issuer: settings.issuer.clone(),
-        audience: settings.audience.clone(),
-        name_claim: settings.name_claim.clone(),
-        groups_claim: Some(settings.groups_claim.clone()).filter(|claim| !claim.is_empty()),
-        clock_skew_ms: settings.clock_skew_ms,
-    };
+    let expectations = expectations(settings);
     expectations.check()?;
     let tokens = Tokens::new(expectations);
     let interval = Duration::from_millis(settings.refresh_interval_ms);

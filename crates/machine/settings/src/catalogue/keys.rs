@@ -189,7 +189,8 @@ pub const KEYS: &[Key] = &[
         "sasl.token.ca_file",
         Kind::PemFile,
         Default::Text(""),
-        "CA bundle for the HTTPS server of `sasl.token.keys`. Empty means the system's CAs.",
+        "CA bundle for the HTTPS servers of `sasl.token.keys` and of single sign-on. Empty means the \
+         system's CAs.",
     ),
     Key::integer(
         "sasl.token.refresh_interval_ms",
@@ -958,6 +959,39 @@ pub const KEYS: &[Key] = &[
         Kind::Boolean,
         Default::Boolean(true),
         "Whether the web console is served at `operations.address`.",
+    ),
+    Key::new(
+        "gateway.sso.client_id",
+        Kind::Text,
+        Default::Text(""),
+        "The console's client id at the OpenID Connect provider of `sasl.token.issuer`. Empty means \
+         no [single sign-on](../guides/single-sign-on.md).",
+    ),
+    Key::new(
+        "gateway.sso.client_secret",
+        Kind::Secret,
+        Default::Text(""),
+        "Where a gateway reads that client's secret. Empty means a public client.",
+    ),
+    Key::new(
+        "gateway.sso.console_url",
+        Kind::Text,
+        Default::Text(""),
+        "Where browsers reach the console, such as `https://thalweg.example.com`. The provider sends \
+         them back to its path `/login/callback`.",
+    ),
+    Key::new(
+        "gateway.sso.scopes",
+        Kind::Texts,
+        Default::Text("profile"),
+        "Comma-separated scopes that a login asks for, besides `openid`.",
+    ),
+    Key::new(
+        "gateway.sso.token",
+        Kind::Choice(&["access", "id"]),
+        Default::Text("access"),
+        "Which of the provider's tokens becomes the session. `id` needs the client id in \
+         `sasl.token.audience`.",
     ),
     Key::new(
         "gateway.registry",

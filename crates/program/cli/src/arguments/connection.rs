@@ -6,6 +6,7 @@
 //! names an address, because its credentials must not go to another cluster.
 
 pub(crate) mod profile;
+pub(crate) mod stored_login;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ use thalweg_tls::ClientFiles;
 
 use super::values::Bootstrap;
 use profile::{Profile, Profiles};
+use stored_login::{Account, Renewed};
 
 /// How long one of several addresses may take to accept a connection.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
@@ -62,8 +64,13 @@ pub(crate) struct Connection {
 /// What a client proves its name with, apart from a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Login {
-    Password { user: String, password: Secret },
+    Password {
+        user: String,
+        password: Secret,
+    },
     Token(Secret),
+    /// From `thalweg login`.
+    Renewed(Renewed),
 }
 
 /// Whether the user may be asked for a password that is in no file.
@@ -78,6 +85,7 @@ pub(crate) enum Prompt {
 enum Source {
     Password { user: String, file: Option<PathBuf> },
     Token(PathBuf),
+    Provider(Account),
 }
 
 impl Connection {
@@ -89,6 +97,29 @@ impl Connection {
         matches: &ArgMatches,
         prompt: Prompt,
     ) -> Result<Bootstrap, String> {
+        let (mut bootstrap, source) = self.settle(bootstrap, to, matches)?;
+        bootstrap.login = source.map(|source| source.read(prompt)).transpose()?;
+        Ok(bootstrap)
+    }
+
+    /// For `thalweg login` and `logout`: the connection without a login, and the provider that is to give it one.
+    pub(crate) fn account(
+        &self,
+        bootstrap: &Bootstrap,
+        matches: &ArgMatches,
+    ) -> Result<(Bootstrap, Account), String> {
+        match self.settle(bootstrap, None, matches)? {
+            (bootstrap, Some(Source::Provider(account))) => Ok((bootstrap, account)),
+            _ => Err("this needs a profile with an issuer and a client_id, and no other login; see `thalweg login --help`".to_owned()),
+        }
+    }
+
+    fn settle(
+        &self,
+        bootstrap: &Bootstrap,
+        to: Option<&Bootstrap>,
+        matches: &ArgMatches,
+    ) -> Result<(Bootstrap, Option<Source>), String> {
         let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let given = Profile {
             bootstrap: Some(bootstrap.uri.clone()),
@@ -98,6 +129,7 @@ impl Connection {
             user: self.login_user.clone(),
             password_file: self.password_file.clone(),
             token_file: self.token_file.clone(),
+            ..Profile::default()
         };
         let mut flags = given.clone().only(is_flag);
         flags.bootstrap = to.map(|to| to.uri.clone()).or(flags.bootstrap);
@@ -117,8 +149,7 @@ impl Connection {
         };
         let (mut bootstrap, source) = merge(layers)?;
         bootstrap.choose_address();
-        bootstrap.login = source.map(|source| source.read(prompt)).transpose()?;
-        Ok(bootstrap)
+        Ok((bootstrap, source))
     }
 }
 
@@ -127,7 +158,7 @@ pub(crate) fn innermost(matches: &ArgMatches) -> &ArgMatches {
     matches.subcommand().map_or(matches, |(_, below)| innermost(below))
 }
 
-/// The first layer that has a setting decides it. A password and a token exclude each other, so the first that has either decides both.
+/// The first layer that has a setting decides it. A password, a token and a provider exclude each other, so the first that has one decides all.
 fn merge(layers: [Profile; 3]) -> Result<(Bootstrap, Option<Source>), String> {
     let first = |field: fn(&Profile) -> &Option<PathBuf>| {
         layers.iter().find_map(|layer| field(layer).clone())
@@ -146,11 +177,14 @@ fn merge(layers: [Profile; 3]) -> Result<(Bootstrap, Option<Source>), String> {
     bootstrap.files = ClientFiles { roots: first(|it| &it.ca), certificate_and_key };
 
     let file = first(|it| &it.password_file);
-    let mut logins = layers.iter().map(|layer| (&layer.user, &layer.token_file));
-    let source = match logins.find(|(user, token)| user.is_some() || token.is_some()) {
-        Some((Some(_), Some(_))) => return Err("use --user or --token-file, not both".to_owned()),
-        Some((Some(user), None)) => Some(Source::Password { user: user_name(user)?, file }),
-        Some((None, Some(token))) => Some(Source::Token(token.clone())),
+    let mut logins = layers.iter().map(|layer| (&layer.user, &layer.token_file, &layer.account));
+    let source = match logins.find(|login| !matches!(login, (None, None, None))) {
+        Some((_, _, Some(account))) => Some(Source::Provider(account.clone())),
+        Some((Some(_), Some(_), _)) => {
+            return Err("use --user or --token-file, not both".to_owned());
+        }
+        Some((Some(user), None, _)) => Some(Source::Password { user: user_name(user)?, file }),
+        Some((None, Some(token), _)) => Some(Source::Token(token.clone())),
         _ if file.is_some() => return Err("--password-file needs --user".to_owned()),
         _ => None,
     };
@@ -209,6 +243,7 @@ pub(crate) fn user_name(text: &str) -> Result<String, String> {
 impl Source {
     fn read(self, prompt: Prompt) -> Result<Login, String> {
         match self {
+            Self::Provider(account) => account.open().map(Login::Renewed),
             Self::Token(file) => Ok(Login::Token(read_secret("--token-file", &file)?)),
             Self::Password { user, file: Some(file) } => {
                 Ok(Login::Password { user, password: read_secret("--password-file", &file)? })

@@ -13,12 +13,15 @@ use tonic::transport;
 
 use super::Failure;
 use crate::arguments::connection::Login;
+use crate::arguments::connection::stored_login::Renewed;
 
 /// A connection that adds the header to each call.
 #[derive(Debug, Clone)]
 pub(crate) struct Channel {
     connection: transport::Channel,
     authorization: Option<HeaderValue>,
+    /// Its latest token replaces the one in `authorization`.
+    renewed: Option<Renewed>,
 }
 
 impl Channel {
@@ -26,27 +29,40 @@ impl Channel {
         connection: transport::Channel,
         login: Option<&Login>,
     ) -> Result<Self, Failure> {
-        let text = match login {
-            None => return Ok(Self { connection, authorization: None }),
-            Some(Login::Password { user, password }) => {
-                format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose())))
-            }
-            // If the headers are far over the limit, the server cannot report the cause, so check here.
-            Some(Login::Token(token)) if token.expose().len() > HEADER_LIST_BYTES_MAX as usize => {
-                return Err(Failure::Usage(format!(
-                    "the token is too large for gRPC: it has {} bytes, and the limit for all \
-                     headers is {HEADER_LIST_BYTES_MAX}; have its issuer send fewer claims",
-                    token.expose().len()
-                )));
-            }
-            Some(Login::Token(token)) => format!("Bearer {}", token.expose()),
+        let renewed = match login {
+            Some(Login::Renewed(renewed)) => Some(renewed.clone()),
+            _ => None,
         };
-        let mut value = HeaderValue::try_from(text)
-            .map_err(|_| Failure::Usage("the token contains invalid characters".to_owned()))?;
-        // Keeps it out of `Debug` texts and of HTTP/2's table of headers.
-        value.set_sensitive(true);
-        Ok(Self { connection, authorization: Some(value) })
+        Ok(Self { connection, authorization: login.map(header).transpose()?, renewed })
     }
+
+    /// Whether a new call has a valid token, even though an earlier one has expired.
+    pub(super) fn is_renewed(&self) -> bool {
+        self.renewed.as_ref().is_some_and(Renewed::is_valid)
+    }
+}
+
+fn header(login: &Login) -> Result<HeaderValue, Failure> {
+    let text = match login {
+        Login::Password { user, password } => {
+            format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose())))
+        }
+        // If the headers are far over the limit, the server cannot report the cause, so check here.
+        Login::Token(token) if token.expose().len() > HEADER_LIST_BYTES_MAX as usize => {
+            return Err(Failure::Usage(format!(
+                "the token is too large for gRPC: it has {} bytes, and the limit for all \
+                 headers is {HEADER_LIST_BYTES_MAX}; have its issuer send fewer claims",
+                token.expose().len()
+            )));
+        }
+        Login::Token(token) => format!("Bearer {}", token.expose()),
+        Login::Renewed(renewed) => return header(&Login::Token(renewed.token())),
+    };
+    let mut value = HeaderValue::try_from(text)
+        .map_err(|_| Failure::Usage("the token contains invalid characters".to_owned()))?;
+    // Keeps it out of `Debug` texts and of HTTP/2's table of headers.
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 impl Service<Request<Body>> for Channel {
@@ -59,8 +75,9 @@ impl Service<Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Some(value) = &self.authorization {
-            request.headers_mut().insert(AUTHORIZATION, value.clone());
+        let latest = self.renewed.as_ref().and_then(|it| header(&Login::Token(it.token())).ok());
+        if let Some(value) = latest.or_else(|| self.authorization.clone()) {
+            request.headers_mut().insert(AUTHORIZATION, value);
         }
         self.connection.call(request)
     }

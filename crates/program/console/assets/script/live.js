@@ -85,6 +85,10 @@ function connect() {
   opened.addEventListener("open", () => tell(""));
   opened.addEventListener("page", (event) => refresh(markup(event)));
   opened.addEventListener("records", (event) => showNewRecords(markup(event)));
+  opened.addEventListener("expired", () => {
+    disconnect();
+    location.reload();
+  });
   opened.addEventListener("problem", (event) => {
     disconnect();
     tell(markup(event).textContent ?? "");

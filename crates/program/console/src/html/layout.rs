@@ -6,6 +6,7 @@ use thalweg_types::Proof;
 use thalweg_types::access::{Operation, Right};
 
 use super::{Page, text, widgets};
+use crate::identity::Credential;
 use crate::notice::Notice;
 use crate::route::Route;
 use crate::visit::Visit;
@@ -78,6 +79,7 @@ fn user(visit: &Visit) -> Markup {
     let has_users = || visit.shared.parts.feed.with_image(|image| image.users().next().is_some());
     html! {
         @match identity.proof {
+            Proof::Token if visit.credential == Credential::Header => { (name) }
             Proof::Password { .. } | Proof::Token => {
                 form.user method="post" action=(Route::Logout.path()) {
                     (widgets::hidden("token", &visit.token)) (name) button.plain { "Log out" }
@@ -85,7 +87,7 @@ fn user(visit: &Visit) -> Markup {
             }
             Proof::Certificate => { (name) }
             Proof::None => {
-                @if visit.address.route() != Route::Login && (has_users() || visit.takes_tokens()) {
+                @if !visit.address.route().is_login() && (has_users() || visit.takes_tokens()) {
                     a href=(Route::Login.path()) { "Log in" }
                 }
             }

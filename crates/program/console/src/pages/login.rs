@@ -5,16 +5,21 @@ use maud::html;
 
 use super::Changed;
 use crate::html::{Page, widgets};
+use crate::identity;
 use crate::problem::Problem;
 use crate::route::{Address, Route};
 use crate::session::SessionKey;
 use crate::visit::Visit;
 
-pub(super) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
+pub(crate) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
     let content = html! {
         div.login {
             h1 { "Log in" }
             @if let Some(problem) = problem { (widgets::problem(problem)) }
+            // A link, because the content policy lets no form lead to another site.
+            @if let Some(sign_on) = &visit.shared.parts.sign_on {
+                p { a.action href=(sign_on.link(visit.text("next"))) { "Log in with " (sign_on.name()) } }
+            }
             form.stacked method="post" action=(Route::Login.path()) {
                 (widgets::hidden("token", &visit.token)) (widgets::hidden("next", visit.text("next")))
                 label { "User" input name="user" value=(visit.text("user")) autocomplete="username" autocapitalize="none" autofocus; }
@@ -30,12 +35,21 @@ pub(super) fn form(visit: &Visit, problem: Option<&Problem>) -> Page {
 
 pub(super) async fn change(visit: &Visit) -> Changed {
     match session(visit).await {
-        Ok(session) => {
-            let next = Address::parse(visit.text("next"));
-            Changed::Session(session, next.unwrap_or_else(|| Route::Cluster.address()))
-        }
+        Ok(session) => Changed::Session(session, next(visit.text("next"))),
         Err(problem) => Changed::Shown(form(visit, Some(&problem))),
     }
+}
+
+/// The page that follows a login. It is always one of this console, and never a step of another login.
+pub(crate) fn next(wanted: &str) -> Address {
+    let next = Address::parse(wanted).filter(|next| !next.route().is_login());
+    next.unwrap_or_else(|| Route::Cluster.address())
+}
+
+pub(crate) fn seal(visit: &Visit, ticket: &[u8]) -> Result<String, Problem> {
+    let parts = &visit.shared.parts;
+    let session = SessionKey::of(&parts.feed).seal(ticket, parts.clock.now());
+    session.ok_or_else(|| Problem::input("the token is too large for a browser's cookies"))
 }
 
 async fn session(visit: &Visit) -> Result<String, Problem> {
@@ -48,14 +62,13 @@ async fn session(visit: &Visit) -> Result<String, Problem> {
         )
     };
     let (logins, caller) = (&parts.authenticator, &visit.caller);
-    let ticket = match visit.text("bearer").trim() {
+    let token = visit.text("bearer").trim();
+    let ticket = match token {
         "" => {
             let (user, password) = (visit.text("user").trim(), visit.text("password"));
             logins.ticket_for_password(caller, user, password).await
         }
         token => logins.ticket_for_token(caller, token).await,
     };
-    let ticket = ticket.map_err(|failure| refused(failure.to_string()))?;
-    let session = SessionKey::of(&parts.feed).seal(&ticket, parts.clock.now());
-    session.ok_or_else(|| Problem::input("the token is too large for a browser's cookies"))
+    seal(visit, &ticket.map_err(|failure| refused(identity::refusal(parts, token, &failure)))?)
 }

@@ -51,6 +51,7 @@ class Visitor:
         self.processes = processes
         self.complaints: list[str] = []
         self.audited: set[str] = set()
+        self.origins: list[str] = [arguments.console]
         page.context.set_default_timeout(PATIENCE_MS)
         page.on("pageerror", lambda error: self.complaints.append(str(error)))
         page.on("dialog", lambda dialog: self.complaints.append(f"a script ran: {dialog.message}"))
@@ -63,7 +64,7 @@ class Visitor:
         }
 
     def _check_origin(self, url: str) -> None:
-        if not url.startswith(self.arguments.console + "/"):
+        if not any(url.startswith(origin + "/") for origin in self.origins):
             self.complaints.append(f"loads {url}")
 
     def run(self, script: str, stdin: bytes = b"") -> str:
@@ -164,7 +165,7 @@ def visit(*more_options: str) -> Iterator[Visitor]:
     expect.set_options(timeout=PATIENCE_MS)
     with sync_playwright() as playwright, ExitStack() as processes:
         # The browser can reach nothing but this machine.
-        flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+        flags = ["--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE " + str(urlsplit(arguments.console).hostname)]
         browser = playwright.chromium.launch(executable_path=shutil.which("chromium-headless-shell"), args=flags)
         visitor = Visitor(browser.new_context(ignore_https_errors=True, timezone_id=ZONE).new_page(), arguments, processes)
         visitor.resize(WIDE)

@@ -3,6 +3,7 @@
 //! The ignored test `gallery` leaves pictures of the pages in `target/tmp/console`. With `UPDATE_DOCS=1`, it and the test of a scaling replace those of the manual.
 
 mod cost;
+mod sign_on;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -171,6 +171,7 @@ pub(super) const NEVER_REACHED: &[(&str, &[Never])] = &[
     ),
     ("auth", &[Any(Floor::Cores), External(&["tokio"])]),
     ("login", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
+    ("oidc", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),
     ("access", &[AnyCoreBut("metadata-core"), Crate("storage"), Crate("raft")]),
     ("settings", &[Any(Floor::Cores), External(&["tokio"])]),
     ("tls", &[Any(Floor::Cores), Crate("kafka"), Crate("rpc")]),

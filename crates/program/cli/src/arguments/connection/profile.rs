@@ -6,14 +6,23 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io, process};
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use thalweg_oidc::{Https, TokenKind};
 use thalweg_settings::text;
+
+use super::stored_login::Account;
 
 /// Far more than anyone has clusters.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 const PROFILES_FILE: &str = "profiles.toml";
 const CURRENT_FILE: &str = "current-profile";
+const LOGINS_FOLDER: &str = "logins";
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+
+/// Most providers send a refresh token only for `offline_access`.
+const SCOPES: [&str; 2] = ["profile", "offline_access"];
 
 /// The settings of a connection from one source. It holds the paths of secrets, never a secret.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -28,6 +37,17 @@ pub(crate) struct Profile {
     pub(super) password_file: Option<PathBuf>,
     #[serde(alias = "token-file")]
     pub(super) token_file: Option<PathBuf>,
+    /// The provider of `thalweg login`. It and the following keys have no flags.
+    pub(super) issuer: Option<String>,
+    #[serde(alias = "issuer-ca")]
+    pub(super) issuer_ca: Option<PathBuf>,
+    #[serde(alias = "client-id")]
+    pub(super) client_id: Option<String>,
+    pub(super) scopes: Option<Vec<String>>,
+    pub(super) token_kind: Option<TokenKind>,
+    /// What those keys amount to, once the profile is loaded.
+    #[serde(skip)]
+    pub(super) account: Option<Account>,
 }
 
 /// The folder with the user's profiles.
@@ -51,7 +71,38 @@ impl Profiles {
 
     pub(crate) fn load(&self, name: &str) -> Result<Profile, String> {
         let profile = self.read(|text| Profile::parse(text, name))?;
-        Ok(profile.anchored(&self.folder, self.home.as_deref()))
+        let profile = profile.anchored(&self.folder, self.home.as_deref());
+        let account =
+            self.account(name, &profile).map_err(|why| format!("profile {name:?}: {why}"))?;
+        Ok(Profile { account, ..profile })
+    }
+
+    fn account(&self, name: &str, profile: &Profile) -> Result<Option<Account>, &'static str> {
+        let Profile { issuer, issuer_ca, client_id, scopes, token_kind, .. } = profile.clone();
+        let has_details = issuer_ca.is_some() || scopes.is_some() || token_kind.is_some();
+        let (issuer, client_id) = match (issuer, client_id) {
+            (None, None) if !has_details => return Ok(None),
+            (Some(issuer), Some(client_id)) => (issuer, client_id),
+            _ => return Err("a login at a provider needs both issuer and client_id"),
+        };
+        if !Https::is_address(&issuer) {
+            return Err("issuer must be an https address");
+        }
+        if profile.user.is_some() || profile.token_file.is_some() || profile.password_file.is_some()
+        {
+            return Err("use issuer, user or token_file, but only one of them");
+        }
+        // A profile's name can be any text.
+        let file = format!("{}.json", utf8_percent_encode(name, ESCAPED));
+        Ok(Some(Account {
+            profile: name.to_owned(),
+            file: self.folder.join(LOGINS_FOLDER).join(file),
+            issuer,
+            issuer_ca,
+            client_id,
+            scopes: scopes.unwrap_or_else(|| SCOPES.map(str::to_owned).into()),
+            token: token_kind.unwrap_or_default(),
+        }))
     }
 
     /// The name that `thalweg profile use` has stored.
@@ -106,6 +157,12 @@ impl Profile {
         toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             let cause = match error.message() {
+                message if message.ends_with("expected a sequence") => {
+                    "expected a list, such as [\"profile\", \"email\"]"
+                }
+                message if message.starts_with("unknown variant") => {
+                    "expected \"access\" or \"id\""
+                }
                 message if message.starts_with("invalid type") => {
                     "expected text in quotes, below a heading such as [prod]"
                 }
@@ -125,8 +182,8 @@ impl Profile {
 
     /// A path may start with `~/`. A relative one starts at the file's folder, so that a profile works from any directory.
     pub(super) fn anchored(mut self, folder: &Path, home: Option<&Path>) -> Self {
-        let Self { ca, cert, key, password_file, token_file, .. } = &mut self;
-        for path in [ca, cert, key, password_file, token_file].into_iter().flatten() {
+        let Self { ca, cert, key, password_file, token_file, issuer_ca, .. } = &mut self;
+        for path in [ca, cert, key, password_file, token_file, issuer_ca].into_iter().flatten() {
             *path = match (path.strip_prefix("~"), home) {
                 (Ok(rest), Some(home)) => home.join(rest),
                 _ => folder.join(&*path),
@@ -145,6 +202,7 @@ impl Profile {
             user: self.user.filter(|_| keep("login_user")),
             password_file: self.password_file.filter(|_| keep("password_file")),
             token_file: self.token_file.filter(|_| keep("token_file")),
+            ..Self::default()
         }
     }
 }

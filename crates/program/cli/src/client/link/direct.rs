@@ -52,12 +52,22 @@ pub(crate) fn with_protocol(
         (_, Some(_)) => return Err(Failure::Usage("--sasl-mechanism needs --user".to_owned())),
         (Some(Login::Token(token)), None) => {
             let token = token.clone();
-            let provide =
-                move || std::future::ready(Ok::<_, Infallible>(Token::new(token.expose())));
-            builder.set("sasl.mechanism", "OAUTHBEARER")?.token_provider(provide)
+            with_token(builder, move || Token::new(token.expose()))?
+        }
+        (Some(Login::Renewed(renewed)), None) => {
+            let renewed = renewed.clone();
+            with_token(builder, move || Token::new(renewed.token().expose()))?
         }
         (None, None) => builder,
     })
+}
+
+fn with_token(
+    builder: ClientBuilder,
+    token: impl Fn() -> Token + Send + Sync + 'static,
+) -> Result<ClientBuilder, Failure> {
+    let provide = move || std::future::ready(Ok::<_, Infallible>(token()));
+    Ok(builder.set("sasl.mechanism", "OAUTHBEARER")?.token_provider(provide))
 }
 
 /// Certificates imply TLS. So does `SSL://` or `SASL_SSL://`, for a server that the system's CA bundle verifies.

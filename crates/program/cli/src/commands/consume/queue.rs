@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 
 use super::arguments::Consume;
 use super::printer::Printer;
-use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX, is_broken};
+use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX};
 use crate::client::{Failure, Server};
 use crate::output;
 use proto::receive_request::Message;
@@ -86,7 +86,7 @@ impl Stream {
     ) -> Result<Option<proto::ReceiveResponse>, Status> {
         let mut response = self.responses.message().await;
         let until = Instant::now() + RESUME_WAIT_MAX;
-        while response.as_ref().is_err_and(is_broken) && Instant::now() < until {
+        while response.as_ref().is_err_and(|it| server.may_resume(it)) && Instant::now() < until {
             sleep(RESUME_PAUSE).await;
             response = async {
                 *self = Self::open(server, start).await?;

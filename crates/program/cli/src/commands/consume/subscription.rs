@@ -15,7 +15,7 @@ use super::arguments::{Consume, GroupProtocol, Isolation};
 use super::printer::Printer;
 use super::{CLIENT_ID, MEMORY_BYTES, PARTITION_BYTES};
 use crate::arguments::values::StartAt;
-use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX, is_broken};
+use crate::client::resume::{RESUME_PAUSE, RESUME_WAIT_MAX};
 use crate::client::{Failure, Server};
 use proto::subscribe_request::Message as Asked;
 use proto::subscribe_response::Message as Told;
@@ -32,7 +32,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
     while !writer.printer.has_enough() {
         let next = async {
             let mut message = stream.messages.message().await;
-            while message.as_ref().is_err_and(is_broken)
+            while message.as_ref().is_err_and(|it| server.may_resume(it))
                 && broken_since.get_or_insert_with(Instant::now).elapsed() < RESUME_WAIT_MAX
             {
                 sleep(RESUME_PAUSE).await;

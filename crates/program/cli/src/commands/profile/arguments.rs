@@ -7,7 +7,8 @@ use crate::arguments::Output;
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 A profile is a table in ~/.config/thalweg/profiles.toml, such as [prod], with
-the keys bootstrap, ca, cert, key, user, password_file and token_file.")]
+the keys bootstrap, ca, cert, key, user, password_file and token_file, or those
+of `thalweg login`.")]
 pub(crate) enum Profile {
     /// List the profiles, and mark the current one.
     #[command(after_help = "Example:

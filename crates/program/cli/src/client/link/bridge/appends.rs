@@ -169,7 +169,7 @@ impl Bridge {
             // The waiting callers are released only after the failure is recorded.
             let mut waiting = VecDeque::new();
             match self.stream(first, &mut jobs, &mut waiting).await {
-                Err(failure @ Failure::Refused { .. }) if !is_worth_retrying(&failure) => {
+                Err(failure @ Failure::Refused { .. }) if !self.is_worth_retrying(&failure) => {
                     return self.fail(failure).await;
                 }
                 Err(failure) if !waiting.is_empty() => return self.note_trouble(failure),
@@ -251,10 +251,10 @@ impl Bridge {
         }
         state.trouble = Some(failure);
     }
-}
 
-fn is_worth_retrying(failure: &Failure) -> bool {
-    matches!(failure, Failure::Refused { error, .. } if may_pass(error))
+    fn is_worth_retrying(&self, failure: &Failure) -> bool {
+        matches!(failure, Failure::Refused { error, .. } if may_pass(error) || self.server.has_renewed(error.code))
+    }
 }
 
 fn may_pass(error: &Error) -> bool {

@@ -1,0 +1,234 @@
+//! The tokens of `thalweg login`: one file for each profile, and their renewal while a command runs.
+//!
+//! A provider may accept each refresh token only once. So commands take turns under a lock, and each reads the file again when its turn comes.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+use std::time::{Duration, SystemTime};
+use std::{fmt, thread};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use thalweg_oidc::{Error, Grant, Https, Provider, Registration, TokenKind};
+use thalweg_settings::Secret;
+
+/// For a token whose provider names no lifetime.
+const LIFETIME: Duration = Duration::from_secs(300);
+
+/// A command renews a token of which this part has passed. One that is running waits longer, so a short command never exits during a renewal.
+const USED_AT_START: f64 = 0.5;
+const USED_WHILE_RUNNING: f64 = 0.75;
+
+/// A running command looks at the wall clock this often, because its timers stand still while a laptop sleeps.
+const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+
+/// A profile's provider, and where its tokens are kept.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Account {
+    pub(crate) profile: String,
+    pub(super) file: PathBuf,
+    pub(super) issuer: String,
+    pub(super) issuer_ca: Option<PathBuf>,
+    pub(super) client_id: String,
+    pub(super) scopes: Vec<String>,
+    pub(super) token: TokenKind,
+}
+
+/// The file's content. It has no `Debug` text (S8).
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Stored {
+    /// A refresh token must not go to another provider after the profile was edited.
+    issuer: String,
+    client_id: String,
+    token: String,
+    pub(crate) refresh_token: Option<String>,
+    /// Seconds since 1970, by this machine's clock.
+    received: f64,
+    lifetime: f64,
+}
+
+/// A token that a thread keeps valid until the process ends.
+#[derive(Clone)]
+pub(crate) struct Renewed(Arc<Mutex<Stored>>);
+
+impl Account {
+    pub(crate) fn provider(&self) -> Result<Provider, String> {
+        let Self { issuer, issuer_ca, client_id, scopes, token, .. } = self.clone();
+        let registration = Registration { issuer, client_id, client_secret: None, scopes, token };
+        let https = Https::new(issuer_ca).map_err(|error| format!("issuer_ca: {error}"))?;
+        Ok(Provider { registration, https })
+    }
+
+    /// Stores a new login in place of any other.
+    pub(crate) fn store(&self, grant: &Grant) -> Result<(), String> {
+        let _turn = self.turn()?;
+        self.write(&self.stored(grant, None))
+    }
+
+    /// Deletes the login, and returns it unless it is unreadable or from another provider.
+    pub(crate) fn remove(&self) -> Result<Option<Stored>, String> {
+        let (_turn, stored) = (self.turn()?, self.read().ok());
+        match fs::remove_file(&self.file) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.failed(&error)),
+            _ => Ok(stored),
+        }
+    }
+
+    /// The thread has a runtime of its own, because a command reads its login before it has one.
+    pub(super) fn open(self) -> Result<Renewed, String> {
+        let (opened, first) = mpsc::channel();
+        thread::spawn(move || {
+            let renewed = self.fresh(USED_AT_START).map(|it| Renewed(Arc::new(Mutex::new(it))));
+            let _ = opened.send(renewed.clone());
+            if let Ok(renewed) = renewed {
+                self.keep_valid(&renewed);
+            }
+        });
+        first.recv().map_err(|_| "cannot read the stored login".to_owned())?
+    }
+
+    fn keep_valid(&self, renewed: &Renewed) {
+        let mut told = String::new();
+        loop {
+            while renewed.0.lock().used() < USED_WHILE_RUNNING {
+                thread::sleep(LOOK_INTERVAL);
+            }
+            match self.fresh(USED_WHILE_RUNNING) {
+                Ok(stored) => *renewed.0.lock() = stored,
+                Err(reason) if reason != told => {
+                    eprintln!("thalweg: {reason}");
+                    told = reason;
+                }
+                Err(_) => {}
+            }
+            thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// Renews a token of which more than `used_max` has passed. While the provider is down, the old one serves until it expires.
+    fn fresh(&self, used_max: f64) -> Result<Stored, String> {
+        let stored = self.read()?;
+        if stored.used() < used_max {
+            return Ok(stored);
+        }
+        let (_turn, stored) = (self.turn()?, self.read()?);
+        let refresh_token = match &stored.refresh_token {
+            Some(token) if stored.used() >= used_max => token,
+            _ if stored.used() < 1.0 => return Ok(stored),
+            _ => return Err(self.advice("the token has expired, and came without a refresh token")),
+        };
+        let provider = self.provider()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let refresh = async { provider.discover().await?.refresh(refresh_token).await };
+        match runtime.map_err(|error| error.to_string())?.block_on(refresh) {
+            Ok(grant) => {
+                let renewed = self.stored(&grant, stored.refresh_token.clone());
+                self.write(&renewed).map(|()| renewed)
+            }
+            Err(error @ Error::Refused { .. }) => {
+                Err(self.advice(&format!("the login has ended: {error}")))
+            }
+            Err(_) if stored.used() < 1.0 => Ok(stored),
+            Err(error) => Err(format!("cannot renew the token: {error}")),
+        }
+    }
+
+    /// A provider that does not rotate refresh tokens sends no new one.
+    fn stored(&self, grant: &Grant, earlier_refresh_token: Option<String>) -> Stored {
+        let refresh_token = grant.refresh_token.as_ref().map(|it| it.expose().to_owned());
+        Stored {
+            issuer: self.issuer.clone(),
+            client_id: self.client_id.clone(),
+            token: grant.token.expose().to_owned(),
+            refresh_token: refresh_token.or(earlier_refresh_token),
+            received: now(),
+            lifetime: grant.lifetime.unwrap_or(LIFETIME).as_secs_f64().max(1.0),
+        }
+    }
+
+    fn read(&self) -> Result<Stored, String> {
+        let bytes = fs::read(&self.file).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => self.advice("you are not logged in"),
+            _ => self.failed(&error),
+        })?;
+        let stored = serde_json::from_slice(&bytes)
+            .ok()
+            .filter(|it: &Stored| Secret::new(&it.token).is_ok());
+        let stored = stored.ok_or_else(|| self.advice("the stored login is damaged"))?;
+        if (&stored.issuer, &stored.client_id) != (&self.issuer, &self.client_id) {
+            return Err(self.advice("the stored login is for another issuer or client id"));
+        }
+        Ok(stored)
+    }
+
+    /// A command that reads meanwhile gets the old tokens or the new ones.
+    fn write(&self, stored: &Stored) -> Result<(), String> {
+        let unfinished = self.file.with_extension("new");
+        let write = || {
+            let _ = fs::remove_file(&unfinished);
+            let mut file =
+                OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
+            file.write_all(&serde_json::to_vec(stored)?)?;
+            file.sync_all()?;
+            fs::rename(&unfinished, &self.file)
+        };
+        write().map_err(|error| self.failed(&error))
+    }
+
+    /// Lasts until the file is dropped.
+    fn turn(&self) -> Result<File, String> {
+        let lock = || {
+            DirBuilder::new().recursive(true).mode(0o700).create(self.file.with_file_name(""))?;
+            let file = File::create(self.file.with_extension("lock"))?;
+            file.lock().map(|()| file)
+        };
+        lock().map_err(|error| self.failed(&error))
+    }
+
+    fn advice(&self, cause: &str) -> String {
+        format!("{cause}; run `thalweg login --profile {}`", self.profile)
+    }
+
+    fn failed(&self, error: &io::Error) -> String {
+        format!("{}: {error}", self.file.display())
+    }
+}
+
+impl Stored {
+    /// The part of the token's lifetime that has passed. After the clock was set back, the token counts as expired.
+    fn used(&self) -> f64 {
+        Some((now() - self.received) / self.lifetime).filter(|used| *used > -0.1).unwrap_or(1.0)
+    }
+}
+
+impl Renewed {
+    pub(crate) fn token(&self) -> Secret {
+        Secret::new(&self.0.lock().token).expect("it was checked when it was received or read")
+    }
+
+    pub(crate) fn is_valid(&self) -> bool {
+        self.0.lock().used() < 1.0
+    }
+}
+
+impl fmt::Debug for Renewed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Renewed").finish_non_exhaustive()
+    }
+}
+
+impl PartialEq for Renewed {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Renewed {}
+
+fn now() -> f64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
+}

@@ -1,0 +1,162 @@
+//! Single sign-on: OpenID Connect's code flow with PKCE, which ends in an ordinary session with a token.
+//!
+//! ```text
+//!  /login/provider ─► the provider ─► /login/callback ─► the page that was asked for
+//! ```
+//!
+//! A gateway stores nothing. The login's verifier and that page travel in a cookie, so any gateway can finish what another has begun. No refresh
+//! token is kept, because the session's key may be no secret. When a token has expired, the browser goes through the provider again.
+
+use axum::response::{IntoResponse as _, Response};
+use http::{HeaderMap, StatusCode, header};
+use thalweg_auth::token::TokenError;
+use thalweg_login::Failure;
+use thalweg_oidc::{Error, Provider, TokenKind, Verifier};
+use tokio::sync::SemaphorePermit;
+
+use crate::cookies;
+use crate::identity::{self, Credential};
+use crate::pages::login;
+use crate::problem::Problem;
+use crate::route::Route;
+use crate::server::{self, with_cookies};
+use crate::visit::Visit;
+
+/// After so many logins in a row without a page that has accepted the session, a message ends the loop.
+const UNUSED_LOGINS_MAX: u8 = 3;
+
+const ASK: &str = "Try again. If that fails too, show this message to an administrator.";
+
+/// The identity provider at which people log in.
+#[derive(Debug)]
+pub struct SignOn {
+    pub provider: Provider,
+    /// Without a slash at its end. It never comes from a request, because a proxy changes the scheme and the host.
+    pub console_url: String,
+}
+
+impl SignOn {
+    /// It names the console's own host, because the login's cookie must be there when the browser returns.
+    pub(crate) fn link(&self, next: &str) -> String {
+        format!("{}{}", self.console_url, Route::SignOn.address().with("next", next))
+    }
+
+    /// The provider's host.
+    pub(crate) fn name(&self) -> &str {
+        self.provider.registration.issuer.split('/').nth(2).unwrap_or_default()
+    }
+
+    /// Sends the browser to the provider.
+    pub(crate) async fn begin(&self, visit: &Visit, headers: &HeaderMap) -> Response {
+        let options = visit.shared.options;
+        if visit.unused_logins >= Some(UNUSED_LOGINS_MAX) {
+            let cause = match &visit.credential {
+                Credential::EndedSession(failure) => failure.to_string(),
+                _ => "the browser does not send its cookie".to_owned(),
+            };
+            let what = format!(
+                "the provider has logged you in, but the session is refused again and again: {cause}"
+            );
+            let problem = Problem::new(StatusCode::FORBIDDEN, what, ASK);
+            return with_cookies(
+                [cookies::set_unused_logins(None, options)],
+                failed(visit, &problem),
+            );
+        }
+        let verifier = Verifier::random();
+        let url = async {
+            let _turn = turn(visit)?;
+            let url =
+                self.provider.discover().await?.authorization_url(&verifier, &self.callback_url());
+            Ok::<_, Problem>(url?)
+        };
+        match url.await {
+            Ok(url) => {
+                let next = login::next(visit.text("next"));
+                let set = cookies::begin_login(&verifier, &next, headers, options);
+                with_cookies(
+                    set,
+                    (StatusCode::SEE_OTHER, [(header::LOCATION, url)]).into_response(),
+                )
+            }
+            Err(problem) => failed(visit, &problem),
+        }
+    }
+
+    /// Answers the browser's return from the provider.
+    pub(crate) async fn finish(&self, visit: &Visit, headers: &HeaderMap) -> Response {
+        let options = visit.shared.options;
+        // A forged callback changes nothing, not even the logins that this browser has begun.
+        let Some((verifier, next)) = cookies::login(visit.text("state"), headers, options) else {
+            let what = "this browser has not begun the login with this state, or that login is finished or over ten minutes old";
+            let advice = "Allow cookies, and log in again.";
+            return failed(visit, &Problem::new(StatusCode::FORBIDDEN, what, advice));
+        };
+        let used = cookies::end_login(&verifier, options);
+        match self.session(visit, &verifier).await {
+            Ok(session) => {
+                let count = visit.unused_logins.unwrap_or(0).saturating_add(1);
+                let set = [used, cookies::set_unused_logins(Some(count), options)];
+                let set = set.into_iter().chain(cookies::set_session(&session, options));
+                with_cookies(set, server::redirect(&login::next(&next)))
+            }
+            Err(problem) => {
+                let visit =
+                    Visit { address: Route::Login.address().with("next", next), ..visit.clone() };
+                with_cookies(
+                    [used, cookies::set_unused_logins(None, options)],
+                    failed(&visit, &problem),
+                )
+            }
+        }
+    }
+
+    async fn session(&self, visit: &Visit, verifier: &Verifier) -> Result<String, Problem> {
+        self.provider.check_callback_issuer(visit.text("iss"))?;
+        if !visit.text("error").is_empty() {
+            return Err(Error::refused(visit.text("error"), visit.text("error_description")).into());
+        }
+        let grant = {
+            let _turn = turn(visit)?;
+            let provider = self.provider.discover().await?;
+            provider.redeem(visit.text("code"), verifier, &self.callback_url()).await?
+        };
+        let (parts, token) = (&visit.shared.parts, grant.token.expose());
+        let ticket = parts.authenticator.ticket_for_token(&visit.caller, token).await;
+        let ticket = ticket.map_err(|failure| {
+            let advice = match (&failure, self.provider.registration.token) {
+                (Failure::Token(TokenError::Malformed), TokenKind::Access) => {
+                    "An administrator must have the provider issue access tokens as JWTs, or set gateway.sso.token to id."
+                }
+                _ => ASK,
+            };
+            Problem::new(StatusCode::FORBIDDEN, identity::refusal(parts, token, &failure), advice)
+        })?;
+        login::seal(visit, &ticket)
+    }
+
+    fn callback_url(&self) -> String {
+        format!("{}{}", self.console_url, Route::Callback.path())
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let status = match error {
+            Error::Unreachable { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::FORBIDDEN,
+        };
+        Self::new(status, error.to_string(), ASK)
+    }
+}
+
+fn turn(visit: &Visit) -> Result<SemaphorePermit<'_>, Problem> {
+    visit.shared.sign_ons.try_acquire().map_err(|_| {
+        let what = "too many logins are waiting for the provider";
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, what, "Try again in a moment.")
+    })
+}
+
+fn failed(visit: &Visit, problem: &Problem) -> Response {
+    server::page(visit, &login::form(visit, Some(problem)))
+}
