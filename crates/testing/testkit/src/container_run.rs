@@ -15,6 +15,7 @@ mod roll;
 mod scaling;
 mod secure;
 mod sequences;
+mod tools;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -45,6 +46,7 @@ pub use quick_start::quick_start;
 pub use scaling::scaling;
 pub use secure::secure;
 pub use sequences::sequences;
+pub use tools::tools;
 
 const TOPIC: &str = "contained";
 

@@ -13,6 +13,7 @@
 //!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart
 //!   scaling       Compose's `--scale` from three brokers to six and back, under load
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
+//!   tools         the calls of kminion, topicctl and kafka_exporter at the brokers; `tools-secure` on a secured cluster
 //!   bucket        `make up BUCKET=1`: every other volume is lost, and the cluster is restored
 //!   mirror        `THALWEG_MIRROR=FOLDER make up`: the copier fills a topic, which is then promoted
 //!   load          under load, containers are killed, paused, disconnected, scaled, restarted and made anew
@@ -36,8 +37,17 @@ use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
 const LANES: [&[&str]; 2] = [
-    &["load", "secure", "mirror", "sequences"],
-    &["misfortunes", "clients", "quick-start", "compose", "application", "last-release", "bucket"],
+    &["load", "secure", "mirror", "sequences", "tools-secure"],
+    &[
+        "misfortunes",
+        "clients",
+        "quick-start",
+        "compose",
+        "application",
+        "last-release",
+        "bucket",
+        "tools",
+    ],
 ];
 
 fn main() -> ExitCode {
@@ -97,6 +107,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "misfortunes" => {
             container_run::misfortunes(&containers());
+            true
+        }
+        "tools" | "tools-secure" => {
+            container_run::tools(&containers(), part == "tools-secure");
             true
         }
         "quick-start" => {
