@@ -15,6 +15,7 @@ mod partitions;
 mod permit;
 mod response;
 mod share_groups;
+mod streams_groups;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,9 @@ pub use response::HIDDEN_TOPICS;
 
 /// The message for every call of share groups while their feature is off.
 pub const SHARE_GROUPS_OFF: &str = "share groups are off in this cluster (share.version=0): \
+     once every node is upgraded, run `thalweg cluster features --latest`";
+
+const STREAMS_GROUPS_OFF: &str = "streams groups are off in this cluster (streams.version=0): \
      once every node is upgraded, run `thalweg cluster features --latest`";
 
 /// A backend whose requests are checked against the ACLs. Brokers, coordinators and gateways all have one.
@@ -83,6 +87,12 @@ impl<B: Backend> Gate<B> {
                     message: SHARE_GROUPS_OFF.to_owned(),
                 })
             }
+            _ if request.is_of_streams_groups()
+                && !self.authorizer.feed().image().has_streams_groups() =>
+            {
+                let message = STREAMS_GROUPS_OFF.to_owned();
+                Err(Refusal { code: ErrorCode::UnsupportedVersion, message })
+            }
             _ if is_from_follower(request) => {
                 rights.check(ClusterAction.on_cluster()).and_then(|()| Err(no_followers()))
             }
@@ -123,7 +133,10 @@ impl<B: Backend> Backend for Gate<B> {
             Ruling::Answer(reply) => return *reply,
             Ruling::NoRow => return Reply::Close,
         };
-        let mut reply = self.backend.handle(context, request).await;
+        let mut reply = match request.is_of_streams_groups() {
+            true => streams_groups::handle(self, context, request).await,
+            false => self.backend.handle(context, request).await,
+        };
         if let Reply::Response(answer) = &mut reply
             && rights.mode() == Mode::On
         {

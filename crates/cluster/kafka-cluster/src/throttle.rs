@@ -73,7 +73,11 @@ impl Throttle for Metered {
                 }
                 Request::Fetch(request) => self.fetch(context, request, handle).await,
                 Request::ShareFetch(request) => self.share_fetch(context, request, handle).await,
-                request => self.change(context, request, handle).await,
+                request => {
+                    let version = context.api_version;
+                    let send = |request| self.account.timing(handle(context, request));
+                    mutate(&self.account, version, request, send).await
+                }
             };
             let pause = owed.max(self.account.owed(RequestTime)).min(PAUSE_MAX);
             self.pause_for(pause);
@@ -146,32 +150,32 @@ impl Metered {
         (reply, self.account.owed(ConsumerBytes))
     }
 
-    /// Any other request. It may create or delete partitions.
-    async fn change(
-        &self,
-        context: RequestContext,
-        request: Request,
-        handle: Handle,
-    ) -> (Reply, Duration) {
-        let owed = self.account.owed(ControllerMutations);
-        if !owed.is_zero()
-            && let Some(refusal) = mutations::refusal(&request, context.api_version)
-        {
-            return (Reply::Response(refusal), owed);
-        }
-        let mutation = self.account.begin(mutations::topics(&request));
-        let reply = self.account.timing(handle(context, request)).await;
-        match self.account.finish(&mutation) {
-            0 => (reply, Duration::ZERO),
-            _ => (reply, self.account.owed(ControllerMutations)),
-        }
-    }
-
     fn pause_for(&self, pause: Duration) {
         if !pause.is_zero() {
             let mut until = self.paused_until.lock();
             *until = (*until).max(Instant::now() + pause);
         }
+    }
+}
+
+/// Sends a request that may create or delete partitions, and charges for them. Returns the reply, and the client's debt if it has grown.
+pub(crate) async fn mutate<F: Future<Output = Reply>>(
+    account: &Account,
+    version: i16,
+    request: Request,
+    send: impl FnOnce(Request) -> F,
+) -> (Reply, Duration) {
+    let owed = account.owed(ControllerMutations);
+    if !owed.is_zero()
+        && let Some(refusal) = mutations::refusal(&request, version)
+    {
+        return (Reply::Response(refusal), owed);
+    }
+    let mutation = account.begin(mutations::topics(&request));
+    let reply = send(request).await;
+    match account.finish(&mutation) {
+        0 => (reply, Duration::ZERO),
+        _ => (reply, account.owed(ControllerMutations)),
     }
 }
 

@@ -50,7 +50,7 @@ pub struct GroupConfig {
     /// The heartbeat interval and session timeout of the consumer protocol (`group.consumer.*`), and of share groups without their own.
     pub consumer_heartbeat_interval_ms: u64,
     pub consumer_session_timeout_ms: u64,
-    /// Members of one group of the consumer protocol (`group.consumer.max.size`).
+    /// Members of one group of the consumer protocol (`group.consumer.max.size`), and of one streams group.
     pub consumer_members_max: usize,
     /// The assignor used if no member asks for one (the first of `group.consumer.assignors`).
     pub consumer_assignor: Assignor,

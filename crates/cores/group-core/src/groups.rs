@@ -16,7 +16,7 @@ use crate::alarms::Alarms;
 use crate::classic;
 use crate::config::GroupConfig;
 use crate::offsets::Offsets;
-use crate::record::Record;
+use crate::record::{Record, StreamsRecord};
 use crate::request::{GroupCall, Request};
 use crate::response::Response;
 use crate::step::Step;
@@ -92,6 +92,7 @@ impl Groups {
                 }
             }
             Record::Share(id, record) => self.replay_share(id, record),
+            Record::Streams(id, record) => self.replay_streams(id, &record),
             record => self.replay_consumer(&record),
         }
     }
@@ -229,6 +230,12 @@ impl Groups {
             Request::ConsumerDescribe(groups) => {
                 Response::ConsumerDescribe(self.consumer_describe(&groups, step))
             }
+            Request::StreamsHeartbeat(heartbeat) => {
+                Response::StreamsHeartbeat(self.streams_heartbeat(&heartbeat, &client, step))
+            }
+            Request::StreamsDescribe(groups) => {
+                Response::StreamsDescribe(self.streams_describe(&groups, step))
+            }
         };
         step.answer(token, response);
     }
@@ -250,7 +257,13 @@ impl Groups {
         for (token, _) in &step.effects.answers {
             self.waiting.remove(token);
         }
-        let is_target = |record: &&Record| matches!(record, Record::TargetEpoch(_, Some(_)));
+        let is_target = |record: &&Record| {
+            matches!(
+                record,
+                Record::TargetEpoch(_, Some(_))
+                    | Record::Streams(_, StreamsRecord::TargetEpoch(Some(_)))
+            )
+        };
         let targets = step.effects.records.iter().filter(is_target).count();
         self.rebalances += step.generations + targets as u64;
         step.effects

@@ -7,6 +7,7 @@
 //!   Groups ─── handle*: decides and applies              replay: applies
 //!     ├─ classic    groups whose clients compute the assignment (JoinGroup, SyncGroup, ...)
 //!     ├─ consumer   groups that get their assignment in heartbeat answers (KIP-848)
+//!     ├─ streams    groups that get the tasks of a Kafka Streams topology in the same way (KIP-1071)
 //!     ├─ share      groups whose members share every partition, and their stored state (KIP-932)
 //!     └─ offsets    what groups have committed, and what transactions are about to commit
 //!                   │
@@ -25,11 +26,13 @@
 //! |---|---|
 //! | what do the bytes in the topic mean? | `record.rs`, `record/` |
 //! | which states has a group of the classic protocol? | `classic/state.rs` |
-//! | who may commit? | `classic/commit.rs`, `consumer/offsets.rs`, then `offsets/commit.rs` |
+//! | who may commit? | `classic/commit.rs`, `membership/members.rs`, then `offsets/commit.rs` |
 //! | what happens to offsets in a transaction? | `offsets/transactions.rs`, `offsets/pending.rs` |
 //! | when does an offset expire? | `offsets/expiry.rs` |
 //! | where does a group start in a partition that was added? | `offsets/added.rs`, `groups/first_uses.rs` |
 //! | how does the consumer protocol assign partitions? | `consumer.rs` has the map of the rules |
+//! | how does a streams group get its tasks? | `streams.rs` |
+//! | what do those two protocols share? | `membership.rs` |
 //! | what is stored of a share group, and who may change it? | `share.rs`, `share/share_partitions.rs` |
 //! | what happens to the members of a gateway that is gone? | `groups/orphans.rs` |
 //! | how does a request reach its group, and what if there is none? | `groups/calls.rs` |
@@ -42,6 +45,7 @@ mod classic;
 mod config;
 mod consumer;
 mod groups;
+mod membership;
 mod offsets;
 pub mod record;
 mod refusal;
@@ -49,6 +53,7 @@ pub mod request;
 pub mod response;
 pub mod share;
 mod step;
+pub mod streams;
 #[cfg(test)]
 mod testing;
 mod topics;

@@ -17,6 +17,12 @@
 //!    10    group, member                0                0         0          a member of a share group
 //!    11    group                        0                0         0          a share group: its epoch
 //!    16    group, regular expression    0                0         0          the topics that it matched
+//!    17    group                        0                0         0          a streams group: its epoch (`record/streams.rs`)
+//!    19    group, member                0                0         0          a member and its process
+//!    20    group                        0                0         0          epoch of the target assignment
+//!    21    group, member                0                0         0          a member's target
+//!    22    group, member                0                0         0          a member's tasks, their epochs, and its state
+//!    23    group                        0                0         0          the topology
 //!    28771 group, topic id              0                0         0          ours: its partitions at the first use (`record/first_use.rs`)
 //!    29793 producer                     0                0         0          ours: who sends its markers (`record/transaction.rs`)
 //!    29808 producer, group, topic, ...  0                0         0          ours: an offset of a transaction that has not ended
@@ -24,7 +30,7 @@
 //!    30568 group, partition             0                0         0          ours: the head of a share-partition
 //! ```
 //!
-//! Other kinds are skipped: the assignments of Kafka's share groups, streams groups, and later versions. Unknown tagged fields are skipped too. Unknown
+//! Other kinds are skipped: the assignments of Kafka's share groups, and those of later versions. Unknown tagged fields are skipped too. Unknown
 //! value versions are refused, because their meaning is unknown.
 
 mod classic;
@@ -33,6 +39,7 @@ mod first_use;
 mod key;
 mod offset;
 mod share;
+mod streams;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -53,6 +60,7 @@ pub use first_use::FirstUse;
 pub use key::{MemberKey, OffsetKey, RegularExpressionKey};
 pub use offset::CommittedOffset;
 pub use share::{Head, ShareMember, ShareRecord};
+pub use streams::{CurrentTasks, StreamsGroupMetadata, StreamsMember, StreamsRecord};
 pub use thalweg_client_core::codec::DecodeError;
 pub use transaction::{MarkerAuthor, PendingKey, PendingOffset};
 
@@ -77,6 +85,7 @@ pub enum Record {
     PendingOffset(PendingKey, Option<PendingOffset>),
     MarkerAuthor(ProducerId, Option<MarkerAuthor>),
     Share(GroupId, ShareRecord),
+    Streams(GroupId, StreamsRecord),
     FirstUse(GroupId, TopicId, Option<FirstUse>),
 }
 
@@ -90,6 +99,7 @@ impl Record {
             | Self::ConsumerTopics(group, _)
             | Self::TargetEpoch(group, _)
             | Self::FirstUse(group, ..)
+            | Self::Streams(group, _)
             | Self::Share(group, _) => group,
             Self::ConsumerMember(key, _)
             | Self::Target(key, _)
@@ -143,6 +153,7 @@ pub fn encode(record: &Record) -> (Bytes, Option<Bytes>) {
             (key.encode(), value.as_ref().map(PendingOffset::encode))
         }
         Record::Share(group, record) => record.encode(group),
+        Record::Streams(group, record) => record.encode(group),
         Record::FirstUse(group, topic_id, value) => {
             (FirstUse::key(group, *topic_id), value.as_ref().map(FirstUse::encode))
         }
@@ -198,6 +209,14 @@ pub fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Record>, Deco
         | Kind::SharePartitionBlock
         | Kind::SharePartitionHead => {
             Record::Share(reader.id()?, ShareRecord::decode(kind, &mut reader, value)?)
+        }
+        Kind::StreamsGroup
+        | Kind::StreamsMember
+        | Kind::StreamsTargetEpoch
+        | Kind::StreamsTarget
+        | Kind::StreamsCurrent
+        | Kind::StreamsTopology => {
+            Record::Streams(reader.id()?, StreamsRecord::decode(kind, &mut reader, value)?)
         }
         Kind::FirstUse => {
             Record::FirstUse(reader.id()?, TopicId(reader.uuid()?), read(value, FirstUse::decode)?)

@@ -13,7 +13,7 @@ use thalweg_types::{
 
 use crate::Token;
 use crate::offsets::Guard;
-use crate::share;
+use crate::{share, streams};
 
 /// One call of a client.
 #[derive(Debug, Clone, PartialEq)]
@@ -69,6 +69,8 @@ pub enum Request {
     ShareDescribe(Vec<GroupId>),
     /// Any other call about one share group.
     Share(GroupId, share::Request),
+    StreamsHeartbeat(Box<streams::Heartbeat>),
+    StreamsDescribe(Vec<GroupId>),
 }
 
 /// JoinGroup.
@@ -261,11 +263,13 @@ impl Request {
             Self::DeleteOffsets(delete) => Some(&delete.group),
             Self::ConsumerHeartbeat(heartbeat) => Some(&heartbeat.group),
             Self::Share(group, _) => Some(group),
+            Self::StreamsHeartbeat(heartbeat) => Some(&heartbeat.group),
             Self::WriteMarker(_)
             | Self::ListGroups(_)
             | Self::DescribeGroups(_)
             | Self::DeleteGroups(_)
             | Self::ShareDescribe(_)
+            | Self::StreamsDescribe(_)
             | Self::ConsumerDescribe(_) => None,
         }
     }

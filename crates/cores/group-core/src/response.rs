@@ -12,7 +12,7 @@ use thalweg_types::{
 use crate::Refusal;
 use crate::offsets::Guard;
 use crate::request::{CommitOffsets, Request, TopicCommits, TopicRef};
-use crate::share;
+use crate::{share, streams};
 
 /// The answer to the [`Request`] of the same name.
 #[derive(Debug, Clone, PartialEq)]
@@ -36,6 +36,8 @@ pub enum Response {
     /// In the shape of the consumer protocol, whose fields include all that is needed.
     ShareDescribe(Vec<DescribedConsumerGroup>),
     Share(Result<share::Response, Refusal>),
+    StreamsHeartbeat(Result<streams::Answer, Refusal>),
+    StreamsDescribe(Vec<(GroupId, Result<streams::Described, Refusal>)>),
 }
 
 /// JoinGroup. With an error, the rest is empty but for the member id.
@@ -147,7 +149,7 @@ pub struct ListedGroup {
     pub group: GroupId,
     pub protocol_type: Arc<str>,
     pub state: &'static str,
-    /// `classic`, `consumer` or `share`, as DescribeGroups and ListGroups spell it.
+    /// `classic`, `consumer`, `share` or `streams`, as DescribeGroups and ListGroups spell it.
     pub group_type: &'static str,
 }
 
@@ -254,6 +256,10 @@ impl Response {
                 Self::ConsumerHeartbeat(ConsumerHeartbeatAnswer::refused(error, None))
             }
             Request::Share(..) => Self::Share(Err(Refusal::new(error, ""))),
+            Request::StreamsHeartbeat(_) => Self::StreamsHeartbeat(Err(Refusal::new(error, ""))),
+            Request::StreamsDescribe(groups) => Self::StreamsDescribe(
+                groups.iter().map(|id| (id.clone(), Err(Refusal::new(error, "")))).collect(),
+            ),
             Request::ShareDescribe(groups) => Self::ShareDescribe(
                 groups.iter().map(|group| DescribedConsumerGroup::refused(group, error)).collect(),
             ),

@@ -32,6 +32,7 @@ pub(crate) struct FakeTopics {
     pub(crate) stores_first_uses: bool,
     /// Of every group.
     pub(crate) reads_added_partitions: bool,
+    pub(crate) streams: crate::streams::Config,
 }
 
 impl FakeTopics {
@@ -85,6 +86,10 @@ impl Topics for FakeTopics {
 
     fn reads_added_partitions(&self, _: &GroupId) -> bool {
         self.reads_added_partitions
+    }
+
+    fn streams_config(&self, _: &GroupId) -> crate::streams::Config {
+        self.streams.clone()
     }
 
     fn leader_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {
@@ -145,6 +150,15 @@ impl World {
         }
         let effects = self.groups.start(&self.topics, self.now);
         self.take(effects);
+    }
+
+    /// Keeps the last record of each key, unless that is a tombstone.
+    pub(crate) fn compact(&mut self) {
+        let last: BTreeMap<Bytes, usize> =
+            self.log.iter().enumerate().map(|(at, (key, _))| (key.clone(), at)).collect();
+        let all = std::mem::take(&mut self.log).into_iter().enumerate();
+        let kept = all.filter(|(at, (key, value))| last[key] == *at && value.is_some());
+        self.log = kept.map(|(_, record)| record).collect();
     }
 
     fn take(&mut self, effects: Effects) {

@@ -27,6 +27,9 @@ pub trait Topics {
     fn share_times(&self, _group: &GroupId) -> OwnTimes {
         OwnTimes::default()
     }
+    fn streams_config(&self, _group: &GroupId) -> crate::streams::Config {
+        crate::streams::Config::default()
+    }
 
     /// Whether the cluster's feature level lets a group store its first use of a topic.
     fn stores_first_uses(&self) -> bool {
@@ -89,21 +92,21 @@ pub(crate) fn hash_of(subscribed: BTreeSet<&TopicName>, topics: &dyn Topics) -> 
 }
 
 /// The FNV-1a hash: stored, so it must be the same in every version and on every machine.
-struct Fnv(u64);
+pub(crate) struct Fnv(u64);
 
 impl Fnv {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(0xcbf2_9ce4_8422_2325)
     }
 
-    fn write(&mut self, bytes: &[u8]) {
+    pub(crate) fn write(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = (self.0 ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }
     }
 
     /// The upper 63 bits: a positive number.
-    fn finish(self) -> i64 {
+    pub(crate) fn finish(self) -> i64 {
         i64::try_from(self.0 >> 1).unwrap_or(i64::MAX)
     }
 }

@@ -10,6 +10,7 @@ mod members;
 mod offsets;
 mod pending_offsets;
 mod share_groups;
+mod streams_groups;
 mod transaction_reports;
 mod transactions;
 mod windows;
@@ -48,6 +49,8 @@ pub async fn answer_group_call(
         }
         Request::AlterShareGroupOffsets(request) => to.alter_share_offsets(request).await.into(),
         Request::DeleteShareGroupOffsets(request) => to.delete_share_offsets(request).await.into(),
+        Request::StreamsGroupHeartbeat(request) => to.streams_heartbeat(request).await.into(),
+        Request::StreamsGroupDescribe(request) => to.describe_streams(request).await.into(),
         Request::LoadWindow(request) => to.load_window(request).await.into(),
         Request::StoreWindows(request) => to.store_windows(request).await.into(),
         served_by!(Listener)

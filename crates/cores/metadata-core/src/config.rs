@@ -28,8 +28,8 @@ pub use describe::{
     describe_topic,
 };
 pub(crate) use describe::{default_min_in_sync, value_on};
-pub use group::{GroupConfig, describe_group, reads_added_partitions, share_value};
-pub(crate) use group::{check_group, check_share_defaults};
+pub use group::{GroupConfig, describe_group, reads_added_partitions, value_of_group};
+pub(crate) use group::{check_group, check_group_defaults};
 pub(crate) use lags::check_compaction_lags;
 pub use remote_log::{BackupConfig, TieringConfig};
 pub(crate) use remote_log::{

@@ -68,6 +68,10 @@ pub const REGISTRY_VERSION: &str = "registry.version";
 /// Level 2 allows dead letters (KIP-1191).
 pub const SHARE_VERSION: &str = "share.version";
 
+/// Streams groups (KIP-1071). A coordinator of release 0.5.0 would skip their records, take such a group for empty, and let its offsets
+/// expire. So there is no way back.
+pub const STREAMS_VERSION: &str = "streams.version";
+
 /// Facts and messages between nodes that belong to no other feature.
 ///
 /// | level | allows |
@@ -162,6 +166,13 @@ pub const FEATURES: &[Feature] = &[
         level_min: 0,
         level_max: 2,
         level_default: 2,
+        is_reversible: false,
+    },
+    Feature {
+        name: STREAMS_VERSION,
+        level_min: 0,
+        level_max: 1,
+        level_default: 1,
         is_reversible: false,
     },
     Feature {
@@ -281,6 +292,15 @@ impl Record {
                     feature: THALWEG_VERSION,
                     level: 4,
                     subject: "a default for all share groups",
+                })
+            }
+            Self::ConfigSet { name, .. }
+                if name.starts_with("streams.") || name.starts_with("group.streams.") =>
+            {
+                Some(RequiredLevel {
+                    feature: STREAMS_VERSION,
+                    level: 1,
+                    subject: "a config of streams groups",
                 })
             }
             Self::ConfigSet { name, .. } if name == crate::config::READ_ADDED_CONFIG => {

@@ -66,6 +66,7 @@ pub struct ClientSoftware {
 
 /// What becomes of a request.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly every reply is a response")]
 pub enum Reply {
     Response(Response),
     /// Nothing is sent: a produce request with acks = 0.

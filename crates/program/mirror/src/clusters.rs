@@ -142,8 +142,6 @@ pub struct Group {
     pub id: String,
     /// A share group, whose offsets are its start offsets.
     pub is_queue: bool,
-    /// Its members speak a protocol that this cluster does not serve, which today is that of Kafka Streams.
-    pub is_unserved: bool,
     pub has_members: bool,
 }
 

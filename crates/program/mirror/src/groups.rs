@@ -198,12 +198,7 @@ impl Clusters {
                 }
                 let is_queue = to.as_ref().is_some_and(|it| it.is_queue);
                 Ok(Position {
-                    group: from.unwrap_or(Group {
-                        id,
-                        is_queue,
-                        is_unserved: false,
-                        has_members: false,
-                    }),
+                    group: from.unwrap_or(Group { id, is_queue, has_members: false }),
                     read,
                     present: present.offsets,
                     runs_at_destination: to.is_some_and(|it| it.has_members),

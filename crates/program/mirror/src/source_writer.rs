@@ -222,5 +222,5 @@ impl Clusters {
 }
 
 fn return_group() -> Group {
-    Group { id: RETURN_GROUP.to_owned(), is_queue: false, is_unserved: false, has_members: false }
+    Group { id: RETURN_GROUP.to_owned(), is_queue: false, has_members: false }
 }

@@ -12,6 +12,7 @@ pub fn group_state(state: proto::GroupState) -> &'static str {
         proto::GroupState::Reconciling => "reconciling",
         proto::GroupState::Stable => "stable",
         proto::GroupState::Dead => "dead",
+        proto::GroupState::NotReady => "not-ready",
     }
 }
 
@@ -21,6 +22,7 @@ pub fn group_type(r#type: proto::GroupType) -> &'static str {
         proto::GroupType::Classic => "classic",
         proto::GroupType::Consumer => "consumer",
         proto::GroupType::Share => "share",
+        proto::GroupType::Streams => "streams",
     }
 }
 

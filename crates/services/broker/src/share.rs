@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use thalweg_env::Clock;
 use thalweg_kafka::{Request, Response};
 use thalweg_metadata_core::ConfigResource;
-use thalweg_metadata_core::config::share_value;
+use thalweg_metadata_core::config::value_of_group;
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::essential;
 use thalweg_routes::wire::share::share_error_of;
@@ -87,7 +87,7 @@ impl Host for BrokerHost {
     }
 
     fn config(&self, group: &GroupId) -> ShareConfig {
-        self.feed.with_image(|image| ShareConfig::of(|name| share_value(image, group, name)))
+        self.feed.with_image(|image| ShareConfig::of(|name| value_of_group(image, group, name)))
     }
 
     fn view(&self, at: TopicIdPartition, isolation: IsolationLevel) -> Result<View, ShareError> {

@@ -8,9 +8,9 @@ use thalweg_coordinator_runtime::{
     Core, CorruptRecord, Effects, NoOrders, Now, Token, decode_record, encode_records,
 };
 use thalweg_group_core as core;
-use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share};
+use thalweg_group_core::{Client, GroupCall, Groups, OwnTimes, TopicFacts, Topics, share, streams};
 use thalweg_metadata_core::access::Mode;
-use thalweg_metadata_core::config::{GroupConfig, reads_added_partitions};
+use thalweg_metadata_core::config::{GroupConfig, reads_added_partitions, value_of_group};
 use thalweg_metadata_core::{
     ADDED_PARTITIONS_LEVEL, Image, Record as Fact, THALWEG_VERSION, aliased_topic,
 };
@@ -194,6 +194,7 @@ impl Core for Hosted {
             | core::Request::Sync(_)
             | core::Request::Heartbeat(_)
             | core::Request::ConsumerHeartbeat(_)
+            | core::Request::StreamsHeartbeat(_)
             | core::Request::ListGroups(_) => false,
             core::Request::CommitInTransaction(commit) => commit.guard.is_some(),
             core::Request::Share(_, request) => !matches!(request, share::Request::Heartbeat(_)),
@@ -205,6 +206,7 @@ impl Core for Hosted {
             | core::Request::DescribeGroups(_)
             | core::Request::DeleteGroups(_)
             | core::Request::ShareDescribe(_)
+            | core::Request::StreamsDescribe(_)
             | core::Request::ConsumerDescribe(_) => true,
         }
     }
@@ -218,6 +220,9 @@ impl Core for Hosted {
                     && heartbeat.subscribed_names.is_none()
                     && heartbeat.subscribed_regex.is_none()
                     && heartbeat.owned.is_none()
+            }
+            core::Request::StreamsHeartbeat(heartbeat) => {
+                heartbeat.member_epoch.0 > 0 && heartbeat.owned.is_none()
             }
             _ => false,
         }
@@ -297,6 +302,22 @@ impl Topics for ImageTopics<'_> {
         let GroupConfig { heartbeat_interval_ms, session_timeout_ms } =
             GroupConfig::of_share_group(&self.image, group);
         OwnTimes { heartbeat_interval_ms, session_timeout_ms }
+    }
+
+    fn streams_config(&self, group: &GroupId) -> streams::Config {
+        // The catalogue has a default for each, and accepts only numbers.
+        let value = |name| value_of_group(&self.image, group, name).unwrap_or_default();
+        let number = |name| value(name).trim().parse::<u64>().unwrap_or_default();
+        let tags = value("streams.rack.aware.assignment.tags").split(',').map(str::trim);
+        streams::Config {
+            heartbeat_interval_ms: number("streams.heartbeat.interval.ms"),
+            session_timeout_ms: number("streams.session.timeout.ms"),
+            initial_rebalance_delay_ms: number("streams.initial.rebalance.delay.ms"),
+            standby_replicas: usize::try_from(number("streams.num.standby.replicas")).unwrap_or(0),
+            rack_aware_tags: tags.filter(|tag| !tag.is_empty()).map(Arc::from).collect(),
+            task_offset_interval_ms: number("streams.task.offset.interval.ms"),
+            acceptable_recovery_lag: number("streams.acceptable.recovery.lag"),
+        }
     }
 
     /// A registration's epoch is its index in the metadata log, so an image that has come that far would show it.

@@ -120,6 +120,7 @@ fn changes_something(request: &Request) -> bool {
         Request::OffsetFetch(_)
             | Request::ConsumerGroupDescribe(_)
             | Request::ShareGroupDescribe(_)
+            | Request::StreamsGroupDescribe(_)
             | Request::DescribeShareGroupOffsets(_)
             | Request::DescribeGroups(_)
             | Request::DescribeTransactions(_)
@@ -165,6 +166,9 @@ fn routing_refusal(response: &Response) -> Option<ErrorCode> {
             response.results.first().map_or(0, |result| result.error_code)
         }
         Response::OffsetDelete(response) => response.error_code,
+        Response::StreamsGroupDescribe(response) => {
+            response.groups.first().map_or(0, |group| group.error_code)
+        }
         Response::ShareGroupHeartbeat(response) => response.error_code,
         Response::ShareGroupDescribe(response) => {
             response.groups.first().map_or(0, |group| group.error_code)

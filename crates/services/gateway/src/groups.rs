@@ -7,6 +7,7 @@ pub(crate) mod lag_monitor;
 pub(crate) mod offsets;
 pub(crate) mod reset;
 pub(crate) mod share;
+mod streams;
 
 use std::collections::BTreeMap;
 

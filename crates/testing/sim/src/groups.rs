@@ -10,6 +10,7 @@ mod hosted;
 mod judge;
 mod member;
 mod members;
+mod streams;
 mod view;
 
 use thalweg_types::{TopicId, TopicName, Uuid};

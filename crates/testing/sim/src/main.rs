@@ -258,7 +258,9 @@ fn mutants(seeds: u64, only: Option<&str>) -> ExitCode {
             || bug.is_of_tiered_storage()
             || bug.is_of_mirrors()
             || bug.is_of_balancing()
-            || bug.is_of_reassignments())
+            || bug.is_of_reassignments()
+ // The histories of `group-core` find these, whose members are slow and have processes.
+ || matches!(bug, Mutant::M123 | Mutant::M124))
     });
     for bug in simulated.filter(|bug| only.is_none_or(|only| only == bug.name())) {
         match seeds_to_find(*bug, seeds) {

@@ -142,7 +142,9 @@ pub fn run_with_bug(seed: u64, bug: Mutant, is_tracing: bool) -> Report {
         Mutant::M12 => run_named(seed, Named::PageCacheRestart, is_tracing),
         Mutant::M24 => run_named(seed, Named::StoppedThenPowerLoss, is_tracing),
         Mutant::M26 => run_named(seed, Named::LyingLeader, is_tracing),
-        Mutant::M14 | Mutant::M21 => run_coordinated_seed(seed, is_tracing),
+        Mutant::M14 | Mutant::M21 | Mutant::M121 | Mutant::M122 => {
+            run_coordinated_seed(seed, is_tracing)
+        }
         Mutant::M13 => run_named(seed, Named::Retries, is_tracing),
         Mutant::M106 => run_named(seed, Named::RepeatedRequests, is_tracing),
         Mutant::M15 => run_named(seed, Named::LateEnd, is_tracing),

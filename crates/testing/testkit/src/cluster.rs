@@ -323,7 +323,8 @@ impl Cluster {
         }
         if let Party::Gateway(_) = party {
             let port = self.proxy(party, "kafka").port().to_string();
-            variables.push((variable("gateway.kafka.advertised_port"), port));
+            // It comes first, so that a test can name the port of an edge instead.
+            variables.insert(0, (variable("gateway.kafka.advertised_port"), port));
         }
         let node = self.node_mut(party);
         node.start(&arguments, &variables);

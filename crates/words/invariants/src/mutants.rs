@@ -28,6 +28,7 @@ macro_rules! catalogue {
             /// `coordinator-runtime` and its cores, and in simulated clusters that have coordinators.
             pub fn is_of_coordinators(self) -> bool {
                 matches!(self, Self::M14 | Self::M15 | Self::M21 | Self::M27)
+                    || (Self::M121..=Self::M124).contains(&self)
             }
 
             /// Whether it is a bug of share groups, which have a simulation of their own.
@@ -194,6 +195,10 @@ catalogue! {
     M118 "A rescue brings over what may be repeats without asking.",
     M119 "A source that erases tombstones is taken to keep them for ever.",
     M120 "A source that keeps tombstones for ever is taken to erase them at once.",
+    M121 "An active task is given to a member while another one still has it.",
+    M122 "A commit of an earlier epoch counts although its member got the partition or task later.",
+    M123 "A repeated report counts as giving up what the member may still be taking up.",
+    M124 "Two members of one process may hold the same task.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -47,7 +47,8 @@ fn sample(out: &mut String, call: &Call, message: &Message, one: &Struct) {
 }
 
 fn fields(out: &mut String, message: &Message, one: &Struct) {
-    for field in &one.fields {
+    // The implementation that the samples are compared with lacks our own fields.
+    for field in one.fields.iter().filter(|field| !field.name.starts_with("thalweg_")) {
         let mut make = match &field.kind {
             Kind::Array(inner) => format!("source.list(|source| {})", make_one(inner)),
             kind if is_response_records(field, message.direction) => {

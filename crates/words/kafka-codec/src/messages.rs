@@ -53,12 +53,31 @@ impl Request {
         matches!(self.api_key() as i16, 76..=79 | 90..=92)
     }
 
+    /// Whether the call needs `streams.version`.
+    pub fn is_of_streams_groups(&self) -> bool {
+        matches!(self, Self::StreamsGroupHeartbeat(_) | Self::StreamsGroupDescribe(_))
+    }
+
     /// As [`ApiKey::served_by`], except that any node gives an id to a producer that is only idempotent.
     pub fn served_by(&self) -> ServedBy {
         match self {
             Self::InitProducerId(init) if init.transactional_id.is_none() => ServedBy::AnyNode,
             request => request.api_key().served_by(),
         }
+    }
+}
+
+impl streams_group_describe::DescribedGroup {
+    /// Every topic of the group's topology. Some come twice.
+    pub fn topics(&self) -> impl Iterator<Item = &crate::KafkaString> {
+        let parts =
+            self.topology.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
+        parts.flat_map(|part| {
+            let internal =
+                part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
+            let named = part.source_topics.iter().chain(&part.repartition_sink_topics);
+            named.chain(internal.map(|topic| &topic.name))
+        })
     }
 }
 

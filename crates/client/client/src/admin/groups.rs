@@ -26,8 +26,10 @@ pub enum GroupType {
     Consumer,
     /// A share group (KIP-932).
     Share,
-    /// Another type, such as that of Kafka Streams.
+    /// A type that this release does not know.
     Other,
+    /// A streams group (KIP-1071).
+    Streams,
 }
 
 /// One line of the list of groups.
@@ -83,6 +85,7 @@ impl Admin {
                     "" | "classic" => GroupType::Classic,
                     "consumer" => GroupType::Consumer,
                     "share" => GroupType::Share,
+                    "streams" => GroupType::Streams,
                     _ => GroupType::Other,
                 },
                 state: group.group_state.to_string(),

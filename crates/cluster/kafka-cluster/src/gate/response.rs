@@ -11,7 +11,7 @@ use thalweg_types::access::Operation::{self, Describe, DescribeConfigs, Read};
 use thalweg_types::access::Right;
 use thalweg_types::{ErrorCode, TopicId};
 
-use super::share_groups;
+use super::{share_groups, streams_groups};
 
 const TOPIC_REFUSED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 
@@ -56,6 +56,9 @@ pub(super) fn review(rights: Rights<'_>, version: i16, response: &mut Response) 
         }
         Response::ShareGroupDescribe(response) => {
             response.groups.iter_mut().for_each(|group| share_groups::review_group(rights, group))
+        }
+        Response::StreamsGroupDescribe(response) => {
+            response.groups.iter_mut().for_each(|group| streams_groups::review_group(rights, group))
         }
         Response::DescribeShareGroupOffsets(response) => {
             for group in &mut response.groups {

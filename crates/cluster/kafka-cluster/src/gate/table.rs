@@ -9,7 +9,7 @@ use thalweg_types::access::Operation::{
 use thalweg_types::access::Right;
 
 use super::check::{Check, Ruling};
-use super::{admin, groups, partitions, share_groups};
+use super::{admin, groups, partitions, share_groups, streams_groups};
 
 /// An error refuses the whole request.
 pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, Refusal> {
@@ -74,6 +74,14 @@ pub(super) fn rule(check: &Check<'_>, request: &mut Request) -> Result<Ruling, R
             need(Delete.on_group(&request.group_id))?;
             share_groups::delete_offsets(check, request)
         }
+
+        // ---- Streams groups ----
+        Request::StreamsGroupHeartbeat(request) => {
+            need(Read.on_group(&request.group_id))?;
+            streams_groups::topics(request).try_for_each(|topic| need(Describe.on_topic(topic)))?;
+            Ruling::Pass
+        }
+        Request::StreamsGroupDescribe(request) => streams_groups::describe(check, request),
 
         // ---- Transactions ----
         Request::InitProducerId(request) => match &request.transactional_id {

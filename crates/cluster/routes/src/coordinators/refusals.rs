@@ -67,6 +67,10 @@ fn has_code(response: &Response, is: impl Fn(i16) -> bool) -> bool {
         }
         Response::DeleteGroups(answer) => answer.results.iter().any(|group| is(group.error_code)),
         Response::ShareGroupHeartbeat(answer) => is(answer.error_code),
+        Response::StreamsGroupHeartbeat(answer) => is(answer.error_code),
+        Response::StreamsGroupDescribe(answer) => {
+            answer.groups.iter().any(|group| is(group.error_code))
+        }
         Response::ShareGroupDescribe(answer) => {
             answer.groups.iter().any(|group| is(group.error_code))
         }

@@ -7,7 +7,7 @@ use thalweg_kafka::messages::{
     DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse,
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, ListGroupsResponse,
     OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, ShareGroupDescribeRequest,
-    ShareGroupDescribeResponse,
+    ShareGroupDescribeResponse, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 use thalweg_kafka::{Reply, Request, Response, served_by};
 use thalweg_kafka_cluster::View;
@@ -39,6 +39,10 @@ pub(super) async fn answer(forwarder: &Forwarder<'_>, connection: u64, request: 
         Request::DescribeShareGroupOffsets(request) => {
             return forwarder.describe_share_offsets(request).await.into();
         }
+        Request::StreamsGroupDescribe(request) => {
+            return forwarder.describe_streams(request).await.into();
+        }
+        Request::StreamsGroupHeartbeat(ref heartbeat) => heartbeat.group_id.clone(),
         Request::ShareGroupHeartbeat(ref heartbeat) => heartbeat.group_id.clone(),
         Request::AlterShareGroupOffsets(ref alter) => alter.group_id.clone(),
         Request::DeleteShareGroupOffsets(ref delete) => delete.group_id.clone(),
@@ -136,6 +140,23 @@ impl Forwarder<'_> {
             }
         });
         ShareGroupDescribeResponse { groups: groups.await, ..Default::default() }
+    }
+
+    async fn describe_streams(
+        &self,
+        mut request: StreamsGroupDescribeRequest,
+    ) -> StreamsGroupDescribeResponse {
+        let groups = each(each_once(std::mem::take(&mut request.group_ids)), |name| {
+            let one =
+                StreamsGroupDescribeRequest { group_ids: vec![name.clone()], ..request.clone() };
+            async move {
+                match self.ask(&name, one.into()).await {
+                    Reply::Response(Response::StreamsGroupDescribe(answer)) => answer.groups,
+                    _ => Vec::new(),
+                }
+            }
+        });
+        StreamsGroupDescribeResponse { groups: groups.await, ..Default::default() }
     }
 
     async fn describe_share_offsets(

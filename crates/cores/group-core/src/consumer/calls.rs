@@ -44,21 +44,13 @@ impl Groups {
                 Ok(answer)
             }
             Some(AnyGroup::Classic(_)) if joins => self.upgrade(request, client, fresh, step),
-            None if joins => {
-                if self.groups.len() >= step.config.groups_max {
-                    let message = "cannot create the group: its __consumer_offsets partition has \
-                         the maximum number of groups";
-                    return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
-                }
-                // The group is kept only if its first member is admitted.
-                let mut group = Group::new(request.group.clone());
-                let answer = group.heartbeat(request, client, fresh, step)?;
-                self.groups.insert(request.group.clone(), AnyGroup::Consumer(group));
-                Ok(answer)
-            }
-            Some(AnyGroup::Classic(_) | AnyGroup::Share(_)) | None => {
-                Err(not_found(&request.group))
-            }
+            other if joins && other.as_deref().is_none_or(AnyGroup::may_change_type) => self
+                .create(&request.group, step, |step| {
+                    let mut group = Group::new(request.group.clone());
+                    let answer = group.heartbeat(request, client, fresh, step)?;
+                    Ok((AnyGroup::Consumer(group), answer))
+                }),
+            _ => Err(not_found(&request.group)),
         }
     }
 
@@ -74,7 +66,7 @@ impl Groups {
         }
         let describe = |id: &GroupId| match self.groups.get(id) {
             Some(AnyGroup::Consumer(group)) => group.describe(step.config, step.topics),
-            Some(AnyGroup::Classic(_) | AnyGroup::Share(_)) | None => {
+            _ => {
                 let Refusal { error, message } = not_found(id);
                 let error_message = Some(message);
                 DescribedConsumerGroup {
@@ -101,6 +93,7 @@ impl Groups {
             | Record::Group(..)
             | Record::PendingOffset(..)
             | Record::Share(..)
+            | Record::Streams(..)
             | Record::FirstUse(..)
             | Record::MarkerAuthor(..) => return,
         };

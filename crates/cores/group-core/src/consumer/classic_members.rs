@@ -15,9 +15,9 @@ use thalweg_types::{ErrorCode, GenerationId, InstanceId, MemberId, Uuid};
 
 use super::group::Group;
 use super::member::Member;
-use super::reconcile::{MayTakeUp, MemberState, OwnedReport};
 use crate::classic::CONSUMER_PROTOCOL_TYPE;
 use crate::config::Migration;
+use crate::membership::{MemberState, Metadata as _, Report};
 use crate::record::{ClassicMemberMetadata, MemberMetadata};
 use crate::request::{Client, Heartbeat, Join, Leave, LeavingMember, Sync};
 use crate::response::{Joined, Left, LeftMember, Synced};
@@ -49,7 +49,8 @@ impl Group {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
         let given = &join.member;
-        let before = join.instance.as_ref().and_then(|instance| self.static_member(instance));
+        let before =
+            join.instance.as_ref().and_then(|instance| self.members.static_member(instance));
         let resumed = self.resumed(client, join.instance.as_ref()).filter(|_| given.is_empty());
         let before = before.map(|(id, _)| id).or(resumed).cloned();
         if self.members.len() >= step.config.consumer_members_max
@@ -97,7 +98,7 @@ impl Group {
         step: &mut Step<'_>,
     ) {
         let before = self.members.get(id).map(|member| member.metadata.clone());
-        let mut updated = before.clone().unwrap_or_else(|| Member::new().metadata);
+        let mut updated = before.clone().unwrap_or_else(MemberMetadata::unknown);
         update_from_join(&mut updated, join, subscription, client);
         let updated = (before.as_ref() != Some(&updated)).then_some(updated);
         let is_changed = self.store_metadata(id, updated, step);
@@ -105,16 +106,12 @@ impl Group {
         self.assign_if_outdated(step);
         // A joining member takes up no partitions, so its report of owned partitions is complete.
         let owned = by_id(&subscription.owned, step.topics);
-        self.reconcile(
-            id,
-            OwnedReport { owned: Some(&owned), may_take_up: &MayTakeUp::NOTHING },
-            step,
-        );
+        self.reconcile(id, &Report::Complete(&owned), step);
         self.renew_session(id, step);
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = step.now.moment.saturating_add_ms(member.rebalance_timeout_ms());
         (member.deadlines.join, member.deadlines.sync) = (None, Some(deadline));
-        self.alarm.no_later_than(deadline);
+        self.members.alarm.no_later_than(deadline);
     }
 
     /// Whether the join offers a protocol that all other classic members support.
@@ -168,8 +165,8 @@ impl Group {
         {
             return Err(ErrorCode::InconsistentGroupProtocol);
         }
-        let is_behind = self.epoch.0 > member.current.epoch.0
-            && member.current.state != MemberState::UnrevokedPartitions;
+        let is_behind =
+            self.epoch.0 > member.current.epoch.0 && member.current.state != MemberState::Unrevoked;
         // The subscription was readable when the member joined.
         let version = Subscription::decode(metadata).map_or(0, |own| own.version);
         let assigned = by_name(&member.current.assigned, step.topics);
@@ -209,8 +206,8 @@ impl Group {
         };
         member.current.epoch.0 < self.epoch.0
             || match member.current.state {
-                MemberState::UnrevokedPartitions => true,
-                MemberState::UnreleasedPartitions => !is_waiting(),
+                MemberState::Unrevoked => true,
+                MemberState::Unreleased => !is_waiting(),
                 MemberState::Stable | MemberState::Unknown => false,
             }
     }
@@ -220,7 +217,7 @@ impl Group {
         let Some(member) = self.members.get_mut(id) else { return };
         let deadline = step.now.moment.saturating_add_ms(member.rebalance_timeout_ms());
         let deadline = *member.deadlines.join.get_or_insert(deadline);
-        self.alarm.no_later_than(deadline);
+        self.members.alarm.no_later_than(deadline);
     }
 
     // ---- LeaveGroup ----
@@ -247,7 +244,7 @@ impl Group {
         let id = match &leaving.instance {
             None => leaving.member.clone(),
             Some(instance) => {
-                let found = self.static_member(instance);
+                let found = self.members.static_member(instance);
                 let (id, _) = found.ok_or(ErrorCode::UnknownMemberId)?;
                 // Administrators give only the instance id.
                 if !leaving.member.is_empty() && leaving.member != *id {
@@ -269,7 +266,8 @@ impl Group {
         generation: GenerationId,
     ) -> Result<&Member, ErrorCode> {
         if let Some(instance) = instance {
-            let (owner, _) = self.static_member(instance).ok_or(ErrorCode::UnknownMemberId)?;
+            let (owner, _) =
+                self.members.static_member(instance).ok_or(ErrorCode::UnknownMemberId)?;
             if owner != id {
                 return Err(ErrorCode::FencedInstanceId);
             }

@@ -14,13 +14,13 @@ use thalweg_types::{
 
 use super::calls::not_found;
 use super::classic_members::{by_id, by_name};
-use super::group::{Group, State};
-use super::member::Member;
-use super::reconcile::{Current, MemberState};
+use super::group::Group;
+use super::member::{Current, Member};
 use crate::Refusal;
 use crate::classic::{self, Migrant};
 use crate::config::GroupConfig;
 use crate::groups::{AnyGroup, Groups};
+use crate::membership::{MemberState, State};
 use crate::record::{
     ClassicMemberMetadata, ConsumerGroupMetadata, DecodeError, MemberMetadata, Record,
 };
@@ -105,18 +105,6 @@ impl Groups {
         }
         step.effects.records.append(&mut tried.effects.records);
         self.groups.insert(id.clone(), AnyGroup::Classic(classic));
-    }
-
-    /// Converts an empty group, because a classic member is joining it.
-    pub(crate) fn empty_becomes_classic(&mut self, id: &GroupId, step: &mut Step<'_>) {
-        let Some(AnyGroup::Consumer(group)) = self.groups.get(id) else { return };
-        if group.is_empty() {
-            for record in group.tombstones() {
-                step.record(record);
-            }
-            let group = classic::Group::new(id.clone(), step.now.wall);
-            self.groups.insert(id.clone(), AnyGroup::Classic(group));
-        }
     }
 }
 

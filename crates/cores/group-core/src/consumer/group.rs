@@ -15,14 +15,13 @@ use std::sync::Arc;
 
 use thalweg_client_core::PartitionSet;
 use thalweg_types::{
-    AssignmentEpoch, GroupEpoch, GroupId, InstanceId, MemberId, Moment, PartitionIndex, Timestamp,
-    TopicId, TopicName,
+    AssignmentEpoch, GroupEpoch, GroupId, MemberId, Moment, PartitionIndex, Timestamp, TopicId,
+    TopicName,
 };
 
-use super::member::{LEAVING, Member};
-use super::reconcile::Current;
-use crate::alarm::Alarm;
-use crate::record::{CurrentAssignment, MemberKey, Record};
+use super::member::{Current, Member};
+use crate::membership::{LEAVING, Members, State};
+use crate::record::{CurrentAssignment, MemberKey, MemberMetadata, Record};
 use crate::step::Step;
 
 /// A group. It may be incomplete during a replay.
@@ -33,8 +32,7 @@ pub(crate) struct Group {
     /// The hash of the subscribed topics when the epoch was last raised.
     pub(super) metadata_hash: i64,
     pub(super) assignment_epoch: AssignmentEpoch,
-    pub(super) members: BTreeMap<MemberId, Member>,
-    pub(super) instances: BTreeMap<InstanceId, MemberId>,
+    pub(crate) members: Members<MemberMetadata, PartitionSet>,
     /// Each member's target assignment.
     pub(super) targets: BTreeMap<MemberId, PartitionSet>,
     /// The member that owns each partition or still has to revoke it. All other partitions are free.
@@ -50,16 +48,6 @@ pub(crate) struct Group {
     pub(super) stale_expressions: BTreeSet<Arc<str>>,
     /// When this coordinator last removed a member; an empty group has been empty since then. Not stored.
     pub(super) empty_since: Timestamp,
-    pub(super) alarm: Alarm,
-}
-
-/// The group's state, as tools show it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    Empty,
-    Assigning,
-    Reconciling,
-    Stable,
 }
 
 impl Group {
@@ -69,8 +57,7 @@ impl Group {
             epoch: GroupEpoch(0),
             metadata_hash: 0,
             assignment_epoch: AssignmentEpoch(0),
-            members: BTreeMap::new(),
-            instances: BTreeMap::new(),
+            members: Members::new(),
             targets: BTreeMap::new(),
             owners: BTreeMap::new(),
             expressions: BTreeMap::new(),
@@ -78,7 +65,6 @@ impl Group {
             is_metadata_stale: true,
             stale_expressions: BTreeSet::new(),
             empty_since: Timestamp::NONE,
-            alarm: Alarm::default(),
         }
     }
 
@@ -99,6 +85,7 @@ impl Group {
             | Record::Group(..)
             | Record::PendingOffset(..)
             | Record::Share(..)
+            | Record::Streams(..)
             | Record::FirstUse(..)
             | Record::MarkerAuthor(..) => {}
             Record::ConsumerGroup(_, Some(value)) => {
@@ -128,28 +115,20 @@ impl Group {
     fn apply_member(&mut self, record: &Record) {
         match record {
             Record::ConsumerMember(key, Some(metadata)) => {
-                let member = self.members.entry(key.member.clone()).or_insert_with(Member::new);
-                if let Some(instance) = &metadata.instance {
-                    self.instances.insert(instance.clone(), key.member.clone());
-                }
-                member.metadata = metadata.clone();
+                let mut metadata = metadata.clone();
                 // Lookups use binary search. Another implementation may have stored the names unsorted.
-                member.metadata.subscribed_names.sort_unstable();
+                metadata.subscribed_names.sort_unstable();
+                self.members.set_metadata(&key.member, metadata);
             }
             Record::ConsumerMember(key, None) => {
                 let Some(member) = self.members.remove(&key.member) else { return };
                 self.release(&key.member, &member.current);
-                if let Some(instance) = member.instance()
-                    && self.instances.get(instance) == Some(&key.member)
-                {
-                    self.instances.remove(instance);
-                }
             }
             Record::CurrentAssignment(key, Some(stored)) => {
                 self.set_current(&key.member, Current::from(stored));
             }
             Record::CurrentAssignment(key, None) if self.members.contains_key(&key.member) => {
-                let gone = Current { epoch: LEAVING, previous_epoch: LEAVING, ..Current::NEW };
+                let gone = Current { epoch: LEAVING, previous_epoch: LEAVING, ..Current::new() };
                 self.set_current(&key.member, gone);
             }
             _ => {}
@@ -157,16 +136,15 @@ impl Group {
     }
 
     fn set_current(&mut self, id: &MemberId, current: Current) {
-        let member = self.members.entry(id.clone()).or_insert_with(Member::new);
-        let old = member.advance(current.clone());
+        let old = self.members.entry(id).advance(current.clone());
         self.release(id, &old);
-        for (topic, partition) in current.assigned.iter().chain(current.revoking.iter()) {
+        for (topic, partition) in current.held() {
             self.owners.insert((topic, partition), id.clone());
         }
     }
 
     fn release(&mut self, id: &MemberId, current: &Current) {
-        for place in current.assigned.iter().chain(current.revoking.iter()) {
+        for place in current.held() {
             if self.owners.get(&place) == Some(id) {
                 self.owners.remove(&place);
             }
@@ -181,15 +159,7 @@ impl Group {
     // ---- Accessors ----
 
     pub(crate) fn state(&self) -> State {
-        if self.members.is_empty() {
-            State::Empty
-        } else if self.epoch.0 > self.assignment_epoch.0 {
-            State::Assigning
-        } else if self.members.values().all(|m| m.current.is_reconciled_to(self.assignment_epoch)) {
-            State::Stable
-        } else {
-            State::Reconciling
-        }
+        self.members.state(self.epoch, self.assignment_epoch)
     }
 
     pub(crate) fn member_count(&self) -> usize {
@@ -216,7 +186,7 @@ impl Group {
 
     /// The earliest time at which a member's deadline may be due.
     pub(crate) fn next_deadline(&self) -> Option<Moment> {
-        self.alarm.at()
+        self.members.alarm.at()
     }
 
     /// Whether another member owns the partition or still has to revoke it.
@@ -282,21 +252,4 @@ impl Group {
         records.push(Record::ConsumerGroup(id(), None));
         records
     }
-}
-
-impl State {
-    /// Kafka's name.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Empty => "Empty",
-            Self::Assigning => "Assigning",
-            Self::Reconciling => "Reconciling",
-            Self::Stable => "Stable",
-        }
-    }
-}
-
-/// The next epoch. It saturates, and the group then stops rebalancing; that takes decades at one rebalance a second.
-pub(super) fn after(epoch: GroupEpoch) -> GroupEpoch {
-    epoch.next().unwrap_or(epoch)
 }

@@ -5,58 +5,32 @@
 use std::collections::BTreeSet;
 
 use thalweg_client_core::PartitionSet;
-use thalweg_types::{ErrorCode, MemberEpoch, MemberId, Moment};
+use thalweg_types::{ErrorCode, MemberEpoch, MemberId};
 
 use super::group::Group;
-use super::member::{AWAY, Member};
-use super::reconcile::{Current, MemberState};
 use crate::Refusal;
-use crate::request::ConsumerHeartbeat;
+use crate::membership::{AWAY, Caller};
 use crate::response::ConsumerHeartbeatAnswer;
 use crate::step::Step;
 
 impl Group {
     // ---- Leaving ----
 
-    /// Handles a heartbeat that leaves the group, permanently or temporarily.
+    /// Handles a heartbeat that leaves the group. A static member that leaves temporarily keeps its partitions until its session ends.
     pub(super) fn leave(
         &mut self,
-        request: &ConsumerHeartbeat,
+        caller: &Caller<'_, PartitionSet>,
         step: &mut Step<'_>,
     ) -> Result<ConsumerHeartbeatAnswer, Refusal> {
-        let id = &request.member;
-        match &request.instance {
-            None if self.members.contains_key(id) => {}
-            None => return Err(self.unknown_member(id)),
-            Some(instance) => {
-                let Some((owner, _)) = self.static_member(instance) else {
-                    let message = format!("the group has no member with instance id {instance}");
-                    return Err(Refusal::new(ErrorCode::UnknownMemberId, message));
-                };
-                if owner != id {
-                    let message =
-                        format!("member {id:?} is fenced: it does not own instance id {instance}");
-                    return Err(Refusal::new(ErrorCode::FencedInstanceId, message));
-                }
-            }
-        }
-        if request.member_epoch == AWAY {
-            self.leave_temporarily(id, step);
+        let (id, member) = (caller.id, self.members.check_leaver(caller)?);
+        if caller.epoch == AWAY {
+            let record = self.current_record(id, &member.away());
+            self.emit(step, record);
+            self.members.entry(id).deadlines.revocation = None;
         } else {
             self.remove_members(&BTreeSet::from([id.clone()]), step);
         }
-        Ok(left(id, request.member_epoch))
-    }
-
-    /// A static member keeps its partitions until it returns or its session ends. It has stopped reading, so pending revocations are
-    /// complete.
-    fn leave_temporarily(&mut self, id: &MemberId, step: &mut Step<'_>) {
-        let Some(member) = self.members.get_mut(id) else { return };
-        member.deadlines.revocation = None;
-        let current =
-            Current { epoch: AWAY, revoking: PartitionSet::EMPTY, ..member.current.clone() };
-        let record = self.current_record(id, &current);
-        self.emit(step, record);
+        Ok(left(id, caller.epoch))
     }
 
     // ---- Removing ----
@@ -83,63 +57,24 @@ impl Group {
     // ---- Timeouts ----
 
     pub(super) fn renew_session(&mut self, id: &MemberId, step: &Step<'_>) {
-        let timeout_ms = self.session_timeout_ms(step);
-        let Some(member) = self.members.get_mut(id) else { return };
-        let deadline =
-            step.now.moment.saturating_add_ms(stated_timeout_ms(member).unwrap_or(timeout_ms));
-        member.deadlines.session = Some(deadline);
-        self.alarm.no_later_than(deadline);
+        self.members.renew_session(id, self.session_timeout_ms(step), step.now.moment);
     }
 
-    /// After the replay, each member gets a full session timeout, and a full rebalance timeout for a pending revocation.
     pub(crate) fn start(&mut self, step: &Step<'_>) {
-        let now = step.now.moment;
-        let session_timeout_ms = self.session_timeout_ms(step);
         self.is_metadata_stale = true;
-        self.alarm.clear();
-        for member in self.members.values_mut() {
-            let timeout_ms = stated_timeout_ms(member).unwrap_or(session_timeout_ms);
-            member.deadlines.session = Some(now.saturating_add_ms(timeout_ms));
-            let must_revoke = member.current.state == MemberState::UnrevokedPartitions
-                && member.classic().is_none();
-            let timeout_ms = member.rebalance_timeout_ms();
-            member.deadlines.revocation = must_revoke.then(|| now.saturating_add_ms(timeout_ms));
-        }
-        self.set_alarm();
+        self.members.start(self.session_timeout_ms(step), step.now.moment);
     }
 
     /// Removes the members that have missed a deadline.
     pub(crate) fn handle_deadline(&mut self, step: &mut Step<'_>) {
-        let now = step.now.moment;
-        if self.alarm.at().is_none_or(|alarm| alarm > now) {
-            return;
-        }
-        let is_over =
-            |member: &Member| member.deadlines.next().is_some_and(|deadline| deadline <= now);
-        let over = self.members.iter().filter(|(_, member)| is_over(member));
-        let over: BTreeSet<MemberId> = over.map(|(id, _)| id.clone()).collect();
+        let over = self.members.overdue(step.now.moment);
         self.remove_members(&over, step);
-        self.set_alarm();
     }
 
     fn session_timeout_ms(&self, step: &Step<'_>) -> u64 {
         let own = step.topics.own_times(&self.id).session_timeout_ms;
         own.unwrap_or(step.config.consumer_session_timeout_ms)
     }
-
-    pub(super) fn set_alarm(&mut self) {
-        self.alarm.clear();
-        let next: Option<Moment> =
-            self.members.values().filter_map(|member| member.deadlines.next()).min();
-        if let Some(deadline) = next {
-            self.alarm.no_later_than(deadline);
-        }
-    }
-}
-
-/// A classic member's own session timeout. Other members use the group's.
-fn stated_timeout_ms(member: &Member) -> Option<u64> {
-    u64::try_from(member.classic()?.session_timeout_ms).ok()
 }
 
 fn left(id: &MemberId, epoch: MemberEpoch) -> ConsumerHeartbeatAnswer {

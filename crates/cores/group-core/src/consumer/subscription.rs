@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use thalweg_client_core::Pattern;
 
-use super::group::{Group, after};
+use super::group::Group;
 use super::sizes::{RecordLimits, matched};
+use crate::membership::after;
 use crate::record::{ConsumerGroupMetadata, Record, RegularExpression, RegularExpressionKey};
 use crate::step::Step;
 use crate::topics::hash_of;

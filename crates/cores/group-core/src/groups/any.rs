@@ -11,16 +11,14 @@ use crate::record::Record;
 use crate::request::{CommitOffsets, FetchOffsets};
 use crate::response::ListedGroup;
 use crate::step::Step;
-use crate::{classic, consumer, share};
-
-/// The group type and protocol type that ListGroups shows for consumer-protocol groups.
-const CONSUMER_GROUP_TYPE: &str = "consumer";
+use crate::{classic, consumer, share, streams};
 
 #[derive(Debug)]
 pub(crate) enum AnyGroup {
     Classic(classic::Group),
     Consumer(consumer::Group),
     Share(share::Group),
+    Streams(streams::Group),
 }
 
 impl AnyGroup {
@@ -29,6 +27,7 @@ impl AnyGroup {
             Self::Classic(group) => group.start(step),
             Self::Consumer(group) => group.start(step),
             Self::Share(group) => group.start(step),
+            Self::Streams(group) => group.start(step),
         }
     }
 
@@ -37,6 +36,7 @@ impl AnyGroup {
             Self::Classic(group) => group.handle_deadline(step),
             Self::Consumer(group) => group.handle_deadline(step),
             Self::Share(group) => group.handle_deadline(step),
+            Self::Streams(group) => group.handle_deadline(step),
         }
     }
 
@@ -45,6 +45,7 @@ impl AnyGroup {
             Self::Classic(group) => group.next_deadline(),
             Self::Consumer(group) => group.next_deadline(),
             Self::Share(group) => group.next_deadline(),
+            Self::Streams(group) => group.next_deadline(),
         }
     }
 
@@ -53,6 +54,7 @@ impl AnyGroup {
         match self {
             Self::Classic(_) | Self::Share(_) => {}
             Self::Consumer(group) => group.metadata_changed(),
+            Self::Streams(group) => group.metadata_changed(),
         }
     }
 
@@ -60,7 +62,7 @@ impl AnyGroup {
     pub(super) fn cancel(&mut self, token: Token) {
         match self {
             Self::Classic(group) => group.cancel(token),
-            Self::Consumer(_) | Self::Share(_) => {}
+            Self::Consumer(_) | Self::Share(_) | Self::Streams(_) => {}
         }
     }
 
@@ -68,7 +70,7 @@ impl AnyGroup {
     pub(super) fn is_forgettable(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_forgettable(),
-            Self::Consumer(_) | Self::Share(_) => false,
+            Self::Consumer(_) | Self::Share(_) | Self::Streams(_) => false,
         }
     }
 
@@ -77,8 +79,14 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.is_unused(),
             Self::Consumer(group) => group.is_empty(),
+            Self::Streams(group) => group.members.is_empty(),
             Self::Share(_) => false,
         }
+    }
+
+    /// Whether the group takes the protocol of its next member. It keeps its offsets.
+    pub(crate) fn may_change_type(&self) -> bool {
+        !matches!(self, Self::Share(_)) && self.member_count() == 0
     }
 
     pub(super) fn member_count(&self) -> usize {
@@ -86,6 +94,7 @@ impl AnyGroup {
             Self::Classic(group) => group.member_count(),
             Self::Consumer(group) => group.member_count(),
             Self::Share(group) => group.member_count(),
+            Self::Streams(group) => group.members.len(),
         }
     }
 
@@ -97,6 +106,8 @@ impl AnyGroup {
             Self::Consumer(group) => group.member_ids().for_each(visit),
             // Nobody waits for the partitions of such a member.
             Self::Share(_) => {}
+            // A gateway is never a member of a streams group.
+            Self::Streams(_) => {}
         }
     }
 
@@ -104,7 +115,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.has_dynamic_member(id),
             Self::Consumer(group) => group.has_dynamic_member(id),
-            Self::Share(_) => false,
+            Self::Share(_) | Self::Streams(_) => false,
         }
     }
 
@@ -113,7 +124,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.is_collecting_joins(),
             Self::Consumer(group) => group.idle_members().any(|id| !is_orphan(id)),
-            Self::Share(_) => false,
+            Self::Share(_) | Self::Streams(_) => false,
         }
     }
 
@@ -121,7 +132,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.remove_members(ids, step),
             Self::Consumer(group) => group.remove_members(ids, step),
-            Self::Share(_) => {}
+            Self::Share(_) | Self::Streams(_) => {}
         }
     }
 
@@ -134,7 +145,8 @@ impl AnyGroup {
     ) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(group) => group.check_commit(step, commit),
-            Self::Consumer(group) => group.check_commit(commit),
+            Self::Consumer(group) => group.members.check_commit(commit),
+            Self::Streams(group) => group.members.check_commit(commit),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
@@ -143,7 +155,8 @@ impl AnyGroup {
     pub(super) fn check_fetch(&self, fetch: &FetchOffsets) -> Result<(), ErrorCode> {
         match self {
             Self::Classic(_) | Self::Share(_) => Ok(()),
-            Self::Consumer(group) => group.check_fetch(fetch),
+            Self::Consumer(group) => group.members.check_fetch(fetch),
+            Self::Streams(group) => group.members.check_fetch(fetch),
         }
     }
 
@@ -151,7 +164,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.check_offset_delete(),
             // The caller checks each topic, and refuses subscribed ones.
-            Self::Consumer(_) => Ok(()),
+            Self::Consumer(_) | Self::Streams(_) => Ok(()),
             Self::Share(_) => Err(ErrorCode::GroupIdNotFound),
         }
     }
@@ -160,6 +173,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.is_subscribed(topic),
             Self::Consumer(group) => group.is_subscribed_to(topic),
+            Self::Streams(group) => group.is_subscribed_to(topic),
             Self::Share(_) => false,
         }
     }
@@ -169,6 +183,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.subscribed_topics().collect(),
             Self::Consumer(group) => group.subscribed_topics(),
+            Self::Streams(group) => group.subscribed_topics(),
             Self::Share(_) => BTreeSet::new(),
         }
     }
@@ -177,6 +192,7 @@ impl AnyGroup {
         match self {
             Self::Classic(group) => group.expiry(),
             Self::Consumer(group) => group.expiry(),
+            Self::Streams(group) => group.expiry(),
             Self::Share(_) => Expiry::SinceCommit,
         }
     }
@@ -184,25 +200,23 @@ impl AnyGroup {
     // ---- The group itself ----
 
     pub(super) fn list(&self, id: &GroupId) -> ListedGroup {
-        match self {
-            Self::Classic(group) => group.list(),
-            Self::Share(group) => group.list(),
-            Self::Consumer(group) => ListedGroup {
-                group: id.clone(),
-                protocol_type: Arc::from(CONSUMER_GROUP_TYPE),
-                state: group.state().name(),
-                group_type: CONSUMER_GROUP_TYPE,
-            },
-        }
+        let (name, state) = match self {
+            Self::Classic(group) => return group.list(),
+            Self::Share(group) => return group.list(),
+            Self::Consumer(group) => ("consumer", group.state()),
+            Self::Streams(group) => ("streams", group.state()),
+        };
+        let (group, protocol_type) = (id.clone(), Arc::from(name));
+        ListedGroup { group, protocol_type, state: state.name(), group_type: name }
     }
 
     /// Checks that the group may be deleted. After success the caller must remove it.
     pub(super) fn delete(&mut self) -> Result<(), ErrorCode> {
+        let is_empty = self.member_count() == 0;
         match self {
             Self::Classic(group) => group.delete(),
-            Self::Consumer(group) if group.is_empty() => Ok(()),
-            Self::Share(group) if group.member_count() == 0 => Ok(()),
-            Self::Consumer(_) | Self::Share(_) => Err(ErrorCode::NonEmptyGroup),
+            _ if is_empty => Ok(()),
+            _ => Err(ErrorCode::NonEmptyGroup),
         }
     }
 
@@ -212,6 +226,7 @@ impl AnyGroup {
             Self::Classic(group) if group.is_stored() => vec![Record::Group(id.clone(), None)],
             Self::Classic(_) => Vec::new(),
             Self::Consumer(group) => group.tombstones(),
+            Self::Streams(group) => group.tombstones(),
             Self::Share(group) => group.tombstones(),
         }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use thalweg_types::{ErrorCode, GroupId};
 
 use super::{AnyGroup, Groups};
-use crate::Token;
 use crate::classic;
 use crate::config::ID_BYTES_MAX;
 use crate::request::{
@@ -17,12 +16,33 @@ use crate::response::{
     LeftMember, ListedGroup, ListedGroups, Response, Synced, TopicErrors,
 };
 use crate::step::Step;
+use crate::{Refusal, Token};
 
 /// The state shown for a group that only has offsets.
 const SIMPLE_GROUP_STATE: &str = "Empty";
 
 impl Groups {
     // ---- Membership ----
+
+    /// Creates a group for its first member, in place of an empty one of another type. If `admit` refuses the member, nothing changes.
+    pub(crate) fn create<T>(
+        &mut self,
+        id: &GroupId,
+        step: &mut Step<'_>,
+        admit: impl FnOnce(&mut Step<'_>) -> Result<(AnyGroup, T), Refusal>,
+    ) -> Result<T, Refusal> {
+        if !self.groups.contains(id) && self.groups.len() >= step.config.groups_max {
+            let message = "cannot create the group: its __consumer_offsets partition has the \
+                           maximum number of groups";
+            return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message));
+        }
+        let mut tried = Step::new(step.config, step.topics, step.now);
+        let (group, answer) = admit(&mut tried)?;
+        self.remove_group(step, id);
+        step.effects.records.append(&mut tried.effects.records);
+        self.groups.insert(id.clone(), group);
+        Ok(answer)
+    }
 
     pub(super) fn join(&mut self, step: &mut Step<'_>, joining: classic::Joining) {
         let (token, id) = (joining.token, joining.join.group.clone());
@@ -38,11 +58,16 @@ impl Groups {
                 return step.answer(token, refused(ErrorCode::CoordinatorNotAvailable));
             }
         }
-        self.empty_becomes_classic(&id, step);
+        let gives_way = |it: &AnyGroup| !matches!(it, AnyGroup::Classic(_)) && it.may_change_type();
+        if self.groups.get(&id).is_some_and(gives_way) {
+            self.remove_group(step, &id);
+        }
         let new = || AnyGroup::Classic(classic::Group::new(id.clone(), step.now.wall));
         match self.groups.get_or_insert_with(&id, new) {
             AnyGroup::Classic(group) => group.join(step, joining),
-            AnyGroup::Share(_) => step.answer(token, refused(ErrorCode::InconsistentGroupProtocol)),
+            AnyGroup::Share(_) | AnyGroup::Streams(_) => {
+                step.answer(token, refused(ErrorCode::InconsistentGroupProtocol))
+            }
             AnyGroup::Consumer(group) => {
                 let classic::Joining { client, fresh, join, .. } = &joining;
                 let was_classic = group.speaks_classic();
@@ -62,7 +87,7 @@ impl Groups {
                 let synced = group.sync_classic(&sync, step);
                 step.answer(token, Response::Sync(synced));
             }
-            Some(AnyGroup::Share(_)) | None => {
+            Some(AnyGroup::Share(_) | AnyGroup::Streams(_)) | None => {
                 let refused = Synced::refused(ErrorCode::UnknownMemberId);
                 step.answer(token, Response::Sync(refused));
             }
@@ -73,7 +98,7 @@ impl Groups {
         match self.groups.get_mut(&heartbeat.group) {
             Some(AnyGroup::Classic(group)) => group.heartbeat(step, heartbeat),
             Some(AnyGroup::Consumer(group)) => group.heartbeat_classic(heartbeat, step),
-            Some(AnyGroup::Share(_)) | None => ErrorCode::UnknownMemberId,
+            Some(AnyGroup::Share(_) | AnyGroup::Streams(_)) | None => ErrorCode::UnknownMemberId,
         }
     }
 
@@ -88,7 +113,7 @@ impl Groups {
                 self.downgrade_if_classic(&leave.group, step);
                 left
             }
-            Some(AnyGroup::Share(_)) | None => {
+            Some(AnyGroup::Share(_) | AnyGroup::Streams(_)) | None => {
                 let unknown = leave.members.iter().map(|leaving| LeftMember {
                     member: leaving.member.clone(),
                     instance: leaving.instance.clone(),
@@ -119,9 +144,12 @@ impl Groups {
     /// (G2) and it does not undo a later commit (G1). This does not apply to classic members, which may give up all partitions at every
     /// join.
     fn is_harmless_late_commit(&self, step: &Step<'_>, commit: &CommitOffsets) -> bool {
-        let Some(AnyGroup::Consumer(group)) = self.groups.get(&commit.group) else { return false };
-        let partitions = self.offsets.advanced_by(step, commit);
-        partitions.is_some_and(|partitions| group.has_kept(commit, &partitions))
+        let Some(partitions) = self.offsets.advanced_by(step, commit) else { return false };
+        match self.groups.get(&commit.group) {
+            Some(AnyGroup::Consumer(group)) => group.has_kept(commit, &partitions),
+            Some(AnyGroup::Streams(group)) => group.has_kept(commit, &partitions, step.topics),
+            _ => false,
+        }
     }
 
     fn check_commit(&mut self, step: &Step<'_>, commit: &CommitOffsets) -> Result<(), ErrorCode> {
@@ -172,7 +200,8 @@ impl Groups {
         }
         let checked = match self.groups.get(&commit.group) {
             Some(AnyGroup::Classic(group)) => group.check_transactional_commit(commit),
-            Some(AnyGroup::Consumer(group)) => group.check_transactional_commit(commit),
+            Some(AnyGroup::Consumer(group)) => group.members.check_transactional_commit(commit),
+            Some(AnyGroup::Streams(group)) => group.members.check_transactional_commit(commit),
             None if commit.generation_or_epoch < 0 => Ok(()),
             Some(AnyGroup::Share(_)) | None => Err(ErrorCode::IllegalGeneration),
         };
@@ -263,7 +292,7 @@ impl Groups {
                 state: SIMPLE_GROUP_STATE,
                 ..DescribedGroup::refused(id, ErrorCode::None)
             },
-            Some(AnyGroup::Consumer(_) | AnyGroup::Share(_)) => DescribedGroup {
+            Some(_) => DescribedGroup {
                 error_message: Some(format!("Group {id} is not a classic group.")),
                 ..DescribedGroup::refused(id, ErrorCode::GroupIdNotFound)
             },

@@ -3,7 +3,7 @@
 use thalweg_types::{GroupId, TopicName};
 
 use super::Groups;
-use crate::record::Record;
+use crate::record::{Record, StreamsRecord};
 use crate::step::Step;
 
 impl Groups {
@@ -17,7 +17,9 @@ impl Groups {
         let mut uses: Vec<(GroupId, Option<TopicName>)> = Vec::new();
         for record in &step.effects.records {
             let (group, topic) = match record {
-                Record::Group(id, Some(_)) | Record::ConsumerGroup(id, Some(_)) => (id, None),
+                Record::Group(id, Some(_))
+                | Record::ConsumerGroup(id, Some(_))
+                | Record::Streams(id, StreamsRecord::Group(Some(_))) => (id, None),
                 Record::Offset(key, Some(_)) => (&key.group, Some(&key.topic)),
                 _ => continue,
             };

@@ -25,6 +25,12 @@ pub(super) enum Kind {
     ShareMember = 10,
     ShareGroup = 11,
     RegularExpression = 16,
+    StreamsGroup = 17,
+    StreamsMember = 19,
+    StreamsTargetEpoch = 20,
+    StreamsTarget = 21,
+    StreamsCurrent = 22,
+    StreamsTopology = 23,
     FirstUse = i16::from_be_bytes(*b"pc"),
     MarkerAuthor = i16::from_be_bytes(*b"ta"),
     PendingOffset = i16::from_be_bytes(*b"tp"),
@@ -39,7 +45,7 @@ pub struct OffsetKey {
     pub partition: PartitionIndex,
 }
 
-/// A member of a share group, or of a group of the consumer protocol.
+/// A member of a group of any type but the classic one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberKey {
     pub group: GroupId,
@@ -54,7 +60,7 @@ pub struct RegularExpressionKey {
 }
 
 impl Kind {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 23] = [
         Self::LegacyOffset,
         Self::Offset,
         Self::Group,
@@ -65,6 +71,12 @@ impl Kind {
         Self::Target,
         Self::CurrentAssignment,
         Self::RegularExpression,
+        Self::StreamsGroup,
+        Self::StreamsMember,
+        Self::StreamsTargetEpoch,
+        Self::StreamsTarget,
+        Self::StreamsCurrent,
+        Self::StreamsTopology,
         Self::FirstUse,
         Self::MarkerAuthor,
         Self::PendingOffset,

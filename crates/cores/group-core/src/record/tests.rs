@@ -335,3 +335,76 @@ fn a_first_use_keeps_its_bytes() {
     assert_eq!(encode(&record), (key.clone(), Some(value.clone())));
     assert_eq!(decode(&key, Some(&value)).expect("valid"), Some(record));
 }
+
+#[test]
+fn the_records_of_streams_groups_are_kafkas() {
+    use crate::streams::Role::{Active, Standby};
+    use crate::streams::*;
+    let pairs = Pairs::from([("k".into(), "v".into())]);
+    let task = |id: &str, partition| Task::new(&id.into(), partition);
+    let tasks =
+        Tasks::from([(Active, task("0", 1)), (Active, task("0", 2)), (Standby, task("1", 3))]);
+    let group = |validated_topology_epoch| StreamsGroupMetadata {
+        epoch: GroupEpoch(7),
+        metadata_hash: 9,
+        validated_topology_epoch,
+        assignment_configs: pairs.clone(),
+    };
+    let member = StreamsMember {
+        instance: Some("instance".into()),
+        rack: Some("rack".into()),
+        client_id: "client".into(),
+        client_host: "host".into(),
+        rebalance_timeout_ms: 300,
+        topology_epoch: 2,
+        process: "process".into(),
+        endpoint: Some(Endpoint { host: "query".into(), port: 40_000 }),
+        tags: pairs.clone(),
+    };
+    let epochs = [(task("0", 1), 3), (task("0", 2), 7), (task("1", 0), 5)];
+    let current = CurrentTasks {
+        epoch: MemberEpoch(7),
+        previous_epoch: MemberEpoch(6),
+        state: 2,
+        assigned: tasks.clone(),
+        pending_revocation: Tasks::from([(Active, task("1", 0))]),
+        assignment_epochs: epochs.map(|(task, epoch)| (task, MemberEpoch(epoch))).into(),
+    };
+    let topic = |text, partitions| InternalTopic {
+        name: name(text),
+        partitions,
+        replication_factor: -1,
+        configs: pairs.clone(),
+    };
+    let part = Subtopology {
+        id: "0".into(),
+        sources: vec![name("in")],
+        source_patterns: vec!["a.*".into()],
+        changelogs: vec![topic("log", 0)],
+        repartition_sinks: vec![name("out")],
+        repartition_sources: vec![topic("again", 4)],
+        copartition_groups: vec![CopartitionGroup {
+            sources: vec![0],
+            source_patterns: vec![1],
+            repartition_sources: vec![2],
+        }],
+    };
+    let topology = Topology { epoch: 2, subtopologies: vec![part] };
+    for (line, record) in [
+        ("group", StreamsRecord::Group(Some(group(0)))),
+        ("group-not-ready", StreamsRecord::Group(Some(group(-1)))),
+        ("member", StreamsRecord::Member("member".into(), Some(member))),
+        ("member-bare", StreamsRecord::Member("member".into(), Some(StreamsMember::default()))),
+        ("target-epoch", StreamsRecord::TargetEpoch(Some(AssignmentEpoch(7)))),
+        ("target", StreamsRecord::Target("member".into(), Some(tasks))),
+        ("current", StreamsRecord::Current("member".into(), Some(current))),
+        ("topology", StreamsRecord::Topology(Some(topology.into()))),
+    ] {
+        let (key, value) = golden(&format!("streams-{line}"));
+        let record = Record::Streams("group".into(), record);
+        assert_eq!(encode(&record), (key.clone(), value.clone()), "{line}");
+        assert_eq!(decode(&key, value.as_ref()), Ok(Some(record)), "{line}");
+        let value = value.expect("it has one");
+        assert!((0..value.len()).all(|end| decode(&key, Some(&value.slice(..end))).is_err()));
+    }
+}

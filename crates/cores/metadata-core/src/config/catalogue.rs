@@ -35,6 +35,13 @@ const BACKOFFS: Allowed = Allowed::Such(
     },
     "a list of up to 25 whole numbers from 0 to 86400000",
 );
+const CLIENT_TAGS: Allowed = Allowed::Such(
+    |tags| {
+        tags.len() <= 1_000
+            && (tags.trim().is_empty() || tags.split(',').all(|tag| !tag.trim().is_empty()))
+    },
+    "a list of names that are not empty, with up to 1000 bytes in all",
+);
 
 // Why a config takes one value only.
 const ALWAYS_VERIFIED: &str =
@@ -50,6 +57,7 @@ const FIXED_LZ4_LEVEL: &str = "No effect: the broker uses a fixed lz4 compressio
 const FLUSHED_BY_DURABILITY: &str =
     "No effect: thalweg.durability decides when records are flushed.";
 const KAFKA_TUNING: &str = "No effect: it tunes a thread pool or buffer of Apache Kafka.";
+const NO_WARM_UP: &str = "No effect: a task moves at once, without a warm-up task.";
 const NOT_PREALLOCATED: &str = "No effect: segment files grow as they are written.";
 const THROTTLED_UNLISTED: &str =
     "No effect: the throttled rates apply to every replica that a reassignment adds.";
@@ -182,6 +190,25 @@ pub(super) const GROUP: &[Definition] = configs! {
         "Whether members may renew acquisition locks.";
     "share.session.timeout.ms" Int None, Allowed::Range(1_000, HOUR_MS), ["group.share.session.timeout.ms"], Dynamic,
         "Session timeout in a share group.";
+    "streams.acceptable.recovery.lag" Long None, Allowed::Range(0, LONG_MAX), ["group.streams.acceptable.recovery.lag"], Dynamic,
+        "The lag at which a member of a streams group counts its copy of a task as caught up.";
+    "streams.assignment.interval.ms" Int None, Allowed::Range(0, INT_MAX), ["group.streams.assignment.interval.ms"], Dynamic, ASSIGNED_AT_ONCE;
+    "streams.assignor.name" String Some("sticky"), Allowed::OneOf(&["sticky"]), [], Dynamic,
+        "The assignor of a streams group.";
+    "streams.assignor.offload.enable" Boolean None, Allowed::Any, ["group.streams.assignor.offload.enable"], Dynamic, ASSIGNED_AT_ONCE;
+    "streams.heartbeat.interval.ms" Int None, Allowed::Range(100, HOUR_MS), ["group.streams.heartbeat.interval.ms"], Dynamic,
+        "Heartbeat interval in a streams group.";
+    "streams.initial.rebalance.delay.ms" Int None, Allowed::Range(0, INT_MAX), ["group.streams.initial.rebalance.delay.ms"], Dynamic,
+        "How long an empty streams group waits for more members before it assigns tasks.";
+    "streams.num.standby.replicas" Int None, Allowed::Range(0, 10), ["group.streams.num.standby.replicas"], Dynamic,
+        "Standby tasks for each task with state. Each runs in another process.";
+    "streams.num.warmup.replicas" Int None, Allowed::Range(0, INT_MAX), ["group.streams.num.warmup.replicas"], Dynamic, NO_WARM_UP;
+    "streams.rack.aware.assignment.tags" List None, CLIENT_TAGS, ["group.streams.rack.aware.assignment.tags"], Dynamic,
+        "Client tags whose values should differ between a task and its standby tasks.";
+    "streams.session.timeout.ms" Int None, Allowed::Range(500, HOUR_MS), ["group.streams.session.timeout.ms"], Dynamic,
+        "Session timeout in a streams group.";
+    "streams.task.offset.interval.ms" Int None, Allowed::Range(1_000, INT_MAX), ["group.streams.task.offset.interval.ms"], Dynamic,
+        "How often members of a streams group report the offsets of their state.";
     "thalweg.read.added.partitions" Boolean Some("false"), Allowed::Any, [], Dynamic,
         "Whether Kafka clients start at offset 0 in a partition that was added after the group \
          first used its topic.";
@@ -256,7 +283,7 @@ pub(super) const BROKER: &[Definition] = configs! {
     "group.consumer.session.timeout.ms" Int Some("45000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Default of the group config consumer.session.timeout.ms.";
     "group.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Allowed::Range(0, INT_MAX), [], Dynamic, KAFKA_TUNING;
-    "group.coordinator.rebalance.protocols" List Some("classic,consumer"), Allowed::Any, [], ReadOnly,
+    "group.coordinator.rebalance.protocols" List Some("classic,consumer,streams"), Allowed::Any, [], ReadOnly,
         "The protocols that groups may use.";
     "group.initial.rebalance.delay.ms" Int Some("3000"), Allowed::Range(0, INT_MAX), [], ReadOnly,
         "How long a new classic group waits for more members, in milliseconds.";
@@ -276,6 +303,23 @@ pub(super) const BROKER: &[Definition] = configs! {
         "Default of the group config share.record.lock.duration.ms.";
     "group.share.session.timeout.ms" Int Some("45000"), Allowed::Range(1_000, HOUR_MS), [], AllBrokers,
         "Default of the group config share.session.timeout.ms.";
+    "group.streams.acceptable.recovery.lag" Long Some("10000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,
+        "Default of the group config streams.acceptable.recovery.lag.";
+    "group.streams.assignment.interval.ms" Int Some("0"), Allowed::Range(0, INT_MAX), [], AllBrokers, ASSIGNED_AT_ONCE;
+    "group.streams.assignor.offload.enable" Boolean Some("false"), Allowed::Any, [], AllBrokers, ASSIGNED_AT_ONCE;
+    "group.streams.heartbeat.interval.ms" Int Some("5000"), Allowed::Range(100, HOUR_MS), [], AllBrokers,
+        "Default of the group config streams.heartbeat.interval.ms.";
+    "group.streams.initial.rebalance.delay.ms" Int Some("3000"), Allowed::Range(0, INT_MAX), [], AllBrokers,
+        "Default of the group config streams.initial.rebalance.delay.ms.";
+    "group.streams.num.standby.replicas" Int Some("0"), Allowed::Range(0, 10), [], AllBrokers,
+        "Default of the group config streams.num.standby.replicas.";
+    "group.streams.num.warmup.replicas" Int Some("2"), Allowed::Range(0, INT_MAX), [], AllBrokers, NO_WARM_UP;
+    "group.streams.rack.aware.assignment.tags" List Some(""), CLIENT_TAGS, [], AllBrokers,
+        "Default of the group config streams.rack.aware.assignment.tags.";
+    "group.streams.session.timeout.ms" Int Some("45000"), Allowed::Range(500, HOUR_MS), [], AllBrokers,
+        "Default of the group config streams.session.timeout.ms.";
+    "group.streams.task.offset.interval.ms" Int Some("60000"), Allowed::Range(1_000, INT_MAX), [], AllBrokers,
+        "Default of the group config streams.task.offset.interval.ms.";
     "leader.replication.throttled.rate" Long Some(LONG_MAX_TEXT), Allowed::Range(0, LONG_MAX), [], Dynamic,
         "Total bytes per second that this broker may send to replicas that a reassignment adds.";
     "listener.security.protocol.map" String Some("PLAINTEXT:PLAINTEXT"), Allowed::Any, [], ReadOnly,

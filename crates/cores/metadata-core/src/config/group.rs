@@ -1,4 +1,4 @@
-//! Per-group configs, as Kafka describes them. Those of share groups have fixed bounds, and some have a cluster-wide default.
+//! Per-group configs, as Kafka describes them. Those of share groups and streams groups have fixed bounds, and some have a cluster-wide default.
 //!
 //! A group of the consumer protocol (KIP-848) uses the coordinators' setting for a config that it does not set. That default and the bounds
 //! are broker configs that change only at a restart:
@@ -37,6 +37,8 @@ const SESSION: Bounded = Bounded {
 
 const SHARE_HEARTBEAT: &str = "share.heartbeat.interval.ms";
 const SHARE_SESSION: &str = "share.session.timeout.ms";
+const STREAMS_HEARTBEAT: &str = "streams.heartbeat.interval.ms";
+const STREAMS_SESSION: &str = "streams.session.timeout.ms";
 
 /// What is set for one group; the coordinator's own settings hold for the rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -58,7 +60,7 @@ struct Bounded {
 impl GroupConfig {
     /// The same two of a share group, with their defaults.
     pub fn of_share_group(image: &Image, group: &GroupId) -> Self {
-        let number = |name| share_value(image, group, name)?.parse().ok();
+        let number = |name| value_of_group(image, group, name)?.parse().ok();
         Self {
             heartbeat_interval_ms: number(SHARE_HEARTBEAT),
             session_timeout_ms: number(SHARE_SESSION),
@@ -78,8 +80,8 @@ pub fn reads_added_partitions(image: &Image, group: &GroupId) -> bool {
     value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
-/// The value of a share group's config: its own, or else that of the broker config which is its default.
-pub fn share_value<'a>(image: &'a Image, group: &GroupId, name: &str) -> Option<&'a str> {
+/// The value of a config of a share group or a streams group: its own, or else that of the broker config which is its default.
+pub fn value_of_group<'a>(image: &'a Image, group: &GroupId, name: &str) -> Option<&'a str> {
     image.config(&ConfigResource::Group(group.clone()), name).or_else(|| {
         let of_brokers = group_config(name)?.synonyms.first()?.name;
         image
@@ -142,22 +144,20 @@ pub(crate) fn check_group(
     let heartbeat = set.heartbeat_interval_ms.or_else(|| limit(HEARTBEAT.default));
     let session = set.session_timeout_ms.or_else(|| limit(SESSION.default));
     check_times((SESSION.name, session), (HEARTBEAT.name, heartbeat))?;
-    check_share_times(image, group)
+    check_own_times(image, group)
 }
 
-/// Checks that the cluster's defaults leave every share group a session that is longer than its heartbeat interval.
-pub(crate) fn check_share_defaults(image: &Image) -> Result<(), InvalidConfig> {
+/// Checks that the cluster's defaults leave every share group and streams group a session that is longer than its heartbeat interval.
+pub(crate) fn check_group_defaults(image: &Image) -> Result<(), InvalidConfig> {
     // No config can be set for the empty name, so it stands for all groups without their own.
-    check_share_times(image, &"".into())?;
-    image.configured_groups().try_for_each(|group| check_share_times(image, group))
+    check_own_times(image, &"".into())?;
+    image.configured_groups().try_for_each(|group| check_own_times(image, group))
 }
 
-fn check_share_times(image: &Image, group: &GroupId) -> Result<(), InvalidConfig> {
-    let share = GroupConfig::of_share_group(image, group);
-    check_times(
-        (SHARE_SESSION, share.session_timeout_ms),
-        (SHARE_HEARTBEAT, share.heartbeat_interval_ms),
-    )
+fn check_own_times(image: &Image, group: &GroupId) -> Result<(), InvalidConfig> {
+    let named = |name| (name, value_of_group(image, group, name).and_then(|ms| ms.parse().ok()));
+    check_times(named(SHARE_SESSION), named(SHARE_HEARTBEAT))?;
+    check_times(named(STREAMS_SESSION), named(STREAMS_HEARTBEAT))
 }
 
 fn check_times(

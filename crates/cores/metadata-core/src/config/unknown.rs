@@ -47,7 +47,8 @@ const UNSUPPORTED: &[(&[&str], &str)] = &[
         &["errors.deadletterqueue.auto.", "errors.deadletterqueue.topic.name.prefix"],
         "dead-letter topics are created by hand, and their names begin with \"dlq.\"",
     ),
-    (&["streams.", "group.streams."], "Thalweg has no streams groups"),
+    (&["group.streams.assignors", "group.streams.topology."], "Java plugins cannot be loaded"),
+    (&["group.streams.min.", "group.streams.max."], "the bounds of streams groups are fixed"),
     (&["metric.reporters", "config.providers"], "Java plugins cannot be loaded"),
     (
         &["max.connection.creation.rate", "max.connections.per.ip.overrides"],

@@ -157,7 +157,7 @@ impl Image {
             _ => config::check_compaction_lags(&altered, &resource, &records, &policy.settings)?,
         }
         if resource == ConfigResource::Cluster {
-            config::check_share_defaults(&altered)?;
+            config::check_group_defaults(&altered)?;
         }
         if let ConfigResource::Topic(id) = resource {
             config::check_tiering(self.is_tiered(id), &altered, id, &policy.settings)?;

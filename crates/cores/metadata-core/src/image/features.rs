@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::Image;
 use crate::error::Error;
 use crate::features::{
-    SHARE_VERSION, STAND_IN_LEVEL, SupportedFeatures, THALWEG_VERSION, TRANSACTION_VERSION,
+    SHARE_VERSION, STAND_IN_LEVEL, STREAMS_VERSION, SupportedFeatures, THALWEG_VERSION,
+    TRANSACTION_VERSION,
 };
 use crate::record::Record;
 
@@ -22,6 +23,10 @@ impl Image {
 
     pub fn has_share_groups(&self) -> bool {
         self.feature_level(SHARE_VERSION) > 0
+    }
+
+    pub fn has_streams_groups(&self) -> bool {
+        self.feature_level(STREAMS_VERSION) > 0
     }
 
     /// Whether the cluster has [`STAND_IN_LEVEL`].

@@ -184,6 +184,7 @@ async fn describe(server: &Server, ids: Vec<String>, format: OutputFormat) -> Re
     if !known.is_empty() {
         output::write(format, &facts, &heading, rows)?;
     }
+    known.iter().for_each(|group| names::tell_not_ready(&group.group_id, &group.not_ready_reason));
     all_answered(known.len(), count)
         .map_err(|failure| if count == 1 { Failure::Told } else { failure })
 }
@@ -193,11 +194,12 @@ fn description_facts(group: &proto::GroupDescription) -> serde_json::Value {
         let list = |list: &proto::TopicPartitionList| json!({ "topic": list.topic, "partitions": list.partitions });
         lists.iter().map(list).collect()
     };
+    let is_streams = group.r#type() == proto::GroupType::Streams;
     let members: Vec<_> = group
         .members
         .iter()
         .map(|member| {
-            json!({
+            let mut facts = json!({
                 "member": member.member_id,
                 "instance": names::absent_if_empty(&member.instance_id),
                 "client": member.client_id,
@@ -207,10 +209,16 @@ fn description_facts(group: &proto::GroupDescription) -> serde_json::Value {
                 "subscribed_pattern": names::absent_if_empty(&member.subscribed_pattern),
                 "assignment": lists(&member.assignment),
                 "target_assignment": lists(&member.target_assignment),
-            })
+            });
+            if is_streams {
+                facts["process"] = json!(member.process_id);
+                facts["active_tasks"] = json!(member.active_tasks);
+                facts["standby_tasks"] = json!(member.standby_tasks);
+            }
+            facts
         })
         .collect();
-    json!({
+    let mut facts = json!({
         "group": group.group_id,
         "type": names::group_type(group.r#type()),
         "state": names::state(group.state()),
@@ -218,7 +226,12 @@ fn description_facts(group: &proto::GroupDescription) -> serde_json::Value {
         "group_epoch": group.group_epoch,
         "assignment_epoch": group.assignment_epoch,
         "members": members,
-    })
+    });
+    if is_streams {
+        facts["topology_topics"] = json!(group.topology_topics);
+        facts["not_ready_reason"] = json!(names::absent_if_empty(&group.not_ready_reason));
+    }
+    facts
 }
 
 /// One row for each member; a group without members has one as well.

@@ -45,6 +45,9 @@ pub(super) async fn show(visit: &Visit) -> Result<Page, Problem> {
         }
         div #group data-live {
             (widgets::figures(figures))
+            @if !lag.not_ready_reason.is_empty() {
+                p { (widgets::alarming(Tone::Warning, "No member gets tasks:")) " " (lag.not_ready_reason) "." }
+            }
             (hidden_topics(&lag))
             div.charts {
                 (chart(("Lag", Unit::Count("record")), &history, 0, forecast))

@@ -55,9 +55,6 @@ impl Clusters {
                     in_a_row(&own)
                 ));
             }
-            gaps.others.extend(group.is_unserved.then(|| format!(
-                "group {id} uses a group protocol that this cluster does not serve, so its program cannot start here as it is; for Kafka Streams, set group.protocol=classic"
-            )));
         }
         Ok(gaps)
     }

@@ -23,7 +23,6 @@ pub(super) async fn list(
     }
     let groups = listed.into_iter().map(|group| Group {
         is_queue: group.r#type() == admin::GroupType::Share,
-        is_unserved: false,
         has_members: !matches!(group.state(), admin::GroupState::Empty | admin::GroupState::Dead),
         id: group.group_id,
     });

@@ -43,7 +43,6 @@ pub(super) async fn list(kafka: &Kafka) -> Result<Vec<Group>, Error> {
     }
     let groups = listed.into_iter().map(|group| Group {
         is_queue: group.group_type == GroupType::Share,
-        is_unserved: group.group_type == GroupType::Other,
         has_members: !["empty", "dead"].contains(&group.state.to_ascii_lowercase().as_str()),
         id: group.id,
     });

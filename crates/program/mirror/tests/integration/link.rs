@@ -186,7 +186,6 @@ impl Cluster for Link {
                 .map(|(id, it)| Group {
                     id: id.clone(),
                     is_queue: false,
-                    is_unserved: false,
                     has_members: it.has_members,
                 })
                 .collect())

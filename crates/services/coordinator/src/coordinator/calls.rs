@@ -45,6 +45,7 @@ pub(crate) fn refusal_of(request: &group_core::Request, why: Unserved) -> ErrorC
         | Asked::DescribeGroups(_)
         | Asked::ConsumerDescribe(_)
         | Asked::ShareDescribe(_)
+        | Asked::StreamsDescribe(_)
             if is_loading =>
         {
             ErrorCode::CoordinatorLoadInProgress

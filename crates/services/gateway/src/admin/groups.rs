@@ -120,7 +120,9 @@ async fn describe_one(
     let is_hidden = description.r#type() != proto::GroupType::Classic
         && (description.members.iter())
             .flat_map(|member| member.assignment.iter().chain(&member.target_assignment))
-            .any(|assigned| rights.check(Describe.on_topic(&assigned.topic)).is_err());
+            .map(|assigned| &assigned.topic)
+            .chain(&description.topology_topics)
+            .any(|topic| rights.check(Describe.on_topic(topic)).is_err());
     if is_hidden {
         return Err(Error::new(ErrorCode::TopicAuthorizationFailed, HIDDEN_TOPICS).not_applied());
     }

@@ -57,7 +57,7 @@ fn listing(response: Response) -> Result<Vec<proto::GroupListing>, Error> {
     Ok(response.groups.into_iter().map(one).collect())
 }
 
-/// Describes a group as Kafka's tools do: ConsumerGroupDescribe does not find a classic group, so DescribeGroups is tried next.
+/// Describes a group as Kafka's tools do: each type has its own call, which finds no other, so they are tried in turn.
 pub(crate) async fn describe(
     shared: &Shared,
     group: &str,
@@ -78,17 +78,23 @@ pub(crate) async fn describe(
     let answer = ask(shared, key, request, DESCRIBE_VERSION, context).await?.response;
     let Response::DescribeGroups(mut answer) = answer else { return Err(unexpected()) };
     let found = answer.groups.pop().ok_or_else(unexpected)?;
-    match error_of(found.error_code, found.error_message.as_deref(), &what(group)) {
-        None => Ok(classic_group(found)),
-        Some(error)
-            if error.code == ErrorCode::GroupIdNotFound
-                && shared.feed.image().has_share_groups() =>
-        {
-            let described = super::share::describe(shared, group, context).await;
-            described.map_err(|later| if later.code == error.code { error } else { later })
+    let Some(error) = error_of(found.error_code, found.error_message.as_deref(), &what(group))
+    else {
+        return Ok(classic_group(found));
+    };
+    let is_missing = |error: &Error| error.code == ErrorCode::GroupIdNotFound;
+    let image = shared.feed.image();
+    if is_missing(&error) && image.has_share_groups() {
+        let described = super::share::describe(shared, group, context).await;
+        if !described.as_ref().is_err_and(is_missing) {
+            return described;
         }
-        Some(error) => Err(error),
     }
+    if is_missing(&error) && image.has_streams_groups() {
+        let described = super::streams::describe(shared, group, context).await;
+        return described.map_err(|later| if is_missing(&later) { error } else { later });
+    }
+    Err(error)
 }
 
 /// Deletes one group.
@@ -126,6 +132,7 @@ fn consumer_group(group: consumer::DescribedGroup) -> proto::GroupDescription {
         group_epoch: Some(group.group_epoch),
         assignment_epoch: Some(group.assignment_epoch),
         members: group.members.into_iter().map(consumer_member).collect(),
+        ..Default::default()
     }
 }
 
@@ -143,6 +150,7 @@ fn consumer_member(member: consumer::Member) -> proto::GroupMember {
             .unwrap_or_default(),
         assignment: consumer_assignment(&member.assignment),
         target_assignment: consumer_assignment(&member.target_assignment),
+        ..Default::default()
     }
 }
 
@@ -169,6 +177,7 @@ fn classic_group(group: classic::DescribedGroup) -> proto::GroupDescription {
             .into_iter()
             .map(|member| classic_member(member, are_consumers))
             .collect(),
+        ..Default::default()
     }
 }
 
@@ -198,6 +207,7 @@ fn classic_member(
         subscribed_pattern: String::new(),
         target_assignment: assignment.clone(),
         assignment,
+        ..Default::default()
     }
 }
 
@@ -213,6 +223,7 @@ pub(super) fn state(name: &str) -> proto::GroupState {
         "Reconciling" => proto::GroupState::Reconciling,
         "Stable" => proto::GroupState::Stable,
         "Dead" => proto::GroupState::Dead,
+        "NotReady" => proto::GroupState::NotReady,
         _ => proto::GroupState::Unspecified,
     }
 }
@@ -222,6 +233,7 @@ fn group_type(name: &str) -> proto::GroupType {
         "classic" => proto::GroupType::Classic,
         "consumer" => proto::GroupType::Consumer,
         "share" => proto::GroupType::Share,
+        "streams" => proto::GroupType::Streams,
         _ => proto::GroupType::Unspecified,
     }
 }

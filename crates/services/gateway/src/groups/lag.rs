@@ -130,7 +130,10 @@ pub(crate) async fn lag(
     }
     let dead_letter_topic =
         queue.and_then(|config| Some(config.dead_letters?.topic.to_string())).unwrap_or_default();
+    let (not_ready_reason, task_count) = super::streams::in_lag(&description, &counts);
     Ok(proto::GroupLag {
+        not_ready_reason,
+        task_count,
         dead_letter_topic,
         filtered,
         ..summed_up(description, rows.into_values().collect())
@@ -337,11 +340,10 @@ fn summed_up(
         error: None,
         state: description.state,
         r#type: description.r#type,
-        dead_letter_topic: String::new(),
-        filtered: None,
         members: members.collect(),
         lag_records: partitions.iter().filter_map(|row| row.lag_records).sum(),
         lag_ms: partitions.iter().filter_map(|row| row.lag_ms).max(),
         partitions,
+        ..Default::default()
     }
 }

@@ -9,7 +9,7 @@ use thalweg_kafka::messages::{
     alter_share_group_offsets as alter, delete_share_group_offsets, describe_share_group_offsets,
     share_group_describe,
 };
-use thalweg_metadata_core::config::share_value;
+use thalweg_metadata_core::config::value_of_group;
 use thalweg_proto::admin::v1 as proto;
 use thalweg_routes::OffsetQuery;
 use thalweg_rpc::{CallContext, Error};
@@ -37,7 +37,7 @@ pub(super) struct Progress {
 
 pub(crate) fn config(shared: &Shared, group: &str) -> ShareConfig {
     let group = group.into();
-    shared.feed.with_image(|image| ShareConfig::of(|name| share_value(image, &group, name)))
+    shared.feed.with_image(|image| ShareConfig::of(|name| value_of_group(image, &group, name)))
 }
 
 pub(super) async fn describe(
@@ -61,6 +61,7 @@ pub(super) async fn describe(
         group_epoch: Some(found.group_epoch),
         assignment_epoch: Some(found.assignment_epoch),
         members: found.members.into_iter().map(member).collect(),
+        ..Default::default()
     })
 }
 

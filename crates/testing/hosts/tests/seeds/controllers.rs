@@ -3,7 +3,7 @@
 use crate::running;
 
 /// Seeds of a test run, unless `THALWEG_HOSTS_SECONDS` and `THALWEG_HOSTS_SEED` say otherwise.
-const SEEDS: u64 = 3;
+const SEEDS: u64 = 5;
 
 /// Further ones, run twice.
 const TWICE: u64 = 2;

@@ -7,7 +7,7 @@ use thalweg_group_core::request::ConsumerHeartbeat;
 use thalweg_group_core::response::ConsumerHeartbeatAnswer;
 use thalweg_types::{ErrorCode, MemberEpoch, PartitionIndex, TopicId};
 
-use super::member::{BEAT, Member, Phase};
+use super::member::{BEAT, Member, Phase, Speaks};
 use super::{topic_id, topic_name};
 use crate::network::Time;
 use crate::rng::Rng;
@@ -58,7 +58,14 @@ impl Member {
             beat.owned = Some(to_lists(&owned));
         }
         self.said = Some(owned);
-        Request::ConsumerHeartbeat(beat)
+        self.request(beat)
+    }
+
+    fn request(&self, beat: ConsumerHeartbeat) -> Request {
+        match self.speaks {
+            Speaks::Streams => Request::StreamsHeartbeat(Box::new(self.as_streams(beat))),
+            _ => Request::ConsumerHeartbeat(beat),
+        }
     }
 
     fn heartbeat(&self, epoch: i32) -> ConsumerHeartbeat {
@@ -79,7 +86,7 @@ impl Member {
 
     pub(super) fn leave_consumer(&self) -> Request {
         let epoch = if self.instance.is_some() { IS_AWAY } else { LEAVES };
-        Request::ConsumerHeartbeat(self.heartbeat(epoch))
+        self.request(self.heartbeat(epoch))
     }
 
     pub(super) fn hear_beat(&mut self, answer: &ConsumerHeartbeatAnswer) {

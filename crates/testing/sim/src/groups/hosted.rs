@@ -7,9 +7,9 @@ use thalweg_coordinator_runtime::{
 };
 use thalweg_group_core as core;
 use thalweg_group_core::{
-    Client, GroupCall, GroupConfig, Groups, Request, Response, TopicFacts, Topics,
+    Client, GroupCall, GroupConfig, Groups, Request, Response, TopicFacts, Topics, streams,
 };
-use thalweg_types::{Moment, TopicId, TopicName, Uuid};
+use thalweg_types::{GroupId, Moment, TopicId, TopicName, Uuid};
 
 use super::{PARTITIONS, TOPIC, topic_id};
 
@@ -86,6 +86,7 @@ impl Core for Hosted {
                 | Request::Sync(_)
                 | Request::Heartbeat(_)
                 | Request::ConsumerHeartbeat(_)
+                | Request::StreamsHeartbeat(_)
                 | Request::ListGroups(_)
         )
     }
@@ -101,6 +102,16 @@ impl Topics for Work {
 
     fn name_of(&self, id: TopicId) -> Option<TopicName> {
         (id == topic_id()).then(super::topic_name)
+    }
+
+    fn streams_config(&self, _: &GroupId) -> streams::Config {
+        streams::Config {
+            heartbeat_interval_ms: 400,
+            session_timeout_ms: 2_500,
+            initial_rebalance_delay_ms: 300,
+            standby_replicas: 1,
+            ..streams::Config::default()
+        }
     }
 
     fn for_each_name(&self, visit: &mut dyn FnMut(&TopicName)) {

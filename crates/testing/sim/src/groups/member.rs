@@ -9,6 +9,7 @@ use thalweg_group_core::request::{
     CommitOffsets, FetchOffsets, PartitionCommit, TopicCommits, TopicPartitions, TopicRef,
 };
 use thalweg_group_core::response::{FetchedOffsets, TopicErrors};
+use thalweg_group_core::streams::Tasks;
 use thalweg_group_core::{Request, Response, response};
 use thalweg_types::{
     ErrorCode, GroupId, InstanceId, LeaderEpoch, MemberEpoch, MemberId, Offset, PartitionIndex,
@@ -28,6 +29,8 @@ pub(crate) enum Speaks {
     Classic,
     /// KIP-848.
     Consumer,
+    /// KIP-1071.
+    Streams,
 }
 
 #[derive(Debug)]
@@ -35,7 +38,7 @@ pub(crate) struct Member {
     pub(crate) group: GroupId,
     pub(crate) speaks: Speaks,
     pub(super) instance: Option<InstanceId>,
-    number: usize,
+    pub(super) number: usize,
     lives: u32,
     pub(crate) is_alive: bool,
     pub(crate) stands_still_until: Time,
@@ -48,6 +51,8 @@ pub(crate) struct Member {
     /// What it shall read, by its last answer, and what it last said that it reads.
     pub(super) told: BTreeSet<i32>,
     pub(super) said: Option<BTreeSet<i32>>,
+    /// In a streams group: its standby tasks.
+    pub(super) standby: Tasks,
     /// Its last heartbeat was not answered: until the next one is, it takes up nothing more.
     pub(super) is_unanswered: bool,
     /// Before it does anything else, it commits what it has read.
@@ -101,6 +106,7 @@ impl Member {
             reads: BTreeMap::new(),
             told: BTreeSet::new(),
             said: None,
+            standby: Tasks::new(),
             is_unanswered: false,
             commits_first: false,
             coordinator: None,
@@ -116,7 +122,7 @@ impl Member {
         let is_static = self.instance.is_some();
         let fresh = Self::new(self.group.clone(), self.number, self.speaks, is_static);
         *self = Self { lives: self.lives + 1, is_alive: true, ..fresh };
-        if self.speaks == Speaks::Consumer {
+        if self.speaks != Speaks::Classic {
             self.id = format!("m{}-{}", self.number, self.lives).into();
         }
     }
@@ -141,6 +147,7 @@ impl Member {
         self.past = None;
         self.reads.clear();
         self.told.clear();
+        self.standby.clear();
         self.phase = Phase::Out;
         self.epoch = 0;
         self.said = None;
@@ -163,7 +170,7 @@ impl Member {
         }
         match self.speaks {
             Speaks::Classic => self.next_classic(now, rng),
-            Speaks::Consumer => self.next_consumer(now, rng),
+            Speaks::Consumer | Speaks::Streams => self.next_consumer(now, rng),
         }
     }
 
@@ -178,7 +185,7 @@ impl Member {
     }
 
     fn fetch(&self, partitions: Vec<PartitionIndex>) -> Request {
-        let speaks = self.speaks == Speaks::Consumer;
+        let speaks = self.speaks != Speaks::Classic;
         Request::FetchOffsets(FetchOffsets {
             group: self.group.clone(),
             member: speaks.then(|| self.id.clone()),
@@ -249,6 +256,7 @@ impl Member {
             (_, Response::Sync(synced)) => self.hear_sync(&synced),
             (_, Response::Heartbeat(error)) => self.hear_error(error),
             (_, Response::ConsumerHeartbeat(answer)) => self.hear_beat(&answer),
+            (_, Response::StreamsHeartbeat(answer)) => self.hear_streams(answer),
             _ => {}
         }
     }

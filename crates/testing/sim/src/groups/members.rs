@@ -39,7 +39,7 @@ pub(crate) struct Where {
 }
 
 impl Members {
-    /// One group of each protocol, and one of both.
+    /// One group of each protocol, and one whose members use two.
     pub(crate) fn many(seed: u64) -> Self {
         let classic = [(Speaks::Classic, false), (Speaks::Classic, false), (Speaks::Classic, true)];
         let consumer =
@@ -50,7 +50,16 @@ impl Members {
             (Speaks::Classic, true),
             (Speaks::Consumer, false),
         ];
-        Self::new(seed, &[("classic", &classic), ("consumer", &consumer), ("mixed", &mixed)])
+        let streams = [(Speaks::Streams, false), (Speaks::Streams, false), (Speaks::Streams, true)];
+        Self::new(
+            seed,
+            &[
+                ("classic", &classic),
+                ("consumer", &consumer),
+                ("mixed", &mixed),
+                ("streams", &streams),
+            ],
+        )
     }
 
     /// As few as can take something from each other.
@@ -233,7 +242,7 @@ impl Members {
         env.note(|| format!("member {at} leaves"));
         let request = match member.speaks {
             Speaks::Classic => member.leave_classic(),
-            Speaks::Consumer => Some(member.leave_consumer()),
+            Speaks::Consumer | Speaks::Streams => Some(member.leave_consumer()),
         };
         if let Some(request) = request {
             self.call(env, judge, place, at, request);

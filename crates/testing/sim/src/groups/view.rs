@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_group_core::record::{AssignedPartitions, CurrentAssignment, GroupMetadata};
+use thalweg_group_core::record::{
+    AssignedPartitions, CurrentAssignment, GroupMetadata, MemberKey, StreamsRecord,
+};
 use thalweg_group_core::{Record, record};
 use thalweg_types::{GroupId, MemberId};
 
 use super::classic::read_share;
 use super::consumer::partitions_of;
+use super::streams::as_partitions;
 
 #[derive(Debug, Default)]
 pub(crate) struct View {
@@ -132,7 +135,15 @@ fn owned(current: &CurrentAssignment) -> BTreeSet<i32> {
     owned
 }
 
-/// Reads a stored record as `group-core` does. `None`: not one of a group.
+/// Reads a stored record as `group-core` does. `None`: not one of a group. Active tasks are judged as the partitions that they read.
 pub(super) fn read(key: &bytes::Bytes, value: Option<&bytes::Bytes>) -> Option<Record> {
-    record::decode(key, value).ok().flatten()
+    Some(match record::decode(key, value).ok().flatten()? {
+        Record::Streams(group, StreamsRecord::Current(member, current)) => {
+            Record::CurrentAssignment(
+                MemberKey { group, member },
+                current.as_ref().map(as_partitions),
+            )
+        }
+        record => record,
+    })
 }

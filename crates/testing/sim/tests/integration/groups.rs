@@ -45,3 +45,12 @@ fn a_generation_that_is_not_compared_is_found_out() {
     println!("M21: {found:?}");
     assert!(found.is_some_and(|(_, what)| what.starts_with("G2")), "not found");
 }
+
+#[test]
+fn a_task_with_two_owners_and_a_commit_of_a_former_owner_are_found_out() {
+    for (bug, rule) in [(Mutant::M121, "G3"), (Mutant::M122, "G2")] {
+        let found = seeds_to_find(bug, 40);
+        println!("{}: {found:?}", bug.name());
+        assert!(found.is_some_and(|(_, what)| what.starts_with(rule)), "not found");
+    }
+}

@@ -22,6 +22,7 @@ mod shared_disk;
 mod slow_controllers;
 mod stand_ins;
 mod start;
+mod streams_groups;
 mod supervised;
 mod verdicts;
 mod zones;

@@ -1,4 +1,6 @@
-//! The word count of Kafka Streams restores its store from a compacted changelog.
+//! The word count of Kafka Streams restores its store from a compacted changelog, and changes its group protocol.
+
+mod groups;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -30,7 +32,7 @@ struct WordCount {
 }
 
 #[test]
-fn a_word_count_without_its_local_state_has_the_same_counts() {
+fn a_word_count_without_its_local_state_has_the_same_counts_as_a_streams_group() {
     let test = "Kafka Streams";
     let Some(client) = Client::find(Library::Java, test) else { return };
     let Some(server) = Server::start_with(test, &SETTINGS) else { return };
@@ -41,7 +43,12 @@ fn a_word_count_without_its_local_state_has_the_same_counts() {
 
     wait_compacted(&server, &server.data_directory(), &counts);
 
-    assert_restores(WordCount::start(client, server.kafka()), &server, &mut counts);
+    assert_restores(WordCount::start_with(client, server.kafka(), "streams"), &server, &mut counts);
+    let group = server.json("group describe words").remove(0);
+    assert_eq!((&group["type"], &group["state"]), (&"streams".into(), &"stable".into()));
+    let tasks = serde_json::json!(["0_0", "0_1", "1_0", "1_1"]);
+    assert_eq!(group["members"][0]["active_tasks"], tasks);
+    assert_eq!(server.json("group lag words")[0]["partitions"].as_array().map(Vec::len), Some(4));
 }
 
 #[test]
@@ -120,10 +127,15 @@ fn assert_restores(mut application: WordCount, operator: &impl Operator, counts:
 
 impl WordCount {
     fn start(client: Client, kafka: impl ToString) -> Self {
+        Self::start_with(client, kafka, "classic")
+    }
+
+    fn start_with(client: Client, kafka: impl ToString, protocol: &str) -> Self {
         let state = tempfile::tempdir().expect("a temporary directory");
         let mut command = client.command(kafka, "count-words", &["text", "words"]);
         // RocksDB unpacks its library, and a killed process would leave it behind.
         command.arg(state.path()).env("ROCKSDB_SHAREDLIB_DIR", state.path());
+        command.env("GROUP_PROTOCOL", protocol);
         let mut process =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Java starts");
         let answers = BufReader::new(process.stdout.take().expect("it is piped"));

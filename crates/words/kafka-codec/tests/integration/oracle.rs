@@ -58,7 +58,7 @@ fn their_name<'a>(parent: &str, field: &'a str) -> &'a str {
 fn compare(name: &str, ours: &Tree, other: &Tree) {
     match (ours, other) {
         (Tree::Fields(ours), Tree::Fields(other)) => {
-            for (field, value) in ours {
+            for (field, value) in ours.iter().filter(|(field, _)| !field.starts_with("thalweg_")) {
                 let found = other.iter().find(|(known, _)| known == their_name(name, field));
                 let (_, other) = found.unwrap_or_else(|| panic!("they lack {name}.{field}"));
                 compare(&format!("{name}.{field}"), value, other);

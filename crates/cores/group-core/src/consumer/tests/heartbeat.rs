@@ -59,7 +59,7 @@ fn a_partition_is_given_on_when_its_owner_says_that_it_has_it_no_more() {
 }
 
 #[test]
-fn a_full_report_frees_only_what_the_member_may_never_have_heard_of() {
+fn a_full_report_frees_only_what_an_earlier_one_has_named() {
     let mut world = World::new(&[("t", 2)]);
     let t = world.cluster.id("t");
     let full =
@@ -69,13 +69,14 @@ fn a_full_report_frees_only_what_the_member_may_never_have_heard_of() {
     // As librdkafka does just before it takes up its first assignment.
     assert_eq!(world.accepted(&full("a", 1)).member_epoch, MemberEpoch(1));
     assert_eq!(world.accepted(&beat("b", 2)).assignment, None, "a may be reading it by now");
-    world.accepted(&owning(&[(t, &[0])], beat("a", 1)));
-
-    // This response does not raise the epoch, so nothing shows whether it arrives.
+    world.accepted(&owning(&[(t, &[0, 1])], beat("a", 1)));
+    assert_eq!(world.accepted(&owning(&[(t, &[0])], full("a", 1))).member_epoch, MemberEpoch(2));
     assert_eq!(world.accepted(&beat("b", 2)).assignment, Some(lists(&[(t, &[1])])));
-    let elsewhere = ConsumerHeartbeat { member_epoch: MemberEpoch(2), ..join("b", &["u"]) };
-    assert_eq!(world.accepted(&elsewhere).member_epoch, MemberEpoch(3));
-    assert_eq!(world.accepted(&beat("a", 2)).assignment, Some(lists(&[(t, &[0, 1])])));
+
+    // Nobody can take up a partition of a deleted topic.
+    world.cluster.delete("t");
+    world.metadata_changed();
+    assert_eq!(world.accepted(&full("b", 2)).member_epoch, MemberEpoch(3));
     world.check_log();
 }
 

@@ -28,7 +28,7 @@ enum Event {
         member: usize,
         is_lost: bool,
     },
-    /// A member applies the assignment from its last answer.
+    /// A member applies the assignment from its last answer, even if it has missed later ones.
     Carry {
         member: usize,
     },
@@ -84,8 +84,6 @@ struct Client {
     is_alive: bool,
     /// Its next heartbeat is a full one.
     is_unsure: bool,
-    /// Its last heartbeat was not answered. It takes up no partitions until the next answer.
-    is_unanswered: bool,
 }
 
 struct Life {
@@ -176,7 +174,6 @@ impl Life {
             said: None,
             is_alive: true,
             is_unsure: true,
-            is_unanswered: false,
         });
         self.clients.len() - 1
     }
@@ -189,11 +186,7 @@ impl Life {
 
     fn carry(&mut self, at: usize) {
         if let Some(client) = self.clients.get_mut(at).filter(|client| client.is_alive) {
-            client.owned = if client.is_unanswered {
-                client.owned.intersection(&client.told)
-            } else {
-                client.told.clone()
-            };
+            client.owned = client.told.clone();
         }
     }
 
@@ -204,7 +197,7 @@ impl Life {
         let request = client.request();
         let (answer, _) = self.world.heartbeat(&request);
         client.said = Some(client.owned.clone());
-        (client.is_unsure, client.is_unanswered) = (is_lost, is_lost);
+        client.is_unsure = is_lost;
         if is_lost { Ok(()) } else { client.hear(&answer) }
     }
 
@@ -259,7 +252,7 @@ impl Life {
         self.group_epoch = group.epoch.0;
 
         let mut told = PartitionSet::EMPTY;
-        for (id, member) in &group.members {
+        for (id, member) in group.members.iter() {
             let current = &member.current;
             let own = current.assigned.union(&current.revoking);
             require!(
@@ -287,7 +280,7 @@ impl Life {
                 read = read.union(&client.owned);
             }
             let is_present = is_member.is_some_and(|member| member.current.epoch.0 == client.epoch);
-            let committed = group.check_commit(&client.commit());
+            let committed = group.members.check_commit(&client.commit());
             require!(committed.is_ok() == is_present, "{} commits: {committed:?}", client.id);
         }
         Ok(())
@@ -449,6 +442,22 @@ fn an_epoch_that_is_not_compared_is_found_out() {
         Ok(())
     });
     assert!(found.is_err());
+}
+
+#[test]
+fn a_partition_that_is_taken_up_after_failed_heartbeats_has_one_owner() {
+    let wish = Wish { topics: BTreeSet::from([0]), by_regex: false, is_range: false };
+    let join = || Event::Join { wish: wish.clone(), instance: None };
+    let beat = |member, is_lost| Event::Beat { member, is_lost };
+    let carry = |member| Event::Carry { member };
+    // Member 1 gets two partitions without a new epoch, and is slow to start on them.
+    let mut events = vec![join(), carry(0), join(), beat(0, false), carry(0), beat(0, false)];
+    events.extend([beat(1, false), beat(1, true), Event::Leave { member: 0 }]);
+    events.extend([join(), join(), join(), beat(1, true), carry(1)]);
+    events.extend((2..5).flat_map(|member| [beat(member, false), carry(member)]));
+    assert_eq!(Life::new().live(&events), Ok(()));
+    let _plant = Plant::new(Mutant::M123);
+    assert!(Life::new().live(&events).unwrap_err().contains("reads what another reads"));
 }
 
 #[test]

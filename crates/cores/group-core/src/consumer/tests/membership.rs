@@ -84,7 +84,7 @@ fn who_gives_up_in_time_stays() {
 }
 
 #[test]
-fn what_a_member_never_heard_of_is_anothers_at_once() {
+fn what_a_member_may_not_have_heard_of_is_sent_again_before_it_moves() {
     let mut world = World::new(&[("t", 4)]);
     let t = world.cluster.id("t");
     world.accepted(&join("a", &["t"]));
@@ -97,10 +97,11 @@ fn what_a_member_never_heard_of_is_anothers_at_once() {
     // b sends a full heartbeat, as after every missed answer.
     let again = ConsumerHeartbeat { member_epoch: MemberEpoch(2), ..join("b", &["t"]) };
     let answer = world.accepted(&again);
-    assert_eq!(
-        (answer.member_epoch, answer.assignment),
-        (MemberEpoch(3), Some(lists(&[(t, &[2])])))
-    );
+    assert_eq!((answer.member_epoch, answer.assignment), (MemberEpoch(2), lost.assignment));
+    assert_eq!(world.accepted(&beat("c", 3)).assignment, None);
+    let revoking = world.accepted(&owning(&[(t, &[2, 3])], beat("b", 2)));
+    assert_eq!(revoking.assignment, Some(lists(&[(t, &[2])])));
+    world.accepted(&owning(&[(t, &[2])], beat("b", 2)));
     assert_eq!(world.accepted(&beat("c", 3)).assignment, Some(lists(&[(t, &[3])])));
     world.check_log();
 }
@@ -171,6 +172,11 @@ fn another_coordinator_goes_on_where_the_log_ends() {
         }
         world.fail_over();
         assert_eq!(world.accepted(&beat("a", 1)).member_epoch, MemberEpoch(1));
+        assert_eq!(
+            world.accepted(&beat("b", 2)).assignment,
+            Some(Vec::new()),
+            "in case it was lost"
+        );
         assert_eq!(world.accepted(&beat("b", 2)).assignment, None);
     }
     world.pass(29_000);
@@ -220,7 +226,7 @@ fn only_members_of_their_present_epoch_commit() {
     let mut world = World::new(&[("t", 4)]);
     world.accepted(&as_instance("one", join("a", &["t"])));
     let group = |world: &World| world.group().unwrap().clone();
-    let check = |world: &World, request: &CommitOffsets| group(world).check_commit(request);
+    let check = |world: &World, request: &CommitOffsets| group(world).members.check_commit(request);
     assert_eq!(check(&world, &commit("a", 1)), Ok(()));
     assert_eq!(check(&world, &commit("a", 0)), Err(ErrorCode::StaleMemberEpoch));
     assert_eq!(check(&world, &commit("a", 2)), Err(ErrorCode::StaleMemberEpoch));
@@ -249,7 +255,7 @@ fn who_says_who_it_is_must_be_it_to_fetch() {
         topics: None,
         require_stable: false,
     };
-    let check = |request: &FetchOffsets| world.group().unwrap().check_fetch(request);
+    let check = |request: &FetchOffsets| world.group().unwrap().members.check_fetch(request);
     assert_eq!(check(&fetch(None, -1)), Ok(()));
     assert_eq!(check(&fetch(Some(""), -1)), Ok(()));
     assert_eq!(check(&fetch(Some("a"), 1)), Ok(()));

@@ -186,7 +186,7 @@ impl Life {
 
     fn check(&self) -> Verdict {
         let members: Vec<String> = match self.world.groups.groups.iter().next() {
-            None | Some((_, AnyGroup::Share(_))) => return Ok(()),
+            None | Some((_, AnyGroup::Share(_) | AnyGroup::Streams(_))) => return Ok(()),
             Some((_, AnyGroup::Consumer(group))) => {
                 group.members.keys().map(|id| id.as_str().to_owned()).collect()
             }

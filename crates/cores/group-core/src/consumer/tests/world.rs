@@ -238,7 +238,7 @@ impl World {
     pub(super) fn group(&self) -> Option<&Group> {
         match self.groups.groups.get(&GroupId::from("g"))? {
             AnyGroup::Consumer(group) => Some(group),
-            AnyGroup::Classic(_) | AnyGroup::Share(_) => None,
+            _ => None,
         }
     }
 
@@ -258,9 +258,9 @@ fn durable(groups: &Groups) -> String {
     for (_, group) in groups.groups.iter() {
         let AnyGroup::Consumer(group) = group else { continue };
         let head = (&group.id, group.epoch, group.metadata_hash, group.assignment_epoch);
-        text += &format!("{head:?} {:?} {:?}\n", group.instances, group.owners);
+        text += &format!("{head:?} {:?} {:?}\n", group.members.instances, group.owners);
         text += &format!("{:?} {:?}\n", group.targets, group.expressions);
-        for (id, member) in &group.members {
+        for (id, member) in group.members.iter() {
             text += &format!("{id:?} {:?} {:?}\n", member.metadata, member.current);
         }
     }

@@ -1,6 +1,9 @@
 //! Members that gateways hold, when they are resumed and when their gateways are gone.
 
-use thalweg_types::{BrokerEpoch, Claim, ErrorCode, Holder, MemberEpoch, MemberId, NodeId, Uuid};
+use thalweg_types::{
+    BrokerEpoch, Claim, ErrorCode, Holder, MemberEpoch, MemberId, NodeId, PartitionIndex, TopicId,
+    Uuid,
+};
 
 use super::{HOLDER_SILENCE_MS, RETURN_WAIT_MS};
 use crate::request::{ConsumerHeartbeat, Join, Protocol};
@@ -34,6 +37,16 @@ impl World {
 
     /// A full heartbeat of a member that owns nothing.
     fn beat(&mut self, claim: &Claim, epoch: i32, instance: Option<&str>) -> Beat {
+        self.beat_owning(claim, epoch, instance, Vec::new())
+    }
+
+    fn beat_owning(
+        &mut self,
+        claim: &Claim,
+        epoch: i32,
+        instance: Option<&str>,
+        owned: Vec<(TopicId, Vec<PartitionIndex>)>,
+    ) -> Beat {
         let heartbeat = ConsumerHeartbeat {
             group: GROUP.into(),
             member: claim.member.clone(),
@@ -44,7 +57,7 @@ impl World {
             subscribed_names: Some(vec!["t".parse().unwrap()]),
             subscribed_regex: None,
             server_assignor: None,
-            owned: Some(Vec::new()),
+            owned: Some(owned),
             requires_client_made_id: true,
         };
         let token = self.call_with(Some(claim.clone()), Request::ConsumerHeartbeat(heartbeat));
@@ -104,9 +117,10 @@ fn a_resumed_member_has_its_partitions_at_once_and_its_former_life_is_fenced() {
 #[test]
 fn a_member_that_was_giving_up_a_partition_resumes_without_it() {
     let (mut world, old, other) = (world(), claim(FIRST, 1, None), claim(SECOND, 2, None));
-    let epoch = world.beat(&old, 0, None).epoch();
+    let first = world.beat(&old, 0, None);
     let waiting = world.beat(&other, 0, None);
-    assert_eq!((waiting.partitions(), world.beat(&old, epoch, None).partitions()), (0, 1));
+    let revoking = world.beat_owning(&old, first.epoch(), None, first.0.assignment.unwrap());
+    assert_eq!((waiting.partitions(), revoking.partitions()), (0, 1));
     assert_eq!(world.beat(&claim(SECOND, 3, Some(&old)), 0, None).partitions(), 1);
     assert_eq!(world.beat(&other, waiting.epoch(), None).partitions(), 1);
 }

@@ -34,6 +34,7 @@ impl Cluster {
                 crate::REGISTRY_VERSION,
                 SECURITY_VERSION,
                 SHARE_VERSION,
+                crate::STREAMS_VERSION,
                 THALWEG_VERSION,
                 TRANSACTION_VERSION,
             ]

@@ -170,6 +170,7 @@ pub(crate) enum State {
     Reconciling,
     Stable,
     Dead,
+    NotReady,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -177,4 +178,5 @@ pub(crate) enum Type {
     Classic,
     Consumer,
     Share,
+    Streams,
 }

@@ -101,6 +101,7 @@ async fn show(
     if !known.is_empty() || count == 0 {
         output::write(format, &facts, heading, rows)?;
     }
+    known.iter().for_each(|group| names::tell_not_ready(&group.group_id, &group.not_ready_reason));
     let mut failed = 0;
     for partition in known.iter().flat_map(|group| &group.partitions) {
         if let Some(held_by) = &partition.held_by

@@ -16,6 +16,7 @@ pub(super) fn state_of(state: State) -> proto::GroupState {
         State::Reconciling => proto::GroupState::Reconciling,
         State::Stable => proto::GroupState::Stable,
         State::Dead => proto::GroupState::Dead,
+        State::NotReady => proto::GroupState::NotReady,
     }
 }
 
@@ -24,6 +25,7 @@ pub(super) fn type_of(r#type: Type) -> proto::GroupType {
         Type::Classic => proto::GroupType::Classic,
         Type::Consumer => proto::GroupType::Consumer,
         Type::Share => proto::GroupType::Share,
+        Type::Streams => proto::GroupType::Streams,
     }
 }
 
@@ -48,6 +50,7 @@ pub(super) fn diagnosis(kind: proto::DiagnosisKind) -> &'static str {
         Kind::BlockedKey => "blocked-key",
         Kind::FullWindow => "full-window",
         Kind::StuckDeadLetters => "stuck-dead-letters",
+        Kind::NotReady => "not-ready",
     }
 }
 
@@ -59,6 +62,13 @@ pub(super) fn partitions(lists: &[proto::TopicPartitionList]) -> String {
     };
     let all: Vec<_> = lists.iter().map(one).collect();
     or_dash(&all.join(" "))
+}
+
+/// Says why a streams group gives out no tasks.
+pub(super) fn tell_not_ready(group: &str, reason: &str) {
+    if !reason.is_empty() {
+        eprintln!("note: group {} is not ready: {}", shown(group), shown(reason));
+    }
 }
 
 /// Escapes text from other clients, so that it cannot control the terminal.

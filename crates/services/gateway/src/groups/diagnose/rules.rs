@@ -49,6 +49,9 @@ pub(super) fn judge(watched: &Watched) -> Vec<proto::Diagnosis> {
     if last.members.is_empty() {
         return vec![nobody(last)];
     }
+    if last.state() == proto::GroupState::NotReady {
+        return vec![not_ready(last)];
+    }
     let mut found = Vec::new();
     found.extend(storm(watched));
     found.extend(transactions::open_transaction(watched));
@@ -163,6 +166,21 @@ fn nobody(lag: &proto::GroupLag) -> proto::Diagnosis {
              delete it.",
         ),
     }
+}
+
+fn not_ready(lag: &proto::GroupLag) -> proto::Diagnosis {
+    let reason = match lag.not_ready_reason.as_str() {
+        "" => "a topic of its topology is missing or has the wrong number of partitions",
+        reason => reason,
+    };
+    told(
+        Kind::NotReady,
+        format!("No member of the group gets tasks: {reason}."),
+        "Create missing source topics, and give joined topics the same number of partitions. If \
+         internal topics stay missing, the application's log says why they cannot be created; its \
+         user needs Create on them. If one has the wrong size because a source has grown, reset \
+         the application, or run it under a new application.id.",
+    )
 }
 
 fn storm(watched: &Watched) -> Option<proto::Diagnosis> {
@@ -355,7 +373,18 @@ fn capacity(watched: &Watched, behind: &[&proto::PartitionLag]) -> proto::Diagno
         age(oldest),
         trend(watched),
     );
-    if readers < partitions {
+    if last.r#type() == proto::GroupType::Streams {
+        let tasks = last.task_count;
+        if readers < tasks as usize {
+            let advice = format!(
+                "Add threads or processes: up to one thread for each of the {tasks} tasks."
+            );
+            return told(Kind::TooFewMembers, finding, &advice);
+        }
+        let advice = "Each task has its own thread, so more threads would be idle. Process records \
+                      faster, or repartition the input into more partitions.";
+        told(Kind::AsManyMembersAsPartitions, finding, advice)
+    } else if readers < partitions {
         told(Kind::TooFewMembers, finding, "Add members: up to one for each partition.")
     } else {
         told(
@@ -397,12 +426,14 @@ fn idle_members(lag: &proto::GroupLag) -> Option<proto::Diagnosis> {
         lag.members.len(),
         name(first)
     );
-    let told = told(
-        Kind::IdleMember,
-        finding,
+    // More partitions would no longer match an application's changelogs.
+    let advice = if lag.r#type() == proto::GroupType::Streams {
+        "These threads have no active task. If that is not intended, lower num.stream.threads."
+    } else {
         "These members are on standby. If that is not intended, stop them or add partitions. For \
-         Kafka consumers, first set the group config thalweg.read.added.partitions=true.",
-    );
+         Kafka consumers, first set the group config thalweg.read.added.partitions=true."
+    };
+    let told = told(Kind::IdleMember, finding, advice);
     Some(proto::Diagnosis { member_id: first.member_id.clone(), ..told })
 }
 

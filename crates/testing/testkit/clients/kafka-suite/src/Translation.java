@@ -32,7 +32,7 @@ final class Translation {
     private static final Map<Class<?>, Map<String, Field>> FIELDS = new ConcurrentHashMap<>();
 
     private final Cluster cluster;
-    /** Classic groups count as in Kafka, and keep their count when they change the protocol. */
+    /** Streams groups count as in Kafka. So do classic groups, which keep their count when they change the protocol. */
     private final Set<Object> shiftedGroups = ConcurrentHashMap.newKeySet();
 
     Translation(Cluster cluster) {
@@ -76,7 +76,9 @@ final class Translation {
             var header = ResponseHeader.parse(rest, asked.header.apiKey().responseHeaderVersion(version));
             var body = asked.header.apiKey().messageType.newResponse();
             body.read(new ByteBufferAccessor(rest), version);
-            if (get(body, "memberEpoch", 0).equals(1)) {
+            if (asked.header.apiKey() == ApiKeys.STREAMS_GROUP_HEARTBEAT) {
+                shiftedGroups.remove(asked.group);
+            } else if (get(body, "memberEpoch", 0).equals(1)) {
                 shiftedGroups.add(asked.group);
             } else if (get(body, "generationId", 0).equals(1)) {
                 shiftedGroups.remove(asked.group);

@@ -15,6 +15,7 @@ use super::alone;
 /// It ends when dropped.
 pub(super) struct Edge {
     _process: Watched,
+    pub(super) kafka: SocketAddr,
     grpc: SocketAddr,
     pub(super) http: SocketAddr,
     pub(super) operations: SocketAddr,
@@ -33,9 +34,9 @@ impl Edge {
         let mut process = Watched::start(command.stdout(Stdio::piped()));
         let lines = BufReader::new(process.child.stdout.as_mut().expect("it is piped")).lines();
         let mut told = lines.filter_map(|line| line.ok()?.rsplit(' ').next()?.parse().ok());
-        let [_kafka, grpc, http, operations] =
+        let [kafka, grpc, http, operations] =
             std::array::from_fn(|_| told.next().expect("it says where it listens"));
-        Self { _process: process, grpc, http, operations }
+        Self { _process: process, kafka, grpc, http, operations }
     }
 
     fn is_ready(&self) -> bool {

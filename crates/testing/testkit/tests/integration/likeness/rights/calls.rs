@@ -38,6 +38,7 @@ pub(super) fn all(topic_id: Uuid) -> Vec<Call> {
         offsets(topic_id),
         groups(),
         share_groups(topic_id),
+        streams_groups(),
         transactions(),
     ];
     let topics = vec![delete_topics::DeleteTopicState { name: None, topic_id }];
@@ -229,6 +230,25 @@ fn groups() -> Vec<Call> {
         call(&read, 2, with!(LeaveGroupRequest { group_id: id() })),
         call(&[read[0], Describe.on_topic(TOPIC)], 1, heartbeat),
         call(&delete, 2, DeleteGroupsRequest { groups_names: vec![id()] }),
+    ]
+}
+
+fn streams_groups() -> Vec<Call> {
+    use streams_group_heartbeat::{Subtopology, Topology};
+
+    let id = || KafkaString::from("application");
+    let [read, describe] = [Read, Describe].map(|it| it.on_group("application"));
+    let part = with!(Subtopology { subtopology_id: "0".into(), source_topics: vec![name()] });
+    // Only a member that joins may send a topology, so no group comes of this.
+    let heartbeat = with!(StreamsGroupHeartbeatRequest {
+        group_id: id(),
+        member_id: "nobody".into(),
+        member_epoch: 5,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
+    });
+    vec![
+        call(&[describe], 0, with!(StreamsGroupDescribeRequest { group_ids: vec![id()] })),
+        call(&[read, Describe.on_topic(TOPIC)], 0, heartbeat),
     ]
 }
 

@@ -38,6 +38,7 @@ class WordCount implements StateRestoreListener {
             // Without a cache, every update goes to the changelog.
             "statestore.cache.max.bytes", 0,
             "topic.max.compaction.lag.ms", "500"));
+        settings.put("group.protocol", System.getenv().getOrDefault("GROUP_PROTOCOL", "classic"));
         if (output != null) {
             table.toStream().mapValues((word, count) -> word + " " + count).to(output);
             settings.put("processing.guarantee", "exactly_once_v2");
