@@ -7,6 +7,7 @@
 
 use std::fmt::Debug;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -118,6 +119,14 @@ pub trait File: Debug + Send + Sync {
     /// Like `read_at`, but `None` instead of waiting for a disk. May give fewer bytes than are cached.
     fn read_cached_at(&self, buffer: &mut [u8], position: u64) -> io::Result<Option<usize>>;
 
+    /// How many bytes from the start of `positions` on are in the page cache; `None` where that cannot be told. It starts no read.
+    fn cached_bytes(&self, _positions: &Range<u64>) -> Option<u64> {
+        None
+    }
+
+    /// Has exactly these bytes read into the page cache, without waiting. After an ordinary read, the kernel would read further.
+    fn start_loading(&self, _positions: &Range<u64>) {}
+
     /// Writes all slices back to back at `position`.
     fn write_all_vectored_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()>;
 
@@ -167,8 +176,8 @@ pub trait File: Debug + Send + Sync {
         self.sync_data()
     }
 
-    /// Frees the page cache's synced blocks before `position`. The unfinished block stays, or the next append would have to read it.
-    fn forget_before(&self, _position: u64) {}
+    /// Frees the page cache's synced blocks in `positions`. An unfinished block stays, or the next append would have to read it.
+    fn forget(&self, _positions: Range<u64>) {}
 
     /// Makes bytes and all attributes durable.
     fn sync_all(&self) -> io::Result<()>;

@@ -1,9 +1,9 @@
-//! Memory straight from the kernel, in pages of a chosen size.
+//! Memory straight from the kernel, in huge pages.
 
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
 
-use rustix::mm::{Advice, MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
+use rustix::mm::{MapFlags, ProtFlags, madvise, mmap_anonymous, munmap};
 
 use crate::os;
 
@@ -20,15 +20,6 @@ pub(crate) struct Mapping {
 impl Mapping {
     /// `None` when the system has no more address space to give.
     pub(crate) fn of_huge_pages(bytes: usize) -> Option<Self> {
-        Self::new(bytes, os::HUGE_PAGES, bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES)
-    }
-
-    /// Likewise, and without huge pages also where the system uses them unasked.
-    pub(crate) fn of_small_pages(bytes: usize) -> Option<Self> {
-        Self::new(bytes, os::SMALL_PAGES, bytes.next_multiple_of(HUGE_PAGE_BYTES))
-    }
-
-    fn new(bytes: usize, advice: Option<Advice>, advised_bytes: usize) -> Option<Self> {
         let (protection, flags) = (ProtFlags::READ | ProtFlags::WRITE, MapFlags::PRIVATE);
         let (kept, alignment) = (bytes.next_multiple_of(HUGE_PAGE_BYTES), HUGE_PAGE_BYTES);
         #[expect(unsafe_code, reason = "the allocator's memory is not in huge pages")]
@@ -42,19 +33,11 @@ impl Mapping {
             let start = all.byte_add(before);
             let _ = munmap(all, before);
             let _ = munmap(start.byte_add(kept), alignment - before);
-            if let Some(advice) = advice {
-                let _ = madvise(start, advised_bytes, advice);
+            if let Some(advice) = os::HUGE_PAGES {
+                let _ = madvise(start, bytes / HUGE_PAGE_BYTES * HUGE_PAGE_BYTES, advice);
             }
             Some(Self { start: NonNull::new(start.cast())?, bytes: kept })
         }
-    }
-
-    pub(crate) fn start(&self) -> *mut u8 {
-        self.start.as_ptr()
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
     }
 }
 

@@ -3,28 +3,20 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
-use thalweg_env::discardable::Held;
-use thalweg_env::fs::BLOCK_BYTES;
+use bytes::Bytes;
 use thalweg_log_core::EpochIndex;
-use thalweg_record::{BatchError, BatchHeader, Batches};
+use thalweg_record::{BatchError, Batches};
 use thalweg_types::Offset;
 
-use crate::backlog_cache::{BacklogCache, Claim, Lookup, Run};
+use crate::backlog_cache::BacklogCache;
 use crate::error::ReadError;
-use crate::segment::{Miss, Patience, Segment, check_batch};
+use crate::segment::{Miss, Patience, Segment, check_batch, is_ordinary};
 
-const BLOCK: u64 = BLOCK_BYTES as u64;
+/// A read of this size takes turns with flushes, and may be lent. Fewer bytes are copied faster than a loan is made.
+const LARGE_BYTES_MIN: usize = 128 << 10;
 
-/// What one read takes from the disk if it is kept.
-const RUN_BYTES: usize = 2 << 20;
-
-/// Reads of this size and more go past the page cache and fill the [`BacklogCache`]: a reader that asks for so much will keep reading. Smaller
-/// ones are better served by the kernel, which reads ahead for them.
-const DIRECT_BYTES_MIN: usize = 128 << 10;
-
-/// Read beyond what was asked for: batches between the index entry and the offset wanted.
-const WALK_BYTES: usize = 64 << 10;
+/// A buffer is zeroed and filled in pieces of this size. Asked for zeroed memory, the allocator would fetch new pages for every read.
+const FILL_BYTES: usize = 1 << 20;
 
 /// Records from one place of a log on.
 #[derive(Debug, Clone, Default)]
@@ -52,29 +44,28 @@ pub struct FileRange {
     /// The log's leader epochs, to check batches against. No checksum covers the epoch in a batch's header.
     pub(crate) epochs: EpochIndex,
     pub(crate) from: Offset,
-    /// Where the batch with `from` begins in the file, if an earlier read has shown that.
-    pub(crate) position: Option<u64>,
     pub(crate) end: Offset,
     pub(crate) bytes_max: usize,
     pub(crate) at_least_one: bool,
     pub(crate) cache: Arc<BacklogCache>,
 }
 
-/// Which batches a reader takes from the cache.
-#[derive(Debug)]
-pub(crate) struct Wanted {
-    pub(crate) offsets: Range<Offset>,
-    pub(crate) bytes_max: usize,
-    pub(crate) at_least_one: bool,
-}
-
-/// Whole batches of a segment, each checked against its CRC since it came into memory (D2).
+/// Whole batches of a segment, each checked against its CRC (D2).
 #[derive(Debug, Clone, Default)]
 pub struct FileSlice {
     /// The first batch may begin below the offset asked for, which lies in it.
     pub bytes: Bytes,
     /// Where to read on.
     pub next_offset: Offset,
+}
+
+/// Whole batches that stay in the page cache until they are sent. They have a record for each offset, and none in a transaction.
+#[derive(Debug)]
+pub struct LentSlice {
+    /// Only a plain socket may get these, and nothing may look at them: see [`thalweg_env::page_cache`].
+    pub bytes: Bytes,
+    /// From the offset asked for on.
+    pub record_count: u64,
 }
 
 impl ReadSlice {
@@ -88,37 +79,47 @@ impl ReadSlice {
     }
 }
 
-impl Wanted {
-    /// The wanted ones of these consecutive batches, which have the first offset.
-    pub(crate) fn part_of(&self, batches: &Bytes) -> FileSlice {
-        let (mut start, mut bytes, mut next_offset) = (0, 0, self.offsets.start);
-        for (header, batch) in Batches::new(batches).map_while(Result::ok) {
-            if header.next_offset() <= self.offsets.start {
-                start += batch.len();
-                continue;
-            }
-            let fits = bytes + batch.len() <= self.bytes_max || (bytes == 0 && self.at_least_one);
-            if !fits || header.next_offset() > self.offsets.end {
-                break;
-            }
-            bytes += batch.len();
-            next_offset = header.next_offset();
-        }
-        FileSlice { bytes: batches.slice(start..start + bytes), next_offset }
-    }
-}
-
 impl FileRange {
     /// The offset that was asked for.
     pub fn start_offset(&self) -> Offset {
         self.from
     }
 
+    /// The batches for a consumer, without reading them, if they are many, in memory and checked. Does not wait.
+    pub fn lend(&self) -> Option<LentSlice> {
+        let reach = self.is_large().then(|| self.checked_reach())??;
+        if self.segment.has_damage() || !self.segment.checked.lock().is_all_ordinary() {
+            return None;
+        }
+        let first = self.segment.locate(self.from, Patience::CachedOnly).ok()??;
+        let limit = first.position.saturating_add(self.bytes_max as u64).min(reach.end);
+        let (end, next_offset) = self.segment.cut_within(&first, limit, self.end)?;
+        let is_worth_it = end >= first.position + LARGE_BYTES_MIN as u64 / 2;
+        if !(is_worth_it
+            && first.header.base_offset <= self.from
+            && reach.contains(&first.position))
+        {
+            return None;
+        }
+        let record_count = u64::try_from(next_offset.records_since(self.from)).ok()?;
+        Some(LentSlice {
+            bytes: self.cache.lend(&self.segment, first.position..end)?,
+            record_count,
+        })
+    }
+
+    /// Like [`Self::lend`], also if the segment's file and index must be opened first. May wait for the disk.
+    pub fn open_and_lend(&self) -> Option<LentSlice> {
+        self.is_large().then(|| self.reach(Patience::Wait))??;
+        self.segment.log_file().ok()?;
+        self.lend()
+    }
+
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
-        let shared = self.is_shareable().then(|| self.cache.find(self)).flatten();
-        if shared.is_some() || self.is_large() {
-            return Ok(shared);
+        // Even a read that does not wait would set the disk to work, out of turn.
+        if self.is_large() && self.checked_reach().is_none() {
+            return Ok(None);
         }
         match self.read_with(Patience::CachedOnly) {
             Ok(slice) => Ok(Some(slice)),
@@ -133,17 +134,13 @@ impl FileRange {
 
     /// Reads, waiting for the disk as needed.
     pub fn read(&self) -> Result<FileSlice, ReadError> {
-        match self.read_waiting() {
+        if self.is_large() {
+            self.load_in_turns();
+        }
+        match self.read_with(Patience::Wait).map_err(Miss::into_error) {
             // The segment was truncated during the read, so the bytes there now belong to other batches.
             Err(_) if self.segment.is_cut() => Ok(self.nothing()),
             read => read.inspect_err(|error| self.segment.note_damage(error)),
-        }
-    }
-
-    /// Has it read in the background, because a reader will soon ask for it. Does not wait.
-    pub fn prefetch(&self) {
-        if self.is_large() && self.is_shareable() {
-            self.cache.expect(self);
         }
     }
 
@@ -170,120 +167,38 @@ impl FileRange {
         FileSlice { bytes: Bytes::new(), next_offset: self.from }
     }
 
-    pub(crate) fn is_large(&self) -> bool {
-        self.bytes_max >= DIRECT_BYTES_MIN
+    fn is_large(&self) -> bool {
+        self.bytes_max >= LARGE_BYTES_MIN
     }
 
-    fn is_shareable(&self) -> bool {
-        !self.segment.has_damage() && !self.segment.is_cut()
+    /// The positions that this read may touch, unless its first batch is larger than the limit.
+    fn reach(&self, patience: Patience) -> Option<Range<u64>> {
+        let first = self.segment.indexed_around(self.from, patience)?;
+        let end = first.end.saturating_add(self.bytes_max as u64);
+        Some(first.start..end.min(self.segment.whole_end(first.start))).filter(|it| !it.is_empty())
     }
 
-    /// The key in the [`BacklogCache`].
-    pub(crate) fn place(&self) -> (u64, Offset) {
-        (self.segment.id, self.from)
+    /// Those positions, if all of them are checked and in memory.
+    fn checked_reach(&self) -> Option<Range<u64>> {
+        let reach = self.reach(Patience::CachedOnly).filter(|_| self.segment.is_open())?;
+        let is_checked = self.segment.checked.lock().covers(&reach);
+        let file = self.segment.log_file().ok().filter(|_| is_checked)?;
+        (file.cached_bytes(&reach)? == reach.end - reach.start).then_some(reach)
     }
 
-    pub(crate) fn wanted(&self) -> Wanted {
-        let Self { from, end, bytes_max, at_least_one, .. } = *self;
-        Wanted { offsets: from..end, bytes_max, at_least_one }
-    }
-
-    fn read_waiting(&self) -> Result<FileSlice, ReadError> {
-        if let Some(slice) = self.is_shareable().then(|| self.cache.find(self)).flatten() {
-            return Ok(slice);
-        }
-        if self.is_large() && self.is_shareable() {
-            let claim = match self.cache.find_or_claim(self) {
-                Lookup::Hit(slice) => return Ok(slice),
-                Lookup::Miss(claim) => claim,
-            };
-            let start = self.start_position()?;
-            let asked = self.bytes_max.saturating_add(WALK_BYTES + BLOCK_BYTES);
-            let kept = self.positions(start, asked.max(RUN_BYTES));
-            let has_room = self.cache.has_room(whole_blocks(&kept));
-            let positions = if has_room { kept } else { self.positions(start, asked) };
-            if let Some((run, held)) = self.read_run(positions)? {
-                if has_room {
-                    claim.keep(&self.segment, Arc::clone(&run), held);
-                }
-                if let Some(slice) = self.cache.serve(run, self) {
-                    return Ok(slice);
-                }
-            }
-        }
-        self.read_with(Patience::Wait).map_err(Miss::into_error)
-    }
-
-    /// Loads a run into the cache, if that has room. Its reader meets a failure again, and reports it.
-    pub(crate) fn read_ahead(&self, claim: Claim<'_>) {
-        let start = self.position.or_else(|| self.start_position().ok());
-        let Some(start) = start.filter(|_| self.is_shareable()) else { return };
-        let positions = self.positions(start, self.bytes_max.max(RUN_BYTES));
-        if self.cache.has_room(whole_blocks(&positions))
-            && let Ok(Some((run, held))) = self.read_run(positions)
-        {
-            claim.keep(&self.segment, run, held);
-        }
-    }
-
-    /// Where a batch at or shortly before the wanted one begins. The index usually names the one before. If that is so large that it would
-    /// take much of the read, headers are read to pass it.
-    fn start_position(&self) -> Result<u64, ReadError> {
-        let start = self.segment.scan_start(self.from)?;
-        let near = start + RUN_BYTES as u64 / 4;
-        let is_far =
-            near < self.written_bytes && self.segment.indexed_position_at_most(near) <= Some(start);
-        if !is_far || self.from == self.segment.base_offset {
-            return Ok(start);
-        }
-        let located = self.segment.locate(self.from, Patience::Wait).ok().flatten();
-        Ok(located.map_or(start, |it| it.position))
-    }
-
-    /// What to read from the batch at `start` on, into a buffer of at most `bytes`. It ends with a batch where the index knows of one,
-    /// because a part of a batch would be read again.
-    fn positions(&self, start: u64, bytes: usize) -> Range<u64> {
-        let end = (start / BLOCK * BLOCK).saturating_add(bytes as u64);
-        let written_bytes = self.segment.written_bytes();
-        if end >= written_bytes {
-            return start..written_bytes.max(start);
-        }
-        let indexed = self.segment.indexed_position_at_most(end);
-        start..indexed.filter(|it| *it > start + (end - start) / 2).unwrap_or(end)
-    }
-
-    /// One read past the page cache; `None` when that does not bring the whole first batch.
-    fn read_run(&self, positions: Range<u64>) -> Result<Option<(Arc<Run>, Held)>, ReadError> {
-        let skipped = positions.start % BLOCK;
-        let start = positions.start - skipped;
-        let Some(mut pages) = self.cache.pool.take(whole_blocks(&positions)) else {
-            return Ok(None);
-        };
-        let read_piece = |piece: &mut [u8], at| self.segment.read_blocks(piece, start + at);
-        let read = self.cache.turns.read(&mut pages, read_piece)?;
-        let bytes = &pages[..read.min((positions.end - start) as usize)];
-        let Some(at) = self.find_first(bytes, skipped as usize) else { return Ok(None) };
-        // The index may point to a place where no batch begins. The slow path decides whether there is damage.
-        let position = start + at as u64;
-        let kept = self.check_batches(&bytes[at..], position).map_or(0, |(kept, _)| kept);
-        Ok(Run::new(pages, at..at + kept, position))
-    }
-
-    /// Where the batch with the wanted offset begins in `bytes`. Whatever does not fit is left to the slow way to report.
-    fn find_first(&self, bytes: &[u8], mut at: usize) -> Option<usize> {
-        let mut expected = None;
+    /// While producers are at work, brings the missing pages into memory in turns with their flushes. The read itself reports any failure.
+    fn load_in_turns(&self) -> Option<()> {
+        let (mut left, file) = (self.reach(Patience::Wait)?, self.segment.log_file().ok()?);
         loop {
-            let header = BatchHeader::parse(bytes.get(at..)?).ok()?;
-            let follows = expected.is_none_or(|expected| header.base_offset == expected);
-            if header.base_offset < self.segment.base_offset || !follows {
-                return None;
+            left.start += self.segment.cached_bytes(&*file, &left)?;
+            if left.is_empty() {
+                return Some(());
             }
-            expected = Some(header.next_offset());
-            if header.next_offset() > self.from {
-                let fits = header.base_offset <= self.from && header.next_offset() <= self.end;
-                return fits.then_some(at);
-            }
-            at += header.size_bytes();
+            left.start = self.cache.turns.take(|bytes| {
+                let piece = left.start..left.end.min(left.start.saturating_add(bytes));
+                file.start_loading(&piece);
+                file.read_at(&mut [0], piece.end - 1).ok().map(|_| piece.end)
+            })??;
         }
     }
 
@@ -315,16 +230,24 @@ impl FileRange {
         }
         let left = self.segment.whole_end(first.position).saturating_sub(first.position);
         let wanted = self.bytes_max.max(first_bytes);
-        let mut bytes = BytesMut::zeroed(usize::try_from(left).map_or(wanted, |l| wanted.min(l)));
-        self.segment.fill(&mut bytes, first.position, patience)?;
+        let count = usize::try_from(left).map_or(wanted, |left| wanted.min(left));
+        let mut bytes = Vec::with_capacity(count);
+        for start in (0..count).step_by(FILL_BYTES) {
+            bytes.resize(count.min(start + FILL_BYTES), 0);
+            self.segment.fill(&mut bytes[start..], first.position + start as u64, patience)?;
+        }
         let (kept, next_offset) = self.check_batches(&bytes, first.position)?;
         if kept == 0 && self.segment.written_bytes() >= self.written_bytes {
             let reason = "a batch extends past the end of the segment";
             return Err(self.segment.corrupt(first.position, reason).into());
         }
         bytes.truncate(kept);
-        self.cache.count_miss(kept);
-        Ok(FileSlice { bytes: bytes.freeze(), next_offset })
+        let positions = first.position..first.position + kept as u64;
+        let is_all_ordinary =
+            Batches::new(&bytes).flatten().all(|(header, _)| is_ordinary(&header));
+        let is_hit = self.segment.checked.lock().add(positions.clone(), is_all_ordinary);
+        self.cache.served(&self.segment, &positions, is_hit);
+        Ok(FileSlice { bytes: bytes.into(), next_offset })
     }
 
     /// Checks the whole batches below the end: how many bytes they are, and the offset after them. Damage after sound batches only ends the
@@ -360,9 +283,4 @@ impl FileRange {
         }
         Ok((kept, next_offset))
     }
-}
-
-/// The size of the blocks that `positions` touch.
-fn whole_blocks(positions: &Range<u64>) -> usize {
-    (positions.end.next_multiple_of(BLOCK) - positions.start / BLOCK * BLOCK) as usize
 }

@@ -15,7 +15,7 @@ use thalweg_env::{Clock, Random};
 use thalweg_panics::Critical;
 use thalweg_types::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition};
 
-use crate::backlog_cache::{CacheFigures, READ_THREADS};
+use crate::backlog_cache::CacheFigures;
 use crate::checkpoint::LogCheckpoint;
 use crate::damage::Damage;
 use crate::error::{DirFailed, OpenError, StorageError, WriteError};
@@ -62,7 +62,7 @@ pub struct LogDirOptions {
     pub journal_bytes_max: u64,
     /// Memory for the newest batches of all logs. Default 256 MiB.
     pub tail_bytes_max: u64,
-    /// The part of the backlog cache that is only for reads. It also bounds what is read ahead, and what responses hold. Default 512 MiB.
+    /// The part of the backlog cache that is only for reads. It also bounds what responses refer to. Default 512 MiB.
     pub read_cache_bytes_max: u64,
     /// Memory for the offset indexes that readers have loaded. Default 64 MiB.
     pub index_bytes_max: usize,
@@ -239,12 +239,7 @@ impl LogDir {
             .and_then(|()| self.start_thread("log-journal", Inner::write_unflushed_forever))
             .and_then(|()| self.start_thread("log-write", Inner::write_behind_forever))
             .and_then(|()| self.start_thread("log-reclaim", Inner::reclaim_forever))
-            .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever))
-            .and_then(|()| {
-                let read_ahead = |inner: &Inner| inner.shared.backlog_cache.read_ahead_forever();
-                (0..READ_THREADS)
-                    .try_for_each(|it| self.start_thread(&format!("log-read-{it}"), read_ahead))
-            });
+            .and_then(|()| self.start_thread("log-scrub", Inner::scrub_forever));
         started.map_err(|source| OpenError::Io {
             path: self.inner.shared.path.clone(),
             operation: "start a thread",

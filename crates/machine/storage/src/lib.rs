@@ -9,11 +9,11 @@
 //!     │
 //!     └─────► tail (newest batches, in memory) ──► write behind ──► segments ──► checkpoint ──► journal space is freed
 //!                                    ▲                                ▲
-//!  read ─────────────────────────────┴── else ──► the cache ─── else ─┘
+//!  read ─────────────────────────────┴────────────── else ────────────┘
 //! ```
 //!
 //! The few logs that carry most of the bytes are flushed in their segments instead, and so written once (`log::bypass`, `dir::saturation`).
-//! The `backlog_cache` keeps what was written and what was read in free memory.
+//! Segments that consumers may read stay in the page cache, within the bound of the `backlog_cache`.
 //!
 //! This crate executes; what may be appended, where a segment ends and what retention may take is decided in `log-core`. Two threads
 //! belong to an open dir, one that flushes and one that writes behind; both only loop over [`LogDir::step_flush`] and
@@ -62,7 +62,7 @@ mod swap;
 mod tail;
 
 pub use backlog_cache::CacheFigures;
-pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
+pub use chunk::{Chunk, FileRange, FileSlice, LentSlice, ReadSlice};
 pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};
 pub use dir::{

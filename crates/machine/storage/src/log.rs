@@ -36,9 +36,9 @@ use crate::tail::{self, Tail, TailBatch};
 mod aborted;
 mod age;
 mod bypass;
-mod demand;
 mod maintain;
 mod marks;
+mod pieces;
 mod read;
 mod repair;
 mod rewrite;
@@ -49,7 +49,6 @@ mod truncate;
 mod write_behind;
 
 use bypass::Bypass;
-use demand::Demand;
 use truncate::Cuts;
 
 pub(crate) use aborted::Aborted;
@@ -101,7 +100,8 @@ struct State {
     understated: Option<(Offset, Timestamp)>,
     /// Base offset of a segment that became the active one with batches, but without an index of aborts.
     unindexed: Option<Offset>,
-    demand: Demand,
+    /// It leads, or a consumer has read here in this leader epoch and segment. Only then are written batches worth the page cache.
+    has_consumers: bool,
 }
 
 /// What only the holder of the `files` lock changes: what is on disk, beside the segments themselves.
@@ -219,7 +219,7 @@ impl Log {
                 noted_log_start: None,
                 truncated_at: 0,
                 understated: None,
-                demand: Demand::default(),
+                has_consumers: false,
             }),
             files: Mutex::new(Files {
                 durable_active_base: if parts.is_checkpointed {
@@ -281,7 +281,7 @@ impl Log {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
-        state.demand.led();
+        state.has_consumers = true;
         let header = header_to_store(produced);
         state.prepare_for(&header);
         let decision = state.core.decide_append(&header, origin, now)?;
@@ -335,11 +335,16 @@ impl Log {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
+        let stretch = |it: &State| {
+            (it.core.epochs().entries().last().copied(), it.core.active_segment().base_offset)
+        };
+        let before = stretch(&state);
         for batch in Batches::new(batches) {
             let (header, batch) = batch?;
             verify_crc(batch, &header)?;
             self.append_placed(&mut state, BytesMut::from(batch), &header, now)?;
         }
+        state.has_consumers &= stretch(&state) == before;
         Ok(state.core.offsets().log_end())
     }
 
@@ -355,7 +360,7 @@ impl Log {
         let now = self.shared.clock.now();
         stamp(&mut bytes, header.base_offset, epoch);
         let mut state = self.state.lock();
-        state.demand.led();
+        state.has_consumers = true;
         self.append_placed(&mut state, bytes, &BatchHeader { leader_epoch: epoch, ..header }, now)
     }
 

@@ -5,6 +5,7 @@
 //! caches in Kafka's formats: a damaged or missing one is rebuilt from the batches.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,21 +24,23 @@ use crate::layout;
 use crate::open_files::{OpenFiles, Place};
 
 mod aborts;
+mod checked;
 mod damaged;
 mod indexes;
 mod reader;
 mod reclaim;
 mod reindex;
 mod seal;
+mod window;
 
 use aborts::Aborts;
 pub(crate) use aborts::{AbortIndex, Trace};
+use checked::Checked;
+pub(crate) use checked::is_ordinary;
 use indexes::IndexFiles;
 pub(crate) use reader::{Reader, Source, check_batch};
 pub(crate) use seal::Seal;
-
-/// How much is read at a time when batches are walked one after the other.
-const WALK_BYTES: usize = 16 << 10;
+pub(crate) use window::Window;
 
 /// Whether a look-up may wait for the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,8 +75,6 @@ impl Miss {
 
 #[derive(Debug)]
 pub(crate) struct Segment {
-    /// No other segment of this process has it.
-    pub(crate) id: u64,
     fs: Arc<dyn Fs>,
     open_files: Arc<OpenFiles>,
     folder: PathBuf,
@@ -85,6 +86,7 @@ pub(crate) struct Segment {
     is_cut: AtomicBool,
     /// In the order of the file.
     damaged: RwLock<Vec<DamagedRange>>,
+    pub(crate) checked: Mutex<Checked>,
     log: Arc<Place>,
     /// Held while an index file is loaded or changed.
     index_files: Mutex<IndexFiles>,
@@ -109,9 +111,7 @@ impl Segment {
         base_offset: Offset,
         written_bytes: u64,
     ) -> Self {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         Self {
-            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             fs,
             index: Slot::new(Arc::clone(&open_files.indexes)),
             open_files,
@@ -121,6 +121,7 @@ impl Segment {
             abandoned: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
             damaged: RwLock::default(),
+            checked: Mutex::default(),
             log: Arc::default(),
             index_files: Mutex::default(),
             aborts: Mutex::default(),
@@ -289,25 +290,58 @@ impl Segment {
         self.walk(start, patience, |located| located.header.next_offset() > offset)
     }
 
-    /// Where to begin walking for the batch that holds `offset`: a batch begins there, at or before it, unless the index is wrong. May
-    /// wait for the disk.
-    pub(crate) fn scan_start(&self, offset: Offset) -> Result<u64, ReadError> {
-        let entry = self.index_entry(offset, Patience::Wait).map_err(Miss::into_error)?;
-        Ok(entry.map_or(0, |entry| u64::from(entry.position)))
+    /// By the index, the batch that holds `offset` begins within these positions or at their end.
+    pub(crate) fn indexed_around(&self, offset: Offset, patience: Patience) -> Option<Range<u64>> {
+        let look = |index: &[IndexEntry]| {
+            let after = index.partition_point(|it| self.offset_of(it.relative_offset) <= offset);
+            let position = |entry: &IndexEntry| u64::from(entry.position);
+            index[..after].last().map_or(0, position)
+                ..index.get(after).map_or_else(|| self.written_bytes(), position)
+        };
+        self.look_at_index(patience, look).ok()
     }
 
-    /// The last position up to `position` at which the index says that a batch begins. May wait for the disk.
-    pub(crate) fn indexed_position_at_most(&self, position: u64) -> Option<u64> {
-        let last = self.with_index(|index| {
-            let count = index.partition_point(|entry| u64::from(entry.position) <= position);
-            index[..count].last().map(|entry| u64::from(entry.position))
-        });
-        last.ok().flatten()
+    /// Where the whole batches from `first` on end if they may reach the position `limit` and the offset `end`: the position and the offset.
+    /// `None` if that cannot be told without waiting.
+    pub(crate) fn cut_within(
+        &self,
+        first: &Located,
+        limit: u64,
+        end: Offset,
+    ) -> Option<(u64, Offset)> {
+        let is_within = |it: &IndexEntry| {
+            u64::from(it.position) <= limit && self.offset_of(it.relative_offset) < end
+        };
+        let last =
+            self.index.with(|index| index[..index.partition_point(is_within)].last().copied())?;
+        let mut entry = last.filter(|it| u64::from(it.position) > first.position);
+        let (start, mut cut) = (entry.map_or(first.position, |it| it.position.into()), None);
+        let ends_walk = |Located { position, header }: &Located| {
+            if entry
+                .take()
+                .is_some_and(|it| self.offset_of(it.relative_offset) != header.last_offset())
+            {
+                return true;
+            }
+            let after = (position + header.size_bytes() as u64, header.next_offset());
+            let fits = after.0 <= limit && after.1 <= end;
+            cut = Some(if fits { after } else { (*position, header.base_offset) });
+            !fits
+        };
+        self.walk(start, Patience::CachedOnly, ends_walk).ok()?;
+        cut
     }
 
     fn index_entry(&self, offset: Offset, patience: Patience) -> Result<Option<IndexEntry>, Miss> {
         let relative = u32::try_from(offset.records_since(self.base_offset)).unwrap_or(0);
-        let look = |index: &[IndexEntry]| entry_for(index, relative);
+        self.look_at_index(patience, |index| entry_for(index, relative))
+    }
+
+    fn look_at_index<T>(
+        &self,
+        patience: Patience,
+        look: impl Fn(&[IndexEntry]) -> T,
+    ) -> Result<T, Miss> {
         match patience {
             Patience::Wait => Ok(self.with_index(look)?),
             Patience::CachedOnly => self.index.with(look).ok_or(Miss::WouldWait),
@@ -344,13 +378,11 @@ impl Segment {
     ) -> Result<Option<Located>, Miss> {
         let file = self.log_file().map_err(|error| self.io_error(error))?;
         let (end, whole_end) = (self.written_bytes(), self.whole_end(position));
-        let mut window = Window::new(patience);
+        let mut window = Window::default();
         let mut expected = (position == 0).then_some(self.base_offset);
         while position < end {
-            let bytes = window
-                .at(&*file, position, HEADER_BYTES, whole_end)
-                .map_err(|error| self.io_error(error))?
-                .ok_or(Miss::WouldWait)?;
+            let fill = |piece: &mut [u8]| self.fill_from(&*file, piece, position, patience);
+            let bytes = window.at_with(fill, position, HEADER_BYTES, whole_end)?;
             let header =
                 BatchHeader::parse(bytes).map_err(|error| self.corrupt(position, error))?;
             // No checksum covers a batch's offset, but offsets have no gaps (K1).
@@ -391,9 +423,34 @@ impl Segment {
         patience: Patience,
     ) -> Result<(), Miss> {
         let file = self.log_file().map_err(|error| self.io_error(error))?;
-        let window = Window::new(patience);
-        let filled = window.fill(&*file, buffer, position).map_err(|error| self.io_error(error))?;
-        if filled { Ok(()) } else { Err(Miss::WouldWait) }
+        self.fill_from(&*file, buffer, position, patience)
+    }
+
+    /// Every read through the page cache comes here or to [`Segment::cached_bytes`], because [`Checked`] must know of it.
+    fn fill_from(
+        &self,
+        file: &dyn File,
+        buffer: &mut [u8],
+        position: u64,
+        patience: Patience,
+    ) -> Result<(), Miss> {
+        let positions = position..position + buffer.len() as u64;
+        if patience == Patience::Wait {
+            self.cached_bytes(file, &positions);
+            return Ok(file
+                .read_exact_at(buffer, position)
+                .map_err(|error| self.io_error(error))?);
+        }
+        let filled = fill_cached(file, buffer, position).map_err(|error| self.io_error(error))?;
+        self.checked.lock().note_read(&positions, filled as u64);
+        if filled == buffer.len() { Ok(()) } else { Err(Miss::WouldWait) }
+    }
+
+    /// As [`File::cached_bytes`], for positions that are about to be read.
+    pub(crate) fn cached_bytes(&self, file: &dyn File, positions: &Range<u64>) -> Option<u64> {
+        let cached_bytes = file.cached_bytes(positions);
+        self.checked.lock().note_read(positions, cached_bytes.unwrap_or(0));
+        cached_bytes
     }
 
     /// The bytes of a located batch, checksum verified.
@@ -404,9 +461,8 @@ impl Segment {
                 self.corrupt(located.position, "a batch extends past the end of the segment")
             );
         }
-        let file = self.log_file().map_err(|error| self.io_error(error))?;
         let mut bytes = BytesMut::zeroed(size_bytes);
-        file.read_exact_at(&mut bytes, located.position).map_err(|error| self.io_error(error))?;
+        self.fill(&mut bytes, located.position, Patience::Wait).map_err(Miss::into_error)?;
         verify_crc(&bytes, &located.header)
             .map_err(|error| self.corrupt(located.position, error))?;
         Ok(bytes.freeze())
@@ -419,57 +475,15 @@ impl Segment {
     }
 }
 
-/// A piece of a file in memory, for walking forwards.
-#[derive(Debug)]
-pub(crate) struct Window {
-    patience: Patience,
-    bytes: Vec<u8>,
-    position: u64,
-}
-
-impl Window {
-    pub(crate) fn new(patience: Patience) -> Self {
-        Self { patience, bytes: Vec::new(), position: 0 }
-    }
-
-    /// At least `bytes` bytes from `position` on, or as many as there are before `end`; `None` when that would wait.
-    pub(crate) fn at(
-        &mut self,
-        file: &dyn File,
-        position: u64,
-        bytes: usize,
-        end: u64,
-    ) -> io::Result<Option<&[u8]>> {
-        let left = usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX);
-        let bytes = bytes.min(left);
-        let within = position.checked_sub(self.position).and_then(|at| usize::try_from(at).ok());
-        let held = within.is_some_and(|at| at.saturating_add(bytes) <= self.bytes.len());
-        if !held {
-            let mut piece = std::mem::take(&mut self.bytes);
-            piece.resize(bytes.max(WALK_BYTES).min(left), 0);
-            if !self.fill(file, &mut piece, position)? {
-                return Ok(None);
-            }
-            (self.bytes, self.position) = (piece, position);
+/// Fills the buffer as far as that needs no disk, and returns how far that is.
+fn fill_cached(file: &dyn File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match file.read_cached_at(&mut buffer[filled..], position + filled as u64)? {
+            None => break,
+            Some(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Some(count) => filled += count,
         }
-        let at = usize::try_from(position - self.position).unwrap_or(0);
-        Ok(Some(&self.bytes[at..]))
     }
-
-    fn fill(&self, file: &dyn File, mut buffer: &mut [u8], mut position: u64) -> io::Result<bool> {
-        if self.patience == Patience::Wait {
-            return file.read_exact_at(buffer, position).map(|()| true);
-        }
-        while !buffer.is_empty() {
-            match file.read_cached_at(buffer, position)? {
-                None => return Ok(false),
-                Some(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Some(count) => {
-                    buffer = &mut buffer[count..];
-                    position += count as u64;
-                }
-            }
-        }
-        Ok(true)
-    }
+    Ok(filled)
 }

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
-use thalweg_env::discardable;
+use thalweg_env::page_cache;
 use thalweg_login::Policy;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
@@ -80,17 +80,16 @@ impl AsyncWrite for Proxied {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // Records of the backlog cache leave without a copy.
-        let Some(uncopied) = slices.iter().position(|it| discardable::is_sendable(it)) else {
+        // Records in the page cache leave without a copy.
+        let Some(uncopied) = slices.iter().position(|it| page_cache::is_lent(it)) else {
             return Pin::new(&mut self.socket).poll_write_vectored(context, slices);
         };
-        let has_bytes = |slices: &[IoSlice<'_>]| slices.iter().any(|it| !it.is_empty());
-        let (socket, before, after) = (&self.socket, &slices[..uncopied], &slices[uncopied + 1..]);
+        let (socket, before) = (&self.socket, &slices[..uncopied]);
         let send = || {
-            if has_bytes(before) {
-                discardable::send_before(socket.as_fd(), before)
+            if before.iter().any(|it| !it.is_empty()) {
+                page_cache::send_before(socket.as_fd(), before)
             } else {
-                discardable::send(socket.as_fd(), &slices[uncopied], has_bytes(after))
+                page_cache::send(socket.as_fd(), &slices[uncopied])
             }
         };
         loop {

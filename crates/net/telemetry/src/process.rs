@@ -44,14 +44,14 @@ impl Collector for Process {
             "Panics that the process has survived; each is a bug",
             &ConstCounter::new(thalweg_panics::count()),
         )?;
-        if let Some(bytes) = resident_bytes() {
+        if let Some(bytes) = memory_bytes("VmRSS:") {
             write(
                 "process_resident_memory_bytes",
                 "Memory resident in RAM",
                 &ConstGauge::new(bytes),
             )?;
         }
-        if let Some(bytes) = memory_bytes("status", "VmSize:") {
+        if let Some(bytes) = memory_bytes("VmSize:") {
             write("process_virtual_memory_bytes", "Virtual memory size", &ConstGauge::new(bytes))?;
         }
         if let Some(count) = open_files() {
@@ -95,15 +95,9 @@ fn cpu_seconds() -> f64 {
     used.tv_sec as f64 + used.tv_nsec as f64 / 1e9
 }
 
-/// Without the memory that the kernel may take back at any time. That is a cache, and the page cache does not count either.
-fn resident_bytes() -> Option<i64> {
-    let discardable = memory_bytes("smaps_rollup", "LazyFree:").unwrap_or(0);
-    Some((memory_bytes("status", "VmRSS:")? - discardable).max(0))
-}
-
-/// A value from a file in /proc/self, which gives KiB.
-fn memory_bytes(file: &str, name: &str) -> Option<i64> {
-    let status = fs::read_to_string(format!("/proc/self/{file}")).ok()?;
+/// A value from /proc/self/status, which gives KiB.
+fn memory_bytes(name: &str) -> Option<i64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse::<i64>().ok()?.checked_mul(1024)
 }

@@ -26,7 +26,7 @@ use thalweg_types::{
 
 use crate::admission::Admission;
 use crate::error::{AppendError, ConditionError, FetchError, Unknown};
-use crate::fetch::{FetchCall, FetchMemory, fetch};
+use crate::fetch::{FetchCall, Outlet, fetch};
 use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
@@ -269,33 +269,24 @@ impl Broker {
     /// Fetches without a memory budget, for callers that limit both the size (a few megabytes) and the number of their calls. See
     /// [`crate::fetch`].
     pub async fn fetch(&self, call: &FetchCall) -> Vec<Result<Fetched, FetchError>> {
-        self.fetch_within(call, None).await
+        self.fetch_within(call, Outlet::default()).await
     }
 
-    /// Fetches, and charges the records to `memory` until they are sent.
     pub(crate) async fn fetch_within(
         &self,
         call: &FetchCall,
-        memory: Option<&FetchMemory>,
+        outlet: Outlet<'_>,
     ) -> Vec<Result<Fetched, FetchError>> {
-        let fetched = fetch(call, memory).await;
-        self.count_fetch(call, &fetched);
+        let fetched = fetch(call, outlet).await;
+        self.count_fetch(&fetched);
         fetched
     }
 
-    pub(crate) fn count_fetch(&self, call: &FetchCall, fetched: &[Result<Fetched, FetchError>]) {
+    pub(crate) fn count_fetch(&self, fetched: &[Result<Fetched, FetchError>]) {
         self.metrics.fetches.inc();
         let bytes: usize =
             fetched.iter().flatten().flat_map(|one| &one.batches).map(|slice| slice.len()).sum();
         self.metrics.bytes_out.inc_by(bytes as u64);
-        for (asked, fetched) in call.partitions.iter().zip(fetched) {
-            // A gateway asks for one byte to learn the age of a group's next record. That does not count as a read of the topic.
-            if let (Ok(partition), Ok(fetched), 2..) =
-                (&asked.target, fetched, asked.wanted.max_bytes)
-            {
-                partition.count_out(&fetched.batches, asked.wanted.offset);
-            }
-        }
     }
 
     /// A producer id that was never handed out before.

@@ -6,15 +6,13 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use prometheus_client::metrics::counter::ConstCounter;
 use thalweg_proto::admin::v1::TopicTraffic;
-use thalweg_record::Batches;
-use thalweg_types::{Offset, TopicName};
+use thalweg_types::TopicName;
 
 /// Topics with series of their own. Each has four.
 const TOPICS_MAX: usize = 200;
@@ -85,23 +83,9 @@ impl TopicCounters {
         self.records_in.fetch_add(records, Relaxed);
     }
 
-    /// The first batch may begin before `from`, and the reader drops those records. Returns the bytes.
-    pub(crate) fn count_out(&self, batches: &[Bytes], from: Offset) -> u64 {
-        let headers = batches.iter().flat_map(|bytes| Batches::new(bytes).map_while(Result::ok));
-        let (mut bytes, mut records) = (0, 0);
-        for (header, batch) in headers {
-            bytes += batch.len() as u64;
-            if !header.attributes.is_control() {
-                let count =
-                    header.next_offset().records_since(from).min(header.record_count.into());
-                records += u64::try_from(count).unwrap_or(0);
-            }
-        }
-        if bytes > 0 {
-            self.bytes_out.fetch_add(bytes, Relaxed);
-            self.records_out.fetch_add(records, Relaxed);
-        }
-        bytes
+    pub(crate) fn count_out(&self, bytes: u64, records: u64) {
+        self.bytes_out.fetch_add(bytes, Relaxed);
+        self.records_out.fetch_add(records, Relaxed);
     }
 }
 

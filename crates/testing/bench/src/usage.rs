@@ -90,7 +90,7 @@ pub(crate) fn resident_bytes(pid: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let mappings = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap_or_default();
     let all = number_after(&status, "RssAnon:")? + number_after(&status, "RssShmem:")?;
-    // The backlog cache is to Thalweg what the page cache is to Kafka.
+    // Release 0.5.0, which may be the baseline, has a cache of its own in place of the page cache.
     Some(all.saturating_sub(number_after(&mappings, "LazyFree:").unwrap_or(0)) * 1024)
 }
 

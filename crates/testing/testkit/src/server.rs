@@ -312,15 +312,7 @@ impl Server {
     /// # Panics
     /// When it does not run.
     pub fn resident_bytes(&self) -> u64 {
-        self.node().memory_bytes("status", "VmRSS:").saturating_sub(self.discardable_bytes())
-    }
-
-    /// The memory that the kernel may take back at any time. It does not count as resident.
-    ///
-    /// # Panics
-    /// When it does not run.
-    pub fn discardable_bytes(&self) -> u64 {
-        self.node().memory_bytes("smaps_rollup", "LazyFree:")
+        self.node().memory_bytes("status", "VmRSS:")
     }
 
     /// The most memory of the process that was in RAM at a time.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thalweg_kafka::fetch::{Bounds, Wanted};
 use thalweg_proto::internal::broker::v1 as proto;
+use thalweg_record::{BatchError, Batches, verify_crc};
 use thalweg_rpc::slices::Slices;
 use thalweg_rpc::{Error, MESSAGE_BYTES_MAX};
 use thalweg_types::{AbortedRange, ErrorCode, LeaderEpoch, Offset, ProducerId};
@@ -211,6 +212,11 @@ fn decode_piece(answer: &mut Option<Result<Fetched, Error>>, piece: proto::Fetch
         *answer = Some(Err(decode_refusal(refusal).not_applied()));
         return;
     }
+    if let Err(error) = piece.batches.iter().try_for_each(|it| verify(it)) {
+        let message = format!("a broker returned damaged records: {error}");
+        *answer = Some(Err(Error::new(ErrorCode::KafkaStorageError, message).not_applied()));
+        return;
+    }
     match answer {
         Some(Ok(fetched)) => fetched.batches.extend(piece.batches),
         Some(Err(_)) => {}
@@ -225,6 +231,12 @@ fn decode_piece(answer: &mut Option<Result<Fetched, Error>>, piece: proto::Fetch
             }));
         }
     }
+}
+
+/// A broker does not check what it sends from the page cache, and a gRPC client gets no checksum (D2).
+fn verify(batches: &[u8]) -> Result<(), BatchError> {
+    Batches::new(batches)
+        .try_for_each(|it| it.and_then(|(header, batch)| verify_crc(batch, &header)))
 }
 
 fn encode_aborted(range: AbortedRange) -> proto::AbortedRange {
@@ -297,9 +309,28 @@ impl Pieces {
 
 #[cfg(test)]
 mod tests {
-    use thalweg_types::IsolationLevel;
+    use thalweg_record::BatchBuilder;
+    use thalweg_types::{CompressionType, IsolationLevel, Timestamp};
 
     use super::*;
+
+    fn batch(value_bytes: usize) -> Bytes {
+        let mut builder = BatchBuilder::new(CompressionType::None);
+        builder.push(Timestamp(1), None, Some(&vec![1; value_bytes]), &[]).unwrap();
+        builder.finish().unwrap().freeze()
+    }
+
+    #[test]
+    fn a_damaged_batch_fails_its_partition_alone() {
+        let mut damaged = [batch(100), batch(100)].concat();
+        *damaged.iter_mut().nth_back(9).unwrap() ^= 1;
+        let results = [batch(100), damaged.into()]
+            .map(|batches| Ok(Fetched { batches: vec![batches], ..Fetched::NOTHING }));
+        let mut assembly = Assembly::new(2, PIECE_BYTES);
+        encode_response(results).into_iter().for_each(|piece| assembly.extend(piece.partitions));
+        let codes = assembly.finish().into_iter().map(|it| it.err().map(|error| error.code));
+        assert!(codes.eq([None, Some(ErrorCode::KafkaStorageError)]));
+    }
 
     #[test]
     fn a_request_survives_the_round_trip() {
@@ -322,7 +353,7 @@ mod tests {
             high_watermark: Offset(9),
             last_stable_offset: Offset(8),
             log_start_offset: Offset(7),
-            batches: vec![vec![1; PIECE_BYTES].into(), vec![2].into()],
+            batches: vec![batch(PIECE_BYTES), batch(1)],
             aborted: vec![AbortedRange {
                 producer_id: ProducerId(1),
                 first_offset: Offset(2),

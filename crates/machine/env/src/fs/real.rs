@@ -7,6 +7,7 @@ pub use direct::free_idle_buffers;
 use std::fs;
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -156,6 +157,14 @@ impl File for RealFile {
         os::read_cached_at(&self.file, buffer, position)
     }
 
+    fn cached_bytes(&self, positions: &Range<u64>) -> Option<u64> {
+        os::cached_bytes(&self.file, positions)
+    }
+
+    fn start_loading(&self, positions: &Range<u64>) {
+        os::start_loading(&self.file, positions);
+    }
+
     fn write_all_vectored_at(&self, slices: &mut [IoSlice<'_>], position: u64) -> io::Result<()> {
         write_all(&self.file, slices, position)
     }
@@ -186,13 +195,13 @@ impl File for RealFile {
 
     fn sync_and_forget(&self) -> io::Result<()> {
         self.file.sync_data()?;
-        os::forget(&self.file, None)
+        os::forget(&self.file, 0, None)
     }
 
-    fn forget_before(&self, position: u64) {
-        let whole_blocks = NonZeroU64::new(position - position % BLOCK_BYTES as u64);
+    fn forget(&self, Range { start, end }: Range<u64>) {
+        let whole_blocks = NonZeroU64::new((end - end % BLOCK_BYTES as u64).saturating_sub(start));
         if whole_blocks.is_some() {
-            let _ = os::forget(&self.file, whole_blocks);
+            let _ = os::forget(&self.file, start, whole_blocks);
         }
     }
 

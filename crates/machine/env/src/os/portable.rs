@@ -5,9 +5,11 @@
 use std::fs;
 use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
+use memmap2::Mmap;
 use rustix::fs::{FallocateFlags, OFlags};
 use rustix::io::Errno;
 use rustix::mm::Advice;
@@ -15,15 +17,6 @@ use rustix::mm::Advice;
 use crate::fs::Volume;
 
 pub(crate) const HUGE_PAGES: Option<Advice> = None;
-
-pub(crate) const SMALL_PAGES: Option<Advice> = None;
-
-pub(crate) const PROVIDE_PAGES: Option<Advice> = None;
-
-/// Discardable memory relies on the exact rules of Linux's `MADV_FREE`, which another kernel need not follow.
-pub(crate) const OFFER_PAGES: Option<Advice> = None;
-
-pub(crate) const DISCARD_PAGES: Option<Advice> = None;
 
 pub(crate) const DIRECT_IO: Option<OFlags> = None;
 
@@ -45,7 +38,7 @@ pub(crate) fn await_writeback(_: &fs::File) -> io::Result<()> {
 }
 
 /// The page cache keeps what it has.
-pub(crate) fn forget(_: &fs::File, _: Option<NonZeroU64>) -> io::Result<()> {
+pub(crate) fn forget(_: &fs::File, _: u64, _: Option<NonZeroU64>) -> io::Result<()> {
     Ok(())
 }
 
@@ -61,14 +54,24 @@ pub(crate) fn allocate(file: &fs::File, bytes: u64) -> io::Result<()> {
     }
 }
 
-/// Whether [`send`] saves a copy of these bytes, which it never does here.
-pub fn is_sendable(_: &[u8]) -> bool {
-    false
+/// Nothing is lent, so every response is a copy.
+pub(crate) fn map(_: BorrowedFd<'_>, _: &Range<u64>) -> Option<Mmap> {
+    None
 }
 
-/// Writes the start of `bytes` to a socket.
-pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], _has_more: bool) -> io::Result<usize> {
-    Ok(rustix::io::write(socket, bytes)?)
+pub(crate) fn cached_bytes(_: &fs::File, _: &Range<u64>) -> Option<u64> {
+    None
+}
+
+pub(crate) fn start_loading(_: &fs::File, _: &Range<u64>) {}
+
+pub(crate) fn send_file(
+    _: BorrowedFd<'_>,
+    _: BorrowedFd<'_>,
+    _: u64,
+    _: usize,
+) -> rustix::io::Result<usize> {
+    Err(Errno::NOSYS)
 }
 
 /// Writes the start of `slices` to a socket.

@@ -532,7 +532,7 @@ pub const KEYS: &[Key] = &[
         0,
         UNBOUNDED,
         "The part of the backlog cache that is only for records read from disk. It also bounds \
-         read-ahead, and how much of the cache unsent responses may keep from the kernel.",
+         how much of the cache unsent responses may refer to. Further ones get copies.",
     )
     .within_memory(16),
     Key::integer(
@@ -540,8 +540,8 @@ pub const KEYS: &[Key] = &[
         32 * 1024 * MIB,
         0,
         128 * 1024 * MIB,
-        "How much more free memory may cache written and read records for lagging consumers. The \
-         kernel reclaims it when needed, like the page cache.",
+        "How much more of the page cache may keep written and read records for lagging consumers. \
+         The kernel reclaims it when needed. With 0, segments are written past the page cache.",
     )
     .within_memory(2),
     Key::integer(

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 use thalweg_env::Clock;
-use thalweg_env::fs::BLOCK_BYTES;
 
 /// Producers count as at work for this long after a flush.
 const BUSY_NS: u64 = 100_000_000;
 
 /// A flush waits for one such read at most. With 256 KiB, that doubled the latency of small batches.
-const PIECE_BYTES_MIN: usize = 64 << 10;
+const PIECE_BYTES_MIN: u64 = 64 << 10;
 
 /// A flush that hangs does not stop the readers too.
 const WAIT_MAX: Duration = Duration::from_millis(50);
@@ -55,39 +54,24 @@ impl DiskTurns {
     }
 
     /// Whether producers are waiting for the disk.
-    pub(super) fn is_busy(&self) -> bool {
+    fn is_busy(&self) -> bool {
         self.clock.monotonic_ns() < self.flushes.lock().busy_until_ns
     }
 
-    /// Fills `blocks` as far as the file goes, and returns how far that is. `read` gets a part of them and where that begins.
-    pub(crate) fn read<E>(
-        &self,
-        blocks: &mut [u8],
-        mut read: impl FnMut(&mut [u8], u64) -> Result<usize, E>,
-    ) -> Result<usize, E> {
-        let mut filled = 0;
-        while filled < blocks.len() {
-            let turn = self.is_busy().then(|| (self.reading.lock(), self.wait_for_flush()));
-            let left = blocks.len() - filled;
-            let wanted = turn.as_ref().map_or(left, |(_, piece_bytes)| left.min(*piece_bytes));
-            let got = read(&mut blocks[filled..filled + wanted], filled as u64)?;
-            filled += got;
-            if got < wanted {
-                break;
-            }
-        }
-        Ok(filled)
+    /// If producers are at work, waits for a turn and has one piece read. `read` is told how large that may be.
+    pub(crate) fn take<T>(&self, read: impl FnOnce(u64) -> T) -> Option<T> {
+        let _turn = self.is_busy().then(|| self.reading.lock())?;
+        Some(read(self.wait_for_flush()))
     }
 
     /// Returns the size of the next piece. Where flushes follow each other without a pause, readers get one piece for each. So a piece is
     /// twice a flush, and a reader that lags still gains on its producers.
-    fn wait_for_flush(&self) -> usize {
+    fn wait_for_flush(&self) -> u64 {
         let mut flushes = self.flushes.lock();
         let ended_count = flushes.ended_count;
         let is_the_same = |now: &mut Flushes| now.is_running && now.ended_count == ended_count;
         self.flush_ended.wait_while_for(&mut flushes, is_the_same, WAIT_MAX);
-        let flushed = usize::try_from(flushes.last_bytes).unwrap_or(usize::MAX);
-        flushed.saturating_mul(2).max(PIECE_BYTES_MIN) / BLOCK_BYTES * BLOCK_BYTES
+        flushes.last_bytes.saturating_mul(2).max(PIECE_BYTES_MIN)
     }
 }
 
@@ -114,18 +98,8 @@ mod tests {
 
     use super::*;
 
-    const MIB: usize = 1 << 20;
-
-    /// The sizes in which 2 MiB are asked of a file of `file_bytes`.
-    fn pieces(turns: &DiskTurns, file_bytes: usize) -> Vec<usize> {
-        let mut sizes = Vec::new();
-        let filled = turns.read(&mut vec![0; 2 * MIB], |part, at| {
-            assert_eq!(at, sizes.iter().sum::<usize>() as u64);
-            sizes.push(part.len());
-            Ok::<_, ()>(part.len().min(file_bytes - at as usize))
-        });
-        assert_eq!(filled, Ok(file_bytes.min(2 * MIB)));
-        sizes
+    fn piece(turns: &DiskTurns) -> Option<u64> {
+        turns.take(|bytes| bytes)
     }
 
     #[test]
@@ -133,14 +107,13 @@ mod tests {
         let clock = Arc::new(SimClock::new(Timestamp(0)));
         let turns = DiskTurns::new(clock.clone());
         drop(turns.begin_flush());
-        assert_eq!(pieces(&turns, 9 * MIB), [2 * MIB]);
+        assert_eq!(piece(&turns), None);
         turns.begin_flush().bytes = Some(1000);
-        assert_eq!(pieces(&turns, 9 * MIB), [PIECE_BYTES_MIN; 32]);
-        assert_eq!(pieces(&turns, PIECE_BYTES_MIN + 1).len(), 2);
-        turns.begin_flush().bytes = Some(MIB as u64 / 2);
-        assert_eq!(pieces(&turns, 9 * MIB), [MIB; 2]);
+        assert_eq!(piece(&turns), Some(PIECE_BYTES_MIN));
+        turns.begin_flush().bytes = Some(500_000);
+        assert_eq!(piece(&turns), Some(1_000_000));
         clock.advance_ms(100);
-        assert_eq!(pieces(&turns, 9 * MIB), [2 * MIB]);
+        assert_eq!(piece(&turns), None);
     }
 
     #[test]
@@ -148,7 +121,7 @@ mod tests {
         let turns = DiskTurns::new(Arc::new(SimClock::new(Timestamp(0))));
         turns.begin_flush().bytes = Some(1000);
         let (_hanging, begun) = (turns.begin_flush(), Instant::now());
-        assert_eq!(pieces(&turns, 1).len(), 1);
+        assert!(piece(&turns).is_some());
         assert!(begun.elapsed() >= WAIT_MAX);
     }
 }

@@ -57,7 +57,7 @@ impl Growing {
         let bytes_max = (bytes + bytes.max(CHANGE_BYTES_MIN)).min(BYTES_MAX);
         let file = fs.open(path, OpenMode::ReadWrite)?;
         // The page cache holds a large write in large pieces, and each change of the head would make one of them dirty.
-        file.forget_before(bytes.next_multiple_of(BLOCK_BYTES as u64));
+        file.forget(0..bytes.next_multiple_of(BLOCK_BYTES as u64));
         Ok(Self { file, bytes, bytes_max })
     }
 

@@ -154,10 +154,9 @@ fn shared(options: &LogDirOptions) -> Shared {
         )),
         open_files: Arc::new(OpenFiles::new(options.segment_files_max, options.index_bytes_max)),
         backlog_cache: Arc::new(BacklogCache::new(
-            usize::try_from(options.backlog_cache_bytes_max).unwrap_or(usize::MAX),
-            usize::try_from(options.read_cache_bytes_max).unwrap_or(usize::MAX),
+            options.backlog_cache_bytes_max,
+            options.read_cache_bytes_max,
             Arc::clone(&options.clock),
-            options.threads,
         )),
         unpacking: Unpacking::default(),
         clock: Arc::clone(&options.clock),

@@ -240,7 +240,6 @@ impl Shared {
         self.stop.store(true, Ordering::Release);
         self.background.wake();
         self.unflushed.set();
-        self.backlog_cache.stop();
         let _guard = self.signal.lock();
         self.flusher.notify_all();
         self.writer.notify_all();

@@ -19,7 +19,7 @@ use crate::AppendError;
 use crate::checkpoint::ProducersAt;
 use crate::chunk::Chunk;
 
-mod backlog;
+#[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 mod backlog_cache;
 mod bypass;
 mod checkpoints;
@@ -94,6 +94,8 @@ impl Bench {
             threads: false,
             // With a part of the seeds, every log bypasses the journal whenever it may.
             bypass_bytes_min: (seed % 4 == 2).then_some(1),
+            // With another part, leaders write through the page cache.
+            backlog_cache_bytes_max: if seed % 5 < 3 { 1 << 30 } else { 0 },
             ..LogDirOptions::new(
                 "/data".into(),
                 Arc::new(fs.clone()),
@@ -183,8 +185,7 @@ pub(super) fn read_all(log: &Log, mut from: Offset) -> Vec<(Offset, Vec<u8>)> {
                 Chunk::File(range) => {
                     let read = range.read().unwrap();
                     if let Some(cached) = range.read_cached().unwrap() {
-                        // A run of the backlog cache may end earlier.
-                        assert!(!cached.bytes.is_empty() && read.bytes.starts_with(&cached.bytes));
+                        assert_eq!(cached.bytes, read.bytes);
                     }
                     read.bytes.to_vec()
                 }

@@ -307,14 +307,14 @@ impl Inner {
         done
     }
 
-    /// Releases the written batches that readers who keep up have passed, and what the cache needs no more.
+    /// Releases the written batches that readers who keep up have passed, and what exceeds the backlog cache.
     fn evict(&self) {
         let shared = &self.shared;
         if shared.tail_budget.bytes() > shared.recent_bytes() {
             shared.move_eviction();
             self.logs.read().values().for_each(|log| log.evict(shared.evict_below()));
         }
-        shared.backlog_cache.expire();
+        shared.backlog_cache.trim();
         thalweg_env::fs::free_idle_buffers();
     }
 

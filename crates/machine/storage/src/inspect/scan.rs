@@ -11,7 +11,7 @@ use thalweg_types::Offset;
 
 use crate::frame;
 use crate::layout;
-use crate::segment::{Patience, Window};
+use crate::segment::Window;
 
 /// How much is read at a time when a whole batch is searched behind a damaged one.
 const SEARCH_BYTES: usize = 256 << 10;
@@ -84,7 +84,7 @@ impl SegmentScan {
         let path = folder.join(layout::file_name(base_offset, "log"));
         let file = fs.open(&path, OpenMode::Read)?;
         let end = file.len()?;
-        let window = Window::new(Patience::Wait);
+        let window = Window::default();
         Ok(Self { path, file, window, base_offset, position: 0, end, offset_min: base_offset })
     }
 
@@ -131,7 +131,7 @@ impl SegmentScan {
 
     fn header_at(&mut self, position: u64) -> io::Result<Result<BatchHeader, BadReason>> {
         let window = self.window.at(&*self.file, position, HEADER_BYTES, self.end)?;
-        let header = match BatchHeader::parse(window.unwrap_or_default()) {
+        let header = match BatchHeader::parse(window) {
             Ok(header) => header,
             Err(error) => return Ok(Err(error.into())),
         };
@@ -157,7 +157,7 @@ impl SegmentScan {
         };
         let size_bytes = header.size_bytes();
         let window = self.window.at(&*self.file, position, size_bytes, self.end)?;
-        let held = window.and_then(|held| held.get(..size_bytes)).unwrap_or_default();
+        let held = window.get(..size_bytes).unwrap_or_default();
         let bytes = Bytes::copy_from_slice(held);
         let crc = verify_crc(&bytes, &header);
         Ok(Ok(StoredBatch { position, header, bytes, crc }))

@@ -10,7 +10,7 @@ use thalweg_types::{AgreedTime, Offset, Timestamp};
 
 use super::Log;
 
-/// How much is read at a time: enough to go past the page cache.
+/// How much is read at a time: enough to take turns with flushes.
 const READ_BYTES: usize = 1 << 20;
 
 impl Log {

@@ -21,7 +21,8 @@ use thalweg_env::fs::{File, is_out_of_space};
 use thalweg_record::BatchHeader;
 use thalweg_types::{Durability, Offset};
 
-use super::write_behind::{bytes_of, write_at_once};
+use super::pieces::write_at_once;
+use super::write_behind::bytes_of;
 use super::{Files, Log, State};
 use crate::error::{AppendError, DirFailed};
 use crate::journal::EntryKind;
@@ -184,11 +185,12 @@ impl Log {
         }
         let segment = state.segments.get(&files.checkpoint.active.base_offset).cloned();
         let batches: Vec<_> = state.tail.unwritten_from(state.bypass.stored_to).cloned().collect();
+        let is_cached = self.is_cached(&state);
         drop(state);
         let (Some(segment), Some(last)) = (segment, batches.last()) else { return Ok(None) };
         // The journal's files are open already.
         let Ok(file) = segment.log_file() else { return Ok(None) };
-        match write_at_once(&*file, &batches) {
+        match write_at_once(&*file, &batches, is_cached) {
             Ok(()) => {
                 let (end, bytes) = (last.next_offset, bytes_of(&batches));
                 Ok(Some(SegmentWrite { log: self, _files: files, file, end, bytes }))

@@ -100,10 +100,7 @@ impl Log {
             });
         }
         let end = end.min(offsets.log_end());
-        if audience == Audience::Consumer {
-            let is_in_segment = from < end && state.tail.from(from).is_none();
-            state.demand.read(from, is_in_segment);
-        }
+        state.has_consumers |= audience == Audience::Consumer;
         if from >= end {
             return Ok(ReadSlice::default());
         }
@@ -152,7 +149,6 @@ impl Log {
             written_bytes,
             epochs,
             from,
-            position: None,
             end,
             bytes_max,
             at_least_one,

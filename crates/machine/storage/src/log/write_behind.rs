@@ -4,41 +4,36 @@
 //! say is taken in the same moment as the batches, so that the two agree. The journal may forget the frames only after that checkpoint
 //! is durable, which the dir tells by [`Log::covered`].
 //!
+//! The batches of a log that has consumers stay in the page cache (ADR 62). Other logs write past it, which is cheaper.
 //! Very many logs are written in groups, through the page cache, and each group is then synced (ADR 10).
 //!
 //! [`Placement`]: thalweg_log_core::Placement
 
 use std::collections::{BTreeSet, VecDeque};
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use parking_lot::{Mutex, MutexGuard};
-use thalweg_env::fs::{
-    BLOCK_BYTES, File, Fs, OpenMode, is_out_of_space, read_whole, remove_file_if_there,
-};
+use parking_lot::Mutex;
+use thalweg_env::fs::{File, Fs, OpenMode, is_out_of_space, read_whole, remove_file_if_there};
 use thalweg_log_core::{PartitionLog, ProducerStates, SegmentFacts};
+use thalweg_record::BatchHeader;
 use thalweg_types::Offset;
 
+use super::pieces::{UNCACHED_BYTES_MIN, write_at_once, write_paced};
 use super::{Files, Log, State};
 use crate::checkpoint::{Change, LogCheckpoint, ProducersAt};
 use crate::error::WriteError;
 use crate::layout;
-use crate::segment::{Segment, Trace};
+use crate::segment::{Segment, Trace, is_ordinary};
 use crate::tail::TailBatch;
-
-const BLOCK: u64 = BLOCK_BYTES as u64;
 
 /// A log that is to bypass the journal is written again and again, until little has come in the meantime. Other logs must get their turn.
 const CATCH_UP_ROUNDS_MAX: u32 = 4;
 
 /// Writes of a group at a time. A flush of the journal waits behind them, and more are no faster.
 const UNDER_WAY_MAX: usize = 4;
-
-/// From this size on, a write goes past the page cache. A smaller one is cheaper as one request to the disk than as three (`env`'s
-/// `direct.rs`), and the disk can take it beside those of other logs.
-const UNCACHED_BYTES_MIN: u64 = 512 << 10;
 
 /// Producer snapshots kept besides the one that the checkpoint names, should that be damaged.
 const OLDER_SNAPSHOTS_KEPT: usize = 1;
@@ -70,6 +65,8 @@ struct Work {
     /// Those where the segments to be created begin.
     begun_with: Vec<(Offset, Vec<u8>)>,
     epochs_changed: bool,
+    /// The batches stay in the page cache.
+    is_cached: bool,
 }
 
 /// A write to one log that is not known to be durable yet.
@@ -141,20 +138,22 @@ impl Log {
         for segment in created {
             state.segments.insert(segment.base_offset, segment);
         }
-        let has_more = state.tail.unwritten().nth(work.batches.len()).is_some();
-        if let Some(from) = state.demand.take(self.shared.clock.monotonic_ns(), has_more) {
-            let wanted = &work.batches[work.batches.partition_point(|it| it.next_offset <= from)..];
-            for batches in by_segment(wanted) {
-                let segment =
-                    state.segments.get(&batches[0].placement.segment_base_offset).cloned();
-                let keep = |it| self.shared.backlog_cache.keep(&it, batches);
-                MutexGuard::unlocked(&mut state, || segment.map(keep));
-            }
-        }
+        let segment_of = |it: &TailBatch| state.segments.get(&it.placement.segment_base_offset);
+        let cached: Vec<_> = by_segment(if work.is_cached { &work.batches } else { &[] })
+            .filter_map(|batches| Some((Arc::clone(segment_of(&batches[0])?), batches)))
+            .collect();
         // Readers turn to the file for evicted batches: it must be listed before they are evictable.
         state.tail.mark_written(work.batches.len(), &self.shared.tail_budget);
         state.begun_with.drain(..work.begun_with.len());
         drop(state);
+        for (segment, batches) in cached {
+            let start = batches[0].placement.position;
+            let is_all_ordinary = (batches.iter())
+                .all(|it| BatchHeader::parse(&it.bytes).is_ok_and(|header| is_ordinary(&header)));
+            let positions = start..start + bytes_of(batches);
+            self.shared.backlog_cache.wrote(&segment, &positions);
+            segment.checked.lock().add(positions, is_all_ordinary);
+        }
         files.bytes_since_snapshot += bytes_of(&work.batches);
         if work.snapshot.is_some() {
             files.bytes_since_snapshot = 0;
@@ -186,7 +185,7 @@ impl Log {
         pacer.next_piece();
         let written = segment.log_file().and_then(|file| {
             let stored_count = work.batches.partition_point(|it| it.base_offset < work.stored_to);
-            write_at_once(&*file, &work.batches[stored_count..])?;
+            write_at_once(&*file, &work.batches[stored_count..], work.is_cached)?;
             if work.epochs_changed {
                 self.write_epochs(&work.checkpoint)?;
             }
@@ -211,8 +210,10 @@ impl Log {
             return Ok(());
         }
         let end_position = work.batches[0].placement.position + bytes_of(&work.batches);
-        // These pages are cheaper for the next group than new ones.
-        file.forget_before(end_position);
+        if !work.is_cached {
+            // These pages are cheaper for the next group than new ones.
+            file.forget(0..end_position);
+        }
         cover_batches(&segment, &work.batches, end_position)
             .map_err(|error| self.classify(error))?;
         self.conclude(work, Vec::new(), &mut files);
@@ -303,8 +304,14 @@ impl Log {
             epochs_changed: *core.epochs() != files.checkpoint.epochs,
             checkpoint: checkpoint_of(self.id, core, state.journal_end, producers),
             stored_to: state.bypass.stored_to,
+            is_cached: self.is_cached(state),
             batches,
         }
+    }
+
+    /// Whether the batches that are written now should stay in the page cache.
+    pub(super) fn is_cached(&self, state: &State) -> bool {
+        state.has_consumers && self.shared.backlog_cache.keeps_written()
     }
 
     fn execute(&self, work: &Work, files: &mut Files) -> io::Result<Vec<Arc<Segment>>> {
@@ -335,11 +342,16 @@ impl Log {
                 }
             };
             let file = segment.log_file()?;
-            let end_position = self.write_batches(&*file, batches, work.stored_to)?;
+            let end_position = batches[0].placement.position + bytes_of(batches);
+            let stored_count = batches.partition_point(|it| it.base_offset < work.stored_to);
+            write_paced(&self.shared, &*file, &batches[stored_count..], work.is_cached)?;
             // Small flushes went through the page cache. Its pages are cheaper to use again than new ones.
-            let has_bypassed = batches[0].base_offset < work.stored_to;
-            if has_bypassed { file.sync_and_forget() } else { file.sync_data() }
-                .map_err(failed_sync)?;
+            if stored_count > 0 && !work.is_cached {
+                file.sync_and_forget()
+            } else {
+                file.sync_data()
+            }
+            .map_err(failed_sync)?;
             cover_batches(&segment, batches, end_position)?;
         }
         if let Some((offset, states)) = &work.snapshot {
@@ -358,34 +370,6 @@ impl Log {
             self.write_epochs(&work.checkpoint)?;
         }
         Ok(created)
-    }
-
-    /// Writes batches of one segment where they belong, from `stored_to` on, and says where in the file they end. Not durable yet.
-    fn write_batches(
-        &self,
-        file: &dyn File,
-        batches: &[TailBatch],
-        stored_to: Offset,
-    ) -> io::Result<u64> {
-        let end = batches[0].placement.position + bytes_of(batches);
-        let stored_count = batches.partition_point(|batch| batch.base_offset < stored_to);
-        let batches = &batches[stored_count..];
-        let mut position = end - bytes_of(batches);
-        let mut rest: VecDeque<&[u8]> = batches.iter().map(|batch| &batch.bytes[..]).collect();
-        let (mut pacer, mut piece) = (self.shared.pacer(), Vec::new());
-        while position < end {
-            // End the piece at a block boundary, because a partial block goes through the page cache.
-            let piece_end = (position + pacer.next_piece() as u64) / BLOCK * BLOCK;
-            let piece_end = piece_end.min(end);
-            piece.clear();
-            take(&mut rest, piece_end - position, &mut piece);
-            file.write_all_uncached_at(&mut piece, position)?;
-            self.shared.written_behind_bytes.fetch_add(piece_end - position, Ordering::Relaxed);
-            pacer.wrote(piece_end - position);
-            position = piece_end;
-        }
-        pacer.rest();
-        Ok(position)
     }
 
     pub(super) fn new_segment(&self, base_offset: Offset) -> Segment {
@@ -518,34 +502,6 @@ fn place_producers(core: &PartitionLog, files: &Files, bytes_since_snapshot: u64
         }
         (None, Some((at, position))) => ProducersAt::Replay { at, position },
         (None, None) => ProducersAt::snapshot_of(log_end),
-    }
-}
-
-/// Has the disk begin to write consecutive batches of one segment.
-pub(super) fn write_at_once(file: &dyn File, batches: &[TailBatch]) -> io::Result<()> {
-    let Some(position) = batches.first().map(|it| it.placement.position) else { return Ok(()) };
-    let mut slices: Vec<_> = batches.iter().map(|batch| IoSlice::new(&batch.bytes)).collect();
-    if bytes_of(batches) < UNCACHED_BYTES_MIN {
-        file.write_all_vectored_at(&mut slices, position)?;
-    } else {
-        file.write_all_uncached_at(&mut slices, position)?;
-    }
-    file.start_writeback();
-    Ok(())
-}
-
-/// Moves so many bytes from the front of `from` to `to`.
-fn take<'a>(from: &mut VecDeque<&'a [u8]>, mut bytes: u64, to: &mut Vec<IoSlice<'a>>) {
-    while bytes > 0
-        && let Some(first) = from.pop_front()
-    {
-        let count = usize::try_from(bytes).map_or(first.len(), |bytes| bytes.min(first.len()));
-        let (now, later) = first.split_at(count);
-        to.push(IoSlice::new(now));
-        if !later.is_empty() {
-            from.push_front(later);
-        }
-        bytes -= count as u64;
     }
 }
 

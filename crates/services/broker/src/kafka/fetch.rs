@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_env::Random;
 use thalweg_kafka::RequestContext;
-use thalweg_kafka::fetch::{BYTES_MAX, Bounds, Call, Hurry, Session, Topic, Wanted};
+use thalweg_kafka::fetch::{BYTES_MAX, Bounds, Call, Session, Topic, Wanted};
 use thalweg_kafka::messages::fetch::{LeaderIdAndEpoch, PartitionData};
 use thalweg_kafka::messages::{FetchRequest, FetchResponse};
 use thalweg_routes::{EpochEnd, Fetched, kafka};
@@ -15,7 +15,7 @@ use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId};
 use super::{Readers, hints};
 use crate::broker::{Broker, TopicRef};
 use crate::error::{FetchError, Unknown};
-use crate::fetch::{FetchCall, FetchPartition, Replicas};
+use crate::fetch::{FetchCall, FetchPartition, Outlet, Replicas};
 
 /// The fetch sessions of this broker's consumers.
 pub(super) type Sessions = thalweg_kafka::fetch::Sessions<FetchCall>;
@@ -47,7 +47,7 @@ pub(super) async fn fetch(
     if !diverged.is_empty() {
         session.call_mut().bounds.max_wait = Duration::ZERO;
     }
-    let fetched = read(broker, readers, session.call_mut(), &context.hurry).await;
+    let fetched = read(broker, readers, session.call_mut(), context).await;
     let results = fetched.into_iter().enumerate().map(|(place, one)| {
         diverged.remove(&place).unwrap_or_else(|| partition_data(broker.node_id(), one))
     });
@@ -69,14 +69,14 @@ async fn read(
     broker: &Broker,
     readers: &Readers,
     call: &mut FetchCall,
-    hurry: &Hurry,
+    context: &RequestContext,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let memory = Some(&readers.memory);
-    if let Some(fetched) = hurry.interrupt(broker.fetch_within(call, memory)).await {
+    let outlet = Outlet { memory: Some(&readers.memory), is_plain: context.is_plain };
+    if let Some(fetched) = context.hurry.interrupt(broker.fetch_within(call, outlet)).await {
         return fetched;
     }
     call.bounds.max_wait = Duration::ZERO;
-    broker.fetch_within(call, memory).await
+    broker.fetch_within(call, outlet).await
 }
 
 fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<FetchCall>) {

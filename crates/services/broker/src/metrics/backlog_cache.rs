@@ -15,15 +15,14 @@ pub(crate) struct CacheMetrics {
 
 impl CacheMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let help = "Free memory with records, including what the kernel has taken back unnoticed";
+        let help = "Page cache with records, including what the kernel has taken back unnoticed";
         registry.register_with_unit("backlog_cache", help, Unit::Bytes, self.bytes.clone());
         let registry = registry.sub_registry_with_prefix("backlog_cache");
-        let help =
-            "Part of the backlog cache that reads ahead and unsent responses keep from the kernel";
+        let help = "Part of the backlog cache that unsent responses refer to";
         registry.register_with_unit("held", help, Unit::Bytes, self.held_bytes.clone());
-        let help = "Records that readers got from the backlog cache without a read of a file";
+        let help = "Records that readers got from pages that were written or read before";
         registry.register_with_unit("hit", help, Unit::Bytes, self.hit_bytes.clone());
-        let help = "Records that were read from segment files for their reader";
+        let help = "Records that readers got from other pages of segment files";
         registry.register_with_unit("miss", help, Unit::Bytes, self.miss_bytes.clone());
     }
 

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::Bytes;
 use thalweg_log_core::SegmentFacts;
 use thalweg_routes::ReplicaUsage;
 use thalweg_types::Offset;
@@ -15,10 +14,10 @@ impl Partition {
         self.bytes_in.fetch_add(bytes, Relaxed);
     }
 
-    /// Counts batches for a reader that asked for the offset `from`.
-    pub(crate) fn count_out(&self, batches: &[Bytes], from: Offset) {
-        if !batches.is_empty() {
-            self.bytes_out.fetch_add(self.traffic.load().count_out(batches, from), Relaxed);
+    pub(crate) fn count_out(&self, bytes: u64, records: u64) {
+        if bytes > 0 {
+            self.traffic.load().count_out(bytes, records);
+            self.bytes_out.fetch_add(bytes, Relaxed);
         }
     }
 

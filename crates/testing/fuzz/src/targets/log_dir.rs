@@ -31,7 +31,7 @@ const OPEN_BYTES_MAX: usize = 16 << 20;
 
 const BATCHES: i32 = 14;
 
-/// Reads of this size go past the page cache.
+/// Reads of this size count as large.
 const LARGE_READ_BYTES: usize = 1 << 20;
 
 /// A dir as it was left.

@@ -85,9 +85,9 @@ fn sync_file_range(file: &fs::File, flags: libc::c_uint) -> io::Result<()> {
     if outcome == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Drops the file's clean pages from the page cache: all, or those in its first `bytes`.
-pub(crate) fn forget(file: &fs::File, bytes: Option<NonZeroU64>) -> io::Result<()> {
-    match rustix::fs::fadvise(file, 0, bytes, Advice::DontNeed) {
+/// Drops the file's clean pages from the page cache: so many `bytes` from `position` on, or all from there on.
+pub(crate) fn forget(file: &fs::File, position: u64, bytes: Option<NonZeroU64>) -> io::Result<()> {
+    match rustix::fs::fadvise(file, position, bytes, Advice::DontNeed) {
         // A file system without it has no such memory, or keeps it.
         Ok(()) | Err(Errno::INVAL | Errno::NOSYS) => Ok(()),
         Err(errno) => Err(errno.into()),

@@ -26,7 +26,7 @@ use crate::error::ReadError;
 use crate::layout;
 use crate::log::{Log, LogParts, checkpoint_of, read_snapshot};
 use crate::replay::Replay;
-use crate::segment::{Patience, Segment, Trace, Window};
+use crate::segment::{Segment, Trace, Window};
 use crate::swap;
 
 #[derive(Debug)]
@@ -477,7 +477,7 @@ impl Opening<'_> {
     fn read_batches(&mut self, segment: &Segment, start: SegmentFacts) -> io::Result<Scanned> {
         let file = segment.log_file()?;
         let end = segment.written_bytes();
-        let mut window = Window::new(Patience::Wait);
+        let mut window = Window::default();
         let (entries, time_entries, trace) = Default::default();
         let mut scanned = Scanned { facts: start, entries, time_entries, trace };
         let now = self.shared.clock.now();
@@ -713,14 +713,13 @@ pub(super) fn whole_batch(
     position: u64,
     end: u64,
 ) -> io::Result<Option<(BatchHeader, Option<ControlRecord>)>> {
-    let header =
-        window.at(file, position, HEADER_BYTES, end)?.and_then(|b| BatchHeader::parse(b).ok());
-    let Some(header) = header else { return Ok(None) };
+    let header = BatchHeader::parse(window.at(file, position, HEADER_BYTES, end)?);
+    let Ok(header) = header else { return Ok(None) };
     let size_bytes = header.size_bytes();
     if position + size_bytes as u64 > end {
         return Ok(None);
     }
-    let bytes = window.at(file, position, size_bytes, end)?.unwrap_or_default();
+    let bytes = window.at(file, position, size_bytes, end)?;
     let control = verify_crc(bytes, &header)
         .and_then(|()| ControlRecord::parse(&header, &bytes[..size_bytes]));
     Ok(control.ok().map(|control| (header, control)))

@@ -30,7 +30,7 @@ use crate::dir::Shared;
 use crate::error::OpenError;
 use crate::journal::{self, EntryKind, FoundEntry};
 use crate::layout;
-use crate::segment::{Patience, Window};
+use crate::segment::Window;
 
 /// Why the partition of this folder was found damaged, at this start or an earlier one.
 pub(super) fn noted_reason(fs: &dyn Fs, folder: &Path) -> io::Result<String> {
@@ -137,7 +137,7 @@ fn whole_end(fs: &dyn Fs, folder: &Path, checkpointed: &SegmentFacts) -> io::Res
         _ => return Ok(Offset::ZERO),
     };
     let file = fs.open(&folder.join(layout::file_name(base_offset, "log")), OpenMode::Read)?;
-    let (mut window, file_bytes) = (Window::new(Patience::Wait), file.len()?);
+    let (mut window, file_bytes) = (Window::default(), file.len()?);
     while position < file_bytes
         && let Some((header, _)) = folder::whole_batch(&mut window, &*file, position, file_bytes)?
         && header.base_offset == end

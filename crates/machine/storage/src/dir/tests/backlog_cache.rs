@@ -1,184 +1,231 @@
-//! What readers get from the backlog cache, and what they must not get from it.
+//! What readers get from the page cache of a real file system, and what they must not get from it.
 
-use bytes::Bytes;
-use thalweg_env::discardable::is_sendable;
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+
+use thalweg_env::fs::{OpenMode, RealFs};
+use thalweg_env::page_cache::{is_lent, send};
 
 use super::*;
+use crate::{FileRange, ReadError};
 
 const VALUE_BYTES: usize = 20_000;
+const MIB: usize = 1 << 20;
 
-fn opened(cache_mib: u64, log_count: i32) -> (Bench, LogDir, Vec<Arc<Log>>) {
-    let mut bench = Bench::new(1);
-    bench.options.journal_file_bytes = 4 << 20;
-    bench.options.journal_bytes_max = 32 << 20;
-    bench.options.tail_bytes_max = 16 << 20;
-    bench.options.backlog_cache_bytes_max = cache_mib << 20;
-    bench.options.read_cache_bytes_max = 2 << 20;
-    let dir = bench.open();
-    let logs = (0..log_count).map(|partition| new_log(&dir, partition)).collect();
-    (bench, dir, logs)
+/// As many batches as fill a response of 1 MiB.
+const STEP: i64 = 52;
+
+struct Disk {
+    bench: Bench,
+    dir: LogDir,
+    logs: Vec<Arc<Log>>,
+    _folder: tempfile::TempDir,
 }
 
-/// Appends so many batches to each log. They are in the segments afterwards, and not in the tails.
-fn write(dir: &LogDir, logs: &[Arc<Log>], count: usize, filler: u8) {
-    for log in logs.iter().cycle().take(count * logs.len()) {
-        append(log, batch(&[&[filler; VALUE_BYTES]], 1, None)).unwrap();
+impl Disk {
+    fn new(written_mib: u64, read_mib: u64) -> Self {
+        // The usual temporary folder may be in memory, which cannot drop a page.
+        let folder =
+            tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let mut bench = Bench::new(1);
+        let options = &mut bench.options;
+        (options.fs, options.path) = (Arc::new(RealFs), folder.path().into());
+        (options.journal_file_bytes, options.journal_bytes_max) = (4 << 20, 32 << 20);
+        options.tail_bytes_max = 16 << 20;
+        (options.backlog_cache_bytes_max, options.read_cache_bytes_max) =
+            (written_mib << 20, read_mib << 20);
+        let dir = bench.open();
+        let logs = (0..2).map(|partition| new_log(&dir, partition)).collect();
+        Self { bench, dir, logs, _folder: folder }
     }
-    settle(dir, logs);
-}
 
-fn settle(dir: &LogDir, logs: &[Arc<Log>]) {
-    dir.step_flush().unwrap();
-    dir.write_all_behind().unwrap();
-    logs.iter().for_each(|log| log.evict(u64::MAX));
-}
+    /// Appends so many batches of two records to the first log. They are in its segment afterwards, and not in its tail.
+    fn write(&self, count: i64, filler: u8) {
+        for _ in 0..count {
+            append(&self.logs[0], batch(&[&[filler; VALUE_BYTES], b"a"], 1, None)).unwrap();
+        }
+        self.settle();
+    }
 
-/// What a consumer gets, and whether that took a read of the disk.
-fn fetch(
-    bench: &Bench,
-    log: &Log,
-    offsets: std::ops::Range<i64>,
-    bytes_max: usize,
-) -> (Bytes, bool) {
-    let reads = bench.fs.reads();
-    let slice = log.read_records(Offset(offsets.start), Offset(offsets.end), bytes_max, true);
-    (slice.unwrap().load().unwrap().remove(0), bench.fs.reads() > reads)
+    fn settle(&self) {
+        self.dir.step_flush().unwrap();
+        self.dir.write_all_behind().unwrap();
+        self.logs.iter().for_each(|log| log.evict(u64::MAX));
+        self.dir.inner.shared.backlog_cache.trim();
+    }
+
+    fn range(&self, offsets: std::ops::Range<i64>, bytes_max: usize) -> FileRange {
+        let slice =
+            self.logs[0].read_records(Offset(offsets.start), Offset(offsets.end), bytes_max, true);
+        let Chunk::File(range) = slice.unwrap().chunks.remove(0) else { panic!("in the tail") };
+        // A broker waits for the index once.
+        range.segment.indexed_around(range.from, crate::segment::Patience::Wait);
+        range
+    }
+
+    /// From the batch of this number on.
+    fn fetch(&self, number: i64) -> FileRange {
+        self.range(2 * number..i64::MAX, MIB)
+    }
+
+    fn path(&self, partition: usize) -> std::path::PathBuf {
+        self.bench.options.path.join(format!("orders-{partition}/00000000000000000000.log"))
+    }
+
+    /// Whether the block at this position is in memory.
+    fn is_cached(&self, partition: usize, position: usize) -> bool {
+        let file = RealFs.open(&self.path(partition), OpenMode::Read).unwrap();
+        file.cached_bytes(&(position as u64..position as u64 + 1)) == Some(1)
+    }
+
+    fn drop_pages(&self) {
+        RealFs.open(&self.path(0), OpenMode::Read).unwrap().sync_and_forget().unwrap();
+    }
 }
 
 #[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn a_backlog_comes_from_memory_and_equals_what_the_disk_has() {
-    let (bench, dir, logs) = opened(32, 2);
-    for filler in 0..3 {
-        write(&dir, &logs, 40, filler);
-    }
-    let asked =
-        [(0..120, 1), (5..120, 70_000), (7..9, 1 << 20), (3..40, 1 << 20), (119..120, 1 << 20)];
-    let all =
-        || asked.clone().map(|(offsets, bytes_max)| fetch(&bench, &logs[1], offsets, bytes_max));
-    let cached = all().map(|(bytes, is_read)| {
-        assert!(!is_read);
-        bytes.to_vec()
-    });
-    assert!(is_sendable(&fetch(&bench, &logs[0], 0..120, 1 << 20).0), "a large part is not copied");
-
-    dir.inner.shared.backlog_cache.discard();
-    let read = all();
-    assert!(read[0].1, "what the kernel has taken is read from the disk");
-    assert!(read.map(|(bytes, _)| bytes.to_vec()) == cached);
-}
-
-#[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn small_parts_fill_one_response() {
-    let (bench, dir, logs) = opened(32, 2);
+fn what_is_lent_equals_what_is_read() {
+    let disk = Disk::new(32, 8);
     for filler in 0..6 {
-        write(&dir, &logs, 2, filler);
-    }
-    let (bytes, is_read) = fetch(&bench, &logs[0], 1..12, 10 * VALUE_BYTES);
-    assert_eq!((bytes.len() / VALUE_BYTES, is_read), (9, false));
-}
-
-#[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn the_oldest_goes_at_the_bound_and_a_reader_keeps_what_it_has() {
-    let (bench, dir, logs) = opened(2, 1);
-    write(&dir, &logs, 50, 1);
-    let (held, _) = fetch(&bench, &logs[0], 0..50, 1 << 20);
-    for filler in 2..6 {
-        write(&dir, &logs, 50, filler);
-    }
-    assert!((2_000_000..=2 << 20).contains(&dir.backlog_cache().bytes));
-    assert!(fetch(&bench, &logs[0], 0..50, 1 << 20) == (held, true));
-    assert!(!fetch(&bench, &logs[0], 150..250, 1 << 20).1);
-}
-
-#[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn a_truncated_log_gives_only_its_new_batches_and_frees_the_memory_of_the_old() {
-    let (bench, dir, logs) = opened(32, 1);
-    write(&dir, &logs, 20, 1);
-    logs[0].truncate(Offset(10), true).unwrap();
-    dir.step_write_behind().unwrap();
-    assert_eq!(dir.backlog_cache().bytes, 0);
-    write(&dir, &logs, 10, 2);
-    let filler = |offset| fetch(&bench, &logs[0], offset..20, 1).0[VALUE_BYTES / 2];
-    assert_eq!([9, 10, 19].map(filler), [1, 2, 2]);
-}
-
-#[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn a_follower_fills_it_only_while_consumers_read_there() {
-    let (bench, dir, logs) = opened(32, 2);
-    write(&dir, &logs[..1], 20, 1);
-    let copy = |offsets| {
-        logs[1].append_as_follower(&fetch(&bench, &logs[0], offsets, 1 << 20).0).unwrap();
-        settle(&dir, &logs);
-    };
-    copy(0..10);
-    assert!(fetch(&bench, &logs[1], 0..10, 1 << 20).1);
-    copy(10..20);
-    assert!(!fetch(&bench, &logs[1], 10..20, 1 << 20).1);
-}
-
-#[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn what_a_live_reader_has_got_takes_no_memory_until_another_reader_comes_for_it() {
-    let (bench, dir, logs) = opened(32, 1);
-    let write_and_read = |from| {
-        for _ in 0..20 {
-            append(&logs[0], batch(&[&[1; VALUE_BYTES]], 1, None)).unwrap();
+        disk.write(20, filler);
+        // Several of these share an index entry.
+        for _ in 0..100 {
+            append(&disk.logs[0], batch(&[b"a", b"b"], 1, None)).unwrap();
         }
-        for from in [from, from + 20] {
-            logs[0].read_records(Offset(from), Offset::MAX, 1 << 20, true).unwrap();
+    }
+    disk.settle();
+    let (random, mut lent_count) = (SeededRandom::new(7), 0);
+    for _ in 0..500 {
+        let from = random.below(1_440) as i64;
+        let end = 2 * (from / 2 + 1 + random.below(720) as i64);
+        let range = disk.range(from..end, 100_000 + random.below(MIB as u64) as usize);
+        let read = range.read().unwrap();
+        let Some(lent) = range.lend() else {
+            assert!(read.bytes.len() < 128 << 10, "{from}..{end}");
+            continue;
+        };
+        assert!(is_lent(&lent.bytes) && lent.bytes == read.bytes, "{from}..{end}");
+        assert_eq!(lent.record_count, (read.next_offset.0 - from) as u64);
+        lent_count += 1;
+    }
+    let figures = disk.dir.backlog_cache();
+    assert!(lent_count > 300 && figures.miss_bytes == 0 && figures.held_bytes == 0, "{figures:?}");
+}
+
+#[test]
+fn pages_that_come_back_from_the_disk_are_checked_before_they_are_lent() {
+    let disk = Disk::new(32, 8);
+    disk.write(5 * STEP, 1);
+    assert!(disk.fetch(3 * STEP).lend().is_some());
+    // The disk's copy has rotted in the fourth MiB, and the kernel drops the pages.
+    let file = fs::File::options().read(true).write(true).open(disk.path(0)).unwrap();
+    file.write_all_at(&[2], 3 * MIB as u64 + 500_000).unwrap();
+    disk.drop_pages();
+    assert!(disk.fetch(0).lend().is_none() && disk.fetch(0).read_cached().unwrap().is_none());
+    disk.fetch(0).read().unwrap();
+    // The kernel may read ahead as far as it likes.
+    fs::read(disk.path(0)).unwrap();
+    let mut number = STEP;
+    let error = loop {
+        assert!(disk.fetch(number).lend().is_none());
+        match disk.fetch(number).read() {
+            Ok(slice) => number = slice.next_offset.0 / 2,
+            Err(error) => break error,
         }
-        settle(&dir, &logs);
     };
-    write_and_read(0);
-    assert_eq!(dir.backlog_cache().bytes, 0);
-    assert!(fetch(&bench, &logs[0], 0..20, 1 << 20).1);
-    write_and_read(20);
-    assert!(!fetch(&bench, &logs[0], 20..40, 1 << 20).1);
+    assert!(matches!(error, ReadError::Corrupt { .. }), "{error:?}");
+    assert_eq!(disk.dir.backlog_cache().miss_bytes / MIB as u64, 3);
+    assert!(disk.fetch(STEP).lend().is_some(), "a second reader needs no check");
 }
 
 #[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn a_log_that_nobody_has_read_for_an_hour_takes_no_more_memory() {
-    let (bench, dir, logs) = opened(32, 1);
-    let is_kept = |minutes_later: u32| {
-        let before = dir.backlog_cache().bytes;
-        bench.clock.advance_ms(minutes_later * 60_000);
-        write(&dir, &logs, 5, 1);
-        dir.backlog_cache().bytes > before
-    };
-    assert_eq!([0, 59, 1, 600].map(is_kept), [true, true, false, false]);
-    fetch(&bench, &logs[0], 0..5, 1 << 20);
-    assert_eq!([0, 59, 1].map(is_kept), [true, true, false]);
+fn a_restart_keeps_the_pages_and_their_first_reader_checks_them() {
+    let mut disk = Disk::new(32, 8);
+    disk.write(3 * STEP, 1);
+    disk.dir.shutdown().unwrap();
+    let Disk { bench, dir, logs, _folder } = disk;
+    drop((dir, logs));
+    let dir = bench.open();
+    disk = Disk { logs: vec![dir.log(&id(0)).unwrap()], bench, dir, _folder };
+    assert!(disk.is_cached(0, MIB) && disk.fetch(0).lend().is_none());
+    [0, STEP].into_iter().for_each(|number| drop(disk.fetch(number).read().unwrap()));
+    assert!(disk.fetch(0).lend().is_some());
 }
 
 #[test]
-#[cfg_attr(feature = "portable-io", ignore = "only Linux caches written batches")]
-fn written_and_read_batches_each_keep_half_of_a_full_cache() {
-    let (bench, dir, logs) = opened(6, 1);
-    let disk_reads = |offsets: std::ops::Range<i64>| {
-        let is_read = |from: &i64| fetch(&bench, &logs[0], *from..offsets.end, 210_000).1;
-        offsets.clone().step_by(10).filter(is_read).count()
-    };
-    (0..30).for_each(|_| write(&dir, &logs, 50, 1));
-    assert!(disk_reads(0..1_000) > 0);
-    assert_eq!(disk_reads(1_350..1_500), 0, "a long reading has displaced the newest");
-    (0..20).for_each(|_| write(&dir, &logs, 50, 2));
-    assert_eq!(disk_reads(900..1_000), 0, "the producer has displaced what was read");
-    assert!(dir.backlog_cache().bytes <= 8 << 20);
+fn a_segment_with_a_gap_in_its_records_is_not_lent() {
+    let disk = Disk::new(32, 8);
+    disk.write(STEP, 1);
+    let hole =
+        thalweg_record::BatchHeader::hole(Offset(2 * STEP)..Offset(2 * STEP + 2), LeaderEpoch(0));
+    disk.logs[0].append_as_follower(&hole.unwrap().to_bytes()).unwrap();
+    disk.write(STEP, 1);
+    assert!(disk.fetch(5).lend().is_none() && disk.fetch(5).read_cached().unwrap().is_some());
 }
 
 #[test]
-#[cfg(feature = "portable-io")]
-fn without_discardable_memory_a_backlog_comes_from_the_disk() {
-    let (bench, dir, logs) = opened(32, 1);
-    write(&dir, &logs, 40, 1);
-    let (bytes, is_read) = fetch(&bench, &logs[0], 0..40, 1 << 20);
-    assert!(is_read && bytes.len() > 40 * VALUE_BYTES);
-    bench.idle(&dir, 31);
-    assert_eq!(dir.backlog_cache().bytes, 0);
+fn what_was_lent_is_bounded_and_is_not_sent_after_a_truncation() {
+    let disk = Disk::new(32, 2);
+    disk.write(2 * STEP, 1);
+    let lent = Vec::from_iter((0..3).map_while(|_| disk.fetch(0).lend()));
+    assert_eq!(disk.dir.backlog_cache().held_bytes, 2 * lent[0].bytes.len() as u64);
+    disk.logs[0].truncate(Offset(10), true).unwrap();
+    disk.write(2 * STEP, 2);
+    let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
+    socket.set_nonblocking(true).unwrap();
+    assert!(send(std::os::fd::AsFd::as_fd(&socket), &lent[0].bytes).is_err());
+    drop(lent);
+    assert_eq!(disk.fetch(10).lend().unwrap().bytes[VALUE_BYTES / 2], 2);
+}
+
+#[test]
+fn a_follower_keeps_pages_only_while_consumers_read_there() {
+    let disk = Disk::new(32, 8);
+    disk.write(3 * STEP, 1);
+    let copy = |step: i64| {
+        disk.logs[1].append_as_follower(&disk.fetch(step * STEP).read().unwrap().bytes).unwrap();
+        disk.settle();
+        disk.is_cached(1, step as usize * MIB + MIB / 2)
+    };
+    assert!(!copy(0));
+    disk.logs[1].read_records(Offset(0), Offset::MAX, MIB, true).unwrap();
+    assert!(copy(1));
+    disk.logs[1].begin_leader_epoch(LeaderEpoch(1)).unwrap();
+    let mut next = disk.fetch(2 * STEP).read().unwrap().bytes.to_vec();
+    let batch_bytes = next.len() / STEP as usize;
+    next.chunks_mut(batch_bytes).for_each(|batch| batch[15] = 2);
+    disk.logs[1].append_as_follower(&next).unwrap();
+    disk.settle();
+    assert!(!disk.is_cached(1, 2 * MIB + MIB / 2), "they go to the new leader");
+}
+
+#[test]
+fn without_a_cache_for_them_written_batches_go_past_the_page_cache() {
+    let disk = Disk::new(0, 8);
+    disk.write(2 * STEP, 1);
+    assert!(!disk.is_cached(0, MIB));
+}
+
+#[test]
+fn written_and_read_pages_each_keep_half_of_a_full_cache() {
+    let disk = Disk::new(6, 2);
+    (0..20).for_each(|_| disk.write(STEP + 1, 1));
+    assert_eq!([13, 15, 19].map(|mib| disk.is_cached(0, mib * MIB)), [false, true, true]);
+    (0..9).for_each(|step| drop(disk.fetch(step * STEP).read().unwrap()));
+    disk.settle();
+    assert_eq!(disk.dir.backlog_cache().bytes, 8 << 20);
+    let cached = [3, 5, 7, 15, 17, 19].map(|mib| disk.is_cached(0, mib * MIB));
+    assert_eq!(cached, [false, true, true, false, true, true]);
+}
+
+#[test]
+fn beside_producers_the_disk_reads_no_further_than_it_is_asked() {
+    let disk = Disk::new(32, 8);
+    disk.write(8 * STEP, 1);
+    disk.drop_pages();
+    for step in 0..3 {
+        disk.dir.inner.shared.backlog_cache.turns.begin_flush().bytes = Some(1_000);
+        assert_eq!(disk.fetch(step * STEP).read().unwrap().next_offset.0, 2 * (step + 1) * STEP);
+    }
+    assert!(disk.is_cached(0, 3 * MIB - 100_000) && !disk.is_cached(0, 3 * MIB + 100_000));
 }

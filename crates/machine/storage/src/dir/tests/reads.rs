@@ -1,4 +1,4 @@
-//! Large reads of segments, which go past the page cache, against small ones, which do not.
+//! Large reads of segments against small ones.
 
 use super::*;
 use crate::ReadError;

@@ -1,4 +1,4 @@
-//! A real edge before real gateways that freeze and return.
+//! A real edge before real gateways that freeze and return, and one before each broker.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use thalweg_testkit::cluster::get;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape, Watched, finish, wait_until};
+use thalweg_testkit::{
+    Cluster, Operator as _, Shape, Watched, finish, kcat, reserve_port, wait_until,
+};
 
 use super::alone;
 
@@ -72,4 +74,35 @@ fn new_clients_avoid_a_frozen_gateway_and_the_edge_is_ready_while_any_gateway_is
     cluster.resume(second);
     wait_until("the edge is ready again without a client", || edge.is_ready());
     cluster.resume(first);
+}
+
+/// As docs/guides/sizing.md says.
+#[test]
+fn kafka_clients_reach_each_broker_through_its_own_edge() {
+    let test = "an edge before each broker";
+    let Some(mut cluster) = Cluster::start(test, &Shape::new(1, 2, 1).direct()) else { return };
+    let (grpc, http) = (cluster.grpc(1), cluster.http(Party::Gateway(1)));
+    let edges = [1, 2].map(|number| {
+        let (broker, reserved) = (Party::Broker(number), reserve_port());
+        let listener = reserved.local_addr().unwrap();
+        let edge = Edge::start(&cluster, &[[listener, grpc, http]]);
+        cluster.terminate(broker);
+        let outside = format!("outside=PLAINTEXT://{listener}@{}", edge.kafka);
+        cluster.set(broker, "broker.kafka.listeners", &outside);
+        cluster.restart(broker);
+        wait_until("the edge is ready", || edge.is_ready());
+        edge
+    });
+    cluster.ok("topic create orders --partitions 2 --replication-factor 1");
+    let run = |arguments: &str, input: &[u8]| {
+        let mut kcat = kcat(edges[0].kafka, test)?;
+        Some(finish(kcat.args(arguments.split(' ')), input).expect_success())
+    };
+
+    let Some(metadata) = run("-L", b"") else { return };
+    assert!(edges.iter().all(|edge| metadata.contains(&edge.kafka.to_string())), "{metadata}");
+    for partition in 0..2 {
+        run(&format!("-P -t orders -p {partition}"), b"hello\n");
+    }
+    assert_eq!(run("-C -e -q -t orders", b"").unwrap(), "hello\nhello\n");
 }

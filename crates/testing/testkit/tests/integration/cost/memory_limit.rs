@@ -47,12 +47,15 @@ impl ControlGroup {
         fs::set_permissions(script, fs::Permissions::from_mode(0o755))
     }
 
+    fn inactive_file_bytes(&self) -> Option<u64> {
+        let counts = fs::read_to_string(self.path.join("memory.stat")).ok()?;
+        counts.lines().find_map(|line| line.strip_prefix("inactive_file "))?.parse().ok()
+    }
+
     /// What `docker stats` shows, and what Kubernetes evicts pods by.
     fn working_set_bytes(&self) -> Option<u64> {
-        let read = |name| fs::read_to_string(self.path.join(name)).ok();
-        let (usage, counts) = (read(self.usage_file)?, read("memory.stat")?);
-        let inactive = counts.lines().find_map(|line| line.strip_prefix("inactive_file "))?;
-        Some(usage.trim().parse::<u64>().ok()?.saturating_sub(inactive.parse().ok()?))
+        let usage = fs::read_to_string(self.path.join(self.usage_file)).ok()?;
+        Some(usage.trim().parse::<u64>().ok()?.saturating_sub(self.inactive_file_bytes()?))
     }
 }
 
@@ -113,7 +116,7 @@ fn the_kernel_takes_the_backlog_cache_back_and_readers_still_get_every_batch() {
     const BATCHES: usize = 3 * LIMIT_BYTES as usize / BATCH_BYTES;
     let Some((group, mut server)) = limited("a server in 1 GiB") else { return };
     Producer::connect(server.kafka()).produce(BATCHES);
-    assert!(server.discardable_bytes() > 0, "the cache is empty");
+    assert!(group.inactive_file_bytes().unwrap() > LIMIT_BYTES / 4, "the cache is empty");
     let working_set = group.working_set_bytes().unwrap();
     assert!(working_set < LIMIT_BYTES / 2, "the working set has {working_set} bytes");
 
