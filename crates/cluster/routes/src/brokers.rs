@@ -49,7 +49,7 @@ use crate::port::BrokerPort;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
 use appends::Appends;
 use fetch::Counted;
-pub use fetch::Origin;
+pub use fetch::{Origin, Resting};
 pub use log::LeaderLog;
 use markers::Markers;
 use nodes::Nodes;

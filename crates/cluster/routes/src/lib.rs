@@ -35,7 +35,7 @@ mod transactions;
 mod verification;
 pub mod wire;
 
-pub use brokers::{Impatient, LeaderLog, Origin, RoutedBrokers, RoutedOptions};
+pub use brokers::{Impatient, LeaderLog, Origin, Resting, RoutedBrokers, RoutedOptions};
 pub use calls::{
     BrokerStorage, EpochEnd, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
     OffsetQuery, ProduceCall, Produced, ReplicaUsage,

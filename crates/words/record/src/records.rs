@@ -124,6 +124,7 @@ impl<'a> IntoIterator for &'a Records<'_> {
 impl<'a> Iterator for RecordsIter<'a> {
     type Item = Result<Record<'a>, BatchError>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed {
             return None;
@@ -160,6 +161,7 @@ impl<'a> RecordsIter<'a> {
         Ok(record.map(|record| (record, encoded)))
     }
 
+    #[inline(always)]
     fn take_record(&mut self) -> Result<Record<'a>, &'static str> {
         let length = varint::take_i32(&mut self.rest).ok_or("its length is malformed")?;
         let length = usize::try_from(length).map_err(|_| "its length is negative")?;
@@ -187,6 +189,7 @@ impl<'a> RecordsIter<'a> {
         })
     }
 
+    #[inline]
     fn offset(&mut self, delta: i32) -> Result<Offset, &'static str> {
         if delta <= self.last_delta {
             return Err("its offset is out of sequence");
@@ -198,6 +201,7 @@ impl<'a> RecordsIter<'a> {
         self.header.base_offset.checked_add(i64::from(delta)).ok_or("its offset overflows")
     }
 
+    #[inline]
     fn timestamp(&self, delta: i64) -> Result<Timestamp, &'static str> {
         match self.header.attributes.timestamp_type() {
             TimestampType::LogAppendTime => Ok(self.header.max_timestamp),
@@ -210,6 +214,7 @@ impl<'a> RecordsIter<'a> {
 }
 
 /// Checks all headers in front and takes them as one slice.
+#[inline(always)]
 fn take_headers<'a>(body: &mut &'a [u8]) -> Result<Headers<'a>, &'static str> {
     let count = varint::take_i32(body).ok_or("its header count is malformed")?;
     let count = usize::try_from(count).map_err(|_| "its header count is negative")?;
@@ -231,6 +236,7 @@ fn take_header<'a>(body: &mut &'a [u8]) -> Option<RecordHeader<'a>> {
 }
 
 /// Takes a length and that many bytes; the outer `None` is malformed, the inner one null.
+#[inline(always)]
 fn take_nullable<'a>(body: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = varint::take_i32(body)?;
     if length == -1 {

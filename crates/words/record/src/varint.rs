@@ -7,6 +7,7 @@ use bytes::BytesMut;
 const MORE: u8 = 0x80;
 
 /// Takes a 64-bit varint off the front of `bytes`; `None` when it is cut short or too wide.
+#[inline]
 pub(crate) fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
     let (raw, rest) = take(bytes, u64::BITS)?;
     *bytes = rest;
@@ -14,6 +15,7 @@ pub(crate) fn take_i64(bytes: &mut &[u8]) -> Option<i64> {
 }
 
 /// Takes a 32-bit varint off the front of `bytes`; `None` when it is cut short or too wide.
+#[inline]
 pub(crate) fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     let (raw, rest) = take(bytes, u32::BITS)?;
     let raw = u32::try_from(raw).ok()?;
@@ -21,7 +23,20 @@ pub(crate) fn take_i32(bytes: &mut &[u8]) -> Option<i32> {
     Some((raw >> 1).cast_signed() ^ -(raw & 1).cast_signed())
 }
 
+/// Nearly all numbers in records have one or two bytes.
+#[inline]
 fn take(bytes: &[u8], width_bits: u32) -> Option<(u64, &[u8])> {
+    match bytes {
+        [only @ ..MORE, rest @ ..] => Some((u64::from(*only), rest)),
+        [low, high @ ..MORE, rest @ ..] => {
+            Some((u64::from(low & !MORE) | u64::from(*high) << 7, rest))
+        }
+        _ => take_long(bytes, width_bits),
+    }
+}
+
+#[cold]
+fn take_long(bytes: &[u8], width_bits: u32) -> Option<(u64, &[u8])> {
     let mut raw = 0_u64;
     let mut shift = 0;
     let mut rest = bytes;

@@ -17,6 +17,7 @@ mod gathering;
 mod inbox;
 mod kept;
 mod link;
+mod resting;
 mod route;
 mod session;
 
@@ -31,6 +32,7 @@ use gathering::{Gathering, Restart};
 pub(super) use kept::Kept;
 pub use kept::Origin;
 pub(super) use link::{Link, Way};
+pub use resting::Resting;
 pub(super) use session::Session;
 
 /// Where the records of a fetch are counted.

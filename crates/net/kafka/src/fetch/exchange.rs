@@ -71,8 +71,11 @@ impl<C: Call> Exchange<'_, C> {
         }
     }
 
-    /// `fetched` has one result for each partition of the session, in its order.
-    pub fn answer(mut self, fetched: impl IntoIterator<Item = PartitionData>) -> FetchResponse {
+    /// `fetched` has one result for each partition of the session, in its order. `None` stands for the same as in the last response.
+    pub fn answer(
+        mut self,
+        fetched: impl IntoIterator<Item: Into<Option<PartitionData>>>,
+    ) -> FetchResponse {
         let is_full = matches!(self.0, Kind::Full { .. });
         let responses = self.session().answer(fetched, is_full);
         let session_id = match self.0 {

@@ -206,15 +206,16 @@ impl<C: Call> Session<C> {
     /// changes.
     pub(super) fn answer(
         &mut self,
-        fetched: impl IntoIterator<Item = PartitionData>,
+        fetched: impl IntoIterator<Item: Into<Option<PartitionData>>>,
         all: bool,
     ) -> Vec<FetchableTopicResponse> {
         let mut responses: Vec<(Topic, FetchableTopicResponse)> = Vec::new();
         let mut last_with_records = None;
-        for (place, (entry, mut data)) in self.entries.iter_mut().zip(fetched).enumerate() {
-            if !all && entry.told.is_still(&data) {
+        for (place, (entry, data)) in self.entries.iter_mut().zip(fetched).enumerate() {
+            let Some(mut data) = data.into().filter(|data| all || !entry.told.is_still(data))
+            else {
                 continue;
-            }
+            };
             data.partition_index = entry.key.partition;
             entry.told = Told::by(&data);
             if !data.records.is_empty() {

@@ -29,6 +29,10 @@ const KEPT_TIME_MAX: Duration = Duration::from_secs(5);
 /// A fetch may always bring so many bytes, or wait for so many.
 const FETCH_BYTES_MIN: usize = 16 << 10;
 
+/// A fast stream fetches so many messages at once, but no more than so many bytes. The brokers share a fetch, and each read has a price.
+const FAST_MESSAGES: usize = 3;
+const FAST_BYTES_MAX: usize = 3 << 20;
+
 /// A reader that takes a few records at a time fetches at most this part of the free memory for records in hand.
 const FREE_PARTS: usize = 8;
 
@@ -92,7 +96,7 @@ impl Hands {
 
     // ------------------------------------------------------------------- Fetching
 
-    /// Fetches no more than the next message may hold. A stream first waits until its client has room. The future may be dropped.
+    /// Fetches no more than the next message may hold, unless the reader is fast. A stream first waits until its client has room. The future may be dropped.
     pub(super) fn fetch(
         &self,
         mut call: FetchCall,
@@ -153,6 +157,15 @@ impl Hands {
                 || results
                     .any(|it| it.end_offset().is_some_and(|end| end < it.readable_end(isolation))));
         Ok(fetched)
+    }
+
+    /// How much a stream should fetch whose messages may have `message_bytes`.
+    pub(super) fn stream_bytes(&self, message_bytes: usize) -> usize {
+        if self.room.outlet.is_fast() && self.room.outlet.is_plentiful() {
+            message_bytes.max(FAST_BYTES_MAX.min(FAST_MESSAGES * message_bytes))
+        } else {
+            message_bytes
+        }
     }
 
     /// How much a reader should fetch that takes only a few records at a time.

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use thalweg_access::Rights;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Resting};
 use thalweg_rpc::unsent::Lease;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
@@ -50,6 +50,7 @@ pub(super) struct Reader {
     is_idle: bool,
     /// The partitions to fetch next. A partition with unsent data is left out and rejoins at the back, so each gets to be filled first.
     pub(super) partitions: Vec<FetchPartition>,
+    resting: Resting<FetchPartition>,
     /// Partitions that no leader answers for, and since when.
     leaderless: HashMap<(TopicName, PartitionIndex), Instant>,
 }
@@ -76,7 +77,8 @@ pub(super) struct Cut {
 
 impl Reader {
     pub(super) fn new(terms: Terms) -> Self {
-        Self { terms, is_idle: false, partitions: Vec::new(), leaderless: HashMap::new() }
+        let (partitions, resting, leaderless) = Default::default();
+        Self { terms, is_idle: false, partitions, resting, leaderless }
     }
 
     pub(super) fn has_work(&self, hands: &Hands) -> bool {
@@ -87,12 +89,16 @@ impl Reader {
     pub(super) fn is_due(&mut self, hands: &mut Hands, may_send: bool) -> bool {
         let may_send = may_send && hands.is_ready();
         self.partitions.extend(hands.shed(may_send));
+        let rested =
+            if self.has_work(hands) { self.resting.take_due() } else { self.resting.take_all() };
+        self.partitions.extend(rested);
         may_send && !hands.list.is_empty()
     }
 
     // ------------------------------------------------------------------- Fetching
 
-    /// Fetches at most `credit_bytes`. With records in hand, it waits for the client's room instead. The future may be dropped.
+    /// Fetches at most `credit_bytes`. With records in hand, it waits for the client's room instead. `None` means that [`Self::is_due`]
+    /// is to be called again. The future may be dropped.
     pub(super) async fn wait(
         &self,
         shared: &Shared,
@@ -104,19 +110,24 @@ impl Reader {
             return None;
         }
         let terms = &self.terms;
-        let max_bytes = terms.max_bytes.min(credit_bytes.max(1));
+        let max_bytes = hands.stream_bytes(terms.max_bytes).min(credit_bytes.max(1));
         // Once the client's wait has passed, the next record is sent at once. Only a missing leader still needs a look at the time.
         let (min_bytes, max_wait) = if self.is_idle || terms.min_bytes == 1 {
             (1, shared.ticks.stretch(terms.max_wait.max(shared.leader_wait_max / 2)))
         } else {
             (terms.min_bytes.min(max_bytes), terms.max_wait)
         };
+        let max_wait = self.resting.max_wait(max_wait);
         let call = FetchCall {
             partitions: self.partitions.clone(),
             bounds: Bounds { min_bytes, max_bytes, max_wait, isolation: terms.isolation },
             rack: terms.rack.clone(),
         };
-        Some(hands.fetch(call, true).await)
+        tokio::select! {
+            biased;
+            brought = hands.fetch(call, true) => Some(brought),
+            () = self.resting.interruption() => None,
+        }
     }
 
     /// Takes what [`Self::wait`] has fetched. The partitions must not have changed in between.
@@ -125,7 +136,9 @@ impl Reader {
         hands: &mut Hands,
         brought: Brought,
     ) -> Result<(), Error> {
-        self.take(hands.accept(brought)?, &mut hands.list);
+        let fetched = hands.accept(brought)?;
+        self.resting.note(&fetched, self.terms.min_bytes);
+        self.take(fetched, &mut hands.list);
         if hands.list.is_empty() && !self.leaderless.is_empty() {
             hands.release();
             sleep(LEADERLESS_PAUSE).await;
@@ -133,13 +146,13 @@ impl Reader {
         Ok(())
     }
 
-    /// Queues the results that have data or an error for sending. The other partitions are fetched again.
+    /// Queues the results that have data or an error for sending. The other partitions rest, or are fetched again.
     fn take(&mut self, fetched: Vec<FetchedPartition>, in_hand: &mut VecDeque<InHand>) {
         let asked = std::mem::take(&mut self.partitions);
         for (partition, fetched) in asked.into_iter().zip(fetched) {
             let is_empty = fetched.result.is_ok() && fetch::size_bytes(&fetched) == 0;
             if self.is_brief_leader_error(&fetched) || is_empty {
-                self.partitions.push(partition);
+                self.partitions.extend(self.resting.add(partition, &fetched).err());
             } else {
                 in_hand.push_back(InHand::new(partition, fetched, self.terms.form));
             }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use prost::encoding::{WireType, encoded_len_varint};
+use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, RecordsCursor};
 use thalweg_rpc::Error;
 use thalweg_types::{CompressionType, ErrorCode, Offset, PartitionIndex};
@@ -236,6 +236,7 @@ impl Transcoder {
 }
 
 /// As [`super::charged_bytes`] counts the decoded record.
+#[inline]
 fn charged_bytes(record: &Record<'_>) -> usize {
     let length = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
     let headers = record.headers.clone();
@@ -324,18 +325,56 @@ impl Sink for usize {
 }
 
 impl Sink for Vec<u8> {
-    #[inline]
-    fn head(&mut self, field: u8, wire_type: WireType, mut number: u64) {
-        self.push(field << 3 | wire_type as u8);
-        while number >= 0x80 {
-            self.push(number as u8 | 0x80);
-            number >>= 7;
+    // As a call, it would load and store the buffer's length for each field.
+    #[inline(always)]
+    fn head(&mut self, field: u8, wire_type: WireType, number: u64) {
+        let tag = field << 3 | wire_type as u8;
+        match number {
+            ..0x80 => self.extend_from_slice(&[tag, number as u8]),
+            0x80..WORD_NUMBER_END => {
+                let bytes = encoded_len_varint(number);
+                let (word, end) = (varint_word(number, bytes), self.len() + 1 + bytes);
+                self.extend_from_slice(&(word << 8 | u64::from(tag)).to_le_bytes());
+                self.truncate(end);
+            }
+            _ => {
+                self.push(tag);
+                encode_varint(number, self);
+            }
         }
-        self.push(number as u8);
     }
 
     #[inline]
     fn payload(&mut self, bytes: &[u8]) {
         self.extend_from_slice(bytes);
+    }
+}
+
+/// A smaller number has a varint that fits into one word with its tag. That includes timestamps until the year 19,000.
+const WORD_NUMBER_END: u64 = 1 << 49;
+
+/// The varint of `number`, which has so many `bytes`, without a loop: the bits are moved apart in groups of 28, of 14 and of 7.
+#[inline]
+fn varint_word(number: u64, bytes: usize) -> u64 {
+    let word = number & 0x0fff_ffff | (number & 0x00ff_ffff_f000_0000) << 4;
+    let word = word & 0x0000_3fff_0000_3fff | (word & 0x0fff_c000_0fff_c000) << 2;
+    let word = word & 0x007f_007f_007f_007f | (word & 0x3f80_3f80_3f80_3f80) << 1;
+    word | 0x8080_8080_8080_8080 & ((1 << (8 * (bytes - 1))) - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_of_every_width_are_written_as_the_generated_encoder_writes_them() {
+        let edges =
+            (0..64).flat_map(|bit| [1 << bit, (1 << bit) - 1, 0xd3a5_96c7_1e2b_f48d >> bit]);
+        for number in edges {
+            let (mut ours, mut generated) = (vec![7], vec![7]);
+            ours.head(OFFSET, WireType::Varint, number);
+            prost::encoding::uint64::encode(OFFSET.into(), &number, &mut generated);
+            assert_eq!(ours, generated, "{number:#x}");
+        }
     }
 }

@@ -15,7 +15,7 @@ mod repeating;
 mod request_ids;
 pub(crate) mod rig;
 mod sharing;
-mod subscribing;
+pub(crate) mod subscribing;
 mod subscribing_classic;
 mod surface;
 pub(crate) mod transactions;

@@ -10,5 +10,6 @@ mod kafka;
 mod kafka_calls;
 mod members;
 mod reads;
+mod resting;
 mod streams;
 mod transactions;

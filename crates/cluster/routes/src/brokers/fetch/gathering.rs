@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use super::inbox::{Event, Inbox};
 use super::kept::Origin;
 use super::route::Router;
-use super::session::{Session, Watched};
+use super::session::Session;
 use crate::brokers::reads::Reads;
 use crate::calls::{FetchCall, FetchPartition, FetchedPartition};
 use crate::errors;
@@ -360,7 +360,10 @@ impl<'a, 'm> Gathering<'a, 'm> {
             };
             let TopicPartition { topic, partition } = part.target.at.clone();
             let log = part.route.as_ref().map(|route| route.placement.log);
-            let origin = log.map(|log| Origin { log, arrivals: part.arrivals.clone() });
+            let is_idle = part.stage == Stage::Watching && part.bytes == 0;
+            let route = part.route.as_ref().filter(|_| is_idle);
+            let watch = route.map(|route| (Arc::clone(&route.session), part.watched(route)));
+            let origin = log.map(|log| Origin { log, arrivals: part.arrivals.clone(), watch });
             FetchedPartition { topic, partition, result, origin }
         };
         let mut answers: Vec<_> = self.parts.iter_mut().map(answer).collect();
@@ -406,14 +409,8 @@ impl Drop for Gathering<'_, '_> {
 /// Lets a partition wait at its end. Returns false if it has to be read instead.
 fn watch(part: &mut Part, inbox: &Arc<Inbox>, index: usize) -> bool {
     let Some(route) = &part.route else { return false };
-    let watched = Watched {
-        placement: route.placement,
-        at: part.target.at.clone(),
-        reader_epoch: part.wanted.reader_epoch,
-        is_follower: route.is_follower,
-    };
     let known = part.is_confirmed.then_some(&part.found);
-    match route.session.watch(watched, (part.next, known), (inbox, index)) {
+    match route.session.watch(part.watched(route), (part.next, known), (inbox, index)) {
         Ok(None) => return false,
         Ok(Some(offsets)) => {
             part.confirm(offsets);

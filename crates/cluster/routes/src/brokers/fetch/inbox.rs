@@ -25,6 +25,8 @@ pub(super) enum Event {
 pub(super) struct Inbox {
     events: Mutex<Vec<(usize, Event)>>,
     pub(super) filled: Notify,
+    /// Its reader may be away for long, so records go to the kept ones, which have a budget.
+    takes_no_records: bool,
 }
 
 /// The fetches that wait for one event. A fetch that has ended need not remove itself.
@@ -32,6 +34,17 @@ pub(super) struct Inbox {
 pub(super) struct Waiters(Vec<(Weak<Inbox>, usize)>);
 
 impl Inbox {
+    /// Every event in it is [`Event::AskAgain`].
+    pub(super) fn without_records() -> Arc<Self> {
+        Arc::new(Self { takes_no_records: true, ..Self::default() })
+    }
+
+    pub(super) async fn wait_for_event(&self) {
+        while self.events.lock().is_empty() {
+            self.filled.notified().await;
+        }
+    }
+
     pub(super) fn put(&self, events: impl IntoIterator<Item = (usize, Event)>) {
         self.events.lock().extend(events);
         self.filled.notify_one();
@@ -58,10 +71,16 @@ impl Waiters {
         !self.0.is_empty()
     }
 
+    /// Whether one of them will look for the records among the kept ones.
+    pub(super) fn needs_kept(&self) -> bool {
+        self.0.iter().any(|(inbox, _)| inbox.upgrade().is_some_and(|it| it.takes_no_records))
+    }
+
     pub(super) fn wake(self, event: impl Fn() -> Event) {
         for (inbox, index) in self.0 {
             if let Some(inbox) = inbox.upgrade() {
-                inbox.put([(index, event())]);
+                inbox
+                    .put([(index, if inbox.takes_no_records { Event::AskAgain } else { event() })]);
             }
         }
     }

@@ -135,6 +135,16 @@ impl Session {
         self.change(|state| state.join_watch(watched, offset, known, fetch))
     }
 
+    /// Lets a resting partition wait for the watch's answer. Returns false if it has come since the reader learnt these `offsets`.
+    pub(super) fn rest(
+        &self,
+        watched: &Watched,
+        offsets: &Fetched,
+        reader: (&Arc<Inbox>, usize),
+    ) -> bool {
+        self.state.lock().join_unchanged_watch(watched, offsets, reader)
+    }
+
     /// Does the job of the call AwaitShare, and may return early. Gives the request back if the broker has no fetch stream.
     pub(crate) async fn await_share(
         &self,

@@ -3,17 +3,17 @@
 mod acknowledging;
 mod committing;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt as _, Stream, TryStreamExt as _};
+use futures_util::{Stream, TryStreamExt as _};
 use thalweg_access::Rights;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, Wanted};
+use thalweg_routes::{Bounds, FetchCall, FetchPartition, Resting, Wanted};
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, LeaderEpoch, Offset};
@@ -54,7 +54,8 @@ const DOUBT_PAUSE: Duration = Duration::from_millis(10);
 /// Most notices queued for a client. A client that leaves this many is not reading at all.
 const NOTICES_MAX: usize = 256;
 
-type Fetching = BoxFuture<'static, (Vec<FetchPartition>, Brought)>;
+/// It gives `None` if it was interrupted.
+type Fetching = BoxFuture<'static, Option<(Vec<FetchPartition>, Brought)>>;
 
 pub(super) struct Session {
     shared: Arc<Shared>,
@@ -72,6 +73,9 @@ pub(super) struct Session {
     /// The named topics that did not exist at the last look.
     missing: Vec<String>,
     fetching: Option<Fetching>,
+    resting: Resting<Name>,
+    /// Where those partitions rest. After a seek, a partition is fetched at once.
+    rests_at: HashMap<Name, Offset>,
     /// The earliest time for the next fetch.
     fetch_at: Instant,
     /// Lets another partition be the first to be filled each time.
@@ -119,6 +123,8 @@ impl Session {
             credit,
             missing: Vec::new(),
             fetching: None,
+            resting: Resting::default(),
+            rests_at: HashMap::new(),
             fetch_at: now,
             turn: 0,
             hands,
@@ -192,9 +198,11 @@ impl Session {
                     }
                 },
                 () = self.hands.room.ready(), if is_due && !is_ready => {}
-                (asked, brought) = or_never(self.fetching.as_mut()) => {
+                fetched = or_never(self.fetching.as_mut()) => {
                     self.fetching = None;
-                    self.take(asked, brought)?;
+                    if let Some((asked, brought)) = fetched {
+                        self.take(asked, brought)?;
+                    }
                 }
                 () = sleep_until(wake_at) => {}
             }
@@ -428,11 +436,17 @@ impl Session {
         if !is_wanted {
             return;
         }
-        let mut max_bytes = self.options.max_bytes.min(self.credit.left_bytes());
+        let mut max_bytes =
+            self.hands.stream_bytes(self.options.max_bytes).min(self.credit.left_bytes());
         if self.pace.is_some() {
             max_bytes = max_bytes.min(self.hands.read_ahead_bytes());
         }
-        let readable = self.slots.readable().filter(|(name, _)| !self.search.is_replacing(name));
+        for name in self.resting.take_due() {
+            self.rests_at.remove(&name);
+        }
+        let is_awake = |(name, offset): &(&Name, Offset)| self.rests_at.get(*name) != Some(offset);
+        let readable = self.slots.readable().filter(is_awake);
+        let readable = readable.filter(|(name, _)| !self.search.is_replacing(name));
         let readable = readable.filter_map(|((topic, partition), offset)| {
             Some(FetchPartition {
                 topic: convert::topic_name(topic).ok()?,
@@ -442,6 +456,11 @@ impl Session {
         });
         let mut partitions: Vec<_> = readable.collect();
         if partitions.is_empty() {
+            // Without a fetch, nothing would notice the end of a rest.
+            if !self.resting.take_all().is_empty() {
+                self.rests_at.clear();
+                self.start_fetch();
+            }
             return;
         }
         let first = self.turn % partitions.len();
@@ -452,12 +471,19 @@ impl Session {
             bounds: Bounds {
                 min_bytes: 1,
                 max_bytes,
-                max_wait: self.shared.ticks.stretch(FETCH_WAIT),
+                max_wait: self.resting.max_wait(self.shared.ticks.stretch(FETCH_WAIT)),
                 isolation: self.options.isolation,
             },
             rack: self.options.rack.clone(),
         };
-        self.fetching = Some(Box::pin(self.hands.fetch(call, true).map(|it| (partitions, it))));
+        let (fetch, interruption) = (self.hands.fetch(call, true), self.resting.interruption());
+        self.fetching = Some(Box::pin(async {
+            tokio::select! {
+                biased;
+                brought = fetch => Some((partitions, brought)),
+                () = interruption => None,
+            }
+        }));
     }
 
     fn take(&mut self, asked: Vec<FetchPartition>, brought: Brought) -> Result<(), Error> {
@@ -469,13 +495,18 @@ impl Session {
             }
             Err(error) => return Err(error),
         };
+        self.resting.note(&fetched, 1);
         for (asked, fetched) in asked.into_iter().zip(fetched) {
             let name = (asked.topic.to_string(), asked.partition.0);
             if !self.slots.wants(&name, asked.wanted.offset) {
                 continue;
             }
             match &fetched.result {
-                Ok(_) if fetch::size_bytes(&fetched) == 0 => {}
+                Ok(_) if fetch::size_bytes(&fetched) == 0 => {
+                    if self.resting.add(name.clone(), &fetched).is_ok() {
+                        self.rests_at.insert(name, asked.wanted.offset);
+                    }
+                }
                 Ok(_) => {
                     self.hands.list.push_back(InHand::new(asked, fetched, self.options.form));
                 }

@@ -161,7 +161,7 @@ pub(crate) async fn fetched(backend: &Arc<KafkaBackend>, request: FetchRequest) 
 }
 
 /// Of each partition in an answer: its number, error, and how many bytes of records.
-fn told(answer: &FetchResponse) -> Vec<(i32, i16, usize)> {
+pub(super) fn told(answer: &FetchResponse) -> Vec<(i32, i16, usize)> {
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
     let bytes = |records: &[Bytes]| records.iter().map(Bytes::len).sum();
     partitions.map(|one| (one.partition_index, one.error_code, bytes(&one.records))).collect()

@@ -7,6 +7,7 @@ use thalweg_types::{ErrorCode, Offset};
 use crate::brokers::fetch::inbox::Event;
 use crate::brokers::fetch::kept::{Arrivals, Kept};
 use crate::brokers::fetch::route::Route;
+use crate::brokers::fetch::session::Watched;
 use crate::errors;
 use crate::fetched::Fetched;
 use crate::target::Target;
@@ -70,6 +71,15 @@ impl Part {
     pub(super) fn is_at_end(&self) -> bool {
         let end = |route: &Route| self.found.readable_end(route.placement.log.isolation());
         self.route.as_ref().is_some_and(|route| end(route) <= self.next)
+    }
+
+    pub(super) fn watched(&self, route: &Route) -> Watched {
+        Watched {
+            placement: route.placement,
+            at: self.target.at.clone(),
+            reader_epoch: self.wanted.reader_epoch,
+            is_follower: route.is_follower,
+        }
     }
 
     pub(super) fn room_bytes(&self) -> usize {

@@ -75,6 +75,16 @@ impl State {
         Ok(Some(known.offsets()))
     }
 
+    pub(super) fn join_unchanged_watch(
+        &mut self,
+        watched: &Watched,
+        offsets: &Fetched,
+        (inbox, index): (&Arc<Inbox>, usize),
+    ) -> bool {
+        let watch = self.watches.get_mut(watched).filter(|watch| watch.offsets == *offsets);
+        watch.map(|watch| watch.waiters.add(inbox, index)).is_some()
+    }
+
     fn begin_watch(&mut self, watched: Watched, offsets: Fetched, waiters: Waiters) {
         let (number, isolation) = (self.next_number(), watched.placement.log.isolation());
         let (offset, reader_epoch) = (offsets.readable_end(isolation), watched.reader_epoch);
@@ -106,6 +116,11 @@ impl State {
                     && fetched.end_offset() == Some(fetched.readable_end(log.isolation()))
                 {
                     self.begin_watch(watched, fetched.offsets(), Waiters::default());
+                }
+                if let Ok(fetched) = &answer
+                    && waiters.needs_kept()
+                {
+                    self.kept.put((log, from), fetched.clone());
                 }
                 waiters.wake(|| Event::Answered(from, answer.clone()));
             }
