@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"log"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -18,7 +19,11 @@ const (
 	consumer = "/thalweg.consumer.v1.Consumer/"
 
 	creditBytes         = 8 << 20
+	creditBytesMax      = 1 << 40
 	offsetResetEarliest = 1
+	offsetSpecTimestamp = 4
+	compressionLz4      = 4
+	readCommitted       = 2
 )
 
 // Field numbers of the .proto files, which never change once they are released.
@@ -29,14 +34,17 @@ const (
 	errorName, errorMessage                                = 2, 5        // ErrorDetail
 	newKey, newValue                                       = 1, 2        // the producer's Record
 	produceTopic, produceRecords, produceID                = 1, 5, 13    // ProduceRequest
+	produceCompression                                     = 7           // ProduceRequest
 	producedPartitions                                     = 2           // ProduceResponse
 	producedCount, producedError                           = 3, 7        // ProducedPartition
 	streamIndex, streamProduced, streamError               = 1, 2, 3     // ProduceStreamResponse
 	positionTopic, positionIndex, positionOffset           = 1, 2, 3     // FetchPartition and PartitionPosition
+	positionStart, positionTimestamp                       = 6, 7        // FetchPartition
+	followIsolation, followCredit                          = 5, 7        // FetchStreamStart
 	fetchedIndex, fetchedError, fetchedEnd, fetchedRecords = 2, 3, 4, 8  // FetchedPartition
 	recordOffset, recordValue                              = 1, 5        // the consumer's Record
 	startGroup, startTopics, startReset, startCredit       = 1, 2, 7, 10 // SubscribeStart
-	sendStart, sendCredit, sendAck, sendSeek               = 1, 2, 3, 6  // SubscribeRequest
+	sendStart, sendCredit, sendAck, sendSeek               = 1, 2, 3, 6  // SubscribeRequest; FetchStreamRequest has the first
 	eventJoined, eventAssigned, eventRecords               = 1, 2, 5     // SubscribeResponse
 	chargedBytes                                           = 2           // SubscribeRecords
 )
@@ -93,15 +101,18 @@ func produceStream() writer {
 }
 
 func writerOf(call func(message) message) writer {
-	return func(count int) {
-		const recordBytesMax = 224
+	return func(values [][]byte) {
+		count, recordBytesMax := len(values), len(values[0])+24
 		scratch, records := make(message, 0, recordBytesMax), make(message, 0, count*recordBytesMax)
-		for range count {
+		for _, value := range values {
 			records = records.with(element, scratch.with(newKey, randomKey()).with(newValue, value))
 		}
 		request := message{}.with(produceTopic, []byte(*topic)).with(produceRecords, records)
 		if *requestIDs {
 			request = request.with(produceID, []byte(rand.Text()))
+		}
+		if *usesLz4 {
+			request = request.withInt(produceCompression, compressionLz4)
 		}
 		response := call(request)
 		for number, batch := range response.fields {
@@ -121,6 +132,29 @@ func fetch() reader {
 			progress = newPass()
 		}
 		return progress.take(call(progress.positions()))
+	}
+}
+
+func fetchStream(since time.Time, take func([]byte)) {
+	send, receive := stream(consumer + "FetchStream")
+	start := message{}.withInt(followIsolation, readCommitted).withInt(followCredit, creditBytesMax)
+	for index := range int64(*partitions) {
+		position := message{}.with(positionTopic, []byte(*topic)).withInt(positionIndex, index)
+		start = start.with(element, position.withInt(positionStart, offsetSpecTimestamp).withInt(positionTimestamp, since.UnixMilli()))
+	}
+	send(message{}.with(sendStart, start))
+	for {
+		for number, partition := range receive().fields {
+			if number != element {
+				continue
+			}
+			checkDetail(partition.field(fetchedError))
+			for number, record := range partition.fields {
+				if number == fetchedRecords {
+					take(record.field(recordValue))
+				}
+			}
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -13,15 +14,64 @@ func kafkaClient(options ...kgo.Opt) *kgo.Client {
 	return must(kgo.NewClient(append(options, kgo.SeedBrokers(*address), kgo.DialTLSConfig(tlsConfig()))...))
 }
 
-// Like a gRPC client, it neither lingers nor compresses.
+// Like a gRPC client, it does not linger, and compresses only if asked to.
 func kafkaWriter() writer {
-	client := kafkaClient(kgo.DefaultProduceTopic(*topic), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
-	return func(count int) {
-		records := make([]*kgo.Record, 0, count)
-		for range count {
-			records = append(records, kgo.KeySliceRecord(randomKey(), value))
+	codec := kgo.NoCompression()
+	if *usesLz4 {
+		codec = kgo.Lz4Compression()
+	}
+	options := []kgo.Opt{kgo.DefaultProduceTopic(*topic), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(codec)}
+	if *commitTime > 0 {
+		return transactionalWriter(kafkaClient(append(append(options, eager...), kgo.TransactionalID(rand.Text()))...))
+	}
+	client := kafkaClient(options...)
+	return func(values [][]byte) {
+		check(client.ProduceSync(context.Background(), kafkaRecords(values)...).FirstErr())
+	}
+}
+
+// Kafka often answers a transaction's first write with an error that passes at once. By default the client would then wait for seconds.
+var eager = []kgo.Opt{kgo.MetadataMinAge(20 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond })}
+
+func kafkaRecords(values [][]byte) []*kgo.Record {
+	records := make([]*kgo.Record, 0, len(values))
+	for _, value := range values {
+		records = append(records, kgo.KeySliceRecord(randomKey(), value))
+	}
+	return records
+}
+
+// A write returns when a transaction has taken it. Each transaction takes those that come within its time.
+func transactionalWriter(client *kgo.Client) writer {
+	writes, background := make(chan [][]byte), context.Background()
+	go func() {
+		for values := range writes {
+			check(client.BeginTransaction())
+			for over := time.After(*commitTime); values != nil; {
+				for _, record := range kafkaRecords(values) {
+					client.Produce(background, record, func(_ *kgo.Record, err error) { check(err) })
+				}
+				select {
+				case values = <-writes:
+				case <-over:
+					values = nil
+				}
+			}
+			check(client.Flush(background))
+			check(client.EndTransaction(background, kgo.TryCommit))
 		}
-		check(client.ProduceSync(context.Background(), records...).FirstErr())
+	}()
+	return func(values [][]byte) { writes <- values }
+}
+
+// Its wait for records is that of Kafka's Java consumer.
+func kafkaFollow(since time.Time, take func([]byte)) {
+	start := kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since.UnixMilli()))
+	client := kafkaClient(kgo.ConsumeTopics(*topic), start, kgo.FetchMaxWait(500*time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	for {
+		polled := client.PollFetches(context.Background())
+		check(polled.Err())
+		polled.EachRecord(func(record *kgo.Record) { take(record.Value) })
 	}
 }
 

@@ -1,5 +1,6 @@
 // The client of `thalweg-bench paths`. It writes or reads one topic with franz-go or grpc-go, and fails at the first wrong response.
 // It prints the number of records, the seconds that they took, and the median and p99 of a call in milliseconds.
+// With -rate, those are the times from the writer to live consumers instead.
 package main
 
 import (
@@ -29,13 +30,18 @@ var (
 	requestIDs  = flag.Bool("request-ids", false, "give each gRPC write a request id")
 	seconds     = flag.Float64("seconds", 4, "start no call after this time")
 	recordsMax  = flag.Int64("records-max", 1_000_000, "start no call after writing so many records")
+	rate        = flag.Int("rate", 0, "start so many calls a second, whether or not earlier ones have ended, and read their records live")
+	producers   = flag.Int("producers", 1, "with -rate: clients that take the calls in turn")
+	consumers   = flag.Int("consumers", 1, "with -rate: clients that each read all records")
+	usesLz4     = flag.Bool("lz4", false, "compress with lz4; by gRPC, the gateway does")
+	commitTime  = flag.Duration("transactions", 0, "with -rate and -api kafka: write in transactions of this length")
 )
 
-// All records have this value, in every run, so a reader can check it.
+// Without -rate, all records have this value, so a reader can check it.
 var value = make([]byte, 200)
 
-// A writer returns when so many new records are acknowledged. It may be called concurrently.
-type writer func(count int)
+// A writer returns when records with these values are acknowledged. It may be called concurrently.
+type writer func(values [][]byte)
 
 // A reader returns the number of records in the next response.
 type reader func() int
@@ -46,21 +52,26 @@ func main() {
 	client, isKnown := map[string]struct {
 		writer func() writer
 		reader func() reader
+		follow follower
 	}{
-		"kafka":  {kafkaWriter, kafkaReader},
-		"unary":  {produce, fetch},
-		"stream": {produceStream, subscribe},
+		"kafka":  {kafkaWriter, kafkaReader, kafkaFollow},
+		"unary":  {produce, fetch, fetchStream},
+		"stream": {produceStream, subscribe, fetchStream},
 	}[*api]
 	expect(isKnown, "unknown -api")
+	if *rate > 0 {
+		measureLatency(client.writer, client.follow)
+		return
+	}
 	if *callRecords == 0 {
 		measure(1, client.reader())
 		return
 	}
-	write := client.writer()
+	write, values := client.writer(), slices.Repeat([][]byte{value}, *callRecords)
 	// This opens the connections to all leaders before the clock starts.
-	write(8 * *partitions)
+	write(slices.Repeat([][]byte{value}, 8**partitions))
 	measure(*callers, func() int {
-		write(*callRecords)
+		write(values)
 		return *callRecords
 	})
 }
@@ -84,10 +95,13 @@ func measure(callerCount int, call func() int) {
 	running.Wait()
 	elapsed := time.Since(started)
 	expect(records.Load() > 0, "no record was moved")
-	all := slices.Concat(latencies...)
+	report(int(records.Load()), elapsed, slices.Concat(latencies...))
+}
+
+func report(records int, elapsed time.Duration, all []time.Duration) {
 	slices.Sort(all)
 	percentile := func(percent int) float64 { return all[len(all)*percent/100].Seconds() * 1e3 }
-	fmt.Println(records.Load(), elapsed.Seconds(), percentile(50), percentile(99))
+	fmt.Println(records, elapsed.Seconds(), percentile(50), percentile(99))
 }
 
 // A pass reads the topic once. All partitions must have records, and nobody may write meanwhile.

@@ -55,7 +55,9 @@ enum Command {
     Compare(compare::Compare),
     /// The same for clusters of three replicas, at the brokers and through the edge.
     Paths(compare::paths::Paths),
-    /// Draw the tables of `paths` and `compare` in a Markdown page as a bar chart.
+    /// The time from a writer to live consumers at fixed rates, on the same clusters.
+    Latency(compare::paths::Paths),
+    /// Draw the tables of `paths`, `latency` and `compare` in a Markdown page as a bar chart.
     Chart {
         /// The Markdown page to read.
         page: PathBuf,
@@ -173,6 +175,7 @@ fn main() -> ExitCode {
         Command::Fetch(arguments) => ("fetch", fetch::run(&arguments).map(print("fetch"))),
         Command::Compare(arguments) => ("compare", compare::run(&arguments)),
         Command::Paths(arguments) => ("paths", compare::paths::run(&arguments)),
+        Command::Latency(arguments) => ("latency", compare::paths::run_live(&arguments)),
         Command::Chart { page, svg } => ("chart", chart::run(&page, &svg).map_err(Into::into)),
         Command::TieredStorage(arguments) => ("tiered-storage", tiered_storage::run(&arguments)),
         Command::ModelVolume(it) => ("model-volume", model_volume::run(&it).map_err(Into::into)),

@@ -7,7 +7,7 @@ const RATIO_HEADING: &str = "Thalweg ÷ Kafka";
 const FLUSHING_HEADING: &str = "Thalweg ÷ flushing Kafka";
 
 /// Parts of the names of figures for which less is better.
-const COSTS: [&str; 5] = ["CPU s", "p99 ms", "disk bytes", "resident MiB", "seconds"];
+const COSTS: [&str; 6] = ["CPU s", "median ms", "p99 ms", "disk bytes", "resident MiB", "seconds"];
 
 pub(super) struct Scored<'a> {
     pub(super) line: usize,

@@ -18,6 +18,12 @@ const BACKLOG_SECONDS_MAX: f64 = 60.0;
 const RUN_RECORDS_MAX: u64 = 4_000_000;
 const KEPT_RECORDS_MAX: f64 = 2e6;
 
+/// A record of a live load is so many times as large.
+const LIVE_RECORD_WEIGHT: f64 = 5.0;
+
+/// At a fixed rate, this is what rises while Kafka warms up.
+const EFFICIENCY: Figure = Figure::new("for each busy core, records/s", 0);
+
 /// Controllers and the coordinator count only in the total.
 const ROLES: [(&str, Figure); 3] = [
     ("edge", Figure::new("edge's CPU s per million", 2)),
@@ -37,6 +43,7 @@ pub(super) struct Column<'a> {
     /// Writes go to one topic until it is too large. It does not exist while it has no count of records.
     topic_number: u32,
     topic_records: Option<f64>,
+    topic_partitions: i32,
 }
 
 impl<'a> Column<'a> {
@@ -56,6 +63,7 @@ impl<'a> Column<'a> {
             has_backlog: false,
             topic_number: 0,
             topic_records: None,
+            topic_partitions: PARTITIONS,
         }
     }
 
@@ -65,6 +73,15 @@ impl<'a> Column<'a> {
 
     pub(super) fn takes(&self, Row(_, load): Row) -> bool {
         !self.is_flushing || load != Load::Backlog
+    }
+
+    pub(super) fn is_ours(&self) -> bool {
+        self.is_ours
+    }
+
+    /// The flushing Kafka is the same cluster as the column before it, which has warmed it.
+    pub(super) fn needs_warm_up(&self) -> bool {
+        !self.is_ours && !self.is_flushing
     }
 
     /// Returns the main figures, and the details.
@@ -84,25 +101,32 @@ impl<'a> Column<'a> {
             }
             return Ok(self.measure(cluster, row, BACKLOG, seconds)?.1);
         }
-        let (prefix, configs): (_, &[_]) = if self.is_flushing {
-            ("flushed", &[("flush.messages", "1")])
-        } else {
-            ("written", &[])
-        };
-        let topic = format!("{prefix}{}", self.topic_number);
+        if self.topic_partitions != row.1.partitions() {
+            self.delete_topic(cluster)?;
+            self.topic_partitions = row.1.partitions();
+        }
+        let configs: &[_] = if self.is_flushing { &[("flush.messages", "1")] } else { &[] };
+        let topic = self.topic();
         if self.topic_records.is_none() {
-            cluster.make_topic(&topic, PARTITIONS, configs)?;
+            cluster.make_topic(&topic, self.topic_partitions, configs)?;
         }
         let measured = self.measure(cluster, row, &topic, seconds);
         let kept = self.topic_records.get_or_insert(0.0);
+        let weight = if row.1.is_live() { LIVE_RECORD_WEIGHT } else { 1.0 };
         // A run that failed may have written any amount.
-        *kept += measured.as_ref().map_or(f64::INFINITY, |(records, _)| *records);
-        if *kept <= KEPT_RECORDS_MAX {
-            return Ok(measured?.1);
-        }
-        (self.topic_number, self.topic_records) = (self.topic_number + 1, None);
-        let deleted = delete_topics(self.site, cluster.address(), &[topic]);
+        *kept += measured.as_ref().map_or(f64::INFINITY, |(records, _)| weight * records);
+        let deleted = if *kept > KEPT_RECORDS_MAX { self.delete_topic(cluster) } else { Ok(()) };
         measured.and_then(|(_, readings)| deleted.map(|()| readings))
+    }
+
+    fn topic(&self) -> String {
+        format!("{}{}", if self.is_flushing { "flushed" } else { "written" }, self.topic_number)
+    }
+
+    fn delete_topic(&mut self, cluster: &Cluster) -> Result<(), Error> {
+        let topic = self.topic_records.take().map(|_| self.topic());
+        self.topic_number += 1;
+        topic.map_or(Ok(()), |topic| delete_topics(self.site, cluster.address(), &[topic]))
     }
 
     /// Also returns the number of records.
@@ -132,6 +156,10 @@ impl<'a> Column<'a> {
         let mut details = if matches!(row, Row(_, Load::Backlog)) {
             let read_bytes = Traffic::so_far(self.site.volume()).since(disk).read_bytes;
             vec![(Figure::new("disk bytes read per record", 0), read_bytes / records)]
+        } else if row.1.is_live() {
+            main[0] = (Figure::new("median ms", 2), median_ms);
+            main.insert(1, (Figure::new("p99 ms", 1), p99_ms));
+            vec![(EFFICIENCY, 1e6 / cost(before, after))]
         } else {
             main.push((Figure::new("p99 ms", 1), p99_ms));
             vec![(Figure::new("median ms", 2), median_ms)]
@@ -168,14 +196,15 @@ impl<'a> Column<'a> {
         };
         let mut command = Command::new(self.client);
         command.args(["-api", if self.is_ours { api } else { "kafka" }, "-topic", topic]);
-        command.args([format!("-address={address}"), format!("-partitions={PARTITIONS}")]);
+        command.args([format!("-address={address}"), format!("-partitions={}", load.partitions())]);
         command.args([format!("-seconds={seconds}"), format!("-records-max={records_max}")]);
         command.args(load.arguments());
         if path == Path::GrpcTls {
             command.arg("-ca").arg(self.site.secret("ca.pem"));
         }
         // A log for each row, so that later rows do not overwrite the cause of a failure.
-        let log = self.site.new_file(&format!("client-{path:?}-{load:?}.log"))?;
+        let name = Row(path, load).to_string().replace(|it: char| !it.is_alphanumeric(), "-");
+        let log = self.site.new_file(&format!("client-{name}.log"))?;
         let output = Process::spawn(command, log)?.finish()?;
         let numbers: Vec<f64> =
             output.split_whitespace().map_while(|word| word.parse().ok()).collect();

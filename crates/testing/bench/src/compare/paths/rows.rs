@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::compare::cases::PARTITIONS;
 use crate::error::Error;
 
 /// How the client reaches Thalweg. It always reaches Apache Kafka directly, with Kafka's protocol.
@@ -23,7 +24,39 @@ pub(super) enum Load {
     RequestIds,
     Bulk,
     Backlog,
+    /// Writes at a fixed rate, with live consumers.
+    Live(&'static Live),
 }
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Live {
+    name: &'static str,
+    /// For the client.
+    arguments: &'static [&'static str],
+    partitions: i32,
+    paths: &'static [Path],
+}
+
+const PLAIN_PATHS: &[Path] = &[Path::Brokers, Path::KafkaProtocol, Path::Grpc];
+
+const fn live(name: &'static str, arguments: &'static [&'static str]) -> Live {
+    Live { name, arguments, partitions: PARTITIONS, paths: PLAIN_PATHS }
+}
+
+/// The wide topic comes last, because its idle partitions make each fetch of Kafka's followers dearer.
+const LIVE: [Live; 8] = [
+    live("200 a second", &["-rate=200"]),
+    live("500 a second", &["-rate=500"]),
+    live("8 consumers", &["-rate=100", "-consumers=8"]),
+    live("100 producers", &["-rate=200", "-producers=100"]),
+    live("10 MB/s in lz4", &["-rate=50", "-call-records=200", "-lz4"]),
+    Live { paths: &[Path::GrpcTls], ..live("10 MB/s", &["-rate=50", "-call-records=200"]) },
+    Live {
+        paths: &[Path::Brokers, Path::KafkaProtocol],
+        ..live("transactions", &["-rate=200", "-transactions=50ms"])
+    },
+    Live { partitions: 1_000, ..live("1,000 partitions", &["-rate=200"]) },
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Row(pub(super) Path, pub(super) Load);
@@ -58,6 +91,13 @@ pub(super) fn select(texts: &[String]) -> Result<Vec<Row>, Error> {
     crate::compare::select(rows, texts)
 }
 
+/// The rows of `latency`. Those of one load follow each other.
+pub(super) fn select_live(texts: &[String]) -> Result<Vec<Row>, Error> {
+    let rows =
+        |live: &'static Live| live.paths.iter().map(move |path| Row(*path, Load::Live(live)));
+    crate::compare::select(LIVE.iter().flat_map(rows).collect(), texts)
+}
+
 impl Row {
     /// The same row for Apache Kafka, on which most paths are one.
     pub(super) fn on_kafka(self) -> Self {
@@ -74,7 +114,16 @@ impl Load {
             Self::RequestIds => &["-callers=256", "-call-records=1", "-request-ids"],
             Self::Bulk => &["-callers=8", "-call-records=500"],
             Self::Backlog => &["-call-records=0"],
+            Self::Live(live) => live.arguments,
         }
+    }
+
+    pub(super) fn partitions(self) -> i32 {
+        if let Self::Live(live) = self { live.partitions } else { PARTITIONS }
+    }
+
+    pub(super) fn is_live(self) -> bool {
+        matches!(self, Self::Live(_))
     }
 }
 
@@ -95,6 +144,7 @@ impl fmt::Display for Row {
             Load::RequestIds => "request ids",
             Load::Bulk => "500 records a call",
             Load::Backlog => "backlog",
+            Load::Live(live) => live.name,
         };
         write!(f, "{path}, {load}")
     }
@@ -108,6 +158,9 @@ mod tests {
     fn each_row_can_be_selected_alone() {
         for row in select(&[String::new()]).unwrap().into_iter().chain(DEFAULT) {
             assert_eq!(select(&[row.to_string()]).unwrap(), [row]);
+        }
+        for row in select_live(&[]).unwrap() {
+            assert_eq!(select_live(&[row.to_string()]).unwrap(), [row]);
         }
     }
 }
