@@ -1,6 +1,6 @@
 //! The list of commands, and the arguments that several of them share.
 
-use clap::error::ContextKind;
+use clap::error::{ContextKind, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{
     ArgMatches, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum,
@@ -8,6 +8,7 @@ use clap::{
 use clap_complete::Shell;
 
 pub(crate) mod connection;
+mod help;
 pub(crate) mod values;
 
 use connection::Prompt;
@@ -22,7 +23,7 @@ use crate::commands::{
 /// Thalweg: a durable commit log that speaks Kafka's protocol and gRPC.
 #[derive(Debug, Parser)]
 #[command(name = "thalweg", version = thalweg_telemetry::VERSION, propagate_version = true, arg_required_else_help = true)]
-#[command(max_term_width = 80)]
+#[command(max_term_width = help::COLUMNS_MAX)]
 #[command(after_help = "Examples:
   thalweg standalone --data-dir /var/lib/thalweg
   thalweg topic create orders --partitions 3
@@ -96,7 +97,7 @@ pub(crate) enum Command {
     /// Show and change the configs of topics, groups and brokers.
     #[command(subcommand)]
     Config(config::arguments::Config),
-    /// Inspect nodes, reassign partitions, elect leaders and stop brokers.
+    /// Check the nodes, remove or replace brokers, move replicas, and recover.
     #[command(subcommand)]
     Cluster(cluster::arguments::Cluster),
     /// Test the bucket, release deletion holds, and remove the folders of other clusters.
@@ -199,6 +200,7 @@ impl Cli {
     pub(crate) fn read() -> Result<Self, String> {
         let matches = match Self::command().try_get_matches() {
             Ok(matches) => matches,
+            Err(error) if is_help(&error) => help::grouped().get_matches(),
             Err(error) => return Err(misplaced_command(&error).unwrap_or_else(|| error.exit())),
         };
         let mut cli = Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -243,6 +245,13 @@ fn warn_of_connection_flags(matches: &ArgMatches) {
             );
         }
     }
+}
+
+fn is_help(error: &clap::Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+    )
 }
 
 /// Other tools have these below `topic`.

@@ -29,11 +29,14 @@ SERVICES = {
 
 def commands(program: str, path: tuple[str, ...] = ()) -> Iterator[str]:
     name, section = " ".join(path), ""
+    # The commands come before the arguments and flags, under one heading or under several.
+    lists_commands = True
     yield f"command {name}"
     for line in subprocess.check_output([program, *path, "--help"], text=True, env={**environment(), "COLUMNS": "200"}).splitlines():
         if re.match(r"\S.*:$", line):
             section = line[:-1]
-        elif section == "Commands" and (found := re.match(r"  ([a-z][a-z-]*)(\s|$)", line)):
+            lists_commands &= section not in ("Arguments", "Options")
+        elif lists_commands and (found := re.match(r"  ([a-z][a-z-]*)(\s|$)", line)):
             if found[1] != "help":
                 yield from commands(program, (*path, found[1]))
         elif section == "Arguments" and (found := re.match(r"  (\S+)", line)):

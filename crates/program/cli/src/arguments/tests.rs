@@ -39,7 +39,7 @@ fn help_fits_80_columns() {
         }
         command.get_subcommands_mut().for_each(check);
     }
-    let mut command = Cli::command();
+    let mut command = help::grouped();
     command.build();
     check(&mut command);
 }

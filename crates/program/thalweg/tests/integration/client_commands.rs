@@ -474,4 +474,6 @@ fn completions_and_help_need_no_server() {
     }
     let help = printed(&["produce", "--help"]);
     assert!(help.contains("Examples:"), "{help}");
+    assert!(printed(&["--help"]).contains("\nWrite and read:\n  produce "));
+    assert!(printed(&["cluster", "--help"]).contains("\nCheck the cluster:\n  status "));
 }

@@ -180,11 +180,12 @@ restart it.")]
         output: Output,
     },
     /// Unregister a broker that will not return.
-    #[command(after_help = "Example:
-  thalweg cluster reassign --empty-broker 3 --wait \\
-    && thalweg cluster shutdown-broker 3 \\
-    && thalweg cluster unregister-broker 3
+    #[command(after_help = "Examples:
+  thalweg cluster unregister-broker 3
+  thalweg cluster unregister-broker 3 --disk-gone
 
+To remove a broker, use `thalweg cluster decommission`, which also moves its
+replicas and stops it. This command takes only the last of those steps.
 Replicas still assigned to the broker stay assigned and count as missing.
 
 If the broker's disk may still hold records, the cluster lists it as departed,
