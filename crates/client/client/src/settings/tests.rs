@@ -6,7 +6,7 @@ use super::*;
 
 /// Every default is in its range and stands in the table of the manual.
 pub(crate) fn assert_documented<T: Table>() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/guides/client.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/client-settings.md");
     let manual = std::fs::read_to_string(path).unwrap();
     for (name, default) in T::DEFAULTS {
         T::default().set(name, default).unwrap();
@@ -14,7 +14,7 @@ pub(crate) fn assert_documented<T: Table>() {
             "" => format!("| `{name}` | |"),
             _ => format!("| `{name}` | `{default}` |"),
         };
-        assert!(manual.contains(&row), "docs/guides/client.md lacks the row {row}");
+        assert!(manual.contains(&row), "docs/reference/client-settings.md lacks the row {row}");
     }
 }
 

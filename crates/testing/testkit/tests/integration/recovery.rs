@@ -1,4 +1,4 @@
-//! The procedures of docs/guides/backups.md and docs/guides/recovery.md for an operator's worst day, with the pages' own commands.
+//! The procedures of docs/guides/backups.md, replace-disk.md and recovery.md for an operator's worst day, with the pages' own commands.
 //!
 //! The tests that are ignored try further orders and disks, and belong to `make soak`.
 
@@ -47,8 +47,12 @@ fn follow_in(
 ) -> Finished {
     let thalweg = operator.command_of("");
     let programs = Path::new(thalweg.get_program()).parent().expect("a program is in a folder");
-    let is_preparation = ["back-up", "export", "import", "verify", "remove-folder"].contains(&tag);
-    let page = if is_preparation { "docs/guides/backups.md" } else { "docs/guides/recovery.md" };
+    let page = match tag {
+        "back-up" | "export" | "import" | "verify" | "remove-folder" => "docs/guides/backups.md",
+        "remove-voter" | "add-voter" => "docs/guides/replace-disk.md",
+        "replace-disk" => "docs/reference/command-line.md",
+        _ => "docs/guides/recovery.md",
+    };
     let mut shell = Command::new("bash");
     shell
         .args(["-euo", "pipefail", "-c", &script(page, tag)])

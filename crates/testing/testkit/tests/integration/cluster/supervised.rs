@@ -180,8 +180,8 @@ fn the_cluster_is_fitted_to_names_and_a_lost_disk_is_replaced() {
     cluster.spawn(lost);
     assert_eq!(cluster.wait_end(lost).code(), Some(1));
     assert!(cluster.log(lost).contains(&format!("`thalweg cluster replace-broker {id}`")));
-    let guide =
-        script("docs/guides/recovery.md", "replace-broker").replace("\"$OLD_ID\"", &id.to_string());
+    let guide = script("docs/guides/replace-disk.md", "replace-broker")
+        .replace("\"$OLD_ID\"", &id.to_string());
     let mut replacing = cluster.command(&guide.split_whitespace().skip(1).collect::<Vec<_>>());
     let replacing = thread::spawn(move || finish(&mut replacing, b""));
     // As a supervisor does, which starts it again after each refusal.

@@ -66,7 +66,7 @@ fn erase_what_is_written_by(libraries: &[(Library, &str)]) {
     assert_says(&said(&server, "erase --topic customers -k alice", 2), "in customers, ");
     assert_eq!(places(), &private | &public);
 
-    let erase = script("docs/guides/tiered-storage.md", "erase-key");
+    let erase = script("docs/guides/erasing.md", "erase-key");
     assert_says(&said(&server, erase.trim().trim_start_matches("thalweg "), 0), "Erased.");
     assert_eq!(holding(&server.data_directory(), "private-value"), Vec::<PathBuf>::new());
     assert_eq!(places(), public);
