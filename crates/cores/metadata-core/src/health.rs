@@ -6,7 +6,7 @@
 //!
 //! Say that broker 1's disk fills up at noon. A second later it is degraded, and brokers 2 and 3 lead its partitions. An operator frees
 //! space at 12:10, and nine seconds later it may join the in-sync replicas again. Had the disk filled once more, it would have had to be
-//! well for 18 seconds. [`disk`] says when a disk is slow or hangs.
+//! well for 18 seconds. [`disk`] says when a disk is slow or hangs, and `docs/internals/health.md` has more examples.
 //!
 //! Only the verdict is stored as a fact. No safety rule depends on it: a wrong verdict costs an election. A broker is judged only when its
 //! heartbeat arrives; [`Sessions`](crate::Sessions) deals with silent brokers. All durations derive from the session timeout.
@@ -142,6 +142,8 @@ impl Health {
         (found, now.ms_since(since))
     }
 
+    /// The cause for which the broker is degraded from now on. The `current` one stays until the symptom, or its absence, has lasted long
+    /// enough. Each new degradation doubles the probation, so that a broker which keeps failing does not keep moving leaders.
     fn verdict(
         &mut self,
         broker: NodeId,
@@ -175,6 +177,7 @@ impl Health {
         symptom
     }
 
+    /// The gravest symptom that the broker shows now. A disk that has stopped comes first.
     fn symptom(&self, image: &Image, broker: NodeId, now: Moment) -> Option<Degradation> {
         let Observed { report, disk, .. } = self.nodes.get(&broker)?;
         let is_wrong = report.is_clock_wrong && image.feature_level(THALWEG_VERSION) >= CLOCK_LEVEL;
@@ -195,8 +198,8 @@ impl Health {
         }
     }
 
-    /// At most half of the brokers are blamed for their waits, so that the others can take over. A disk that hangs goes before a slow one,
-    /// and then the blame stays where it is.
+    /// At most half of the brokers are blamed for their waits, so that the others can take over. A disk that hangs is blamed before a
+    /// slow one. Among equals, a broker that is degraded already comes first, so that the verdict does not go back and forth.
     fn disk_symptom(&self, image: &Image, broker: NodeId, now: Moment) -> Option<Degradation> {
         let disks: Vec<_> = self.brokers(image, now).map(|(id, it)| (id, &it.disk)).collect();
         let blame = |&(id, disk): &(NodeId, &DiskWaits)| {
@@ -226,6 +229,9 @@ impl Health {
     }
 
     /// A few brokers without which all others reach each other. Empty if that takes more than half of them.
+    ///
+    /// Either end of a broken link may be at fault. So the broker with the most broken links is blamed, until no link is left. If broker 1
+    /// reaches neither 2 nor 3, and those two reach each other, only broker 1 is cut off.
     fn cut_off(&self, image: &Image, now: Moment) -> BTreeSet<NodeId> {
         let is_heard = |id: &&NodeId| self.brokers(image, now).any(|(other, _)| other == **id);
         let mut cuts: Vec<(NodeId, NodeId)> = self

@@ -1,8 +1,8 @@
 //! The planner: which brokers should hold which replicas. Everything here is a pure function.
 //!
-//! Think of hikers who share out their luggage. First comes what must be done: the bags of one who goes home are handed on, and so are some
-//! of one whose rucksack is about to burst. Then they even out the weight. Repacking is a nuisance, so a bag changes hands only if that
-//! makes a real difference, and nobody stops for it while the loads are roughly fair.
+//! A plan first makes the moves that are needed: off brokers that go, into racks that lack a replica, and off disks that fill. Then it evens
+//! out the load. A move copies data and interrupts its partition, so a move for evenness must gain more than it costs, and none starts by
+//! itself while the loads are roughly fair. `docs/internals/balancing.md` works through the numbers.
 //!
 //! Say that three brokers each have a replica of twelve equal partitions.
 //!
@@ -10,11 +10,11 @@
 //! |---|---|
 //! | A fourth broker joins. | Its share is nine replicas. It is over 20 % off that, so each of the others gives it three. |
 //! | One partition grows by half. | Nothing. The brokers that hold it are now 1 % above their share. |
-//! | Broker 2 is lost. | Each of its nine replicas goes to the one broker that lacks it. Evenness has no say in whether they move. |
+//! | Broker 2 is lost. | Each of its nine replicas goes to the one broker that lacks it. They move even if that makes the loads less even. |
 //! | Broker 3 is lost too. | Nothing, because no broker is left that lacks a replica. The plan has an obstacle, which says to start one. |
 //!
 //! A replica that must move goes to a broker in a rack that the partition lacks, then to one with room to spare, then to the one that is
-//! least loaded. For evenness, a replica moves only if the giver still has more than the taker afterwards, by a twentieth of a share.
+//! least loaded. For evenness, a replica moves only if its broker, without it, still carries a twentieth of a share more than the target.
 //! Loads are bytes and write rate above all, and then the counts of replicas, in all and of each topic.
 //!
 //! ```text

@@ -1,11 +1,11 @@
 //! Judges a broker's disk by how much of the time it keeps the broker waiting, compared with the other brokers' disks.
 //!
-//! Think of three tills in a shop. On a Saturday all have long queues, and none is to blame. Nor is a cashier who takes long over a full
-//! trolley, or who changes the paper roll once. A till is closed only if it keeps holding customers up while the others do not.
+//! No fixed latency separates a sick disk from a healthy one: a cheap volume is always slow, and any disk is slow under a large write. Moving
+//! leaders also helps only if the other disks are better. So a disk is blamed only if it keeps its broker waiting while the others do not.
 //!
-//! Each heartbeat says how long the broker's current wait has lasted. Two things excuse a part of a wait: its bytes, at 20 MB/s (the full
-//! trolley), and 15 of the other brokers' usual flushes (the Saturday). What is left is a *delay*, if it is at least 250 ms. Delays are added
-//! up over a window of three session timeouts, which is 27 s by default.
+//! Each heartbeat says how long the broker's current wait has lasted. Two allowances are taken off it: the time that its bytes need at
+//! 20 MB/s, and 15 of the other brokers' usual flushes. What is left is a *delay*, if it is at least 250 ms. Delays are added up over a window
+//! of three session timeouts, which is 27 s by default.
 //!
 //! Here the other two disks flush in 2 ms:
 //!
@@ -79,6 +79,7 @@ struct Wait {
 }
 
 impl DiskWaits {
+    /// Takes in a heartbeat. A long wait shows in several heartbeats, so its newest report replaces the earlier one and it counts once.
     pub(super) fn note(&mut self, report: &HealthReport, timeout_ms: u64, now: Moment) {
         let window_ms = timeout_ms.saturating_mul(WINDOW_TIMEOUTS);
         self.waits.retain(|wait| now.ms_since(wait.seen_at) < window_ms);
@@ -158,6 +159,7 @@ impl DiskWaits {
         self.waits.iter().map(|wait| wait.ms).max()
     }
 
+    /// The sum of the delays in the window, with `allowed_ms` taken off each wait. A wait that began before the window counts only in part.
     fn delay_ms(&self, allowed_ms: u64, window_ms: u64, now: Moment) -> u64 {
         let delays = self.waits.iter().map(|wait| {
             let within_window_ms = window_ms.saturating_sub(now.ms_since(wait.seen_at));

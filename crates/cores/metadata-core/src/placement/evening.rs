@@ -3,16 +3,20 @@
 //! Each replica that ends on a new broker has a price, and each step lowers the sum of the [`Scales`] and all prices. So the search ends. It can
 //! redirect or take back its own moves for free, so no replica is copied twice. After the plan every further step has its full price, so a
 //! second plan is empty, and small changes of the load move nothing.
+//!
+//! Say that two brokers have 1.1 and 0.9 shares of the bytes. A replica of 0.2 stays, because the brokers would only swap their loads. A
+//! replica of 0.1 moves: without it the first broker still has 0.1 more than the second, which exceeds `PRICE` and `GAIN_MIN` together.
 
 use super::layout::{Layout, Placed};
 use super::plan::Evening;
 use super::scales::{Scales, Subject};
 use super::usage::TARGET_PERCENT;
 
-/// A move is worth it if its ends still differ by this part of a share afterwards.
+/// A move is worth it if its source, without the replica, still carries this part of a share more than its target.
 const PRICE: f64 = 0.04;
 
-/// The price while it is open whether to move anything. A move that was nearly worth it must not become so by noise.
+/// The price in the trial that decides whether to move anything. It is higher, so that noise in the measurements cannot start moves that the
+/// last plan found nearly worth it.
 const FIRST_PRICE: f64 = 0.1;
 
 /// Every step must gain this much more, or the search would go on polishing.
@@ -43,6 +47,9 @@ struct Step {
 }
 
 /// Improves the repairs' choices, and then the rest of the layout if `evening` calls for it. Returns whether it did the latter.
+///
+/// With [`Evening::IfUneven`], a load must be far off, and a trial at `FIRST_PRICE` must bring it clearly nearer. Otherwise the trial is
+/// undone, because a load that no move can mend would start moves at every check.
 pub(super) fn even_out(layout: &mut Layout<'_>, subject: Subject, evening: Evening) -> bool {
     let scales = Scales::new(layout, subject);
     let mut search = Search {
@@ -75,6 +82,7 @@ pub(super) fn even_out(layout: &mut Layout<'_>, subject: Subject, evening: Eveni
 }
 
 impl Search<'_, '_> {
+    /// Takes steps until none gains. Pairs cost far more to search, so they are tried only when no single step is left.
     fn run(&mut self) {
         let partitions = &self.layout.partitions;
         let takes_part =
@@ -216,6 +224,7 @@ impl Search<'_, '_> {
         placed.is_free && !self.only_redirects
     }
 
+    /// A replica that this plan has placed may always be redirected, because nothing has been copied yet. Any other must be free to move.
     fn allows(&self, Step { partition, slot, broker }: Step) -> bool {
         let (layout, placed) = (&*self.layout, &self.layout.partitions[partition]);
         let giver = &layout.brokers[placed.target[slot]];
@@ -238,17 +247,20 @@ impl Search<'_, '_> {
         self.relief(step.partition, step.slot) - self.burden(step.partition, step.broker)
     }
 
+    /// What it gains to take the load off the broker in `slot`. If this plan has put it there, the price is refunded.
     fn relief(&self, partition: usize, slot: usize) -> f64 {
         let broker = self.carriers(partition)[slot];
         let refund = (self.price(partition, broker) - GAIN_MIN) * self.scales.weight(partition);
         self.scales.gain_of_removing(partition, broker) + refund
     }
 
+    /// What it costs to put the load on `broker`, with the price of the move.
     fn burden(&self, partition: usize, broker: usize) -> f64 {
         let price = self.price(partition, broker) * self.scales.weight(partition);
         self.scales.cost_of_adding(partition, broker) + price
     }
 
+    /// Going back to where the load is today needs no move, so it is free.
     fn price(&self, partition: usize, broker: usize) -> f64 {
         let source = &self.layout.partitions[partition].source;
         let is_there = match self.subject {

@@ -92,7 +92,7 @@ pub(super) fn relieve_disks(layout: &mut Layout<'_>) -> Option<Obstacle> {
     (!overfull.is_empty()).then(|| Obstacle::overfull(overfull, missing_bytes))
 }
 
-/// Takes what the plan moves off the `disk` of these brokers, and then moves more.
+/// Subtracts what the plan already moves off the `disk` of these brokers, and then moves more until it is relieved.
 fn relieve_disk(layout: &mut Layout<'_>, disk: &mut Disk, brokers: &[NodeId]) {
     let is_on: Vec<_> = layout.brokers.iter().map(|it| brokers.contains(&it.id)).collect();
     let leaving_bytes = layout.partitions.iter().map(|it| {
@@ -132,6 +132,7 @@ impl<'a, 'b> Repair<'a, 'b> {
         Self { scales: Scales::new(layout, Subject::Replicas), layout }
     }
 
+    /// Finds successors for one partition. If its move could not start or end, the choices are taken back, so that they book no room.
     fn replace_departing(&mut self, partition: usize) -> Option<Staying> {
         let departing = self.departing(&self.layout.partitions[partition]);
         let (mut stay, mut missing_count) = (None, 0);

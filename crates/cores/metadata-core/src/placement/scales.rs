@@ -2,13 +2,16 @@
 //!
 //! A broker has three loads, and a count for each topic. Each is divided by its mean, so that they can be added. The sum is least when all
 //! brokers carry their share. Where racks rule that out, it is least when the brokers within each rack do.
+//!
+//! Squares make the fullest broker give to the emptiest. Say that three brokers have 1.3, 1.0 and 0.7 shares of the bytes, so that the sum is
+//! 3.18. Moving 0.2 from the first to the third lowers it to 3.02, but moving it to the second only to 3.14.
 
 use super::layout::{Layout, Placed};
 
 /// Two measured loads, then the count.
 type Loads = [f64; 3];
 
-/// Bytes and traffic are what runs out. Counts stand in for the load that has yet to come.
+/// Bytes and traffic weigh most, because they are what runs out. Counts spread new, empty partitions before their load arrives.
 const WEIGHTS: Loads = [1.0, 1.0, 0.1];
 const TOPIC_WEIGHT: f64 = 0.2;
 
@@ -23,7 +26,8 @@ const TOPIC_UNIT_MIN: f64 = 5.0;
 const RATE_MIN: f64 = 1e6;
 const DISK_PERCENT_MIN: u64 = 10;
 
-/// A load is far off beyond the first part of its share, and near enough within the second.
+/// A load is far off if it differs from its share by more than `FAR`, and near enough within `NEAR`. The gap between them keeps a load that
+/// was just evened out from starting moves again.
 const FAR: f64 = 0.2;
 const NEAR: f64 = 0.1;
 
@@ -141,7 +145,7 @@ impl Scales {
         self.slope(partition, broker, -0.5)
     }
 
-    /// A square changes by twice the step times its value half-way.
+    /// A step `s` changes the square of a load `x` by `2 * s * (x + s / 2)`. So a move is judged from its two brokers alone, without a new sum.
     #[inline(always)]
     fn slope(&self, partition: usize, broker: usize, half: f64) -> f64 {
         let Size { loads: step, topic_row, topic_weight } = &self.sizes[partition];
@@ -152,7 +156,7 @@ impl Scales {
             + topic_weight * (f64::from(self.topic_counts[topic_row + broker]) + half)
     }
 
-    /// A move gains this, times the part of a share by which its ends still differ afterwards.
+    /// How much load the partition is. Its price is in proportion to this, so that large and small replicas need the same margin to move.
     pub(super) fn weight(&self, partition: usize) -> f64 {
         let size = &self.sizes[partition].loads;
         WEIGHTS[0] * size[0] + WEIGHTS[1] * size[1] + WEIGHTS[2] * size[2]
@@ -196,6 +200,8 @@ impl Spread {
         })
     }
 
+    /// Whether this load is far off, and the moves that lead to `after` bring it clearly nearer.
+    ///
     /// A load that stays far off, such as that of one huge partition, must not start moves again and again.
     pub(super) fn is_mended_by(self, after: Self) -> bool {
         self.is_far_off && self.excess - after.excess >= FAR - NEAR
