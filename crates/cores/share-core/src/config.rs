@@ -70,7 +70,7 @@ impl ShareConfig {
     }
 
     /// Whether batches must be decoded, because the keys or headers of their records matter.
-    pub(crate) fn needs_records(&self) -> bool {
+    pub fn needs_records(&self) -> bool {
         self.is_ordered || self.is_scheduled
     }
 }

@@ -157,7 +157,7 @@ pub fn encode_status(
         delayed_records: (counts.delayed + due.delayed_ahead) as i64,
         first_due_offset: Some(due.first.0),
         dying_records: counts.dead_lettering as i64,
-        blocked_records: counts.blocked as i64,
+        blocked_records: (counts.blocked + due.blocked_ahead) as i64,
         is_full: counts.is_full,
         blocking_offset: longest_key_queue.map(|(offset, _)| offset.0),
         blocking_records: longest_key_queue.map_or(0, |(_, count)| count as i64),

@@ -309,3 +309,23 @@ fn a_look_ahead_finds_what_is_due_and_changes_no_delivery() {
     rig.append(&"e".repeat(UNFINISHED_MAX + 5), Some("9000"));
     assert_eq!(due(&mut rig), (4 + UNFINISHED_MAX as i64, UNFINISHED_MAX));
 }
+
+#[test]
+fn records_behind_their_key_count_as_blocked_before_any_worker_has_seen_them() {
+    let mut rig = Rig::new(&[("thalweg.share.schedule", "true"), ("thalweg.share.order", "key")]);
+    let blocked = |rig: &mut Rig| {
+        while let Some(from) = rig.share_partition.next_look(Offset(rig.end), &rig.config) {
+            let read = Read { from, batches: rig.log.clone(), hidden: Hidden::default() };
+            assert!(rig.share_partition.look_ahead(&read).unwrap());
+        }
+        let due = rig.share_partition.due(&rig.config, rig.now.wall);
+        due.blocked_ahead + rig.share_partition.counts().blocked
+    };
+    rig.append("a", Some("9000"));
+    rig.append("aabbc", None);
+    assert_eq!(blocked(&mut rig), 3);
+    assert_eq!(rig.acquire(ANN, 10), [3, 5]);
+    assert_eq!(blocked(&mut rig), 3);
+    rig.append("cd", None);
+    assert_eq!(blocked(&mut rig), 4);
+}
