@@ -31,6 +31,8 @@ pub struct Risks {
     skipping: Vec<String>,
     /// Share groups that hand out records in order by key.
     ordered: Vec<String>,
+    /// Streams groups, whose changelogs must have as many partitions as their sources.
+    stopping: Vec<String>,
     has_level: bool,
     is_complete: bool,
 }
@@ -71,6 +73,13 @@ impl Risks {
             format!(
                 "The share group {} keeps order by key only within a partition, so a key's new \
                  records can overtake its unfinished ones.",
+                shown(group)
+            )
+        }));
+        warnings.extend(self.stopping.iter().map(|group| {
+            format!(
+                "If the Kafka Streams application {} has state or joins, it fails after this \
+                 change, until it is reset or gets a new application.id.",
                 shown(group)
             )
         }));
@@ -139,6 +148,9 @@ impl Risks {
             self.ordered.extend(is_set("thalweg.share.order", "key").then_some(group.group_id));
             return;
         }
+        if group.r#type() == proto::GroupType::Streams {
+            self.stopping.push(group.group_id.clone());
+        }
         // A group without members does not show which protocol its consumers speak.
         let is_of_gateway =
             |member: &proto::MemberLag| Holder::of(&member.member_id.as_str().into()).is_some();
@@ -176,6 +188,16 @@ mod tests {
     #[test]
     fn a_group_is_safe_with_the_config_or_with_only_members_of_gateways() {
         assert_eq!(judged(true).skipping, ["mixed", "stopped"]);
+    }
+
+    #[test]
+    fn a_streams_group_is_named_because_its_changelogs_would_not_fit() {
+        let mut risks = judged(true);
+        risks.add(
+            proto::GroupLag { r#type: proto::GroupType::Streams.into(), ..group("app", &[]) },
+            &[],
+        );
+        assert!(risks.warnings(str::to_owned)[1].contains("Kafka Streams application app "));
     }
 
     #[test]

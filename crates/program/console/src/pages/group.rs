@@ -81,6 +81,9 @@ pub(super) fn keeps_up(lag: &proto::GroupLag) -> bool {
 
 /// Whether and when the group catches up, and the change of its lag each second if that is worth drawing.
 fn outlook(lag: &proto::GroupLag, trend: Option<f64>) -> (Markup, Option<f64>) {
+    if lag.state() == proto::GroupState::NotReady {
+        return (widgets::alarming(Tone::Warning, "no"), None);
+    }
     if keeps_up(lag) && lag.partitions.iter().all(|it| it.error.is_none()) {
         let words = if lag.filtered() { "it keeps up where you can see" } else { "it keeps up" };
         return (cell(words), None);
