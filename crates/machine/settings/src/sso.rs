@@ -58,8 +58,8 @@ impl Settings {
                 is_origin(url)
                     && (url.starts_with("https://") || !self.operations.protocol.has_tls()),
                 "gateway.sso.console_url",
-                "single sign-on needs the console's address there, without a path, such as \
-                 https://thalweg.example.com",
+                "single sign-on needs the console's address there, without a path, and with https if \
+                 the console has TLS, such as https://thalweg.example.com",
             ),
             (
                 !sso.uses_id_token() || token.audience.contains(&sso.client_id),

@@ -83,9 +83,9 @@ impl Tokens {
         let _ = state.subscribe().wait_for(is_read).await;
         let known = state.borrow().clone();
         match expectations.verify(token, &known.keys, clock.now()) {
-            Err(UnknownKey | Signature | Algorithm) if known.failure.is_some() => {
-                Err(Failure::Unavailable("the token issuer's keys cannot be read"))
-            }
+            Err(UnknownKey | Signature | Algorithm) if known.failure.is_some() => Err(
+                Failure::Unavailable("the token issuer's keys cannot be read from sasl.token.keys"),
+            ),
             verdict => Ok(verdict?),
         }
     }

@@ -146,7 +146,13 @@ impl From<Error> for Problem {
             Error::Unreachable { .. } => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::FORBIDDEN,
         };
-        Self::new(status, error.to_string(), ASK)
+        let advice = match &error {
+            Error::Refused { code, .. } if code == "invalid_client" => {
+                "An administrator must correct gateway.sso.client_id or gateway.sso.client_secret."
+            }
+            _ => ASK,
+        };
+        Self::new(status, error.to_string(), advice)
     }
 }
 

@@ -49,7 +49,9 @@ pub(crate) fn next(wanted: &str) -> Address {
 pub(crate) fn seal(visit: &Visit, ticket: &[u8]) -> Result<String, Problem> {
     let parts = &visit.shared.parts;
     let session = SessionKey::of(&parts.feed).seal(ticket, parts.clock.now());
-    session.ok_or_else(|| Problem::input("the token is too large for a browser's cookies"))
+    let advice = "An administrator must have the provider put fewer groups or claims into it.";
+    let what = "the token is too large for a browser's cookies";
+    session.ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, what, advice))
 }
 
 async fn session(visit: &Visit) -> Result<String, Problem> {
