@@ -375,7 +375,7 @@ pub const KEYS: &[Key] = &[
         HOUR_MS,
         "With `{n}` in `broker.data_dir`: when all brokers of the disk have stopped and fewer start \
          again, how long those wait before they run \
-         [stand-ins](../guides/compose.md#start-with-fewer-brokers) for the others. 0 means never. \
+         [stand-ins](../reference/compose.md#stand-ins) for the others. 0 means never. \
          The image sets 5000.",
     )
     .in_cluster_only(),
