@@ -12,11 +12,14 @@ use crate::error::Error;
 use crate::simulation::Io;
 use crate::slices::{MESSAGE, PREFIX_BYTES};
 
-/// Holds any usual message. Only the part that gets used is resident.
+/// Holds any usual message. All of it may be resident, because the allocator reuses pages, so only a busy connection has it.
 const BUFFER_BYTES: usize = 2 << 20;
 
 /// Holds many small messages. Of a large one, at most this much is copied.
 const SMALL_BUFFER_BYTES: usize = 8 << 10;
+
+/// A connection is busy for so many ticks after it has filled a small buffer.
+const BUSY_TICKS: u32 = 2;
 
 /// Where the messages lie.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,6 +33,8 @@ struct Receiving {
     /// Reused from its start once the messages in it are dropped.
     buffer: BytesMut,
     placement: Buffer,
+    /// While this is above zero, a shared buffer is large.
+    busy_ticks_left: u32,
     message_bytes_max: usize,
     ticks: Interval,
     _receiving: oneshot::Sender<()>,
@@ -50,6 +55,7 @@ pub(super) fn messages<M: Send + 'static>(
         io,
         buffer,
         placement,
+        busy_ticks_left: 0,
         message_bytes_max,
         ticks: ticks(),
         _receiving: receiving,
@@ -80,8 +86,8 @@ impl Receiving {
         tokio::task::consume_budget().await;
         if self.buffer.is_empty() {
             self.buffer.reserve(match self.placement {
-                Buffer::Shared => BUFFER_BYTES,
-                Buffer::PerMessage => SMALL_BUFFER_BYTES,
+                Buffer::Shared if self.busy_ticks_left > 0 => BUFFER_BYTES,
+                Buffer::Shared | Buffer::PerMessage => SMALL_BUFFER_BYTES,
             });
             if self.read().await? == 0 {
                 return Ok(None);
@@ -131,11 +137,23 @@ impl Receiving {
         for _ in 0..SILENT_TICKS_MAX {
             tokio::select! {
                 biased;
-                read = self.io.read_buf(&mut self.buffer) => return read.map_err(|error| broken(&error)),
-                _ = self.ticks.tick() => {}
+                read = self.io.read_buf(&mut self.buffer) => {
+                    if self.buffer.len() >= SMALL_BUFFER_BYTES {
+                        self.busy_ticks_left = BUSY_TICKS;
+                    }
+                    return read.map_err(|error| broken(&error));
+                }
+                _ = self.ticks.tick() => self.release_idle_buffer(),
             }
         }
         Err(broken(&"the peer has stopped responding"))
+    }
+
+    fn release_idle_buffer(&mut self) {
+        self.busy_ticks_left = self.busy_ticks_left.saturating_sub(1);
+        if self.placement == Buffer::Shared && self.busy_ticks_left == 0 && self.buffer.is_empty() {
+            self.buffer = BytesMut::with_capacity(SMALL_BUFFER_BYTES);
+        }
     }
 }
 

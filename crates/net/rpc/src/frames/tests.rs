@@ -131,6 +131,20 @@ async fn a_bad_frame_is_answered_with_its_cause() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_idle_connection_gives_its_large_buffer_back() {
+    let (client, server) = tokio::io::duplex(1 << 20);
+    tokio::spawn(echo(over(server)));
+    let (mut messages, sender) = split(client);
+    let large = || Ok(message(vec![7; 100_000].into()));
+    tokio::spawn(sender.send_all(stream::iter([large(), large()]).chain(stream::pending())));
+    messages.try_next().await.unwrap();
+    let held = messages.try_next().await.unwrap().unwrap();
+    assert!(!held.is_unique(), "a busy connection keeps its buffer");
+    tokio::time::timeout(3 * TICK, messages.next()).await.unwrap_err();
+    assert!(held.is_unique());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idle_connection_stays_open() {
     let (client, server) = tokio::io::duplex(1_000);
     tokio::spawn(echo(over(server)));
