@@ -68,6 +68,13 @@ impl OpenFiles {
         self.used(place);
         let address = Arc::as_ptr(place).addr();
         let mut open = self.open.lock();
+        // Under a high limit, the entries of deleted segments would otherwise pile up.
+        if open.len() == open.capacity() {
+            open.retain(|_, other| other.strong_count() > 0);
+            // With room for as many again, the table is not searched for each file.
+            let count = open.len();
+            open.reserve(count);
+        }
         open.insert(address, Arc::downgrade(place));
         if open.len() <= self.files_max {
             return;
@@ -95,5 +102,19 @@ impl OpenFiles {
     pub(crate) fn count(&self) -> usize {
         let open = self.open.lock();
         open.values().filter(|place| place.upgrade().is_some_and(|place| place.counts())).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deleted_segments_leave_no_entries_under_a_high_limit() {
+        let files = OpenFiles::new(1_000_000, 0);
+        for _ in 0..1_000 {
+            files.opened(&Arc::default());
+        }
+        assert!(files.open.lock().len() < 10);
     }
 }
