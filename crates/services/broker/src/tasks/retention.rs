@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thalweg_metadata_core::{Degradation, Image};
 use thalweg_metadata_feed::Feed;
-use thalweg_storage::LogDir;
+use thalweg_storage::{LogDir, StorageError};
 use tokio::time::{Instant, sleep_until};
 
 use crate::blocking::blocking;
@@ -47,8 +47,12 @@ pub(super) async fn retain(
 fn run(events: &LogEvents, log_dir: &LogDir) {
     let mut used_bytes = 0;
     for partition in events.hosted.all() {
-        if let Err(error) = partition.apply_retention() {
-            tracing::warn!(partition = %partition.name(), %error, "cannot apply retention to the partition");
+        match partition.apply_retention() {
+            // The replica may have been deleted since this run began.
+            Ok(()) | Err(StorageError::Unknown(_)) => {}
+            Err(error) => {
+                tracing::warn!(partition = %partition.name(), %error, "cannot apply retention to the partition");
+            }
         }
         used_bytes += partition.log().size_bytes();
     }
