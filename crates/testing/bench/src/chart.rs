@@ -14,6 +14,7 @@ const SHOWN: [(&str, &[[&str; 3]]); 4] = [
     ("Three replicas, Kafka's protocol at the brokers", &[
         ["brokers, one caller", "records/s", "Writing, one caller"],
         ["brokers, 256 callers", "records/s", "Writing, 256 callers"],
+        ["brokers, 256 callers", "CPU s per million", "Low CPU use for that writing"],
         ["brokers, 500 records a call", "records/s", "Writing, 500 records a call"],
         ["brokers, backlog", "records/s", "Reading a backlog"],
     ]),
