@@ -61,12 +61,15 @@ fn limit(rig: &Rig) {
 /// The median acknowledgements of a partition on a stream with copies, and of one on another stream.
 async fn medians(rig: &Rig, goes_on: impl Fn() -> bool) -> [Duration; 2] {
     let mut times = [Vec::new(), Vec::new()];
+    // The saturating load repeats every 80 ms. With equal pauses, the writes would fall into step with it, and always meet the same queue.
+    let mut pause_ms = 0;
     while goes_on() {
         for (topic, times) in ["same", "apart"].into_iter().zip(&mut times) {
             let began = Instant::now();
             rig.produce_surely(&[7; 1_000], topic).await;
             times.push(began.elapsed());
-            sleep(Duration::from_millis(20)).await;
+            pause_ms = (pause_ms + 49) % 80;
+            sleep(Duration::from_millis(pause_ms)).await;
         }
     }
     times.map(|mut times| {
