@@ -66,7 +66,7 @@ impl Fetches {
                     slot.not_before = now.saturating_add_ms(self.config.retry_ms);
                     self.is_metadata_stale = true;
                 }
-                (Place::Seeking(_), Some(node)) => {
+                (Place::Seeking(_) | Place::Searching { .. }, Some(node)) => {
                     offsets.entry(node).or_default().push(partition.clone())
                 }
                 (Place::Reading(_), Some(node)) if slot.needs_validation() => {
@@ -97,7 +97,12 @@ impl Fetches {
     fn ask_offsets(&self, partitions: &[TopicPartition]) -> ListOffsetsRequest {
         let wanted = partitions.iter().filter_map(|partition| {
             let slot = self.slots.get(partition)?;
-            let Place::Seeking(position) = slot.place else { return None };
+            let position = match slot.place {
+                Place::Seeking(Position::Time(_)) => Position::Latest,
+                Place::Seeking(position) => position,
+                Place::Searching { time, .. } => Position::Time(time),
+                Place::Reading(_) => return None,
+            };
             Some((partition, slot.leader.epoch, position))
         });
         offsets_request(self.config.isolation, wanted)
@@ -147,11 +152,16 @@ impl Fetches {
                 let partition = TopicPartition { topic: name.clone(), partition: index };
                 let Some(slot) = self.answered(&partition, token) else { continue };
                 match (error_code(found.error_code), &slot.place) {
+                    (ErrorCode::None, &Place::Seeking(Position::Time(time)))
+                        if found.offset >= 0 =>
+                    {
+                        slot.place = Place::Searching { time, end: Offset(found.offset) };
+                    }
                     (ErrorCode::None, _) if found.offset >= 0 => {
                         self.start_at(&partition, Cursor::at(Offset(found.offset)), String::new());
                     }
-                    (ErrorCode::None, Place::Seeking(Position::Time(_))) => {
-                        slot.place = Place::Seeking(Position::Latest);
+                    (ErrorCode::None, &Place::Searching { end, .. }) => {
+                        self.start_at(&partition, Cursor::at(end), String::new());
                     }
                     (ErrorCode::None, _) => {
                         self.refused(&partition, ErrorCode::OffsetNotAvailable, now)

@@ -1,6 +1,6 @@
 //! One assigned partition.
 
-use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, TopicId};
+use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, Timestamp, TopicId};
 
 use super::buffer::Buffer;
 use super::{Leader, Position};
@@ -31,6 +31,11 @@ pub(super) struct Slot {
 #[derive(Debug)]
 pub(super) enum Place {
     Seeking(Position),
+    /// The second step towards a time. The end is asked for first, so that a record which arrives in between is not passed over.
+    Searching {
+        time: Timestamp,
+        end: Offset,
+    },
     Reading(Box<Buffer>),
 }
 
@@ -77,14 +82,14 @@ impl Slot {
 impl Place {
     pub(super) fn buffer(&self) -> Option<&Buffer> {
         match self {
-            Self::Seeking(_) => None,
+            Self::Seeking(_) | Self::Searching { .. } => None,
             Self::Reading(buffer) => Some(buffer),
         }
     }
 
     pub(super) fn buffer_mut(&mut self) -> Option<&mut Buffer> {
         match self {
-            Self::Seeking(_) => None,
+            Self::Seeking(_) | Self::Searching { .. } => None,
             Self::Reading(buffer) => Some(buffer),
         }
     }

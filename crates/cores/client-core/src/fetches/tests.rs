@@ -259,6 +259,17 @@ fn a_time_after_the_last_record_is_the_end() {
 }
 
 #[test]
+fn a_record_that_arrives_during_the_search_for_a_time_is_read() {
+    for rounds_before in 0..8 {
+        let mut world = World::new(100_000);
+        world.fetches.assign(partition(0), Position::Time(Timestamp(1)), None);
+        world.rounds(rounds_before);
+        world.brokers.logs[0].append(3, None);
+        assert_eq!(world.offsets(9), [0, 1, 2], "after {rounds_before} rounds");
+    }
+}
+
+#[test]
 fn after_a_truncation_reading_goes_on_where_the_logs_part() {
     let truncated = |taken, reset| {
         let mut world = World::small(Position::Earliest, reset);

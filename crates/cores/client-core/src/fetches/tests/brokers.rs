@@ -141,6 +141,8 @@ impl Brokers {
                     let offset = match wanted.timestamp {
                         -2 => 0,
                         -1 => end,
+                        // All records have the time 1.
+                        0 | 1 if end > 0 => 0,
                         _ => -1,
                     };
                     ListOffsetsPartitionResponse {
