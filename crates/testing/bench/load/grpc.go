@@ -135,7 +135,11 @@ func fetch() reader {
 	}
 }
 
-func fetchStream(since time.Time, take func([]byte)) {
+func fetchStream(take func([]byte)) {
+	go fetchSince(time.Now(), take)
+}
+
+func fetchSince(since time.Time, take func([]byte)) {
 	send, receive := stream(consumer + "FetchStream")
 	start := message{}.withInt(followIsolation, readCommitted).withInt(followCredit, creditBytesMax)
 	for index := range int64(*partitions) {

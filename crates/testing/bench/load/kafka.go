@@ -7,7 +7,9 @@ import (
 	"crypto/rand"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func kafkaClient(options ...kgo.Opt) *kgo.Client {
@@ -65,14 +67,36 @@ func transactionalWriter(client *kgo.Client) writer {
 }
 
 // Its wait for records is that of Kafka's Java consumer.
-func kafkaFollow(since time.Time, take func([]byte)) {
-	start := kgo.ConsumeResetOffset(kgo.NewOffset().AfterMilli(since.UnixMilli()))
-	client := kafkaClient(kgo.ConsumeTopics(*topic), start, kgo.FetchMaxWait(500*time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	for {
-		polled := client.PollFetches(context.Background())
-		check(polled.Err())
-		polled.EachRecord(func(record *kgo.Record) { take(record.Value) })
+func kafkaFollow(take func([]byte)) {
+	client := kafkaClient(kgo.FetchMaxWait(500*time.Millisecond), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	client.AddConsumePartitions(map[string]map[int32]kgo.Offset{*topic: endOffsets(client)})
+	go func() {
+		for {
+			polled := client.PollFetches(context.Background())
+			check(polled.Err())
+			polled.EachRecord(func(record *kgo.Record) { take(record.Value) })
+		}
+	}()
+}
+
+// A start by time would not do: franz-go asks for the time and for the end separately, and skips the records that arrive in between.
+func endOffsets(client *kgo.Client) map[int32]kgo.Offset {
+	const latest = -1
+	request, asked := kmsg.NewPtrListOffsetsRequest(), kmsg.ListOffsetsRequestTopic{Topic: *topic}
+	for index := range int32(*partitions) {
+		partition := kmsg.NewListOffsetsRequestTopicPartition()
+		partition.Partition, partition.Timestamp = index, latest
+		asked.Partitions = append(asked.Partitions, partition)
 	}
+	request.Topics = append(request.Topics, asked)
+	ends := map[int32]kgo.Offset{}
+	for _, listed := range must(request.RequestWith(context.Background(), client)).Topics {
+		for _, partition := range listed.Partitions {
+			check(kerr.ErrorForCode(partition.ErrorCode))
+			ends[partition.Partition] = kgo.NewOffset().At(partition.Offset)
+		}
+	}
+	return ends
 }
 
 // Each pass has a new client. The wait is short, so that a fetch of finished partitions does not delay the others.

@@ -26,8 +26,8 @@ const (
 	patience = time.Minute
 )
 
-// A follower reads all partitions from a time on, for ever, and passes each record's value to take.
-type follower func(since time.Time, take func(value []byte))
+// A follower reads all partitions in the background, and passes each record's value to take. It misses no record that is written after it has returned.
+type follower func(take func(value []byte))
 
 // A record's value begins with its number. 0 marks those that only open the connections.
 func liveValues(text []byte, first, count int) (values [][]byte) {
@@ -49,7 +49,7 @@ func liveText() (text []byte) {
 
 // It fails unless each consumer gets each record exactly once.
 func measureLatency(newWriter func() writer, follow follower) {
-	period, text, since := time.Second/time.Duration(*rate), liveText(), time.Now()
+	period, text := time.Second/time.Duration(*rate), liveText()
 	leadCalls := int(leadTime / period)
 	calls := leadCalls + int(*seconds*float64(*rate))
 	records := calls * *callRecords
@@ -62,7 +62,7 @@ func measureLatency(newWriter func() writer, follow follower) {
 		arrivals[consumer] = arrived
 		connected.Add(1)
 		received.Add(records)
-		go follow(since, func(value []byte) {
+		follow(func(value []byte) {
 			connect()
 			if number := binary.BigEndian.Uint32(value); number > 0 {
 				expect(arrived[number-1].IsZero(), "a record came twice")
