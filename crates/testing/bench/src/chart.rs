@@ -10,7 +10,14 @@ use std::{fmt, fs, io};
 
 /// The sections, and the results that get a bar: the load and the figure as the tables name them, then the bar's label.
 #[rustfmt::skip]
-const SHOWN: [(&str, &[[&str; 3]]); 4] = [
+const SHOWN: [(&str, &[[&str; 3]]); 5] = [
+    ("Three replicas, low latency from writer to consumer", &[
+        ["brokers, 500 a second", "median ms", "At the brokers, median"],
+        ["brokers, 500 a second", "p99 ms", "At the brokers, p99"],
+        ["gRPC, 500 a second", "median ms", "By gRPC, median"],
+        ["gRPC, 500 a second", "p99 ms", "By gRPC, p99"],
+        ["gRPC, 10 MB/s in lz4", "p99 ms", "By gRPC at 10 MB/s, p99"],
+    ]),
     ("Three replicas, Kafka's protocol at the brokers", &[
         ["brokers, one caller", "records/s", "Writing, one caller"],
         ["brokers, 256 callers", "records/s", "Writing, 256 callers"],

@@ -41,7 +41,7 @@ fn bad_tables_are_refused() {
     assert_eq!(error("| a |"), "line 3: the row has too few cells");
     assert!(error("| a | joy | 2 |").starts_with("line 3: the figure is neither"));
     assert!(error("| a | MB/s | 2 |\n| | MB/s | 3 |").starts_with("line 4: an earlier row"));
-    assert!(error("").starts_with("no table has \"records/s"));
+    assert!(error("").starts_with("no table has \"median ms"));
 }
 
 #[test]
