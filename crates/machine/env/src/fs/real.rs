@@ -77,7 +77,7 @@ impl Fs for RealFs {
         }
         Ok(Arc::new(RealFile {
             file: options.open(path)?,
-            direct: DirectHandle::new(path, mode != OpenMode::Read),
+            direct: DirectHandle::new(mode != OpenMode::Read),
         }))
     }
 

@@ -13,8 +13,8 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -56,15 +56,14 @@ fn with_buffer<T>(write: impl FnOnce(&mut BlockBuffer) -> T) -> T {
 /// A second handle to a file, for direct I/O, opened when first needed.
 #[derive(Debug)]
 pub(super) struct DirectHandle {
-    path: PathBuf,
     is_written: bool,
     /// `None` inside: not possible here.
     handle: OnceLock<Option<fs::File>>,
 }
 
 impl DirectHandle {
-    pub(super) fn new(path: &Path, is_written: bool) -> Self {
-        Self { path: path.to_owned(), is_written, handle: OnceLock::new() }
+    pub(super) fn new(is_written: bool) -> Self {
+        Self { is_written, handle: OnceLock::new() }
     }
 
     /// Writes whole aligned blocks; `file` is the cached handle of the same file.
@@ -143,9 +142,8 @@ impl DirectHandle {
             let flags = i32::try_from(os::DIRECT_IO?.bits()).ok()?;
             let mut options = fs::OpenOptions::new();
             options.read(true).write(self.is_written).custom_flags(flags);
-            let direct = options.open(&self.path).ok()?;
-            // The name may have been given to another file since.
-            is_same_file(file, &direct).then_some(direct)
+            // Unlike the file's name, this still leads to it after a rename. Only Linux gets here.
+            options.open(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()
         };
         self.handle.get_or_init(open).as_ref()
     }
@@ -186,14 +184,6 @@ fn gather(slices: &mut &mut [IoSlice<'_>], block: &mut [u8]) {
         block[filled..filled + count].copy_from_slice(&slice[..count]);
         filled += count;
         IoSlice::advance_slices(slices, count);
-    }
-}
-
-fn is_same_file(one: &fs::File, other: &fs::File) -> bool {
-    use std::os::unix::fs::MetadataExt;
-    match (one.metadata(), other.metadata()) {
-        (Ok(one), Ok(other)) => (one.dev(), one.ino()) == (other.dev(), other.ino()),
-        _ => false,
     }
 }
 
@@ -242,6 +232,18 @@ mod tests {
         assert!(found[8_192..20_480] == blocks[..]);
         assert!(found[20_480..70_000] == expected[20_480..]);
         assert_eq!(file.read_blocks_at(&mut found, 81_920).unwrap(), 0);
+    }
+
+    #[test]
+    fn a_file_whose_name_was_given_to_another_is_still_the_one_written() {
+        let (place, file, _) = written(&[]);
+        let (name, new_name) = (place.path().join("file"), place.path().join("renamed"));
+        fs::rename(&name, &new_name).unwrap();
+        fs::write(&name, "another").unwrap();
+
+        file.write_all_uncached_at(&mut [IoSlice::new(&[7; 100_000])], 0).unwrap();
+        assert!(fs::read(new_name).unwrap() == [7; 100_000]);
+        assert_eq!(fs::read(name).unwrap(), b"another");
     }
 
     #[test]
