@@ -43,6 +43,15 @@ impl Place {
         self.kept.store(true, Ordering::Release);
     }
 
+    /// Closes the file, unless it is kept. Those who use it now keep what they hold.
+    pub(crate) fn close(&self) {
+        let mut file = self.file.lock();
+        // Checked under the lock. A file is marked as kept before its name is removed, and is reopened then if necessary.
+        if !self.kept.load(Ordering::Acquire) {
+            *file = None;
+        }
+    }
+
     fn counts(&self) -> bool {
         !self.kept.load(Ordering::Acquire) && self.file.lock().is_some()
     }
@@ -90,11 +99,7 @@ impl OpenFiles {
         // Close a few more than necessary, because each search costs time in proportion to the number of files.
         for (_, oldest) in by_use.into_iter().take(surplus + 1 + self.files_max / SPARE_SHARE) {
             open.remove(&Arc::as_ptr(&oldest).addr());
-            let mut file = oldest.file.lock();
-            // Checked under the lock. A file is marked as kept before its name is removed, and is reopened then if necessary.
-            if !oldest.kept.load(Ordering::Acquire) {
-                *file = None;
-            }
+            oldest.close();
         }
     }
 

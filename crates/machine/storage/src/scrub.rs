@@ -230,7 +230,10 @@ fn scrub_first(
     mut throttle: Throttle,
 ) -> Result<Option<Range<Offset>>, RewriteError> {
     let Some(source) = log.sources(offsets).into_iter().next() else { return Ok(None) };
-    match scrub(log, &source, &mut throttle) {
+    let outcome = scrub(log, &source, &mut throttle);
+    // A pass opens every file, and would otherwise crowd out those that readers use.
+    source.segment.close_log_file();
+    match outcome {
         // One file that cannot be opened must not keep the scrubber from all others.
         Err(RewriteError::Read(error)) => tracing::error!(%error, "cannot scrub a segment"),
         outcome => outcome?,

@@ -210,6 +210,11 @@ impl Segment {
         self.index.unload();
     }
 
+    /// Closes the file of batches until it is needed again, if it can be opened again.
+    pub(crate) fn close_log_file(&self) {
+        self.log.close();
+    }
+
     /// Gives all files a name that says they are on their way out, and returns those names.
     pub(crate) fn mark_deleted(&self) -> io::Result<Vec<PathBuf>> {
         // Keep the file open for readers that are still using the segment.

@@ -67,6 +67,16 @@ fn any_flipped_byte_costs_exactly_its_batch_until_it_is_repaired() {
 }
 
 #[test]
+fn a_scrub_leaves_no_file_open_and_the_log_goes_on() {
+    let mut keyed = replica(1);
+    assert_eq!(scrub(&keyed), []);
+    assert_eq!(keyed.dir.open_segment_files(), 0);
+    keyed.fill(25..30, 12);
+    assert_eq!(unreadable(&keyed), []);
+    keyed.check();
+}
+
+#[test]
 fn several_ranges_a_lost_end_and_the_active_segment_are_repaired() {
     let (mut keyed, source) = (replica(1), replica(2));
     keyed.tamper(0, |bytes| {
