@@ -386,7 +386,8 @@ pub const KEYS: &[Key] = &[
         30 * DAY_MS,
         "How long the broker keeps serving after SIGTERM while another broker is stopping or \
          replicas of its partitions are out of sync. After SIGINT it waits only while \
-         [partitions that need it are moved](../guides/balancing.md#remove-brokers). A second \
+         [partitions that need it are \
+         moved](../reference/balancing.md#stop-a-broker-without-a-decommission). A second \
          signal ends the wait.",
     )
     .in_cluster_only(),
