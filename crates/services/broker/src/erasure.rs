@@ -27,12 +27,13 @@ const NAMED_MAX: usize = 50;
 type Reason = (String, bool);
 
 impl Broker {
-    pub(crate) async fn erase_replicas(&self, index: LogIndex) -> Remainders {
+    pub(crate) async fn erase_replicas(&self, index: LogIndex, topics: Vec<String>) -> Remainders {
         self.served(index).await;
         let end = Instant::now() + WAIT_MAX;
         let mut reasons = self.erase_remote_logs(end).await;
         let hosted = self.hosted.all();
-        let drop_deleted = move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it)));
+        let drop_deleted =
+            move || Vec::from_iter(hosted.iter().filter_map(|it| drop_deleted(it, &topics)));
         reasons.extend(blocking(drop_deleted).await);
         let erased = self.erase_files(end).await;
         reasons.extend(
@@ -159,7 +160,9 @@ fn unserved_beside(own: &LogDir, image: &Image) -> Option<Vec<Remainder>> {
 }
 
 /// Deletes the segments below the log's start. Waits for the disk.
-fn drop_deleted(partition: &Partition) -> Option<Reason> {
+///
+/// If the caller names `topics`, a partly deleted segment of another is no remainder. Kafka Streams always leaves such segments.
+fn drop_deleted(partition: &Partition, topics: &[String]) -> Option<Reason> {
     let name = Some(partition.name()).filter(|name| !name.topic.is_internal())?;
     let before = partition.log().offsets().log_start();
     if let Err(error) = partition.apply_retention() {
@@ -176,7 +179,8 @@ fn drop_deleted(partition: &Partition) -> Option<Reason> {
     if !is_empty && partition.remote_log().is_some_and(|it| start < it.start.max(it.cleaned_end)) {
         return Some((format!("{name} has not dropped what its remote log no longer has"), true));
     }
-    (first.base_offset < start && !first.is_empty()).then(|| {
+    let is_asked_for = topics.is_empty() || topics.iter().any(|it| it == name.topic.as_str());
+    (is_asked_for && first.base_offset < start && !first.is_empty()).then(|| {
         let (from, last, end) = (first.base_offset, start.0 - 1, first.next_offset);
         let reason = format!(
             "offsets {from} to {last} of {name} share a segment with live records. They go with it, \

@@ -353,7 +353,8 @@ impl proto::broker_server::Broker for InternalCalls {
         &self,
         request: Request<proto::EraseReplicasRequest>,
     ) -> Result<Response<proto::Remainders>, Status> {
-        Ok(Response::new(self.broker.erase_replicas(LogIndex(request.into_inner().index)).await))
+        let proto::EraseReplicasRequest { index, topics } = request.into_inner();
+        Ok(Response::new(self.broker.erase_replicas(LogIndex(index), topics).await))
     }
 
     async fn erase_backups(

@@ -42,6 +42,7 @@ const GRACE: Duration = Duration::from_secs(5);
 const TOPICS_PER_CALL: usize = 100;
 
 const ERASED: &str = "Erased. No file of a broker and no object in the bucket has";
+const KEPT: &str = "Records that you have not deleted are still there.";
 const NOT_FOUND: &str = "nothing was erased: no record has such a key. If its records were deleted \
                          earlier, `thalweg erase` without keys removes them from the files and the bucket";
 
@@ -61,7 +62,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
         for topic in &arguments.topics {
             server.describe_topic(topic.as_str()).await?;
         }
-        let backups = erase_deleted(&server, false).await?;
+        let backups = erase_deleted(&server, &arguments.topics, false).await?;
         Ok((backups, Scope::of(&server, &arguments.topics, wanted.is_some()).await?))
     };
     let (backups, scope) = before(end + GRACE, "before anything was erased", checks).await?;
@@ -82,9 +83,11 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Erase) -> Result<(), F
             )
         }
         None if named.is_empty() => {
-            (erasure.erase_all().await?, format!("{ERASED} the deleted values."))
+            (erasure.erase_all().await?, format!("{ERASED} the deleted values. {KEPT}"))
         }
-        None => (erasure.erase_all().await?, format!("{ERASED} the deleted values of {named}.")),
+        None => {
+            (erasure.erase_all().await?, format!("{ERASED} the deleted values of {named}. {KEPT}"))
+        }
     };
     report(&remainders, &not_found, &claim, format)
 }
@@ -195,7 +198,8 @@ impl Erasure {
         }
         let mut pause = PAUSE_MIN;
         loop {
-            *left = [uncompacted.clone(), erase_deleted(server, true).await?.remainders].concat();
+            let erased = erase_deleted(server, &self.arguments.topics, true).await?;
+            *left = [uncompacted.clone(), erased.remainders].concat();
             let Some(pending) =
                 left.iter().find(|it| it.pending && Instant::now() + pause < self.end)
             else {
@@ -253,10 +257,12 @@ async fn before<T>(
 
 async fn erase_deleted(
     server: &Server,
+    topics: &[TopicName],
     accept_data_loss: bool,
 ) -> Result<proto::EraseDeletedResponse, Failure> {
-    server
-        .answer(server.admin().erase_deleted(proto::EraseDeletedRequest { accept_data_loss }).await)
+    let topics = topics.iter().map(TopicName::to_string).collect();
+    let request = proto::EraseDeletedRequest { accept_data_loss, topics };
+    server.answer(server.admin().erase_deleted(request).await)
 }
 
 fn until(name: TopicName, end: Instant) -> Selection {

@@ -29,14 +29,16 @@ pub(super) async fn erase(
     if !request.accept_data_loss {
         return Ok(response);
     }
-    let request = EraseReplicasRequest { index: image.position().index.0 };
+    let request = EraseReplicasRequest { index: image.position().index.0, topics: request.topics };
     let brokers = image.live_brokers().map(|it| (it.id, shared.broker.routed().client(it.id)));
     let brokers = Vec::from_iter(brokers);
     let backup_broker = image.uses_bucket().then(|| backup_broker(shared)).transpose()?;
     let work = async move {
+        let request = &request;
         let answers = join_all(brokers.into_iter().map(|(id, client)| async move {
-            let erased =
-                async { Ok::<_, Error>(client?.erase_replicas(request).await?.into_inner()) };
+            let erased = async {
+                Ok::<_, Error>(client?.erase_replicas(request.clone()).await?.into_inner())
+            };
             erased.await.map(|it| it.remainders).unwrap_or_else(|error| {
                 let reason = format!("it did not answer: {error}");
                 vec![Remainder { place: format!("broker {id}"), reason, pending: true }]

@@ -61,6 +61,14 @@ fn it_names_a_segment_that_also_has_live_records_and_shorter_retention_is_warned
     server.ok("topic delete-records orders --partition 0 --before 4");
     let told = said(&server, "erase", 1);
     assert!(told.contains("offsets 0 to 3 of orders-0 share a segment"), "{told}");
+    server.ok("topic create others");
+    assert!(said(&server, "erase --topic others", 0).contains("have not deleted are still there"));
+
+    // As the guide says, the records go with the offset that the command names.
+    let told = said(&server, "erase --topic orders", 1);
+    assert!(told.contains("before offset 10 have"), "{told}");
+    server.ok("topic delete-records orders --partition 0 --before 10");
+    said(&server, "erase --topic orders", 0);
 
     let warning = "retention.ms was 604800000; the records beyond the new limit will be deleted";
     assert!(said(&server, "config set topic orders retention.ms=1d", 0).contains(warning));
