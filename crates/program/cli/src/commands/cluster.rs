@@ -166,6 +166,14 @@ async fn configure(
     }
 }
 
+/// For a command that succeeds with the id of a removed broker, so that it can be repeated. The controller cannot tell such an id from a former gateway's.
+fn warn_of_unregistered(node_id: i32) {
+    eprintln!(
+        "thalweg: {node_id} is not a registered broker, so there was nothing to do for it; \
+         `thalweg cluster nodes` lists the ids"
+    );
+}
+
 fn unknown_broker(node_id: i32) -> Failure {
     Failure::Usage(format!("there is no broker {node_id}; `thalweg cluster nodes` lists them"))
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::arguments::Decommission;
 use super::balance::{self, Look, Watch};
-use super::{brokers, ids, older, unknown_broker, write_results};
+use super::{brokers, ids, older, unknown_broker, warn_of_unregistered, write_results};
 use crate::client::{Failure, Server};
 use crate::output;
 
@@ -46,6 +46,7 @@ pub(super) async fn run(server: &Server, arguments: Decommission) -> Result<(), 
     };
     let remove = wait && !keep_running;
     let is_stored = request(server, &leaving, unknown.last().copied(), remove).await?;
+    unknown.into_iter().for_each(warn_of_unregistered);
     if !wait {
         let moving = |it: proto::Reassignment| proto::PartitionResult {
             partition: it.partition,

@@ -6,7 +6,7 @@ use serde_json::json;
 use thalweg_proto::admin::v1 as proto;
 use tokio::time::{Instant, sleep};
 
-use super::describe;
+use super::{describe, warn_of_unregistered};
 use crate::arguments::OutputFormat;
 use crate::client::{Failure, Server};
 use crate::output;
@@ -74,8 +74,12 @@ pub(super) async fn unregister(
     disk_gone: bool,
     format: OutputFormat,
 ) -> Result<(), Failure> {
-    let before = describe(server).await?.nodes.into_iter().find(|it| it.node_id == node_id);
+    let cluster = describe(server).await?;
+    let before = cluster.nodes.iter().find(|it| it.node_id == node_id);
     call_unregister(server, proto::UnregisterBrokerRequest { node_id, disk_gone }).await?;
+    if before.is_none() && cluster.departed.iter().all(|it| it.node_id != node_id) {
+        warn_of_unregistered(node_id);
+    }
     if let Some(count) = before.map(|it| it.replica_count).filter(|count| *count > 0) {
         eprintln!(
             "thalweg: broker {node_id} still had {}; before you wipe its disk, check with `thalweg \

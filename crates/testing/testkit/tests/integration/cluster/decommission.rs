@@ -52,6 +52,12 @@ fn a_broker_is_emptied_stopped_and_forgotten_and_its_records_are_elsewhere() {
     assert!(read == sent, "{} of {} records are there", read.len(), sent.len());
 
     assert_eq!(json(&cluster, &format!("cluster decommission {leaving} --wait")), gone);
+    let repeats =
+        [format!("decommission {leaving}"), format!("unregister-broker {leaving} --disk-gone")];
+    for repeat in repeats {
+        let warning = run(&cluster, &format!("cluster {repeat}")).stderr;
+        assert!(warning.contains("is not a registered broker"), "{repeat}: {warning}");
+    }
     let unknown = run(&cluster, "cluster decommission 99");
     assert_eq!(unknown.status.code(), Some(2), "{}", unknown.stderr);
 
