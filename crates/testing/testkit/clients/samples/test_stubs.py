@@ -3,9 +3,11 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import sysconfig
+import time
 from importlib import metadata
 from pathlib import Path
 
@@ -38,6 +40,22 @@ def greet(python, server):
 def test_the_guides_program_writes_and_reads_with_the_wheel_alone(thalweg):
     assert greet(sys.executable, thalweg) == "hello\n"
     assert not Path(INSTALLED, "thalweg/internal").exists()
+
+
+def test_the_guides_worker_goes_on_after_the_record_that_it_has_finished(thalweg):
+    def first_line():
+        program = BLOCKS["python group"].replace("127.0.0.1:50051", thalweg.grpc)
+        with subprocess.Popen(["timeout", "60", sys.executable, "-c", program], stdout=subprocess.PIPE, text=True) as worker:
+            line = worker.stdout.readline()
+            # A person takes this long to stop it.
+            time.sleep(1)
+            worker.send_signal(signal.SIGINT)
+        return line
+
+    greet(sys.executable, thalweg)
+    assert first_line() == "hello\n"
+    run(sys.executable, "-c", BLOCKS["python"].replace("127.0.0.1:50051", thalweg.grpc).replace("first", "second").replace("hello", "again"))
+    assert first_line() == "again\n"
 
 
 def test_missing_libraries_are_named():
