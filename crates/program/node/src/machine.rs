@@ -167,7 +167,8 @@ impl Machine {
                 is_active.into(),
             )]
         });
-        let needed = "a majority of controller.voters must be up and reach each other";
+        let needed = "a majority of controller.voters must be up and reach each other, and a \
+                      controller that joins them needs `thalweg cluster add-voter`";
         self.readiness.check_cluster("quorum", move || match standing.now() {
             Standing::Active | Standing::Following(_) => Ok(()),
             Standing::Undecided => Err(format!("no active controller is known: {needed}")),

@@ -10,6 +10,7 @@
 //!   compose       Compose's own commands and the scripts mean one cluster
 //!   application   the sample that includes the cluster, plain and secured
 //!   last-release  clusters that 0.4.0 and the last release have made, under today's files
+//!   lost-files    a broker and a controller lose their files, and are replaced as the guide says
 //!   sequences     a seeded sequence of up, down, restart, kill, scaling and rolling-restart
 //!   scaling       Compose's `--scale` from three brokers to six and back, under load
 //!   secure        `make up SECURE=1`: users get in, strangers do not, and the scripts still work
@@ -37,7 +38,7 @@ use thalweg_testkit::{Client, Library, Step, container_run};
 
 /// Of about the same length.
 const LANES: [&[&str]; 2] = [
-    &["load", "secure", "mirror", "sequences", "tools-secure"],
+    &["load", "secure", "mirror", "sequences", "tools-secure", "lost-files"],
     &[
         "misfortunes",
         "clients",
@@ -131,6 +132,10 @@ fn run(part: &str, image: &str) -> bool {
         }
         "last-release" => {
             container_run::last_release(image);
+            true
+        }
+        "lost-files" => {
+            container_run::lost_files(image);
             true
         }
         "sequences" => {

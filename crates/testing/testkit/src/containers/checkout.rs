@@ -22,7 +22,7 @@ pub(crate) struct Checkout {
     folder: TempDir,
     project: String,
     image: String,
-    _watch: Watch,
+    watch: Watch,
 }
 
 impl Checkout {
@@ -40,7 +40,7 @@ impl Checkout {
             folder: TempDir::new().expect("a folder"),
             project: project.to_owned(),
             image: image.to_owned(),
-            _watch: Watch::start(project),
+            watch: Watch::start(project),
         }
     }
 
@@ -51,6 +51,12 @@ impl Checkout {
         let mut command = Command::new("bash");
         command.args(["-euo", "pipefail", "-c", copy]).arg(self.path()).current_dir(repository());
         finish(&mut command, b"").expect_success();
+    }
+
+    /// This container may refuse to start. A crash still fails the test.
+    pub(crate) fn expect_refusal(&mut self, container: &str) {
+        let name = docker(&["inspect", "--format", "{{.Name}}", container]);
+        self.watch.refusing.push(name.trim().trim_start_matches('/').to_owned());
     }
 
     /// Adds a line to `.env`.

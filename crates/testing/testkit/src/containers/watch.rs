@@ -18,7 +18,11 @@ const KILLED: i32 = 137;
 
 /// Judges when it is dropped.
 #[derive(Debug)]
-pub(crate) struct Watch(Option<(Watched, JoinHandle<Seen>)>);
+pub(crate) struct Watch {
+    running: Option<(Watched, JoinHandle<Seen>)>,
+    /// The names of containers that are expected to refuse to start, and so to end with 1.
+    pub(crate) refusing: Vec<String>,
+}
 
 #[derive(Debug, Default)]
 struct Seen {
@@ -38,17 +42,20 @@ impl Watch {
         command.arg(format!("--since={:.3}", now.as_secs_f64()));
         let mut events = Watched::start(command.stdout(Stdio::piped()));
         let (lines, project) = (events.child.stdout.take().expect("piped"), project.to_owned());
-        Self(Some((events, thread::spawn(move || collect(lines, &project)))))
+        let running = Some((events, thread::spawn(move || collect(lines, &project))));
+        Self { running, refusing: Vec::new() }
     }
 }
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let Some((events, collector)) = self.0.take() else { return };
+        let Some((events, collector)) = self.running.take() else { return };
         drop(events);
-        let Ok(seen) = collector.join() else {
+        let Ok(mut seen) = collector.join() else {
             return fail("the containers could not be watched".to_owned());
         };
+        let is_refusing = |event: &Value| self.refusing.iter().any(|it| event["name"] == **it);
+        seen.events.retain(|event| event["exitCode"] != "1" || !is_refusing(event));
         if let Some(exit) = unordered_exit(&seen.events) {
             fail(format!(
                 "container {} ended unexpectedly with {}",
