@@ -7,13 +7,14 @@ import signal
 import subprocess
 import sys
 import sysconfig
-import time
 from importlib import metadata
 from pathlib import Path
 
+import grpc
 import pytest
+from thalweg.consumer.v1 import consumer_pb2, consumer_pb2_grpc
 
-from scene import CLIENTS, REPOSITORY, release_file, run
+from scene import CLIENTS, REPOSITORY, release_file, run, wait_until
 
 PROTO = REPOSITORY / "proto"
 PUBLIC = sorted(file.stem for file in PROTO.glob("thalweg/*/v1/*.proto"))
@@ -43,19 +44,23 @@ def test_the_guides_program_writes_and_reads_with_the_wheel_alone(thalweg):
 
 
 def test_the_guides_worker_goes_on_after_the_record_that_it_has_finished(thalweg):
-    def first_line():
+    def committed():
+        with grpc.insecure_channel(thalweg.grpc) as channel:
+            answer = consumer_pb2_grpc.ConsumerStub(channel).CommittedOffsets(consumer_pb2.CommittedOffsetsRequest(group_id="greeters"))
+        return sum(partition.offset for partition in answer.offsets)
+
+    def first_line(count):
         program = BLOCKS["python group"].replace("127.0.0.1:50051", thalweg.grpc)
         with subprocess.Popen(["timeout", "60", sys.executable, "-c", program], stdout=subprocess.PIPE, text=True) as worker:
             line = worker.stdout.readline()
-            # A person takes this long to stop it.
-            time.sleep(1)
+            wait_until("the record is committed", lambda: committed() == count)
             worker.send_signal(signal.SIGINT)
         return line
 
     greet(sys.executable, thalweg)
-    assert first_line() == "hello\n"
+    assert first_line(1) == "hello\n"
     run(sys.executable, "-c", BLOCKS["python"].replace("127.0.0.1:50051", thalweg.grpc).replace("first", "second").replace("hello", "again"))
-    assert first_line() == "again\n"
+    assert first_line(2) == "again\n"
 
 
 def test_missing_libraries_are_named():
@@ -129,7 +134,7 @@ async def call(channel: grpc.aio.Channel) -> str:
     return (await producer_pb2_grpc.ProducerStub(channel).Produce(request)).topic
 
 producer_pb2_grpc.ProducerStub(channel).Produce(consumer_pb2.FetchRequest())  # type: ignore[arg-type]
-written.no_such_field  # type: ignore[attr-defined]
+producer_pb2_grpc.ProducerStub(channel).Produce(request).no_such_field  # type: ignore[attr-defined]
 """
 
 
