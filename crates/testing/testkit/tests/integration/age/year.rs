@@ -62,12 +62,14 @@ const IDLE: Duration = Duration::from_secs(15);
 /// A coordinator looks for expired offsets at least every ten minutes.
 const EXPIRY_TIME_MAX: Duration = Duration::from_secs(11 * 60);
 
-const SETTINGS: [(&str, &str); 16] = [
+const SETTINGS: [(&str, &str); 17] = [
     ("controller.snapshot_after_entries", "200"),
     ("broker.log.segment_bytes", "1048576"),
     ("broker.log.max_message_bytes", "1048576"),
     ("broker.log.retention_ms", "5000"),
     ("broker.log.retention_check_interval_ms", "1000"),
+    // By default, the first pass begins after ten minutes, and only the last rest would count its buffer.
+    ("broker.scrub.interval_ms", "1000"),
     ("broker.offsets_topic_partitions", "4"),
     ("broker.transactions_topic_partitions", "4"),
     // These budgets must be full after the first third of the year.
