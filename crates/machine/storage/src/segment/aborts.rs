@@ -31,7 +31,8 @@ pub(super) enum Aborts {
     Unread,
     /// Nothing is added until the index is rebuilt.
     Lost,
-    Known(Box<AbortIndex>),
+    /// Every written segment has one. In a box, it would lie among short-lived paths of its size, and keep their pages from being freed.
+    Known(AbortIndex),
 }
 
 /// The part of an index that is in memory.
@@ -202,7 +203,7 @@ impl Segment {
     fn load_aborts(&self, segment_bytes: RangeInclusive<u64>) -> io::Result<Aborts> {
         let mut index = AbortIndex::empty();
         if *segment_bytes.start() == 0 {
-            return Ok(Aborts::Known(index.into()));
+            return Ok(Aborts::Known(index));
         }
         let seal = or_lost(Seal::read(&*self.fs, &self.path(ABORT_SEAL)))?.flatten();
         let Some(seal) = seal.filter(|seal| segment_bytes.contains(&seal.segment_bytes)) else {
@@ -211,7 +212,7 @@ impl Segment {
         (index.stable_end, index.is_sealed) = (seal.stable_end, true);
         let is_read = or_lost(self.load_entries(&mut index, seal.entry_count))?.is_some();
         let is_right = is_read && index.seal(seal.segment_bytes) == seal;
-        Ok(if is_right { Aborts::Known(index.into()) } else { Aborts::Lost })
+        Ok(if is_right { Aborts::Known(index) } else { Aborts::Lost })
     }
 
     fn load_entries(&self, index: &mut AbortIndex, count: u64) -> io::Result<()> {
@@ -283,7 +284,7 @@ impl Segment {
         remove_file_if_there(&*self.fs, &self.path(ABORT_SEAL))?;
         index.is_sealed = true;
         self.write_seal(&index, self.written_bytes())?;
-        *self.aborts.lock() = Aborts::Known(index.into());
+        *self.aborts.lock() = Aborts::Known(index);
         self.sync_aborts()
     }
 
@@ -292,7 +293,7 @@ impl Segment {
         let mut aborts = self.aborts.lock();
         let _ = self.read_aborts(&mut aborts);
         match std::mem::replace(&mut *aborts, Aborts::Lost) {
-            Aborts::Known(index) => Some(*index),
+            Aborts::Known(index) => Some(index),
             Aborts::Unread | Aborts::Lost => None,
         }
     }
@@ -305,7 +306,7 @@ impl Segment {
         stable_end: Offset,
     ) -> io::Result<()> {
         if !index.is_sealed {
-            *self.aborts.lock() = Aborts::Known(index.into());
+            *self.aborts.lock() = Aborts::Known(index);
             return Ok(());
         }
         let whole = index.blocks.partition_point(|block| block.last_offset() < end);
