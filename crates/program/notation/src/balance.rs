@@ -48,9 +48,16 @@ pub fn progress(balance: &DescribeBalanceResponse) -> Option<String> {
     if balance.moves.is_empty() && balance.waiting_count == 0 {
         return None;
     }
+    let moves = match (counted(balance.moves.len(), "move"), balance.waiting_count) {
+        (running, 0) => format!("{running} in progress"),
+        // This is also seen between two rounds of moves, where "0 in progress" would look stuck.
+        (_, waiting) if balance.moves.is_empty() => {
+            format!("{} planned", counted(waiting, "move"))
+        }
+        (running, waiting) => format!("{running} in progress, {waiting} waiting"),
+    };
     let parts = [
-        Some(format!("{} in progress", counted(balance.moves.len(), "move"))),
-        (balance.waiting_count > 0).then(|| format!("{} waiting", balance.waiting_count)),
+        Some(moves),
         (balance.bytes_left > 0).then(|| format!("{} to copy", bytes(balance.bytes_left))),
         balance.throttle_bytes_per_second.map(|rate| format!("throttled to {}/s", bytes(rate))),
         balance.seconds_left.map(|seconds| format!("about {} left", time_left(seconds))),
@@ -81,5 +88,7 @@ mod tests {
         (balance.waiting_count, balance.bytes_left, balance.seconds_left) = (7, 1_200, Some(185));
         let expected = "1 move in progress, 7 waiting, 1.20 kB to copy, about 3m 5s left";
         assert_eq!(progress(&balance).unwrap(), expected);
+        balance.moves.clear();
+        assert!(progress(&balance).unwrap().starts_with("7 moves planned, 1.20 kB"));
     }
 }

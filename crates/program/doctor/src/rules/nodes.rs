@@ -1,6 +1,6 @@
 //! Checks brokers and coordinators for missing nodes, and for problems with disks, limits or versions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use thalweg_notation::amounts;
 use thalweg_proto::admin::v1 as proto;
@@ -250,9 +250,9 @@ fn storage(broker: &proto::BrokerStorage, findings: &mut Vec<Finding>) {
 
 fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     let told = facts.storage.brokers.iter().filter(|broker| broker.error.is_none());
-    let mut versions: BTreeSet<&str> = told.map(|broker| &*broker.version).collect();
-    versions.insert(&facts.storage.version);
-    if versions.iter().any(|version| version.ends_with(QUICK)) {
+    let brokers = told.map(|broker| (&*broker.version, format!("broker {}", broker.node_id)));
+    let nodes = Vec::from_iter(brokers.chain([(&*facts.storage.version, "the gateway".into())]));
+    if nodes.iter().any(|(version, _)| version.ends_with(QUICK)) {
         findings.push(Finding::note(
             "build",
             "a node runs the quick build of 0.4.0, in which only the path of records is optimised",
@@ -260,15 +260,17 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
         ));
     }
     // The two builds of one version work together.
-    let mut all: Vec<_> = versions.iter().map(|version| version.trim_end_matches(QUICK)).collect();
-    all.retain(|version| !version.is_empty());
-    all.dedup();
-    findings.push(match &all[..] {
+    let mut all = BTreeMap::<_, Vec<_>>::new();
+    for (version, node) in nodes.into_iter().filter(|(version, _)| !version.is_empty()) {
+        all.entry(version.trim_end_matches(QUICK)).or_default().push(node);
+    }
+    let each = all.iter().map(|(version, nodes)| format!("{version} ({})", named(nodes)));
+    findings.push(match &Vec::from_iter(all.keys())[..] {
         [] => return,
         [version] => Finding::ok("versions", format!("all checked nodes run {version}")),
         _ => Finding::warning(
             "versions",
-            format!("nodes run different versions: {}", named(&all)),
+            format!("nodes run different versions: {}", named(&Vec::from_iter(each))),
             "finish the upgrade before raising feature versions",
         ),
     });

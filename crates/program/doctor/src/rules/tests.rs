@@ -330,7 +330,9 @@ fn balance_is_claimed_only_if_the_planner_has_nothing_to_do() {
     assert_eq!(troubles(&stuck), [(WARNING, "disk")]);
     let busy = proto::DescribeBalanceResponse { waiting_count: 4, ..Default::default() };
     let busy = with(Some(Ok(busy)));
-    assert!(judge(&busy).iter().any(|it| it.check == "moves" && it.what.contains("4 waiting")));
+    assert!(
+        judge(&busy).iter().any(|it| it.check == "moves" && it.what.contains("4 moves planned"))
+    );
     for facts in [stuck, busy, with(None), with(Some(Err("silent".to_owned())))] {
         assert!(
             !judge(&facts).iter().any(|it| (it.severity, it.check) == (Severity::Ok, "balance"))
@@ -461,6 +463,15 @@ fn the_bucket_and_the_backups_are_judged_once_a_topic_is_archived() {
     let expected = "the newest complete backup began 15m 1s ago; the last attempt: the newest \
                     records of orders-1: no leader";
     assert_eq!(found.what, expected);
+}
+
+#[test]
+fn each_of_several_versions_is_named_with_its_nodes() {
+    let mut facts = well();
+    facts.storage.brokers[1].version = "0.9.0".to_owned();
+    let found = judge(&facts).into_iter().find(|finding| finding.check == "versions").unwrap();
+    let expected = "0.9.0 (broker 2), 1.0.0 (broker 1, broker 3, the gateway)";
+    assert_eq!(found.what, format!("nodes run different versions: {expected}"));
 }
 
 #[test]
