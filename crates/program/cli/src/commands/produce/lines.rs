@@ -38,8 +38,8 @@ pub(super) struct Input {
     pub(super) is_typed: bool,
 }
 
-/// What one `read` gave.
-type Chunk = io::Result<Vec<u8>>;
+/// A buffer, and how much of it one `read` has filled. It keeps its length, or each line from a pipe would cost a mebibyte of zeros.
+type Chunk = io::Result<(Vec<u8>, usize)>;
 
 impl Input {
     pub(super) fn none() -> Self {
@@ -90,18 +90,19 @@ fn send_chunks(
     use InputFormat::{Csv, Documents, Json, Kcat, Raw, Rpk, Text, Whole};
     let (mut splitter, mut cutter, mut is_first) = (Splitter::default(), Cutter::default(), true);
     while let Some(chunk) = next_chunk(incoming, records)? {
-        let chunk = chunk.map_err(|error| Stopped::Failed(error.into()))?;
+        let (buffer, length) = chunk.map_err(|error| Stopped::Failed(error.into()))?;
+        let chunk = &buffer[..length];
         match records.format {
-            Whole => splitter.gather(&chunk)?,
-            Text | Raw | Json | Csv => splitter.split(&chunk, |line| records.push(line, true))?,
+            Whole => splitter.gather(chunk)?,
+            Text | Raw | Json | Csv => splitter.split(chunk, |line| records.push(line, true))?,
             Documents | Kcat | Rpk => {
-                let json = if is_first { text::without_mark(&chunk) } else { Ok(&chunk[..]) };
+                let json = if is_first { text::without_mark(chunk) } else { Ok(chunk) };
                 cutter.cut(json.map_err(Stopped::BadLine)?, |it| records.push_document(&it))?;
             }
         }
         is_first = false;
         // No room means that enough spare buffers are around.
-        let _ = used.try_send(chunk);
+        let _ = used.try_send(buffer);
     }
     match records.format {
         Whole => records.push(&splitter.begun, false)?,
@@ -130,14 +131,10 @@ fn read_chunks(
     spare: &Receiver<Vec<u8>>,
 ) {
     loop {
-        let mut buffer = spare.try_recv().unwrap_or_default();
-        buffer.resize(CHUNK_BYTES, 0);
+        let mut buffer = spare.try_recv().unwrap_or_else(|_| vec![0; CHUNK_BYTES]);
         let outcome = match reader.read(&mut buffer) {
             Ok(0) => return,
-            Ok(read) => {
-                buffer.truncate(read);
-                Ok(buffer)
-            }
+            Ok(length) => Ok((buffer, length)),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => Err(error),
         };
