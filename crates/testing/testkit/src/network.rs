@@ -11,6 +11,7 @@
 //! nothing of all this. While a process is down, its proxies refuse connections as the system would.
 
 mod proxy;
+#[cfg(target_os = "linux")]
 mod source;
 
 use std::collections::BTreeMap;
@@ -174,9 +175,15 @@ impl Network {
     }
 
     /// Whose end `peer` of a connection to `proxy` is.
+    #[cfg(target_os = "linux")]
     fn party_at(&self, peer: SocketAddr, proxy: SocketAddr) -> Party {
         let processes = self.0.processes.lock().clone();
         source::owner(peer, proxy, &processes).unwrap_or(Party::Clients)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn party_at(&self, _: SocketAddr, _: SocketAddr) -> Party {
+        Party::Clients
     }
 
     pub(crate) fn runtime(&self) -> &Runtime {

@@ -1,14 +1,30 @@
 //! Which process a connection comes from, as the system knows it.
 //!
-//! `/proc/net/tcp` has a line for each socket with both addresses and its inode; `/proc/<pid>/fd` has the inodes a process holds.
+//! The kernel tells a socket's inode (`man sock_diag`), and `/proc/<pid>/fd` has the inodes that a process holds.
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::io::{self, Read as _, Write as _};
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
 
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType, netlink};
+
 use super::Party;
+
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const NLM_F_REQUEST: u16 = 1;
+const AF_INET: u8 = 2;
+const IPPROTO_TCP: u8 = 6;
+const ALL_STATES: [u8; 4] = [0xff; 4];
+const ANY_INTERFACE: [u8; 4] = [0; 4];
+const NO_COOKIE: [u8; 8] = [0xff; 8];
+
+// The places in a response, which is a netlink header and an `inet_diag_msg`.
+const KIND: Range<usize> = 4..6;
+const REMOTE_PORT: Range<usize> = 22..24;
+const INODE: Range<usize> = 84..88;
 
 /// The party whose process holds the socket at `local` that is connected to `remote`.
 pub(super) fn owner(
@@ -27,23 +43,40 @@ pub(super) fn owner(
     processes.iter().find(|(_, process)| holds(**process)).map(|(party, _)| *party)
 }
 
-/// `  sl  local_address rem_address   st tx_queue:rx_queue tr:when retrnsmt uid timeout inode ...`
-fn inode_of(local: SocketAddr, remote: SocketAddr) -> Option<u64> {
-    let addresses = format!("{} {}", as_printed(local)?, as_printed(remote)?);
-    // The kernel prints the table as it is read, which is slow, so nothing is read behind the line.
-    let table = BufReader::new(File::open("/proc/net/tcp").ok()?);
-    table.lines().map_while(Result::ok).find_map(|line| {
-        let rest = line.split_once(": ")?.1.strip_prefix(&addresses)?;
-        // Behind the addresses: state, queues, timer, retransmissions, user, timeout.
-        rest.split_whitespace().nth(6)?.parse().ok()
-    })
-}
-
-/// The address as the kernel prints it: a number in the machine's byte order, in hexadecimal.
-fn as_printed(address: SocketAddr) -> Option<String> {
-    let SocketAddr::V4(address) = address else { return None };
-    let number = u32::from_ne_bytes(address.ip().octets());
-    Some(format!("{number:08X}:{:04X}", address.port()))
+/// `None` if the socket is closed already. Reading `/proc/net/tcp` instead would walk the kernel's whole table for each connection.
+fn inode_of(local: SocketAddr, remote: SocketAddr) -> Option<u32> {
+    let (SocketAddr::V4(local), SocketAddr::V4(remote)) = (local, remote) else { return None };
+    // A netlink header and an `inet_diag_req_v2`. The addresses have room for IPv6.
+    let request = [
+        &72_u32.to_ne_bytes()[..],
+        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &NLM_F_REQUEST.to_ne_bytes(),
+        &[0; 8],
+        &[AF_INET, IPPROTO_TCP, 0, 0],
+        &ALL_STATES,
+        &local.port().to_be_bytes(),
+        &remote.port().to_be_bytes(),
+        &local.ip().octets(),
+        &[0; 12],
+        &remote.ip().octets(),
+        &[0; 12],
+        &ANY_INTERFACE,
+        &NO_COOKIE,
+    ];
+    let mut response = [0; 512];
+    let (family, kind) = (AddressFamily::NETLINK, SocketType::DGRAM);
+    net::socket_with(family, kind, SocketFlags::CLOEXEC, Some(netlink::SOCK_DIAG))
+        .map(File::from)
+        .map_err(io::Error::from)
+        .and_then(|mut kernel| {
+            kernel.write_all(&request.concat())?;
+            kernel.read(&mut response)
+        })
+        .expect("the kernel answers questions about sockets");
+    // Without such a connection, the kernel sends an error, or a listener with the local port.
+    let is_found = response[KIND] == SOCK_DIAG_BY_FAMILY.to_ne_bytes()
+        && response[REMOTE_PORT] == remote.port().to_be_bytes();
+    response[INODE].first_chunk().copied().filter(|_| is_found).map(u32::from_ne_bytes)
 }
 
 #[cfg(test)]
