@@ -4,7 +4,6 @@
 //! the oldest pages at the configured bound. Written and read pages wait in separate queues, and each kind may fill what the other leaves
 //! free. When both need more, each gets half.
 
-use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,12 +17,11 @@ use thalweg_env::page_cache::{Lender, Lent};
 
 use crate::segment::Segment;
 
+mod queue;
 mod turns;
 
+use queue::Queue;
 use turns::DiskTurns;
-
-/// A segment is counted and dropped in aligned pieces of this size, which no group of pages in the kernel exceeds.
-const GRAIN_BYTES: u64 = 2 << 20;
 
 /// The cache of one log dir.
 #[derive(Debug)]
@@ -51,11 +49,10 @@ pub struct CacheFigures {
     pub miss_bytes: u64,
 }
 
-/// Each is a segment and the number of a grain in it, oldest first.
 #[derive(Debug, Default)]
 struct Grains {
-    written: VecDeque<(Weak<Segment>, u64)>,
-    read: VecDeque<(Weak<Segment>, u64)>,
+    written: Queue,
+    read: Queue,
 }
 
 /// Keeps a segment's file whole until a part of it has been sent.
@@ -79,7 +76,8 @@ impl BacklogCache {
 
     /// These bytes went through the page cache, and are synced.
     pub(crate) fn wrote(&self, segment: &Arc<Segment>, positions: &Range<u64>) {
-        self.grains.lock().written.extend(grains_ended_by(segment, positions));
+        let Grains { written, read } = &mut *self.grains.lock();
+        written.add(segment, positions, read);
     }
 
     /// A reader has got these bytes. See [`CacheFigures`] for what is a hit.
@@ -87,7 +85,8 @@ impl BacklogCache {
         let counter = if is_hit { &self.hit_bytes } else { &self.miss_bytes };
         counter.fetch_add(positions.end - positions.start, Ordering::Relaxed);
         if !is_hit {
-            self.grains.lock().read.extend(grains_ended_by(segment, positions));
+            let Grains { written, read } = &mut *self.grains.lock();
+            read.add(segment, positions, written);
         }
     }
 
@@ -111,26 +110,24 @@ impl BacklogCache {
     /// Drops the oldest pages beyond the bound. May wait for the disk.
     pub(crate) fn trim(&self) {
         let mut grains = self.grains.lock();
-        // The pages of a deleted file go with it.
-        grains.written.retain(|(segment, _)| segment.strong_count() > 0);
-        grains.read.retain(|(segment, _)| segment.strong_count() > 0);
+        grains.written.remove_deleted();
+        grains.read.remove_deleted();
         let excess = Vec::from_iter(std::iter::from_fn(|| self.pop_excess(&mut grains)));
         drop(grains);
-        for (segment, number) in excess {
+        for (segment, positions) in excess {
             if let Some(file) = segment.upgrade().and_then(|segment| segment.log_file().ok()) {
-                file.forget(number * GRAIN_BYTES..(number + 1) * GRAIN_BYTES);
+                file.forget(positions);
             }
         }
     }
 
-    fn pop_excess(&self, grains: &mut Grains) -> Option<(Weak<Segment>, u64)> {
+    fn pop_excess(&self, grains: &mut Grains) -> Option<(Weak<Segment>, Range<u64>)> {
         let bytes_max = self.written_bytes_max.saturating_add(self.read_bytes_max);
-        let (written, is_over) =
-            (grains.written.len() as u64 * GRAIN_BYTES, grains.bytes() > bytes_max);
+        let (written, is_over) = (grains.written.bytes(), grains.bytes() > bytes_max);
         if written > self.written_bytes_max || (is_over && written > bytes_max / 2) {
-            grains.written.pop_front()
+            grains.written.pop()
         } else {
-            grains.read.pop_front_if(|_| is_over)
+            is_over.then(|| grains.read.pop())?
         }
     }
 
@@ -146,16 +143,8 @@ impl BacklogCache {
 
 impl Grains {
     fn bytes(&self) -> u64 {
-        (self.written.len() + self.read.len()) as u64 * GRAIN_BYTES
+        self.written.bytes() + self.read.bytes()
     }
-}
-
-fn grains_ended_by(
-    segment: &Arc<Segment>,
-    positions: &Range<u64>,
-) -> impl Iterator<Item = (Weak<Segment>, u64)> {
-    let numbers = positions.start / GRAIN_BYTES..positions.end / GRAIN_BYTES;
-    numbers.map(|number| (Arc::downgrade(segment), number))
 }
 
 impl Lender for Loan {

@@ -209,13 +209,32 @@ fn without_a_cache_for_them_written_batches_go_past_the_page_cache() {
 #[test]
 fn written_and_read_pages_each_keep_half_of_a_full_cache() {
     let disk = Disk::new(6, 2);
-    (0..20).for_each(|_| disk.write(STEP + 1, 1));
+    (0..20).for_each(|_| disk.write(STEP, 1));
     assert_eq!([13, 15, 19].map(|mib| disk.is_cached(0, mib * MIB)), [false, true, true]);
-    (0..9).for_each(|step| drop(disk.fetch(step * STEP).read().unwrap()));
+    (0..8).for_each(|step| drop(disk.fetch(step * STEP).read().unwrap()));
     disk.settle();
-    assert_eq!(disk.dir.backlog_cache().bytes, 8 << 20);
+    assert_eq!(disk.dir.backlog_cache().bytes.div_ceil(MIB as u64), 8);
     let cached = [3, 5, 7, 15, 17, 19].map(|mib| disk.is_cached(0, mib * MIB));
     assert_eq!(cached, [false, true, true, false, true, true]);
+}
+
+#[test]
+fn small_segments_count_with_their_size_once_and_are_dropped_too() {
+    let mut disk = Disk::new(4, 2);
+    let config = LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() };
+    disk.logs[0] = disk.dir.create(name(2), topic_id(), config).unwrap();
+    disk.logs[0].begin_leader_epoch(LeaderEpoch(0)).unwrap();
+    disk.write(STEP, 1);
+    let size = fs::metadata(disk.path(2)).unwrap().len();
+    for _ in 0..3 {
+        assert_eq!(disk.dir.backlog_cache().bytes, size);
+        RealFs.open(&disk.path(2), OpenMode::Read).unwrap().sync_and_forget().unwrap();
+        disk.fetch(0).read().unwrap();
+    }
+    assert!(disk.is_cached(2, MIB / 2));
+    (0..5).for_each(|_| disk.write(STEP, 1));
+    assert_eq!(disk.dir.backlog_cache().bytes, 4 * size);
+    assert!(!disk.is_cached(2, MIB / 2));
 }
 
 #[test]
