@@ -63,9 +63,17 @@ impl Worker {
     async fn check(&mut self) {
         let copier = Arc::clone(&self.slots.copier);
         let view = copier.view();
-        let leased = |pair: Pair| copier.writable_since(&view, &pair).map(|since| (pair, since));
-        let (pairs, leases): (Vec<_>, Vec<_>) =
-            self.slots.unchecked().into_iter().filter_map(leased).unzip();
+        let (mut pairs, mut leases) = (Vec::new(), Vec::new());
+        for pair in self.slots.unchecked() {
+            match copier.writable_since(&view, &pair) {
+                Some(since) => {
+                    pairs.push(pair);
+                    leases.push(since);
+                }
+                // It will not try again, so it would report its last failure for as long as another copier does the work.
+                None => self.slots.get(&pair).forget_failure(),
+            }
+        }
         if pairs.is_empty() {
             return;
         }

@@ -126,6 +126,10 @@ impl<S> Slot<S> {
         (self.pause, self.failing) = (PAUSE_FIRST, None);
     }
 
+    pub(super) fn forget_failure(&mut self) {
+        self.failing = None;
+    }
+
     /// Another copier has appended first, which is no problem.
     pub(super) fn give_way(&mut self) {
         (self.state, self.failing) = (None, None);
