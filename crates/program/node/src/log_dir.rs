@@ -12,7 +12,6 @@ use super::data_dir::{self, DataDirError};
 use super::error::StartError;
 use super::machine::Machine;
 
-const SEGMENT_FILES_LEAST: usize = 64;
 const SEGMENT_FILES_MOST: usize = 8_192;
 
 /// Two indexes of a segment of 1 GiB with the default `index.interval.bytes`.
@@ -65,7 +64,7 @@ fn index_bytes_max(read_cache_bytes_max: u64) -> usize {
 /// At worst, segments take half of the open-file limit, with two descriptors each. More than a few thousand would bring no gain.
 fn segment_files_max(open_files_max: Option<u64>) -> usize {
     let share = open_files_max.unwrap_or(u64::MAX) / 4;
-    usize::try_from(share).unwrap_or(usize::MAX).clamp(SEGMENT_FILES_LEAST, SEGMENT_FILES_MOST)
+    usize::try_from(share).unwrap_or(usize::MAX).min(SEGMENT_FILES_MOST)
 }
 
 fn reserve(settings: &Settings) -> Reserve {
