@@ -106,7 +106,9 @@ def trickle(bootstrap: str, topic: str, pause_ms: str) -> None:
     for number in itertools.count():
         producer.produce(topic, key=str(number), value=str(number), on_delivery=on_delivery)
         producer.poll(0)
-        if is_done.wait(int(pause_ms) / 1000):
+        # Waiting for the event would take its lock, which the signal's handler needs on this same thread.
+        time.sleep(int(pause_ms) / 1000)
+        if is_done.is_set():
             break
     if producer.flush(PATIENCE):
         raise KafkaException(KafkaError(KafkaError._MSG_TIMED_OUT))
