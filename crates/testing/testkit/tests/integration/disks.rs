@@ -2,4 +2,5 @@
 
 mod full;
 mod hosting;
+mod open_files;
 mod strangers;
