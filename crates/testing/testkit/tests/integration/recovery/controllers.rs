@@ -209,6 +209,9 @@ fn nodes_that_outlive_a_restore_of_the_controllers_end_and_say_why() {
     let Some((mut cluster, client, _turn)) = start("nodes outlive a restore", 1) else { return };
     under_load(&mut cluster, client, |cluster, served| {
         back_up(cluster, CONTROLLERS[0]);
+        // A node that has seen nothing since the copy would rightly go on, so every node works on a later topic.
+        cluster.ok("topic create late --partitions 3 --replication-factor 3");
+        coordinate(cluster, client, "late", "before");
         served();
         cluster.kill(CONTROLLERS[0]);
         restore(cluster, CONTROLLERS[0]);
