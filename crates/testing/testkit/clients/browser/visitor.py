@@ -23,6 +23,8 @@ FAULTS = """() => {
   for (const landmark of ["main", "h1", "header", "nav[aria-label=Main]"]) {
     if (all(landmark).length !== 1) faults.push(`not one ${landmark}`);
   }
+  // The browser lays out the content of a closed <details> only on demand, so its first answer may be from before a resize.
+  all("details:not([open]) *").forEach((element) => element.getBoundingClientRect());
   for (const element of all("body *")) {
     const box = element.getBoundingClientRect();
     if (box.right > innerWidth + 1 && !element.closest("thead")) faults.push(`too wide: ${element.outerHTML.slice(0, 120)}`);
