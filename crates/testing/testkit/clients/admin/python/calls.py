@@ -216,6 +216,8 @@ def offsets(scene: Scene) -> None:
         return [(each.partition, each.offset, each.metadata) for each in found]
 
     scene.create_topic()
+    # librdkafka does not repeat the change if the coordinator is still loading the group's partition.
+    becomes(committed, [])
     wanted = ConsumerGroupTopicPartitions(name, [TopicPartition(name, 1, 7, "note")])
     [altered] = only(admin.alter_consumer_group_offsets([wanted])).topic_partitions
     equal(altered.error and altered.error.name(), None)
