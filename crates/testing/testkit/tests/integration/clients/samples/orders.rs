@@ -61,6 +61,18 @@ impl Service {
     fn handled(&self) -> BTreeSet<String> {
         fs::read_to_string(&self.handled).unwrap_or_default().lines().map(str::to_owned).collect()
     }
+
+    /// On a busy machine few calls meet the short deadline, so this gives up only when the orders stop coming.
+    fn wait_handled(&self, orders: &str) {
+        loop {
+            let handled = self.handled();
+            if orders.lines().all(|order| handled.contains(order)) {
+                return;
+            }
+            let what = format!("another order is handled in {}", self.language);
+            wait_until(&what, || self.handled().len() > handled.len());
+        }
+    }
 }
 
 #[test]
@@ -99,11 +111,7 @@ fn store_once(test: &str, rounds: usize) {
         };
         let (early, both, late) = (next(), next(), next());
         send(0, &early);
-        for service in &services {
-            wait_until("the early orders are handled", || {
-                early.lines().all(|line| service.handled().contains(line))
-            });
-        }
+        services.iter().for_each(|service| service.wait_handled(&early));
         (0..2).for_each(|copy| send(copy, &both));
         sleep(Duration::from_millis(20));
         event(cluster);
