@@ -12,7 +12,7 @@ use thalweg_testkit::network::Party;
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, Files, SecureServer};
 use thalweg_testkit::{
     Client, Cluster, Extent, Folder, Library, Release, Server, Shape, WayBack, finish,
-    finish_repeatable, rolling_upgrade, skip,
+    rolling_upgrade, skip,
 };
 
 use crate::offsets_topic::OFFSETS;
@@ -95,7 +95,7 @@ fn what_earlier_releases_stored_opens_whole() {
     let Some(server) = Server::start(test) else { return };
     for release in RELEASES {
         let mut check = Command::new(kept("check-fixture.sh"));
-        let checked = finish_repeatable(check.arg(kept(release)).arg(server.program()), b"");
+        let checked = finish(check.arg(kept(release)).arg(server.program()), b"");
         let said = String::from_utf8_lossy(&checked.stdout);
         assert!(checked.status.success(), "{release}: {said}{}", checked.stderr);
     }
