@@ -118,6 +118,8 @@ struct Lane {
     sent_count: usize,
     route: Option<Route>,
     stall: Option<Stall>,
+    /// The last refusal of the leader that is now asked again. It explains the failure of a batch whose time ends before it is resent.
+    refusal: Option<Error>,
     /// Refusals since the last success.
     tries: u32,
     /// The leader named by the last refusal.
@@ -229,8 +231,9 @@ impl Lanes {
             let error = Error::from(ErrorCode::RequestTimedOut).outcome_unknown();
             return is_final.then_some(error);
         }
-        let mut error = match &lane.stall {
-            Some(stall) => stall.error.clone(),
+        let cause = lane.stall.as_ref().map(|stall| &stall.error).or(lane.refusal.as_ref());
+        let mut error = match cause {
+            Some(cause) => cause.clone(),
             None => {
                 Error::new(ErrorCode::RequestTimedOut, "timed out before the batch could be sent")
             }
@@ -254,6 +257,7 @@ impl Lanes {
             sent_count: 0,
             route: None,
             stall: None,
+            refusal: None,
             tries: 0,
             hint: None,
         };
@@ -406,7 +410,10 @@ impl Lanes {
             return self.stall(id, None, error, Instant::now());
         }
         let Some(stream) = self.links.get_mut(&link) else { return };
-        let was_stalled = lane.stall.take().is_some();
+        let was_stalled = lane.stall.is_some();
+        if let Some(stall) = lane.stall.take() {
+            lane.refusal = (stall.refused_by == Some(leader)).then_some(stall.error);
+        }
         self.stalled.remove(&id);
         let route = match lane.route {
             Some(route) if route.link == link && !was_stalled => route,
@@ -590,6 +597,7 @@ impl Lanes {
         match verdict {
             Ok(produced) => {
                 lane.tries = 0;
+                lane.refusal = None;
                 self.finish(ticket, Ok(produced));
             }
             Err(error) => self.refused(ticket, error, now),

@@ -239,6 +239,22 @@ async fn what_is_given_up_is_withdrawn_unless_it_was_sent() {
 }
 
 #[tokio::test]
+async fn a_batch_that_is_given_up_while_queued_for_the_same_leader_again_has_its_refusal() {
+    for (next, code) in [(ONE, ErrorCode::NotLeaderOrFollower), (TWO, ErrorCode::RequestTimedOut)] {
+        let mut bench = Bench::new();
+        let one = bench.link(1);
+        let (a, _a) = bench.add("a");
+        bench.lanes.dispatch(a.lane, one, ONE);
+        assert_eq!(bench.sent(one), ["a"]);
+        bench.refuse(one, 0, None);
+        let link = if next == ONE { one } else { bench.link(2) };
+        bench.lanes.dispatch(a.lane, link, next);
+        let error = bench.lanes.give_up(a, false).unwrap();
+        assert_eq!((error.code, error.outcome), (code, Outcome::NotApplied));
+    }
+}
+
+#[tokio::test]
 async fn answers_of_a_leader_of_the_past_are_not_waited_for_without_end() {
     let mut bench = Bench::new();
     let one = bench.link(1);
