@@ -147,8 +147,13 @@ impl Segment {
     }
 
     fn read_small(&self, extension: &str) -> Option<Vec<u8>> {
+        let path = self.path(extension);
         // Kafka's own limit on index files is 31 bits.
-        thalweg_env::fs::read_whole(&*self.fs, &self.path(extension), i32::MAX as u64).ok()?
+        thalweg_env::fs::read_whole(&*self.fs, &path, i32::MAX as u64)
+            .inspect_err(
+                |error| tracing::warn!(file = %path.display(), %error, "cannot read an index"),
+            )
+            .ok()?
     }
 }
 
