@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::members::{Member, What, now};
+use crate::process::{self, PATIENCE};
 use crate::rate::Rate;
 use crate::wait::{wait_repeatable, wait_until};
 
@@ -97,7 +98,8 @@ impl Trickle {
     pub fn finish(mut self, groups: &[Vec<Member>]) {
         let asked = Command::new("kill").args(["-TERM", &self.process.id().to_string()]).status();
         assert!(asked.is_ok_and(|status| status.success()));
-        assert!(self.process.wait().expect("it is our child").success());
+        let status = process::wait(&mut self.process, PATIENCE);
+        assert!(status.expect("the producer ends in time").success());
         self.reader.take().expect("it finishes once").join().expect("no reader panics");
         let reports = self.reports.lock();
         assert!(reports.failures.is_empty(), "{:?}", reports.failures);

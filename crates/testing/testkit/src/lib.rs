@@ -64,7 +64,9 @@ pub use kill_loop::{Report, kill_loop};
 pub use machine_faults::MachineFaults;
 pub use operator::Operator;
 pub use ports::reserve_port;
-pub use process::{Finished, Running, finish, finish_repeatable, finish_within};
+pub use process::{
+    Finished, Running, finish, finish_repeatable, finish_within, with_open_files_max,
+};
 pub use rate::Rate;
 pub use record_line::{RecordLine, sample};
 pub use server::Server;

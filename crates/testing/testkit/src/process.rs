@@ -1,6 +1,9 @@
 //! Running a program to its end with bounded patience.
 
+use std::fs;
 use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +13,7 @@ use crate::wait::too_slow;
 use crate::watched::end_of;
 
 /// Longest run of a client program. They give up by themselves before that.
-const PATIENCE: Duration = Duration::from_secs(150);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(150);
 
 /// How a program ended and what it wrote.
 #[derive(Debug, Clone)]
@@ -85,6 +88,18 @@ pub fn finish_within(command: &mut Command, input: &[u8], patience: Duration) ->
     run(command, input, patience).unwrap_or_else(|late| panic!("{late}"))
 }
 
+/// Writes a script into `folder` that runs `program` with a limit on open files, and returns its path.
+///
+/// # Panics
+/// When the script cannot be written.
+pub fn with_open_files_max(program: &Path, files_max: usize, folder: &Path) -> PathBuf {
+    let path = folder.join("limited");
+    let script = format!("#!/bin/sh\nulimit -n {files_max}\nexec '{}' \"$@\"\n", program.display());
+    fs::write(&path, script).expect("our own folder");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("our own file");
+    path
+}
+
 /// The error says that it has not ended in time.
 fn run(command: &mut Command, input: &[u8], patience: Duration) -> Result<Finished, String> {
     let mut child = command
@@ -128,7 +143,8 @@ fn read_all(mut source: impl Read) -> Vec<u8> {
     bytes
 }
 
-fn wait(child: &mut Child, patience: Duration) -> Option<ExitStatus> {
+/// Kills a child that has not ended in time, and returns `None` then.
+pub(crate) fn wait(child: &mut Child, patience: Duration) -> Option<ExitStatus> {
     let deadline = Instant::now() + patience;
     loop {
         if let Some(status) = child.try_wait().expect("the child is ours to wait for") {

@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::ops::Range;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,7 +12,7 @@ use std::time::{Duration, Instant};
 use thalweg_proto::admin::v1 as a;
 use thalweg_proto::admin::v1::admin_client::AdminClient;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Dice, Folder, Operator as _, Shape};
+use thalweg_testkit::{Cluster, Dice, Folder, Operator as _, Shape, with_open_files_max};
 use thalweg_types::ErrorCode;
 use tokio::task::{JoinSet, LocalSet};
 
@@ -139,10 +138,8 @@ fn start(folder: &Path) -> Option<Cluster> {
         cluster.set_variable(party, "_RJEM_MALLOC_CONF", Some("dirty_decay_ms:1000"));
     }
     // A broker keeps segments open in proportion to this limit, which a year's segments exceed.
-    let (limited, command) = (folder.join("limited"), cluster.bare_command(HISTORY_BROKER));
-    let program = command.get_program().display();
-    fs::write(&limited, format!("#!/bin/sh\nulimit -n 768\nexec '{program}' \"$@\"\n")).unwrap();
-    fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).unwrap();
+    let command = cluster.bare_command(HISTORY_BROKER);
+    let limited = with_open_files_max(command.get_program().as_ref(), 768, folder);
     cluster.set_program(HISTORY_BROKER, limited);
     cluster.start_all();
     cluster.ok("config set cluster producer.id.expiration.ms=5000 thalweg.delete.grace.ms=5000");

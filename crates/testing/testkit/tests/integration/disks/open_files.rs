@@ -1,9 +1,8 @@
 //! A server that has more segments than it may open files.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 
-use thalweg_testkit::{Operator as _, Server, finish};
+use thalweg_testkit::{Operator as _, Server, finish, with_open_files_max};
 
 const OPEN_FILES_MAX: usize = 96;
 const PARTITIONS: usize = 120;
@@ -19,11 +18,7 @@ fn segments_take_at_most_half_of_a_very_low_limit_on_open_files() {
     // After a restart, every read needs a file.
     assert!(server.terminate().success());
     let folder = tempfile::tempdir().expect("a temporary directory");
-    let (limited, program) = (folder.path().join("limited"), server.program().display());
-    let script = format!("#!/bin/sh\nulimit -n {OPEN_FILES_MAX}\nexec '{program}' \"$@\"\n");
-    fs::write(&limited, script).unwrap();
-    fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).unwrap();
-    server.set_program(limited);
+    server.set_program(with_open_files_max(server.program(), OPEN_FILES_MAX, folder.path()));
     server.restart();
 
     assert_eq!(server.ok("consume orders --from earliest").lines().count(), RECORDS);
