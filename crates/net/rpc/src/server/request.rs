@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
 use http_body::Frame;
 use parking_lot::Mutex;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::link::Link;
 
@@ -86,7 +86,17 @@ impl http_body::Body for RequestBody {
             let _ = inbound.stream.flow_control().release_capacity(data.len());
             self.link.taken_bytes.fetch_add(data.len(), Relaxed);
         }
-        let broken = |error| Status::from_error(Box::new(error));
         Poll::Ready(data.map(|data| data.map(Frame::data).map_err(broken)))
     }
+}
+
+/// tonic reports most of HTTP/2's reasons as `Internal`, which is logged as a fault of this server. But a client may reset a call with any.
+fn broken(error: h2::Error) -> Status {
+    let status = Status::from_error(Box::new(error));
+    if status.code() != Code::Internal {
+        return status;
+    }
+    let mut unknown = Status::unknown(status.message());
+    unknown.set_source(Arc::new(status));
+    unknown
 }

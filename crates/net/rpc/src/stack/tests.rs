@@ -364,6 +364,28 @@ async fn a_call_whose_caller_goes_away_is_observed_as_cancelled() {
 }
 
 #[tokio::test]
+async fn a_call_that_its_caller_resets_inside_the_request_is_no_fault_of_the_server() {
+    let live = live(ServerOptions::default());
+    let socket = tokio::net::TcpStream::connect(live.server.local_addr().unwrap()).await.unwrap();
+    let (client, connection) = h2::client::handshake(socket).await.unwrap();
+    tokio::spawn(connection);
+    for (index, reason) in
+        [h2::Reason::NO_ERROR, h2::Reason::INTERNAL_ERROR].into_iter().enumerate()
+    {
+        let request = http::Request::post("http://test/thalweg.producer.v1.Producer/Produce");
+        let request = request.header("content-type", "application/grpc").body(()).unwrap();
+        let mut client = client.clone().ready().await.unwrap();
+        let (_response, mut sent) = client.send_request(request, false).unwrap();
+        while live.log.started.load(Ordering::SeqCst) == index {
+            tokio::task::yield_now().await;
+        }
+        sent.send_reset(reason);
+        let (_, code) = live.log.wait_for(index + 1).await[index];
+        assert_eq!(code, Code::Unknown, "{reason}");
+    }
+}
+
+#[tokio::test]
 async fn a_shutdown_finishes_calls_and_breaks_off_streams_that_do_not_end() {
     let options =
         ServerOptions { drain_time_max: Duration::from_millis(100), ..ServerOptions::default() };
