@@ -46,6 +46,13 @@ fn a_whole_mirror_needs_only_the_documented_permissions() {
     stage.with(&HERE, || {
         let plan = stage.run(SEEING, &mirror("plan FILE"), 0);
         assert!(plan.contains("orders") && !plan.contains("left-out"), "{plan}");
+        // This comes before the copier starts, because the copier would lose the permission too.
+        stage.without(OPERATE, || {
+            for dry in ["--dry-run", ""] {
+                let sync = mirror(&format!("sync FILE billing --timeout 3s {dry}"));
+                assert_says(&stage.run(SEEING, &sync, 1), "lacks Alter");
+            }
+        });
         let copier = Watched::start(&mut stage.command(SEEING, &mirror("run FILE")));
         wait_until("a round is complete", || {
             let topics = stage.admin_json("mirror status")["topics"].clone();
@@ -101,12 +108,9 @@ fn file_for(source: &Server) -> String {
 fn hand_over(stage: &Stage, mirror: &impl Fn(&str) -> String) {
     let owned = || stage.admin_json("mirror status")["owned_here"].to_string();
     for dry in ["--dry-run", ""] {
-        let sync = |group: &str| mirror(&format!("sync FILE {group} --timeout 3s {dry}"));
-        stage.without(OPERATE, || {
-            assert_says(&stage.run(SEEING, &sync("billing"), 1), "lacks Alter")
-        });
+        let sync = mirror(&format!("sync FILE billing --timeout 3s {dry}"));
         // The source has told this user the name.
-        let said = stage.any_name(BLIND, &sync("billing"), 1);
+        let said = stage.any_name(BLIND, &sync, 1);
         assert_says(&said, "hidden by your permissions");
         assert_says(&said, "nothing was changed");
     }
