@@ -108,7 +108,11 @@ fn four_steps(clone: &Checkout) {
     clone.run("docker compose run --rm test");
     let took = begun.elapsed();
     assert_in_time!(took < TEST_TIME_MAX, "the cross-service test took {took:?}");
-    eprintln!("{}", step("test"));
+    let printed = step("test");
+    eprintln!("{printed}");
+    let shown = script("README.md", "output-of-test");
+    let (counts, _) = shown.lines().last().and_then(|it| it.split_once(" in ")).expect("a summary");
+    assert!(printed.contains(&format!("\n{counts}")), "README.md shows {counts:?}");
     clone.run(&format!("{CLI} cluster wait"));
 }
 
