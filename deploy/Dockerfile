@@ -6,7 +6,7 @@
 # without the compiler. What runs the binary is a stage of its own, and the first one: scripts/lib/image puts a finished binary on it, by
 # cutting out the stage that compiles.
 
-ARG RUST_IMAGE=rust:1.95-slim-bookworm
+ARG RUST_IMAGE=rust:1.100-slim-bookworm
 ARG RUNTIME_IMAGE=gcr.io/distroless/cc-debian13:nonroot
 
 # ---- What runs, but for the binary -------------------------------------------------------------------------------------------------

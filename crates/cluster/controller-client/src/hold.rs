@@ -1,7 +1,6 @@
 //! Keeps a session stream open to the active controller, in addition to the heartbeats. When this process dies, the stream ends, so the
 //! controller notices without waiting for missed heartbeats.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use thalweg_proto::internal::controller::v1 as proto;
@@ -20,7 +19,7 @@ const HELD_TIME_MIN: Duration = Duration::from_secs(1);
 impl ControllerClient {
     /// Keeps a session stream open until this future is dropped, and reopens it when it ends. `held` shows whether a stream is open. If one
     /// ends while this process lives, a heartbeat must reach the controllers within their `broker.return_timeout_ms`.
-    pub async fn hold_session(&self, session: Registered, held: watch::Sender<bool>) -> Infallible {
+    pub async fn hold_session(&self, session: Registered, held: watch::Sender<bool>) -> ! {
         let Registered { node_id, broker_epoch, .. } = session;
         let request =
             proto::HoldSessionRequest { node_id: node_id.0, broker_epoch: broker_epoch.0 };

@@ -13,7 +13,6 @@
 //! live node's work may be reassigned at any time, and the node learns that from the metadata.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -109,7 +108,7 @@ trait Calls: Send + Sync + 'static {
         &self,
         session: Registered,
         held: watch::Sender<bool>,
-    ) -> impl Future<Output = Infallible> + Send;
+    ) -> impl Future<Output = !> + Send;
 }
 
 /// The task that registers the node and sends its heartbeats.
@@ -346,7 +345,7 @@ impl<C: Calls> Keeper<C> {
         let (held, told) = watch::channel(false);
         tokio::select! {
             end = self.beat_until_over(registered, told) => end,
-            never = self.calls.hold(registered, held) => match never {},
+            never = self.calls.hold(registered, held) => never,
         }
     }
 
@@ -446,7 +445,7 @@ impl Calls for ControllerClient {
         Self::heartbeat(self, beat).await
     }
 
-    async fn hold(&self, session: Registered, held: watch::Sender<bool>) -> Infallible {
+    async fn hold(&self, session: Registered, held: watch::Sender<bool>) -> ! {
         Self::hold_session(self, session, held).await
     }
 }

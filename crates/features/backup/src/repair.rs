@@ -1,7 +1,6 @@
 //! O12: the broker that finds a broken object marks it, and then asks the partition's brokers in turn to upload it again.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -214,7 +213,7 @@ impl Backups {
     }
 
     /// Examines what this broker could not read, and has it repaired. Runs until it is dropped.
-    pub(crate) async fn watch(&self) -> Infallible {
+    pub(crate) async fn watch(&self) -> ! {
         let mut next_round = Instant::now();
         loop {
             let is_due = tokio::select! {

@@ -1,7 +1,6 @@
 //! The backup task decides when to back up, collect garbage and verify. Two brokers may run it at once for a moment. That is harmless,
 //! because the controllers store only the newest backup, and garbage stays garbage (O6).
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -30,14 +29,14 @@ const SAMPLE_BYTES_MIN: u64 = 32 << 20;
 impl Backups {
     /// Examines the objects that this broker cannot read, and runs the backup task whenever this is the live broker with the lowest id.
     /// Runs until it is dropped.
-    pub async fn run(&self) -> Infallible {
+    pub async fn run(&self) -> ! {
         tokio::select! {
             never = Box::pin(self.watch()) => never,
             never = Box::pin(self.keep_in_turns()) => never,
         }
     }
 
-    async fn keep_in_turns(&self) -> Infallible {
+    async fn keep_in_turns(&self) -> ! {
         let has_work = |image: &Image| image.uses_bucket() && self.takes_backups(image);
         loop {
             self.until(has_work).await;
@@ -85,7 +84,7 @@ impl Backups {
         }
     }
 
-    async fn back_up_regularly(&self) -> Infallible {
+    async fn back_up_regularly(&self) -> ! {
         if self.image().restoration().is_some() && stored(&self.image()).next().is_none() {
             self.await_copies().await;
         }
@@ -139,7 +138,7 @@ impl Backups {
         taken
     }
 
-    async fn collect_garbage_regularly(&self) -> Infallible {
+    async fn collect_garbage_regularly(&self) -> ! {
         let mut pause_max = FIRST_GC_AFTER;
         loop {
             let since = Instant::now();

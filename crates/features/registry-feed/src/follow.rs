@@ -3,7 +3,6 @@
 //! After an unclean leader election or a recovery, a log may differ below its end. So a copy is tied to one leader
 //! epoch: under a new one the log is read again from its start, while the old copy goes on serving known ids (E5).
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ type Source = (TopicId, LeaderEpoch);
 
 impl RegistryFeed {
     /// Runs until it is dropped.
-    pub async fn follow(&self) -> Infallible {
+    pub async fn follow(&self) -> ! {
         loop {
             let source = self.source_such_that(|source| source.is_some()).await;
             let Some((_, epoch)) = source else { continue };
@@ -61,7 +60,7 @@ impl RegistryFeed {
         }
     }
 
-    async fn follow_leader(&self, epoch: LeaderEpoch) -> Infallible {
+    async fn follow_leader(&self, epoch: LeaderEpoch) -> ! {
         let (mut is_loaded, mut pause) = (false, RETRY_PAUSE);
         loop {
             let step = async move {

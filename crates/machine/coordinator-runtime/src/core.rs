@@ -1,6 +1,5 @@
 //! The interface between the runtime and the core it hosts.
 
-use std::convert::Infallible;
 use std::fmt::Display;
 
 use bytes::Bytes;
@@ -16,7 +15,7 @@ pub struct KeyValue {
 }
 
 /// A core's effects, with the records encoded.
-pub type Effects<R, O = Infallible> = coordination::Effects<KeyValue, R, O>;
+pub type Effects<R, O = !> = coordination::Effects<KeyValue, R, O>;
 
 /// Encodes each record of `effects` as a key and a value.
 pub fn encode_records<T, R, O>(
@@ -49,7 +48,7 @@ pub trait Core {
     type Response;
     /// An input other than a call: a change of topics, or the result of an order.
     type Event;
-    /// Work outside the partition, such as writing a transaction marker; [`Infallible`] if the core has none. Each order yields one event.
+    /// Work outside the partition, such as writing a transaction marker; `!` if the core has none. Each order yields one event.
     ///
     /// Orders are not stored. They are dropped with the core, so [`Core::start`] must order again what the records show as unfinished. An
     /// order may therefore run twice, also on a coordinator that has just been replaced.

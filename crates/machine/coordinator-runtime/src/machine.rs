@@ -9,7 +9,6 @@ mod orders;
 mod serving;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::convert::Infallible;
 
 use bytes::Bytes;
 use thalweg_types::{CoordinatorEpoch, Moment, NodeId, Offset};
@@ -61,7 +60,7 @@ impl Default for Limits {
 
 /// What the shell has to do.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Action<R, O = Infallible> {
+pub enum Action<R, O = !> {
     Locate {
         ticket: Ticket,
     },

@@ -1,6 +1,5 @@
 //! The runtime's ways out: to the partition's log, and to the code that carries out orders.
 
-use std::convert::Infallible;
 use std::future::Future;
 
 use bytes::Bytes;
@@ -83,8 +82,8 @@ pub trait OrderPort<C: Core>: Send + 'static {
 #[derive(Debug, Clone, Copy)]
 pub struct NoOrders;
 
-impl<C: Core<Order = Infallible>> OrderPort<C> for NoOrders {
-    fn execute(&self, order: Infallible) -> BoxFuture<'static, C::Event> {
-        match order {}
+impl<C: Core<Order = !>> OrderPort<C> for NoOrders {
+    fn execute(&self, order: !) -> BoxFuture<'static, C::Event> {
+        order
     }
 }

@@ -337,8 +337,8 @@ impl<'a> Reader<'a> {
     /// The first place from `position` on that holds a header of this stream.
     fn find_header(&mut self, mut position: u64) -> io::Result<Option<u64>> {
         while let Some(bytes) = self.bytes_at(position, HEADER_BYTES)? {
-            let mut candidates = bytes.chunks_exact(ALIGNMENT_BYTES as usize);
-            let hit = candidates.position(|at| at[..4] == MAGIC.to_le_bytes());
+            let (candidates, _) = bytes.as_chunks::<{ ALIGNMENT_BYTES as usize }>();
+            let hit = candidates.iter().position(|at| at[..4] == MAGIC.to_le_bytes());
             let Some(hit) = hit else {
                 // A chunk may end within a header, but not within the 8 bytes that its magic lies in.
                 position += (bytes.len() as u64 / ALIGNMENT_BYTES).max(1) * ALIGNMENT_BYTES;

@@ -1,7 +1,6 @@
 //! From the name in a call's path to the service that answers it.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -19,7 +18,7 @@ use crate::frames;
 use crate::stack::CallService;
 
 /// Answers gRPC calls.
-pub type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+pub type GrpcService = BoxCloneSyncService<Request<Body>, Response<Body>, !>;
 
 /// Services by their full names, such as `thalweg.producer.v1.Producer`. A call for any other name is refused as unimplemented.
 #[derive(Debug, Clone, Default)]
@@ -110,10 +109,10 @@ impl Routes {
 
 impl Service<Request<Body>> for Routes {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Response<Body>, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -24,7 +24,6 @@ pub mod mirror;
 pub mod observe;
 pub mod roles;
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +51,8 @@ pub trait CallService:
     Service<
         Request<Body>,
         Response = Response<Body>,
-        Error = Infallible,
-        Future: Future<Output = Result<Response<Body>, Infallible>> + Send,
+        Error = !,
+        Future: Future<Output = Result<Response<Body>, !>> + Send,
     > + Clone
     + Send
     + 'static
@@ -64,8 +63,8 @@ impl<S> CallService for S where
     S: Service<
             Request<Body>,
             Response = Response<Body>,
-            Error = Infallible,
-            Future: Future<Output = Result<Response<Body>, Infallible>> + Send,
+            Error = !,
+            Future: Future<Output = Result<Response<Body>, !>> + Send,
         > + Clone
         + Send
         + 'static
@@ -73,7 +72,7 @@ impl<S> CallService for S where
 }
 
 /// What a layer's call returns.
-type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, !>> + Send>>;
 
 /// The limits of the stack.
 #[derive(Debug, Clone)]

@@ -1,6 +1,5 @@
 //! A run writes a record every second to show that it lives. The gateway sets the timestamp, so all runs share the cluster's clock.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +20,7 @@ pub(crate) const GAP_MAX: Duration = Duration::from_secs(5);
 
 const _: () = assert!(INTERVAL.as_secs() + WRITE_TIME_MAX.as_secs() < GAP_MAX.as_secs());
 
-pub(crate) async fn keep_up(run: &Run<'_>) -> Infallible {
+pub(crate) async fn keep_up(run: &Run<'_>) -> ! {
     let place = run.names.place(Part::Heartbeat, 0);
     loop {
         // The checks report a cluster that takes no writes.

@@ -95,7 +95,7 @@ async fn run_and_judge(
             Clients { run, plan: &plan, partitions: &partitions, scope, request_ids, group };
         tokio::select! {
             outcome = Box::pin(clients.work(stop, log)) => outcome?,
-            never = Box::pin(clients.group.keep_reading(run)), if clients.scope.features.is_ok() => match never {},
+            never = Box::pin(clients.group.keep_reading(run)), if clients.scope.features.is_ok() => never,
         }
     };
     further_checks.extend(outcome.further_checks);
@@ -134,8 +134,8 @@ impl Clients<'_> {
         let write = async {
             tokio::select! {
                 written = async { tokio::try_join!(writers.write_all(initial), write_extra) } => written?,
-                never = async { watch::report(run, existing().await, clock, log).await } => match never {},
-                never = request_ids.keep_repeating(run) => match never {},
+                never = async { watch::report(run, existing().await, clock, log).await } => never,
+                never = request_ids.keep_repeating(run) => never,
             };
             let existing = existing().await;
             summarize(existing, clock, log);
@@ -147,7 +147,7 @@ impl Clients<'_> {
         };
         tokio::select! {
             outcome = Box::pin(write) => outcome,
-            never = Box::pin(async { followers::follow(run, existing().await).await }) => match never {},
+            never = Box::pin(async { followers::follow(run, existing().await).await }) => never,
         }
     }
 

@@ -116,6 +116,6 @@ async fn create_and_check(run: &Run<'_>, load: Option<Load>, log: &Log<'_>) -> O
     };
     tokio::select! {
         done = Box::pin(work) => done,
-        never = heartbeat::keep_up(run) => match never {},
+        never = heartbeat::keep_up(run) => never,
     }
 }

@@ -10,7 +10,6 @@
 //! The next event is made only when the browser has taken the previous one, so a slow browser costs
 //! no memory. Each one is made with the user's current permissions.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -57,7 +56,7 @@ pub(crate) fn stream(visit: Visit) -> Result<Response, Problem> {
         shared.stopped().await;
         drop(permit);
     });
-    let body = Body::from_stream(events.map(Ok::<_, Infallible>));
+    let body = Body::from_stream(events.map(Ok::<_, !>));
     Ok(([(header::CONTENT_TYPE, MEDIA_TYPE)], body).into_response())
 }
 

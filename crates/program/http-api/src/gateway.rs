@@ -1,6 +1,5 @@
 //! Calls the gateway's gRPC services within the process, as the user of one request.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -104,10 +103,10 @@ impl Gateway {
 
 impl Service<Request<Body>> for Gateway {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = tower::util::Oneshot<GrpcService, Request<Body>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

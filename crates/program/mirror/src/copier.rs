@@ -22,7 +22,6 @@ mod slots;
 mod upkeep;
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -64,7 +63,7 @@ struct View {
 }
 
 /// Copies until the future is dropped. `id` must be random.
-pub async fn run_copier(clusters: Clusters, id: u64) -> Infallible {
+pub async fn run_copier(clusters: Clusters, id: u64) -> ! {
     let copier = Arc::new(Copier {
         clusters,
         id,

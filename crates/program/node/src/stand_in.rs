@@ -175,7 +175,7 @@ async fn stop_when_asked(
     let stage = tokio::select! {
         stage = reached(stages, |stage| stage != Stage::Serving) => stage,
         () = recalled => Stage::WaitingForTurn,
-        never = leaving::keep_asking(disk, dir.node_id) => match never {},
+        never = leaving::keep_asking(disk, dir.node_id) => never,
     };
     let takes_turn = stage == Stage::WaitingForTurn;
     // The second signal ends the wait. Two of one kind could arrive as one.

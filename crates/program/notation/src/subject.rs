@@ -1,6 +1,5 @@
 //! A version of a subject in the schema registry, as people write it.
 
-use std::convert::Infallible;
 use std::str::FromStr;
 
 use thalweg_proto::registry::v1::Reference;
@@ -13,9 +12,9 @@ pub struct Versioned {
 }
 
 impl FromStr for Versioned {
-    type Err = Infallible;
+    type Err = !;
 
-    fn from_str(text: &str) -> Result<Self, Infallible> {
+    fn from_str(text: &str) -> Result<Self, !> {
         let numbered = text
             .rsplit_once(':')
             .and_then(|(subject, version)| Some((subject, version.parse().ok()?)));

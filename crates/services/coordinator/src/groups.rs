@@ -1,6 +1,5 @@
 //! The [`Tenant`] of `__consumer_offsets`: adapts `group-core` to the runtime, and gives the groups their view of the cluster's topics.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -134,7 +133,7 @@ impl Core for Hosted {
     type Request = Ask;
     type Response = core::Response;
     type Event = MetadataChanged;
-    type Order = Infallible;
+    type Order = !;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         if let Some(record) = decode_record(key, value, core::record::decode)? {

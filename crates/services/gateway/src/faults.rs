@@ -6,7 +6,6 @@
 //! | `ProduceStream` | each request. The pipeline injects these, because an error fails only its own request. |
 //! | another stream | its opening together with its first response, and each later response |
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 
@@ -95,7 +94,7 @@ impl Injector {
         self,
         mut service: GrpcService,
         mut request: Request<Body>,
-    ) -> Result<Response<Body>, Infallible> {
+    ) -> Result<Response<Body>, !> {
         if self.path == PRODUCE_STREAM_PATH {
             request.extensions_mut().insert(Arc::new(self));
             return service.call(request).await;

@@ -89,7 +89,7 @@ methods! {
 /// Keeps the copy current until the gateway stops.
 pub(crate) async fn follow(registry: Arc<Registry>) {
     tokio::select! {
-        never = registry.feed.follow() => match never {},
+        never = registry.feed.follow() => never,
         () = registry.shared.stopped() => {}
     }
 }

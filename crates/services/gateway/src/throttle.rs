@@ -4,7 +4,6 @@
 //! A stream flows more slowly: its bytes are counted as they pass, and while the client owes time, the service neither reads nor makes
 //! another message ([`turn`]). A single call waits before it begins, or is refused if that would take longer than [`PAUSE_MAX`].
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -66,10 +65,10 @@ impl<S: NamedService> NamedService for Throttled<S> {
 
 impl<S: CallService> Service<Request<Body>> for Throttled<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+    type Error = !;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, !>>>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(context)
     }
 

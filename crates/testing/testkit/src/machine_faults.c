@@ -19,10 +19,10 @@ static const volatile struct faults {
 
 static int (*real_clock_gettime)(clockid_t, struct timespec *);
 
-__attribute__((constructor)) static void map_faults(void) {
+[[gnu::constructor]] static void map_faults() {
     const char *path = getenv("MACHINE_FAULTS");
     int file = path ? open(path, O_RDONLY) : -1;
-    void *mapped = mmap(NULL, sizeof *faults, PROT_READ, MAP_SHARED, file, 0);
+    void *mapped = mmap(nullptr, sizeof *faults, PROT_READ, MAP_SHARED, file, 0);
     if (mapped == MAP_FAILED) abort();
     close(file);
     real_clock_gettime = dlsym(RTLD_NEXT, "clock_gettime");
@@ -36,7 +36,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     return result;
 }
 
-static int64_t monotonic_ms(void) {
+static int64_t monotonic_ms() {
     struct timespec time;
     clock_gettime(CLOCK_MONOTONIC, &time);
     return time.tv_sec * 1000 + time.tv_nsec / 1000000;

@@ -30,7 +30,7 @@ impl MachineFaults {
         }
         let folder = tempfile::tempdir().expect("a temporary folder can be made");
         let [library, path] = ["faults.so", "faults"].map(|name| folder.path().join(name));
-        let options = "-Wall -Wextra -Werror -shared -fPIC -xc - -ldl -o".split(' ');
+        let options = "-std=c23 -Wall -Wextra -Werror -shared -fPIC -xc - -ldl -o".split(' ');
         finish(Command::new("cc").args(options).arg(&library), SOURCE.as_bytes()).expect_success();
         set_variable("LD_PRELOAD", library.to_str());
         set_variable("MACHINE_FAULTS", path.to_str());

@@ -265,10 +265,9 @@ pub(crate) fn program() -> Option<PathBuf> {
         assert!(given.exists(), "THALWEG_BIN names {}, which is not there", given.display());
         return Some(given);
     }
-    // target/<profile>/deps/<test> -> target/<profile>/thalweg
+    // Cargo puts tests somewhere below target/<profile>, and does not promise how deep.
     let test = std::env::current_exe().ok()?;
-    let program = test.parent().and_then(Path::parent)?.join("thalweg");
-    program.exists().then_some(program)
+    test.ancestors().map(|folder| folder.join("thalweg")).find(|program| program.is_file())
 }
 
 /// The environment variable of a setting.

@@ -1,7 +1,5 @@
 //! The types that pass between a coordinator's core and the code that hosts it.
 
-use std::convert::Infallible;
-
 use crate::agreed_time::AgreedTime;
 use crate::time::{Moment, Timestamp};
 
@@ -29,7 +27,7 @@ impl Now {
 
 /// The result of one input. The core has already changed its state to match.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Effects<Record, Response, Order = Infallible> {
+pub struct Effects<Record, Response, Order = !> {
     /// To be appended in this order.
     pub records: Vec<Record>,
     /// May be sent once `records` and all earlier records are committed.

@@ -1,6 +1,5 @@
 //! TLS and every login, against a real server.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -30,8 +29,7 @@ fn admin(server: &SecureServer, more: &[(&str, &str)]) -> ClientBuilder {
 }
 
 fn with_token(server: &SecureServer, token: String) -> ClientBuilder {
-    trusting(server)
-        .token_provider(move || std::future::ready(Ok::<_, Infallible>(Token::new(&token))))
+    trusting(server).token_provider(move || std::future::ready(Ok::<_, !>(Token::new(&token))))
 }
 
 async fn produce(client: ClientBuilder) -> Result<(), Error> {
@@ -82,7 +80,7 @@ async fn tokens(server: &SecureServer) {
     let counted = Arc::clone(&logins);
     let client = trusting(server).token_provider(move || {
         counted.fetch_add(1, Ordering::Relaxed);
-        std::future::ready(Ok::<_, Infallible>(Token::new(&ISSUER.token(ADMIN, &json!({})))))
+        std::future::ready(Ok::<_, !>(Token::new(&ISSUER.token(ADMIN, &json!({})))))
     });
     let producer = client.connect().await.expect("a login").producer().set("retries", "0");
     let producer = producer.expect("a setting").build().await.expect("a producer");

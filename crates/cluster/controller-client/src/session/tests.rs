@@ -63,7 +63,7 @@ impl Calls for Controller {
         }
     }
 
-    async fn hold(&self, session: Registered, held: watch::Sender<bool>) -> Infallible {
+    async fn hold(&self, session: Registered, held: watch::Sender<bool>) -> ! {
         self.with(|script| script.held.push((session.broker_epoch, held)));
         std::future::pending().await
     }

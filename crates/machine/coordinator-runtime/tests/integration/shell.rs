@@ -2,7 +2,6 @@
 
 mod orders;
 
-use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -95,7 +94,7 @@ impl Core for Counting {
     type Request = Ask;
     type Response = u64;
     type Event = ();
-    type Order = Infallible;
+    type Order = !;
 
     fn replay(&mut self, _key: &[u8], _value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         Ok(())

@@ -1,6 +1,5 @@
 //! Sends the response of one call, no faster than the client's windows and the link allow.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
@@ -33,7 +32,7 @@ struct Sending<'a> {
 
 /// The call is dropped as soon as its client is gone.
 pub(super) async fn respond(
-    answer: impl Future<Output = Result<Response<Body>, Infallible>>,
+    answer: impl Future<Output = Result<Response<Body>, !>>,
     mut reply: SendResponse<Chunk>,
     outlet: Outlet,
     link: &Link,

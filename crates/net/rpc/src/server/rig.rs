@@ -1,6 +1,5 @@
 //! A server whose calls the test answers by hand, and bare HTTP/2 clients for it. Everything is in memory, so the clock can be paused.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -117,10 +116,10 @@ impl NamedService for ByHand {
 
 impl Service<Request<Body>> for ByHand {
     type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Ready<Result<Response<Body>, Infallible>>;
+    type Error = !;
+    type Future = Ready<Result<Response<Body>, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -7,7 +7,6 @@
 //! them out. So may streams ([`StreamLimit`]), which are mostly idle.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -94,10 +93,10 @@ impl<S> Layer<S> for AdmissionLayer {
 
 impl<S: CallService> Service<Request<Body>> for Admission<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 
@@ -126,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_service_with_its_own_places_is_reached_while_the_others_are_taken() {
-        let forever = |_| std::future::pending::<Result<Response<Body>, Infallible>>();
+        let forever = |_| std::future::pending::<Result<Response<Body>, !>>();
         let service =
             AdmissionLayer::new(1, ["test.Apart"].into_iter()).layer(tower::service_fn(forever));
         let call = |path: &str| {

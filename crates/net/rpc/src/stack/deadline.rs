@@ -5,7 +5,6 @@
 //! ([`crate::deadline_of`]) and end by it themselves. A deadline that has passed on arrival refuses the call before anything is
 //! tried, so that its outcome is certain.
 
-use std::convert::Infallible;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -50,10 +49,10 @@ impl<S> Layer<S> for DeadlineLayer {
 
 impl<S: CallService> Service<Request<Body>> for DeadlineBound<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

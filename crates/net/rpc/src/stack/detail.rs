@@ -1,7 +1,6 @@
 //! Gives our typed detail to errors that the gRPC library makes itself: an undecodable, oversized or unknown message never reaches
 //! a service, and its caller should still learn code and outcome the same way as always. A call that panics gets a typed error too.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
@@ -33,10 +32,10 @@ impl<S> Layer<S> for DetailLayer {
 
 impl<S: CallService> Service<Request<Body>> for Detailed<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -2,7 +2,6 @@
 //!
 //! Services get the result as their [`Caller`], and never see the `authorization` header. A stream ends when its identity does.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -56,10 +55,10 @@ impl<S> Layer<S> for IdentifyLayer {
 
 impl<S: CallService> Service<Request<Body>> for Identified<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Either<S::Future, Answer>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(context)
     }
 

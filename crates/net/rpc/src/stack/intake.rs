@@ -12,7 +12,6 @@
 
 mod requests;
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -203,10 +202,10 @@ impl<S> Layer<S> for IntakeLayer {
 
 impl<S: CallService> Service<Request<Body>> for Intake<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(cx)
     }
 

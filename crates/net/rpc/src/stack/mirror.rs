@@ -3,7 +3,6 @@
 //! Many gRPC libraries announce that they understand gzip without anybody having asked for it, and records are often compressed
 //! already: compressing whatever a caller could read would cost every fetch seconds of processor time per gigabyte.
 
-use std::convert::Infallible;
 use std::task::{Context, Poll};
 
 use http::{HeaderMap, Request, Response};
@@ -31,10 +30,10 @@ impl<S> Layer<S> for MirrorLayer {
 
 impl<S: CallService> Service<Request<Body>> for Mirror<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = S::Future;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(cx)
     }
 

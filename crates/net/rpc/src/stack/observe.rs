@@ -1,6 +1,5 @@
 //! Observes every call: wraps it in a tracing span, and reports its start and end for metrics.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -69,10 +68,10 @@ impl<S> Layer<S> for ObserveLayer {
 
 impl<S: CallService> Service<Request<Body>> for Observed<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

@@ -1,7 +1,6 @@
 //! Refuses a node whose role may not make the call, by the table in [`permissions`]. It does nothing if the caller is not an authenticated
 //! node: a listener that requires one admits no other connection.
 
-use std::convert::Infallible;
 use std::task::{Context, Poll};
 
 use futures_util::future::{Either, ready};
@@ -32,10 +31,10 @@ impl<S> Layer<S> for RolesLayer {
 
 impl<S: CallService> Service<Request<Body>> for Permitted<S> {
     type Response = Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Either<S::Future, Answer>;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.inner.poll_ready(context)
     }
 

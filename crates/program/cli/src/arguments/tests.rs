@@ -1,6 +1,5 @@
 //! What is accepted, and what is not.
 
-use clap::CommandFactory as _;
 use thalweg_types::{Offset, Timestamp};
 
 use super::values::{Config, Delimiter, StartAt};

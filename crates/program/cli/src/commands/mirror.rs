@@ -234,7 +234,7 @@ async fn copy(clusters: Clusters, log_format: LogFormat) -> Result<(), Failure> 
     let mut signals = StopSignals::listen()?;
     tracing::info!("copier started");
     tokio::select! {
-        never = thalweg_mirror::run_copier(clusters, OsRandom.next_u64()) => match never {},
+        never = thalweg_mirror::run_copier(clusters, OsRandom.next_u64()) => never,
         signal = signals.recv() => match signal {
             StopSignal::Hangup => Err(Failure::Hangup),
             StopSignal::Terminate | StopSignal::Interrupt => Ok(()),

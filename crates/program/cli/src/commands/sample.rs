@@ -81,7 +81,7 @@ async fn keep_running(server: &Server, stopping: &Stopping) -> Result<(), Failur
         }
         if told != failure.to_string() {
             told = failure.to_string();
-            client::report(&Failure::Incomplete(format!("{told}; trying again")));
+            let _ = client::report(&Failure::Incomplete(format!("{told}; trying again")));
         }
         sleep(RETRY_PAUSE).await;
     }

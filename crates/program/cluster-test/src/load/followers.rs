@@ -1,7 +1,5 @@
 //! The two consumers that read while the load runs, one for each protocol. They retry without end.
 
-use std::convert::Infallible;
-
 use thalweg_client::Consumer;
 use thalweg_types::ErrorCode;
 use tokio::time::{sleep, timeout};
@@ -14,7 +12,7 @@ use crate::step::{BROKER, Fault, Problem};
 /// A fetch waits for this much or for its time limit, so that the consumers send only a few requests a second.
 const FETCH_BYTES_MIN: u32 = 1 << 20;
 
-pub(super) async fn follow(run: &Run<'_>, partitions: &[Partition]) -> Infallible {
+pub(super) async fn follow(run: &Run<'_>, partitions: &[Partition]) -> ! {
     let read_by = |reader: Protocol| -> Vec<_> {
         partitions.iter().filter(|partition| partition.writer.other() == reader).collect()
     };
@@ -42,7 +40,7 @@ pub(super) async fn await_all(run: &Run<'_>, partitions: &[Partition]) -> Result
     Ok(())
 }
 
-async fn by_grpc(run: &Run<'_>, partitions: &[&Partition]) -> Infallible {
+async fn by_grpc(run: &Run<'_>, partitions: &[&Partition]) -> ! {
     loop {
         let from = partitions.iter().map(|partition| {
             let ledger = partition.ledger.borrow();
@@ -74,7 +72,7 @@ async fn by_grpc(run: &Run<'_>, partitions: &[&Partition]) -> Infallible {
     }
 }
 
-async fn by_kafka(run: &Run<'_>, partitions: &[&Partition]) -> Infallible {
+async fn by_kafka(run: &Run<'_>, partitions: &[&Partition]) -> ! {
     let mut consumer = loop {
         match open(run, partitions).await {
             Ok(consumer) => break consumer,

@@ -3,7 +3,6 @@
 //! It joins before the first write, so it must get every record although its reset policy is `latest`. After a failure it may get some again.
 
 use std::cell::RefCell;
-use std::convert::Infallible;
 use std::ops::Range;
 
 use futures_util::stream;
@@ -64,7 +63,7 @@ impl<'a> Group<'a> {
     }
 
     /// Subscribes again whenever the stream breaks.
-    pub(super) async fn keep_reading(&self, run: &Run<'_>) -> Infallible {
+    pub(super) async fn keep_reading(&self, run: &Run<'_>) -> ! {
         run.remains.borrow_mut().groups.push(run.names.of(Part::Load));
         loop {
             let Err(fault) = self.subscribe(run).await;
@@ -126,7 +125,7 @@ impl<'a> Group<'a> {
         })
     }
 
-    async fn subscribe(&self, run: &Run<'_>) -> Result<Infallible, Fault> {
+    async fn subscribe(&self, run: &Run<'_>) -> Result<!, Fault> {
         let (sender, mut receiver) = unbounded_channel();
         self.requests.replace(Some(sender));
         self.send(Request::Start(SubscribeStart {

@@ -4,7 +4,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -67,7 +66,7 @@ impl RequestIds {
         Ok(offsets)
     }
 
-    pub(super) async fn keep_repeating(&self, run: &Run<'_>) -> Infallible {
+    pub(super) async fn keep_repeating(&self, run: &Run<'_>) -> ! {
         loop {
             sleep(REPEAT_INTERVAL).await;
             // A repeat that is not answered says nothing, like a write that fails.

@@ -1,7 +1,6 @@
 //! Tells the user how the load goes, and which nodes come and go meanwhile.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use thalweg_checker::history::Clock;
@@ -26,7 +25,7 @@ pub(super) async fn report(
     partitions: &[Partition],
     clock: Clock,
     log: &Log<'_>,
-) -> Infallible {
+) -> ! {
     let happened = |what: &str| log.tell(Event::Happened { at: clock.now(), what });
     await_first_writes(partitions).await;
     let topic = run.names.of(Part::Load);
@@ -76,7 +75,7 @@ fn measure(partitions: &[Partition], at: Duration) -> (Progress, Duration) {
     (progress, pause)
 }
 
-async fn watch_nodes(run: &Run<'_>, happened: &dyn Fn(&str)) -> Infallible {
+async fn watch_nodes(run: &Run<'_>, happened: &dyn Fn(&str)) -> ! {
     let mut nodes = run.cluster.nodes.clone();
     let (mut controller, mut was_reached) = (None, true);
     loop {

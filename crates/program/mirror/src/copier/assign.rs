@@ -1,7 +1,6 @@
 //! Surveys both clusters, and gives each partition to the worker of its leader at the source.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ const FETCHED_BYTES_MAX: u32 = 24 << 20;
 #[derive(Default)]
 struct KnownConfigs(BTreeMap<TopicName, (Instant, Configs)>);
 
-pub(super) async fn run(copier: &Arc<Copier>) -> Infallible {
+pub(super) async fn run(copier: &Arc<Copier>) -> ! {
     // Dropping the set ends the workers.
     let (mut tasks, mut workers) = (JoinSet::new(), BTreeMap::<_, watch::Sender<Vec<Job>>>::new());
     let (mut theirs, mut ours) = (KnownConfigs::default(), KnownConfigs::default());

@@ -4,7 +4,6 @@
 //! the log's end again after any doubt.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,11 +42,7 @@ struct Worker {
     sequences: BTreeMap<TopicPartition, Sequences>,
 }
 
-pub(super) async fn run(
-    copier: Arc<Copier>,
-    name: String,
-    jobs: watch::Receiver<Vec<Job>>,
-) -> Infallible {
+pub(super) async fn run(copier: Arc<Copier>, name: String, jobs: watch::Receiver<Vec<Job>>) -> ! {
     let mut worker = Worker { slots: Slots::new(copier, name, jobs), sequences: BTreeMap::new() };
     loop {
         worker.slots.update().await;

@@ -1,6 +1,5 @@
 //! Copies the partitions of one leader of the source. Each fetch runs beside the append of what the last one brought.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,11 +29,7 @@ struct Copying {
     seen_at: Instant,
 }
 
-pub(super) async fn run(
-    copier: Arc<Copier>,
-    name: String,
-    jobs: watch::Receiver<Vec<Job>>,
-) -> Infallible {
+pub(super) async fn run(copier: Arc<Copier>, name: String, jobs: watch::Receiver<Vec<Job>>) -> ! {
     let mut slots = Slots::new(copier, name, jobs);
     let mut turn = 0;
     loop {

@@ -1,7 +1,6 @@
 //! Measures how far each topic has come, and reports that to the cluster. The answer to a report renews the leases of the way back.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use thalweg_metadata_core::{MirrorProgress, WAY_BACK_LEASE_MS};
@@ -57,7 +56,7 @@ impl Tracked {
     }
 }
 
-pub(super) async fn measure(copier: &Copier) -> Infallible {
+pub(super) async fn measure(copier: &Copier) -> ! {
     loop {
         let view = copier.view();
         for direction in [Direction::Forward, Direction::Back] {
@@ -105,7 +104,7 @@ pub(super) async fn measure(copier: &Copier) -> Infallible {
     }
 }
 
-pub(super) async fn report(copier: &Copier) -> Infallible {
+pub(super) async fn report(copier: &Copier) -> ! {
     loop {
         sleep(PAUSE_MIN).await;
         let _ = timeout(INTERVAL - PAUSE_MIN, copier.report.notified()).await;

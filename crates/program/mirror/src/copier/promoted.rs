@@ -1,7 +1,6 @@
 //! After each survey: watches the source's side of promoted topics (N7, N8).
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use thalweg_invariants::{Mutant, mutant};
@@ -24,7 +23,7 @@ use crate::{Clusters, Error};
 /// Between two tries to move the source's log starts. Each reads all its groups.
 const TRIM_INTERVAL: Duration = Duration::from_secs(20);
 
-pub(super) async fn run(copier: &Copier) -> Infallible {
+pub(super) async fn run(copier: &Copier) -> ! {
     let (clusters, problems, mut views) =
         (&copier.clusters, &copier.problems, copier.view.subscribe());
     let (mut sound, mut trimmed_at) = (BTreeMap::new(), None::<Instant>);

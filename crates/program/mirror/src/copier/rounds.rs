@@ -1,7 +1,6 @@
 //! Runs one round after the other, in one direction. Offsets flow only away from their owner (N6, N9).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -49,7 +48,7 @@ struct GroupCopy {
 }
 
 /// It reads every group on both sides, so with many groups it looks less often.
-pub(super) async fn name_misplaced(copier: &Copier) -> Infallible {
+pub(super) async fn name_misplaced(copier: &Copier) -> ! {
     let (mut pause, mut suspects) = (INTERVAL, 0);
     loop {
         sleep(pause).await;
@@ -68,7 +67,7 @@ pub(super) async fn name_misplaced(copier: &Copier) -> Infallible {
     }
 }
 
-pub(super) async fn run(copier: &Copier, direction: Direction) -> Infallible {
+pub(super) async fn run(copier: &Copier, direction: Direction) -> ! {
     let activity = format!("rounds {direction:?}");
     let (seen, topics) = Default::default();
     let mut rounds = Rounds {

@@ -1,7 +1,6 @@
 //! After each survey: creates and grows topics, keeps their configs and the ACLs, and lets demoted topics follow.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use thalweg_metadata_core::{HaltCause, MirrorChange, MirrorState, Owned, Owner};
@@ -35,7 +34,7 @@ struct Upkeep<'a> {
     has_rights: bool,
 }
 
-pub(super) async fn run(copier: &Copier) -> Infallible {
+pub(super) async fn run(copier: &Copier) -> ! {
     let (refused, followed, doubted) = Default::default();
     let mut upkeep =
         Upkeep { copier, refused, followed, doubted, settings_at: None, has_rights: false };

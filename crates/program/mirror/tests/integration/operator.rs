@@ -3,7 +3,6 @@
 mod commands;
 mod purges;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -100,7 +99,7 @@ struct Operator {
     world: Arc<Mutex<World>>,
     programs: Arc<Mutex<Programs>>,
     clusters: Clusters,
-    copiers: [Option<JoinHandle<Infallible>>; 2],
+    copiers: [Option<JoinHandle<!>>; 2],
     /// Where the writers and the worker belong. `None` during a return.
     home: Option<Side>,
     reader_home: Side,

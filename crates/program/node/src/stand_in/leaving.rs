@@ -1,6 +1,5 @@
 //! Has the controller decommission the stand-ins, and cancels that for a directory that gets a process of its own.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use thalweg_controller_client::{Alteration, ConfigEdit, ControllerClient};
@@ -24,7 +23,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 const CORDON_CONFIG: &str = "cordoned.log.dirs";
 
 /// Asks for all stand-ins of the disk, whenever `own` has the lowest id of those that are not leaving yet.
-pub(super) async fn keep_asking(disk: &Disk, own: NodeId) -> Infallible {
+pub(super) async fn keep_asking(disk: &Disk, own: NodeId) -> ! {
     let (began, mut logged) = (Instant::now(), String::new());
     loop {
         sleep(LOOK_PAUSE).await;

@@ -21,7 +21,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) async fn hold_session(session: ControllerSession, registered: Registered) {
     let (held, is_held) = watch::channel(false);
     tokio::select! {
-        never = session.controller.hold_session(registered, held) => match never {},
+        never = session.controller.hold_session(registered, held) => never,
         () = doubt_while_alone(&session, is_held) => {}
     }
 }

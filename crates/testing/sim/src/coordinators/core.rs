@@ -1,7 +1,5 @@
 //! What a simulated coordinator hosts: a ledger, groups or transactions, each on a partition of its own.
 
-use std::convert::Infallible;
-
 use thalweg_coordinator_runtime::{Core, CorruptRecord, Effects, Now, Token};
 use thalweg_group_core as group_core;
 use thalweg_txn_core::{self as txn_core, Event, Order};
@@ -67,11 +65,11 @@ fn lifted<R, O>(effects: Effects<R, O>, tell: fn(R) -> Telling, order: fn(O) -> 
 }
 
 fn of_ledger(effects: Effects<ledger::Version>) -> Decided {
-    lifted(effects, Telling::Ledger, |never: Infallible| match never {})
+    lifted(effects, Telling::Ledger, |never: !| never)
 }
 
 fn of_groups(effects: Effects<group_core::Response>) -> Decided {
-    lifted(effects, |told| Telling::Groups(Box::new(told)), |never| match never {})
+    lifted(effects, |told| Telling::Groups(Box::new(told)), |never| never)
 }
 
 fn of_transactions(effects: Effects<txn_core::Response, Order>) -> Decided {

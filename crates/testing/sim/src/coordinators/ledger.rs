@@ -1,7 +1,5 @@
 //! What simulated coordinators decide: a core of which it can be told what it knew. It counts, and every record says who counted.
 
-use std::convert::Infallible;
-
 use bytes::{BufMut as _, Bytes, BytesMut};
 use thalweg_coordinator_runtime::{Core, CorruptRecord, Effects, KeyValue, Now, Token};
 use thalweg_types::Moment;
@@ -53,7 +51,7 @@ impl Core for Ledger {
     type Request = Ask;
     type Response = Version;
     type Event = ();
-    type Order = Infallible;
+    type Order = !;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         let Some((version, _)) = read(Some(key), value) else {

@@ -1,7 +1,5 @@
 //! `group-core` as simulated coordinators host it, with the one topic that all groups read.
 
-use std::convert::Infallible;
-
 use thalweg_coordinator_runtime::{
     Core, CorruptRecord, Effects, Now, Token, decode_record, encode_records,
 };
@@ -37,7 +35,7 @@ impl Core for Hosted {
     type Request = Request;
     type Response = Response;
     type Event = ();
-    type Order = Infallible;
+    type Order = !;
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         if let Some(record) = decode_record(key, value, core::record::decode)? {

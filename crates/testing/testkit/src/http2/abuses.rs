@@ -1,6 +1,5 @@
 //! The cases of B48, what is sent and what is to come of it.
 
-use std::io::Write as _;
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! The answering side of every service.
 
-use std::convert::Infallible;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -52,7 +51,7 @@ pub struct Call<T> {
 }
 
 /// The HTTP response to a [`Call`].
-pub type Answer = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+pub type Answer = BoxFuture<'static, Result<http::Response<Body>, !>>;
 
 /// A method of `T` that takes `Q` and answers with `R`.
 type Method<T, Q, R> = for<'a> fn(&'a T, Request<Q>) -> Reply<'a, R>;
@@ -105,10 +104,10 @@ impl<M, T> Server<M, T> {
 
 impl<M: Dispatch<T>, T> Service<http::Request<Body>> for Server<M, T> {
     type Response = http::Response<Body>;
-    type Error = Infallible;
+    type Error = !;
     type Future = Answer;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

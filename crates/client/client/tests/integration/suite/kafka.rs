@@ -1,6 +1,5 @@
 //! Three nodes of Apache Kafka whose sessions are short, and what only they are asked.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -90,7 +89,7 @@ async fn on_the_same_connection(logins: &str, topic: &Topic) {
         })
         .token_provider(move || {
             provided.fetch_add(1, Ordering::Relaxed);
-            std::future::ready(Ok::<_, Infallible>(Token::new(&token)))
+            std::future::ready(Ok::<_, !>(Token::new(&token)))
         });
     let producer = client.connect().await.unwrap().producer().build().await.unwrap();
     let mut before = (0, 0);

@@ -1,7 +1,6 @@
 //! Fetches by gRPC calls: for a coordinator's log, and for brokers without a fetch stream.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::time::Duration;
 
@@ -42,11 +41,7 @@ pub(crate) async fn fetch_once(channel: Channel, target: &Target, wanted: Wanted
 
 /// Does the job of a fetch stream. Watches that begin together share one call, which waits at most `wait_max`. No call is cancelled,
 /// because a broker closes a connection with many resets.
-pub(super) async fn carry(
-    session: &Session,
-    channels: &[Channel],
-    wait_max: Duration,
-) -> Infallible {
+pub(super) async fn carry(session: &Session, channels: &[Channel], wait_max: Duration) -> ! {
     session.decline();
     let (mut calls, mut channels) = (FuturesUnordered::new(), channels.iter().cycle());
     loop {

@@ -1,6 +1,5 @@
 //! Carries a session to its broker: on a fetch stream, or by calls if the broker declines that.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,7 +55,7 @@ impl Link {
                 while changed.changed().await.is_ok() {
                     session.follow_metadata();
                 }
-                std::future::pending::<Infallible>().await
+                std::future::pending::<!>().await
             };
             let Err(error) = tokio::select! {
                 biased;
@@ -72,9 +71,9 @@ impl Link {
     }
 }
 
-async fn carry(session: &Arc<Session>, way: Way) -> Result<Infallible, Error> {
+async fn carry(session: &Arc<Session>, way: Way) -> Result<!, Error> {
     let Some((dialer, address)) = &way.address else {
-        return Ok(calls::carry(session, &way.channels, Duration::MAX).await);
+        calls::carry(session, &way.channels, Duration::MAX).await
     };
     let connect = || frames::connect_for(Protocol::Fetches, dialer, address, Role::Broker);
     if let Some(connection) = connect().await? {
@@ -97,7 +96,7 @@ async fn carry(session: &Arc<Session>, way: Way) -> Result<Infallible, Error> {
     carry_frames(session, connection).await
 }
 
-async fn carry_frames(session: &Arc<Session>, connection: Connection) -> Result<Infallible, Error> {
+async fn carry_frames(session: &Arc<Session>, connection: Connection) -> Result<!, Error> {
     let (mut responses, sender) =
         connection.split_lasting::<proto::FetchStreamResponse>(MESSAGE_BYTES_MAX);
     let asking = Arc::clone(session);

@@ -1,6 +1,6 @@
 //! Which logs bypass the journal, and what recovery makes of their segments. `crashes.rs` cuts the power under them.
 
-use thalweg_env::fs::{Fault, Fs as _, OpenMode};
+use thalweg_env::fs::{Fault, OpenMode};
 use thalweg_types::Durability;
 
 use super::*;

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use thalweg_env::fs::{Fault, Fs as _};
+use thalweg_env::fs::Fault;
 use thalweg_log_core::{ProducerBatch, ProducerStates};
 use thalweg_record::BatchHeader;
 use thalweg_types::{AgreedTime, Durability};

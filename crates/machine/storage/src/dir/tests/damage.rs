@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use thalweg_env::fs::{EntryKind, Fs as _, read_whole, replace_whole};
+use thalweg_env::fs::{EntryKind, read_whole, replace_whole};
 
 use super::*;
 use crate::ReadError;

@@ -1,6 +1,6 @@
 //! Disks that run full, and have room again.
 
-use thalweg_env::fs::{Fault, Fs as _};
+use thalweg_env::fs::Fault;
 use thalweg_log_core::CleanupPolicy;
 use thalweg_types::{AgreedTime, Durability, ErrorCode};
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use thalweg_env::SystemClock;
-use thalweg_env::fs::{Fs as _, RealFs, read_whole};
+use thalweg_env::fs::{RealFs, read_whole};
 use thalweg_record::RequestId;
 use thalweg_types::Durability;
 

@@ -30,7 +30,7 @@ fn live(seed: u64) {
             0..=17 => {
                 let key = |_| ["", "a", "b", "c-", "c", "d", "e-", "f"][below(8) as usize];
                 let keys = (0..=below(3)).map(key).collect::<Vec<_>>().join(" ");
-                it.append(Some(id).filter(|_| below(4) > 0), &keys);
+                it.append((below(4) > 0).then_some(id), &keys);
             }
             18..=29 => {
                 let oldest = it.log().inspect(|core| core.producers().open_transactions().next());

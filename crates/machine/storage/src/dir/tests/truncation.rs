@@ -1,6 +1,6 @@
 //! A follower's log: batches as the leader has them, its end taken back, its beginning moved.
 
-use thalweg_env::fs::{Fault, Fs as _, read_whole};
+use thalweg_env::fs::{Fault, read_whole};
 use thalweg_log_core::{SegmentFacts, TruncateError};
 use thalweg_record::{BatchError, BatchHeader};
 use thalweg_types::AgreedTime;

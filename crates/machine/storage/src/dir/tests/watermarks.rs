@@ -1,6 +1,5 @@
 //! High watermarks survive a crash, also where only the journal has the records.
 
-use thalweg_env::fs::Fs as _;
 use thalweg_types::Durability;
 
 use super::*;

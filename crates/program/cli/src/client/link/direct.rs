@@ -1,6 +1,5 @@
 //! The client's settings for `--kafka`, from the flags that every command has.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -66,7 +65,7 @@ fn with_token(
     builder: ClientBuilder,
     token: impl Fn() -> Token + Send + Sync + 'static,
 ) -> Result<ClientBuilder, Failure> {
-    let provide = move || std::future::ready(Ok::<_, Infallible>(token()));
+    let provide = move || std::future::ready(Ok::<_, !>(token()));
     Ok(builder.set("sasl.mechanism", "OAUTHBEARER")?.token_provider(provide))
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn run(
     let observer = |event: Event<'_>| display.borrow_mut().show(event);
     let report = tokio::select! {
         report = thalweg_cluster_test::run(test, &observer) => report,
-        never = count_signals(stop_signals, signalled, &display) => match never {},
+        never = count_signals(stop_signals, signalled, &display) => never,
     };
     match arguments.format {
         Format::Table => write!(Stdout, "{}", table::summary(&report))?,
@@ -73,7 +73,7 @@ async fn count_signals(
     mut signals: StopSignals,
     count: watch::Sender<usize>,
     display: &RefCell<Display>,
-) -> std::convert::Infallible {
+) -> ! {
     let mut last: Option<Instant> = None;
     loop {
         let signal = signals.recv().await;

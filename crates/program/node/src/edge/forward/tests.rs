@@ -1,6 +1,6 @@
 //! Connections that are passed on: to whom, and what becomes of them when one side goes.
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncReadExt as _;
 
 use super::*;
 

@@ -1,6 +1,5 @@
 //! A coordinator's internal service whose answers the test makes up. It takes every call for one of Kafka's.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -41,10 +40,10 @@ impl<T> NamedService for Service<T> {
 
 impl<T: KafkaCalls> tower::Service<http::Request<Body>> for Service<T> {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

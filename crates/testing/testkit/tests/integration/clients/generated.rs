@@ -26,8 +26,8 @@ const LANGUAGES: [(&str, &str); 5] = [
     ("csharp", "grep 'namespace Thalweg.Producer.V1' Producer.cs"),
     (
         "typescript",
-        "npm install --silent typescript@5
-         node_modules/.bin/tsc --noEmit --strict --target es2022 --moduleResolution bundler $(find thalweg -name '*.ts')",
+        "npm install --silent typescript@7
+         node_modules/.bin/tsc --noEmit --strict --target es2025 --moduleResolution bundler $(find thalweg -name '*.ts')",
     ),
 ];
 

@@ -1,7 +1,6 @@
 //! Many streams on one connection. Each goes on only after UNAVAILABLE or a lost connection, and only as its method's comment says.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::error::Error as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -106,7 +105,7 @@ async fn read(
     to: Channel,
     positions: &mut [c::FetchPartition],
     values: &Values,
-) -> Result<Infallible, Status> {
+) -> Result<!, Status> {
     let mut reader = Reader::open(to, positions.to_vec()).await?;
     loop {
         for part in reader.next().await?.partitions {
@@ -117,11 +116,7 @@ async fn read(
     }
 }
 
-async fn consume(
-    to: Channel,
-    start: &mut c::SubscribeStart,
-    values: &Values,
-) -> Result<Infallible, Status> {
+async fn consume(to: Channel, start: &mut c::SubscribeStart, values: &Values) -> Result<!, Status> {
     let mut member = Member::open(to, start.clone()).await?;
     loop {
         match member.next().await?.message {
@@ -142,7 +137,7 @@ async fn work(
     to: Channel,
     unanswered: &mut BTreeSet<String>,
     values: &Values,
-) -> Result<Infallible, Status> {
+) -> Result<!, Status> {
     let mut worker = Worker::open(to, QUEUE, TOPIC).await?;
     unanswered.iter().for_each(|token| worker.accept(token));
     loop {

@@ -40,7 +40,7 @@ pub(super) async fn produce(gateway: SocketAddr, mut dice: Dice, history: Shared
             break token;
         }
     };
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         sleep(PAUSE).await;
         let topic = TOPICS[dice.below(4) as usize].0;
         let fate = match dice.below(100) {
