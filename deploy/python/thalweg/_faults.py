@@ -1,7 +1,5 @@
 """Orders faults through the route /dev/faults."""
 
-from __future__ import annotations
-
 import json
 from contextlib import closing
 from dataclasses import dataclass, fields

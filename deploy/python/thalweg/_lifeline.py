@@ -1,7 +1,5 @@
 """A pipe that closes when this process ends, however it ends."""
 
-from __future__ import annotations
-
 import os
 import threading
 

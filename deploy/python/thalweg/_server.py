@@ -1,7 +1,5 @@
 """Runs one `thalweg dev`."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors
@@ -9,14 +7,14 @@ import subprocess
 import tempfile
 from collections.abc import Mapping
 from contextlib import ExitStack
-from typing import IO, Union
+from typing import IO, Self
 
 from thalweg._errors import ThalwegError
 from thalweg._faults import Faults
 from thalweg._lifeline import Lifeline
 from thalweg._program import program
 
-Settings = Mapping[str, Union[str, int, float, bool, "os.PathLike[str]"]]
+Settings = Mapping[str, str | int | float | bool | os.PathLike[str]]
 
 
 class Server:
@@ -51,7 +49,7 @@ class Server:
         # A plain read would move the position at which the server writes.
         return os.pread(self._log.fileno(), os.fstat(self._log.fileno()).st_size, 0).decode(errors="replace")
 
-    def __enter__(self) -> Server:  # noqa: PYI034 (Python 3.9 has no typing.Self.)
+    def __enter__(self) -> Self:
         if self._running is not None:
             raise ThalwegError("this server is running already")
         with ExitStack() as stack:

@@ -1,7 +1,5 @@
 """Where the gRPC stubs are found, and what they need."""
 
-from __future__ import annotations
-
 import os
 import pkgutil
 import sys

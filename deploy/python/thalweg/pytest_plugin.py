@@ -1,11 +1,9 @@
 """The fixture `thalweg` and its marker. pytest loads this module by the wheel's entry point."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any, Optional
+from typing import Any
 
 import pytest
 
@@ -13,7 +11,7 @@ from thalweg import Server, Settings
 
 _OPTIONS = ("apply", "settings", "shared")
 
-_SharedServers = Callable[[Optional[Path], Settings], Server]
+_SharedServers = Callable[[Path | None, Settings], Server]
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -65,7 +63,7 @@ def _options(test: pytest.Item) -> dict[str, Any]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any]:
     """Adds to a failure the log of each server that the test has from a fixture, be it `thalweg` or the user's own."""
     report = (yield).get_result()
     if report.failed:

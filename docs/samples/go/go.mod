@@ -1,9 +1,9 @@
 module samples
 
-go 1.26.0
+go 1.27.0
 
 require (
-	google.golang.org/grpc v1.83.2
+	google.golang.org/grpc v1.86.0
 	google.golang.org/protobuf v1.36.12
 	thalweg v0.0.0
 )

@@ -7,13 +7,10 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 import grpc
 from connection import arguments, open_channel
 from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
-
-Response = TypeVar("Response")
 
 address, topic = arguments("ADDRESS", "TOPIC")
 producer = producer_pb2_grpc.ProducerStub(open_channel(address))
@@ -27,7 +24,7 @@ def batches() -> Iterator[list[bytes]]:
     yield [rest]
 
 
-def repeat(call: Callable[..., Response], request: object) -> Response:
+def repeat[Response](call: Callable[..., Response], request: object) -> Response:
     while True:
         try:
             return call(request, timeout=60)

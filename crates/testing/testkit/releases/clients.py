@@ -10,13 +10,11 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection
-from typing import Any, TypeVar
+from typing import Any
 
 from calls import GROUP, TRANSACTION, Metadata, Refused, Server
 from nodes import PATIENCE_S, POLL_S, Nodes, environment
 from wire import Failure, Login
-
-T = TypeVar("T")
 
 # Errors that pass: a leader or coordinator is not chosen or not loaded yet, or the markers of a transaction are being written.
 PASSING = {5, 6, 14, 15, 16, 51, 78}
@@ -32,7 +30,7 @@ class CallRefused(Failure):
         self.name = error.get("name")
 
 
-def again(attempt: Callable[[], T]) -> T:
+def again[T](attempt: Callable[[], T]) -> T:
     """What `attempt` gives, repeated while it meets an error that passes."""
     deadline = time.monotonic() + PATIENCE_S
     while True:
@@ -74,7 +72,7 @@ class Clients:
     def metadata(self) -> Metadata:
         return self.server().metadata()
 
-    def at_leader(self, topic: str, partition: int, call: Callable[[Server], T], login: Login | None = None) -> T:
+    def at_leader[T](self, topic: str, partition: int, call: Callable[[Server], T], login: Login | None = None) -> T:
         def attempt() -> T:
             brokers, _, topics = self.metadata()
             leaders = [p.leader for t in topics if t.name == topic for p in t.partitions if p.number == partition]
@@ -84,10 +82,10 @@ class Clients:
 
         return again(attempt)
 
-    def at_group(self, group: str, call: Callable[[Server], T]) -> T:
+    def at_group[T](self, group: str, call: Callable[[Server], T]) -> T:
         return again(lambda: call(self.server(self.server().coordinator(GROUP, group))))
 
-    def at_transaction(self, name: str, call: Callable[[Server], T]) -> T:
+    def at_transaction[T](self, name: str, call: Callable[[Server], T]) -> T:
         return again(lambda: call(self.server(self.server().coordinator(TRANSACTION, name))))
 
     def offset(self, topic: str, partition: int, at: int, read_committed: bool = False) -> int:

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterable, Mapping
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from typing import Self
 
 from wire import Failure
 
@@ -48,7 +49,7 @@ class Nodes:
                 if probe.connect_ex(("127.0.0.1", int(address.split(":")[1]))) == 0:
                     raise Failure(f"{address} is in use")
 
-    def __enter__(self) -> "Nodes":  # noqa: PYI034
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

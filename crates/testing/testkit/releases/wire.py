@@ -10,9 +10,7 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 # The fields of an answer, in their order.
 Row = tuple[Any, ...]
@@ -56,7 +54,7 @@ class Reader:
         n = self.num("h")
         return None if n < 0 else self.take(n).decode()
 
-    def array(self, item: Callable[["Reader"], T]) -> list[T]:
+    def array[T](self, item: Callable[[Reader], T]) -> list[T]:
         return [item(self) for _ in range(self.num("i"))]
 
     def varint(self) -> int:
@@ -75,7 +73,7 @@ class Reader:
     def compact_ints(self) -> list[int]:
         return [self.num("i") for _ in range(self.varint() - 1)]
 
-    def structs(self, fields: Callable[["Reader"], T]) -> list[T]:
+    def structs[T](self, fields: Callable[[Reader], T]) -> list[T]:
         """A compact array of structs. Their tagged fields are skipped."""
         found = []
         for _ in range(self.varint() - 1):

@@ -58,7 +58,7 @@ def main(other: str, *command: str) -> None:
         address = f"127.0.0.1:{free.getsockname()[1]}"
     command = (*(word for word in command if not word.startswith("--http-address")), f"--http-address={address}")
 
-    def start() -> "subprocess.Popen[bytes]":
+    def start() -> subprocess.Popen[bytes]:
         process = subprocess.Popen(command, env=os.environ | {"THALWEG__GATEWAY__HTTP__ORIGINS": named}, stdout=subprocess.DEVNULL)
         processes.callback(process.wait)
         processes.callback(process.kill)

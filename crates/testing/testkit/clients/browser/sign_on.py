@@ -212,20 +212,20 @@ class Terminal:
         keys = {"bootstrap": self.person.arguments.grpc, "ca": ca, "issuer": self.provider.issuer, "issuer_ca": ca, "client_id": client}
         (self.folder / "profiles.toml").write_text("[work]\n" + "".join(f'{key} = "{value}"\n' for key, value in keys.items()) + more)
 
-    def start(self, line: str) -> "subprocess.Popen[str]":
+    def start(self, line: str) -> subprocess.Popen[str]:
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         process = subprocess.Popen(["thalweg", *line.split()], env=self.environment, text=True, **pipes)
         self.person.processes.callback(process.kill)
         return process
 
-    def end(self, process: "subprocess.Popen[str]", code: int, *texts: str) -> None:
+    def end(self, process: subprocess.Popen[str], code: int, *texts: str) -> None:
         output = "".join(process.communicate(timeout=120))
         assert process.returncode == code and all(text in output for text in texts) and "eyJ" not in output, output
 
     def run(self, line: str, code: int, *texts: str) -> None:
         self.end(self.start(line), code, *texts)
 
-    def log_in(self) -> "subprocess.Popen[str]":
+    def log_in(self) -> subprocess.Popen[str]:
         """Confirms the code on another device."""
         process = self.start("login")
         line = process.stderr.readline()

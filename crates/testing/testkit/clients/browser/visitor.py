@@ -75,14 +75,14 @@ class Visitor:
         assert done.returncode == 0, f"{script}: {done.stderr.decode(errors='replace')}"
         return done.stdout.decode(errors="replace")
 
-    def start(self, *command: str) -> "subprocess.Popen[bytes]":
+    def start(self, *command: str) -> subprocess.Popen[bytes]:
         """Starts a client that runs until the visit ends."""
         process = subprocess.Popen(command, env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
         self.processes.callback(process.wait)
         self.processes.callback(process.kill)
         return process
 
-    def with_certificate(self, path: str) -> "Visitor":
+    def with_certificate(self, path: str) -> Visitor:
         """Another person, whose browser shows the certificate in this file."""
         browser = self.page.context.browser
         assert browser is not None

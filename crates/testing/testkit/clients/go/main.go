@@ -241,7 +241,7 @@ func administer(ctx context.Context, admin *kadm.Client, verb string, args []str
 func recordOf(line string) *kgo.Record {
 	fields := strings.Split(line, "\t")
 	record := &kgo.Record{Timestamp: time.UnixMilli(number(fields[0])), Key: fromHex(fields[1]), Value: fromHex(fields[2])}
-	for _, header := range strings.Split(fields[3], ",") {
+	for header := range strings.SplitSeq(fields[3], ",") {
 		if name, value, found := strings.Cut(header, ":"); found {
 			record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: fromHex(value)})
 		}

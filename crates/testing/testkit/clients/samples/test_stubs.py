@@ -115,9 +115,6 @@ def test_the_guides_installation_keeps_pinned_libraries_and_runs_on_them(thalweg
     programs = tmp_path / "venv/bin"
     shutil.copy(release_file("*.whl"), tmp_path)
     oldest = dict(re.match(r"(\w+)>=([\d.]+)", requirement).groups() for requirement in metadata.requires("thalweg"))
-    if sys.version_info >= (3, 12):
-        # Older ones have no wheels for these Pythons.
-        oldest["grpcio"] = {12: "1.59", 13: "1.67"}.get(sys.version_info.minor, "1.76")
     pins = [f"{name}=={version}.*" for name, version in oldest.items()] if libraries == "oldest" else []
     if pins:
         run(programs / "pip", "install", "--only-binary=:all:", *pins)

@@ -6,7 +6,7 @@
   <artifactId>pace</artifactId>
   <version>1</version>
   <properties>
-    <grpc.version>1.85.1</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
   </properties>
   <dependencies>
     <dependency>

@@ -9,7 +9,7 @@
     <dependency>
       <groupId>org.apache.flink</groupId>
       <artifactId>flink-sql-avro-confluent-registry</artifactId>
-      <version>2.2.0</version>
+      <version>2.3.0</version>
       <exclusions>
         <!-- The jar holds all that it needs, and not all of that is on Maven Central. -->
         <exclusion>
@@ -21,7 +21,7 @@
     <dependency>
       <groupId>org.apache.flink</groupId>
       <artifactId>flink-core</artifactId>
-      <version>2.2.0</version>
+      <version>2.3.0</version>
     </dependency>
   </dependencies>
 </project>

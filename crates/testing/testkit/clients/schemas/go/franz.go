@@ -11,8 +11,7 @@ import (
 func manage(url, subject string) map[string]any {
 	client, ctx, seen := must(sr.NewClient(sr.URLs(url))), context.Background(), map[string]any{}
 	code := func(_ any, err error) int {
-		var refusal *sr.ResponseError
-		if errors.As(err, &refusal) {
+		if refusal, ok := errors.AsType[*sr.ResponseError](err); ok {
 			return refusal.ErrorCode
 		}
 		check(err)
