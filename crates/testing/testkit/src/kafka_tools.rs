@@ -47,6 +47,9 @@ impl KafkaTools {
     pub(crate) fn java(&self, class: &str) -> Command {
         let mut command = Command::new("java");
         command.args(["-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]);
+        // Java otherwise warns of Kafka's own libraries on standard error, which tests read.
+        command
+            .args(["--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow"]);
         command.arg("-cp").arg(self.jars.join("*")).arg(class);
         command
     }
