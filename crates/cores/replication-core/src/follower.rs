@@ -56,6 +56,8 @@ enum State {
     /// Waiting for the answer to the latest handshake.
     Handshaking {
         until: Moment,
+        /// How long this attempt waits in all.
+        patience_ms: u64,
         sent: ReportedProgress,
     },
     /// The log is being truncated or restarted, or is adopting marks.
@@ -132,11 +134,15 @@ impl Follower {
 
     /// Sends a handshake if one is due.
     pub(crate) fn connect(&mut self, now: Moment, actions: &mut VecDeque<Action>) {
-        match self.state {
-            State::Connecting { not_before } if now >= not_before => {}
-            State::Handshaking { until, .. } if now >= until => {}
+        // Only the answer to the latest attempt counts, and it waits behind all that the leader has pushed. If that takes 5 s, a follower
+        // that asked again every second would never follow. So each unanswered attempt doubles the wait.
+        let patience_ms = match self.state {
+            State::Connecting { not_before } if now >= not_before => self.timing.retry_ms * 10,
+            State::Handshaking { until, patience_ms, .. } if now >= until => {
+                patience_ms.saturating_mul(2)
+            }
             _ => return,
-        }
+        };
         // The leader of a `replicated` topic would commit up to the handshake's log end. A write usually takes microseconds.
         if self.ends.unwritten_from.is_some() {
             self.state = State::Connecting {
@@ -152,8 +158,8 @@ impl Follower {
         }
         self.attempts += 1;
         let sent = self.progress();
-        let until = now.saturating_add_ms(self.timing.retry_ms * 10);
-        self.state = State::Handshaking { until, sent };
+        let until = now.saturating_add_ms(patience_ms);
+        self.state = State::Handshaking { until, patience_ms, sent };
         let handshake = Handshake {
             node: self.me.node,
             broker_epoch: self.me.broker_epoch,

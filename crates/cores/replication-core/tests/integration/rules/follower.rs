@@ -1,5 +1,7 @@
 //! R2, G-HW and B52: what a follower does to its log, and what it refuses.
 
+use std::collections::VecDeque;
+
 use thalweg_invariants::{Mutant, Plant};
 use thalweg_log_core::EpochEnd;
 use thalweg_replication_core::{
@@ -394,4 +396,31 @@ fn a_refused_or_unanswered_handshake_is_repeated_after_a_while() {
     let deadline = bench.replica.next_deadline(bench.now).unwrap();
     let late = deadline.ms_since(bench.now);
     assert!(handshake_in(&bench.wait(late)).attempt > third.attempt);
+}
+
+/// An answer waits behind all that the leader has pushed before it, which takes long on a slow link.
+#[test]
+fn it_follows_however_long_the_answers_take() {
+    for delay_ms in [11, 100, 500, 6_000].map(|times| times * RETRY_MS) {
+        let mut bench = Bench::following();
+        let mut on_the_way = VecDeque::from([(delay_ms, handshake_in(&bench.metadata()))]);
+        let mut sent_count = 1;
+        for passed_ms in (1..).map(|step| step * RETRY_MS).take_while(|ms| *ms <= 3 * delay_ms) {
+            let actions = bench.wait(RETRY_MS);
+            if !actions.is_empty() {
+                on_the_way.push_back((passed_ms + delay_ms, handshake_in(&actions)));
+                sent_count += 1;
+            }
+            if let Some((_, handshake)) = on_the_way.pop_front_if(|(at_ms, _)| *at_ms <= passed_ms)
+            {
+                bench.answer(&handshake, ACCEPTED);
+            }
+        }
+        assert_eq!(bench.ends.high_watermark, Offset(4), "answers take {delay_ms} ms");
+        assert!(sent_count <= 11, "each of {sent_count} handshakes makes the leader push again");
+
+        bench.replica.handle_leader_gone(bench.now);
+        handshake_in(&bench.wait(RETRY_MS));
+        handshake_in(&bench.wait(10 * RETRY_MS));
+    }
 }
