@@ -232,8 +232,9 @@ impl Source for Link {
         self.wait_for_records(wanted, |bounds| bounds.end).await;
         self.each(wanted, |world, (pair, from)| {
             let (count, cut) = (2 + world.below(12), world.below(40));
-            let log = self.log_from(world, pair, *from)?;
-            let (Bounds { start, end, .. }, mut batches) = (log.bounds(), log.read(*from, count));
+            let (now, log) = (world.clock.now(), self.log_from(world, pair, *from)?);
+            let (Bounds { start, end, .. }, mut batches) =
+                (log.bounds(), log.serve(*from, count, now));
             if Batches::new(&batches).count() == count {
                 batches.truncate(batches.len() - cut);
             }

@@ -31,6 +31,8 @@ pub(crate) struct Log {
     pub(crate) core: PartitionLog,
     /// Also those below the log start.
     batches: Vec<Batch>,
+    /// When a fetch last got a value of each key.
+    served_at: BTreeMap<Vec<u8>, Timestamp>,
 }
 
 impl Batch {
@@ -56,7 +58,8 @@ impl Batch {
 
 impl Log {
     pub(crate) fn new() -> Self {
-        Self { core: PartitionLog::new(LogConfig::default(), 0, Timestamp(0)), batches: Vec::new() }
+        let core = PartitionLog::new(LogConfig::default(), 0, Timestamp(0));
+        Self { core, batches: Vec::new(), served_at: BTreeMap::new() }
     }
 
     pub(crate) fn bounds(&self) -> Bounds {
@@ -108,6 +111,14 @@ impl Log {
         Vec::from_iter(self.batches[first..].iter().take(count).map(|it| &it.bytes[..]))
             .concat()
             .into()
+    }
+
+    /// The same for a fetch, which [`Self::compact`] must know of.
+    pub(crate) fn serve(&mut self, from: Offset, count: usize, now: Timestamp) -> Bytes {
+        let batches = self.batches.iter().filter(|it| it.header.next_offset() > from).take(count);
+        let values = batches.flat_map(|it| it.records.values()).filter(|it| it.value.is_some());
+        self.served_at.extend(values.map(|it| (it.key.clone(), now)));
+        self.read(from, count)
     }
 
     /// The same for a reader of committed records, with the offset to go on from.
@@ -168,10 +179,15 @@ impl Log {
 
     /// Cleans like Kafka. Tombstones and needless markers from before `horizon` go. With `empties_markers`, the needless markers since
     /// then lose their records.
+    ///
+    /// One call stands for two of Kafka's rounds: the first removes a key's values, and only then does its tombstone's time begin to
+    /// run. So a tombstone stays if a value of its key was still served after `horizon`.
     pub(crate) fn compact(&mut self, horizon: Timestamp, empties_markers: bool) {
         let committed = self.committed(Offset::ZERO);
         let last = BTreeMap::from_iter(committed.iter().map(|(at, it)| (&it.key, (*at, it))));
-        let live = last.into_values().filter(|(_, it)| it.value.is_some() || it.time >= horizon);
+        let is_needed =
+            |it: &Record| it.time >= horizon || self.served_at.get(&it.key) >= Some(&horizon);
+        let live = last.into_values().filter(|(_, it)| it.value.is_some() || is_needed(it));
         let live = BTreeSet::from_iter(live.map(|(at, _)| at));
         let Bounds { stable, end, .. } = self.bounds();
         let mut with_records = BTreeSet::new();

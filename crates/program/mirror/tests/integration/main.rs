@@ -22,7 +22,8 @@ mod world;
 use thalweg_invariants::{Mutant, Plant};
 
 /// Seeds that failed once.
-const REGRESSIONS: [u64; 5] = [282, 568, 5_000_662, 1_798_750_341_018, 11_799_163_294_065];
+const REGRESSIONS: [u64; 6] =
+    [282, 568, 5_000_662, 1_798_750_341_018, 1_799_371_616_154, 11_799_163_294_065];
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
