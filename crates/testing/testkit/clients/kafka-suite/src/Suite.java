@@ -13,6 +13,7 @@ import kafka.server.QuorumTestHarness;
 import org.apache.kafka.common.test.api.ClusterTemplate;
 import org.apache.kafka.common.test.api.ClusterTest;
 import org.apache.kafka.common.test.api.ClusterTests;
+import org.apache.kafka.common.utils.internals.Exit;
 import org.junit.platform.commons.annotation.Testable;
 import org.junit.platform.commons.support.AnnotationSupport;
 import org.junit.platform.commons.support.HierarchyTraversalMode;
@@ -31,6 +32,8 @@ public final class Suite {
     /** The arguments are a pattern of the methods to run, as CLASS.METHOD, and the classes. */
     public static void main(String[] arguments) throws Exception {
         Hooks.install();
+        // After this, a tool that exits throws instead. Some tests rely on an earlier test of their worker to have called it.
+        Exit.resetExitProcedure();
         Runtime.getRuntime().addShutdownHook(new Thread(Suite::endServers));
         var wanted = Pattern.compile(arguments[0]);
         var launcher = LauncherFactory.create();
