@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use thalweg_testkit::Operator as _;
 
 use super::users::Side::Here;
-use super::users::{AUDIT, BILLING, INVOICES, NIGHTLY};
+use super::users::{AUDIT, BILLING, INVOICES, NIGHTLY, ORDERS};
 use super::{FILES, Operator, advice};
 use crate::mirror::status;
 
@@ -33,7 +33,9 @@ impl Operator {
                 // The copier runs, and has yet to report.
                 ["status"] | ["run", "FILE"] => {}
                 ["plan", "FILE"] => {
-                    if said.contains("group nightly belongs at the source") {
+                    // The problem stands until the copier's next report, and nobody deletes a group that they have just moved.
+                    let has_moved = self.users.place(NIGHTLY, ORDERS) == Here;
+                    if said.contains("group nightly belongs at the source") && !has_moved {
                         self.users.forget_nightly_here();
                     }
                     self.mirror(file, &line).ok();
