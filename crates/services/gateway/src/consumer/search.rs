@@ -17,11 +17,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use prost::Message;
 use thalweg_access::Account;
 use thalweg_metadata_core::access::QuotaKind::ConsumerBytes;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_routes::{Bounds, FetchCall, OffsetQuery};
-use thalweg_rpc::unsent::Outlet;
+use thalweg_rpc::unsent::{Lease, Outlet};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{ErrorCode, IsolationLevel};
 use tokio::time::{Instant, timeout_at};
@@ -59,13 +60,25 @@ pub(super) async fn search(
     context: &CallContext,
     outlet: &Outlet,
 ) -> Result<proto::SearchResponse, Error> {
-    let decodes = request.decode || request.filter.is_some();
-    let (options, page) = request::check(shared, registry, request, context)?;
-    if decodes {
-        registry.prepare_to_decode().await;
+    let mut granted: Option<Lease> = None;
+    loop {
+        let (options, page) = request::check(shared, registry, request.clone(), context)?;
+        if request.decode || request.filter.is_some() {
+            registry.prepare_to_decode().await;
+        }
+        let meters = shared.authorizer.meters();
+        let account = meters.account(&context.caller, context.client_id.as_str());
+        let search = Search { shared, context, outlet, options, account, read_bytes: 0 };
+        let response = search.run(page).await?;
+        // A page shrinks with the free memory, but its first match cannot. As for a fetch, that one waits in line and is read again.
+        let bytes = response.records.first().map_or(0, Message::encoded_len);
+        let is_granted = granted.take().is_some_and(|lease| lease.bytes() >= bytes);
+        if is_granted || outlet.try_lease(bytes, bytes).is_some() {
+            return Ok(response);
+        }
+        drop(response);
+        granted = Some(outlet.wait_for_lease(bytes, bytes).await);
     }
-    let account = shared.authorizer.meters().account(&context.caller, context.client_id.as_str());
-    Search { shared, context, outlet, options, account, read_bytes: 0 }.run(page).await
 }
 
 impl Search<'_> {
