@@ -38,7 +38,7 @@ pub mod wire;
 pub use brokers::{Impatient, LeaderLog, Origin, Resting, RoutedBrokers, RoutedOptions};
 pub use calls::{
     BrokerStorage, EpochEnd, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
-    OffsetQuery, ProduceCall, Produced, ReplicaUsage,
+    OffsetQuery, OffsetsOnly, ProduceCall, Produced, ReplicaUsage,
 };
 pub use coordinators::RoutedCoordinators;
 pub use cursor::{Cursor, TopicShape};

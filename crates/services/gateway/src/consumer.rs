@@ -22,6 +22,7 @@ use std::sync::Arc;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
+use thalweg_routes::OffsetsOnly;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -53,7 +54,9 @@ impl proto::consumer_server::Consumer for ConsumerService {
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<Encoded<proto::FetchResponse>>, Status> {
         let (context, room) = (context_of(&request), Room::of(&request));
-        Ok(Response::new(fetch::fetch(&self.0, request.into_inner(), &context, room).await?))
+        let wants_records = request.extensions().get::<OffsetsOnly>().is_none();
+        let fetched = fetch::fetch(&self.0, request.into_inner(), wants_records, &context, room);
+        Ok(Response::new(fetched.await?))
     }
 
     type FetchStreamStream =

@@ -81,12 +81,10 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
             || Problem::input("Last-Event-ID is not an id of this stream, such as 0:17,1:5");
         from = Start::Cursor(Cursor::parse(id)?.ok_or_else(problem)?);
     }
-    let mut reading = Reading::begin(call.gateway, topic, from, query).await?;
+    let reading = Reading::begin(call.gateway, topic, from, query).await?;
     // An out-of-range position or an invalid filter must fail with a status, or a browser would reconnect endlessly.
-    match reading.filter {
-        Some(_) => reading.search(1, Duration::ZERO).await?,
-        None => reading.fetch(reading.positions(1), 1, Duration::ZERO).await?,
-    };
+    reading.check_cursor().await?;
+    reading.check_filter().await?;
     // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
     let greeting = format!("{RETRY}id: {}\n\n", reading.cursor).into_bytes();
     let follower = Follower { responses: read(&reading).await?, reading };

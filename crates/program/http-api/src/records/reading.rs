@@ -13,11 +13,12 @@ use thalweg_proto::consumer::v1::{
     Record, RecordFilter, SearchRange, SearchRequest,
 };
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
-use thalweg_routes::Cursor;
+use thalweg_routes::{Cursor, OffsetsOnly};
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, Offset};
 use tokio::time::timeout;
+use tonic::Request;
 
 use crate::gateway::Gateway;
 use crate::problem::Problem;
@@ -200,24 +201,67 @@ impl Reading {
             .collect()
     }
 
-    /// Fails if any partition does: a reader must not take a part of the topic for all of it.
     pub(super) async fn fetch(
         &self,
         partitions: Vec<FetchPartition>,
         max_bytes: u32,
         wait: Duration,
     ) -> Result<Vec<FetchedPartition>, Error> {
-        let request = FetchRequest {
+        self.ask(Request::new(FetchRequest {
             partitions,
             min_bytes: 1,
             max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             max_bytes,
             isolation_level: self.isolation.into(),
             ..FetchRequest::default()
-        };
+        }))
+        .await
+    }
+
+    /// Where the logs end. Fails as a fetch at the cursor would.
+    ///
+    /// It asks for no record. A large one would wait in line for memory, only to be thrown away, and its reader would then join the line
+    /// again, ahead of those who have come since.
+    pub(super) async fn check_cursor(&self) -> Result<Vec<FetchedPartition>, Error> {
+        let mut request = Request::new(FetchRequest {
+            partitions: self.positions(0),
+            isolation_level: self.isolation.into(),
+            ..FetchRequest::default()
+        });
+        request.extensions_mut().insert(OffsetsOnly);
+        self.ask(request).await
+    }
+
+    /// Fails if any partition does: a reader must not take a part of the topic for all of it.
+    async fn ask(&self, request: Request<FetchRequest>) -> Result<Vec<FetchedPartition>, Error> {
         let fetched = self.gateway.consumer().fetch(request).await?.into_inner().partitions;
         fetched.iter().try_for_each(check)?;
         Ok(fetched)
+    }
+
+    /// Fails if the filter is invalid. Like [`Self::check_cursor`], it asks for no record.
+    pub(super) async fn check_filter(&self) -> Result<(), Error> {
+        if self.filter.is_some() {
+            self.gateway.consumer().search(self.search_until(|start| start)).await?;
+        }
+        Ok(())
+    }
+
+    /// A search from the cursor on. `end_of` makes each range's end from its start.
+    fn search_until(&self, end_of: impl Fn(i64) -> i64) -> SearchRequest {
+        let range = |(&partition, &start_offset)| SearchRange {
+            topic: self.topic.clone(),
+            partition,
+            start_offset,
+            end_offset: Some(end_of(start_offset)),
+            error: None,
+        };
+        SearchRequest {
+            ranges: self.cursor.offsets.iter().map(range).collect(),
+            filter: self.filter.clone(),
+            isolation_level: self.isolation.into(),
+            ..SearchRequest::default()
+        }
     }
 
     /// The next records that match the filter, as if they had been fetched.
@@ -227,22 +271,12 @@ impl Reading {
         wait: Duration,
     ) -> Result<Vec<FetchedPartition>, Error> {
         // A search would pass over deleted records in silence, and does not tell where the logs end.
-        let mut partitions = self.fetch(self.positions(1), 1, Duration::ZERO).await?;
-        let range = |(&partition, &start_offset)| SearchRange {
-            topic: self.topic.clone(),
-            partition,
-            start_offset,
-            end_offset: Some(i64::MAX),
-            error: None,
-        };
+        let mut partitions = self.check_cursor().await?;
         let request = SearchRequest {
-            ranges: self.cursor.offsets.iter().map(range).collect(),
-            filter: self.filter.clone(),
             max_records: u32::try_from(records_max).unwrap_or(u32::MAX),
             max_bytes: MATCHES_BYTES,
             max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-            isolation_level: self.isolation.into(),
-            ..SearchRequest::default()
+            ..self.search_until(|_| i64::MAX)
         };
         let found = self.gateway.consumer().search(request).await?.into_inner();
         if self.undecided.is_none() && !found.undecided_reason.is_empty() {

@@ -33,6 +33,7 @@ const ANSWER_MARGIN_MAX: Duration = Duration::from_millis(500);
 pub(super) async fn fetch(
     shared: &Arc<Shared>,
     request: proto::FetchRequest,
+    wants_records: bool,
     context: &CallContext,
     room: Room,
 ) -> Result<Encoded<proto::FetchResponse>, Error> {
@@ -44,7 +45,10 @@ pub(super) async fn fetch(
     let (rack, starts) = (convert::rack(request.rack)?, partitions(request.partitions)?);
     let starts = starts::resolve(shared, &context.caller, starts, isolation).await?;
     let (mut partitions, mut failed) = (Vec::new(), Vec::new());
-    for (place, (partition, found)) in starts.into_iter().enumerate() {
+    for (place, (mut partition, found)) in starts.into_iter().enumerate() {
+        if !wants_records {
+            partition.wanted.max_bytes = 0;
+        }
         match found {
             Ok(()) => partitions.push(partition),
             Err(error) => failed.push((place, partition, error)),
@@ -73,11 +77,15 @@ pub(super) async fn fetch(
         let brought = hands.fetch(call.clone(), false).await;
         let fetched = call.partitions.iter().zip(hands.accept(brought)?);
         hands.list = fetched.map(|(asked, it)| InHand::new(asked.clone(), it, form)).collect();
+        if !wants_records {
+            break;
+        }
         lease = hands.lease(max_bytes as usize).await;
     }
 
     let left_bytes = lease.as_ref().map_or(0, |lease| lease.bytes().min(max_bytes as usize));
-    let mut budget = Budget { left_bytes, is_used: false };
+    // A broker in this process brings its first batch although none was asked for.
+    let mut budget = Budget { left_bytes, is_used: !wants_records };
     let mut pieces = Vec::with_capacity(hands.list.len());
     while let Some(mut hand) = hands.list.pop_front() {
         let piece = budget.take(&mut hand).await;

@@ -51,6 +51,7 @@ fn run_cases(reader_count: usize) {
         (Way::Fetch, LARGE, BUDGET),
         (Way::Receive, LARGE, BUDGET),
         (Way::Events, LARGE, BUDGET),
+        (Way::FilteredEvents, LARGE, BUDGET),
         (Way::Batches, Backlog::USUAL, BUDGET),
         (Way::Batches, MEDIUM, BUDGET / 2),
     ];
@@ -82,6 +83,15 @@ fn crowd_out(gateway: &Gateway, way: Way, backlog: Backlog, budget: usize, reade
     let (name, before) = (format!("{way:?} of {}", backlog.topic), gateway.resident_bytes_peak());
     let mut slow = Readers::new(gateway, SMALL_WINDOW, way, backlog);
     let mut stalled = slow.open(&name, reader_count);
+    if way.is_event_stream() {
+        // A stream that waited for memory in order to open would join the line twice, and so hold up the fast reader below.
+        for reader in &mut stalled {
+            assert_eq!(reader.read_status().as_deref(), Ok("HTTP/1.0 200 OK\r\n"), "{name}");
+        }
+        wait_until(&format!("{name}: most have opened before their turn"), || {
+            gateway.figures().waiting_calls > reader_count / 2
+        });
+    }
     wait_until(&format!("{name}: a stalled reader is ended"), || gateway.figures().ended_calls > 0);
     gateway.figures().assert_within(budget, 2 * MIB);
 
@@ -93,7 +103,7 @@ fn crowd_out(gateway: &Gateway, way: Way, backlog: Backlog, budget: usize, reade
     let grown_max = KEPT_BYTES_MAX + budget + reader_count * READER_BYTES_MAX;
     assert!(grown < grown_max, "{name} takes too much memory");
 
-    if way == Way::Events {
+    if way.is_event_stream() {
         // A connection's end comes behind its bytes, so only reading shows it.
         stalled.retain_mut(|reader| reader.is_served().unwrap());
         assert!(stalled.iter_mut().any(|reader| slow.read_to_end(reader) == Err(End::Evicted)));

@@ -29,7 +29,14 @@ pub(super) enum Way {
     Fetch,
     Take,
     Events,
+    FilteredEvents,
     Pages,
+}
+
+impl Way {
+    pub(super) fn is_event_stream(self) -> bool {
+        matches!(self, Self::Events | Self::FilteredEvents)
+    }
 }
 
 /// Opens readers, each of which gets the whole backlog.
@@ -156,6 +163,9 @@ impl Readers {
                 self.client.unary("queue.v1.Queue/Take", &request)
             }
             Way::Events => return self.get("from=earliest", "text/event-stream"),
+            Way::FilteredEvents => {
+                return self.get("from=earliest&where=true", "text/event-stream");
+            }
             Way::Pages => {
                 let query = format!("limit=100000&from={cursor}");
                 return self.get(&query, "application/x-ndjson");
@@ -233,7 +243,7 @@ impl Readers {
             let Some((_, rest)) = line.split_once(r#""value":""#) else { continue };
             let (value, _) = rest.rsplit_once(r#"","headers""#).ok_or(End::Evicted)?;
             places.push(self.backlog.place_of(value.as_bytes()));
-            if self.way == Way::Events {
+            if self.way.is_event_stream() {
                 return Ok(places);
             }
         }
@@ -242,6 +252,16 @@ impl Readers {
 }
 
 impl Reader {
+    /// Waits for the status line of an HTTP response.
+    pub(super) fn read_status(&mut self) -> Result<String, End> {
+        let Response::Http(response) = &mut self.response else {
+            panic!("gRPC has no status line")
+        };
+        let mut line = String::new();
+        response.read_line(&mut line)?;
+        Ok(line)
+    }
+
     /// Whether records have begun to arrive. An HTTP response shows its end only to a reader.
     pub(super) fn is_served(&mut self) -> Result<bool, End> {
         let bytes = match &mut self.response {
