@@ -8,6 +8,7 @@ use std::time::Duration;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use thalweg_types::{DirId, LogIndex, NodeId};
+use tokio::time::Instant;
 
 use super::engine::Change;
 use super::form::{Answer, IDENTIFY_TIME_MAX};
@@ -20,8 +21,11 @@ const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(60);
 /// Entries a learner may be behind when it is made a voter: a flush or two.
 const LAG_ENTRIES_MAX: u64 = 64;
 
-/// How often the learner's progress is looked at.
+/// How often the members' progress is looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long the voters may take to show that they are alive, in election timeouts.
+const ANSWER_TIMEOUTS: u32 = 2;
 
 /// How long the next leader may take, in election timeouts.
 const TRANSFER_TIMEOUTS: u32 = 4;
@@ -145,7 +149,7 @@ impl Quorum {
             }
         }
         check_new_voter(&state, node_id, &answer)?;
-        self.check_majority(&state, |voters| voters.push(true))?;
+        self.check_majority(Some(node_id), None).await?;
         if !state.members.iter().any(|known| known.member.node_id == node_id) {
             self.engine.change(Change::AddLearner(answer.member)).await?;
         }
@@ -156,20 +160,9 @@ impl Quorum {
     /// Takes a member out: a voter, or a learner that never became one.
     pub async fn remove_voter(&self, node_id: u64) -> Result<(), ChangeError> {
         let _alone = self.begin_change()?;
-        let state = self.describe();
-        let known = state.members.iter().position(|known| known.member.node_id == node_id);
-        let known = known.ok_or(ChangeError::Unknown { node_id })?;
-        if state.members[known].is_voter {
-            let without = QuorumState {
-                members: state
-                    .members
-                    .iter()
-                    .filter(|known| known.member.node_id != node_id)
-                    .cloned()
-                    .collect(),
-                ..state
-            };
-            self.check_majority(&without, |_| {})?;
+        let known = self.describe().members.into_iter().find(|it| it.member.node_id == node_id);
+        if known.ok_or(ChangeError::Unknown { node_id })?.is_voter {
+            self.check_majority(None, Some(node_id)).await?;
         }
         self.engine.change(Change::Remove(node_id)).await
     }
@@ -237,36 +230,52 @@ impl Quorum {
     }
 
     fn begin_change(&self) -> Result<tokio::sync::SemaphorePermit<'_>, ChangeError> {
-        match *self.leadership.borrow() {
-            Leadership::Leading { .. } => {}
-            Leadership::Following { leader } => {
-                return Err(ChangeError::NotLeader { leader: Some(leader) });
-            }
-            Leadership::Undecided | Leadership::Stopped => {
-                return Err(ChangeError::NotLeader { leader: None });
-            }
-        }
+        self.check_leading()?;
         self.changing.try_acquire().map_err(|_| ChangeError::UnderWay)
     }
 
-    /// Whether the voters, changed by `change`, would have a majority that answers. Each voter is `true` if it does.
-    fn check_majority(
+    fn check_leading(&self) -> Result<(), ChangeError> {
+        match *self.leadership.borrow() {
+            Leadership::Leading { .. } => Ok(()),
+            Leadership::Following { leader } => {
+                Err(ChangeError::NotLeader { leader: Some(leader) })
+            }
+            Leadership::Undecided | Leadership::Stopped => {
+                Err(ChangeError::NotLeader { leader: None })
+            }
+        }
+    }
+
+    /// Waits until a majority of the future voters has answered. The one that is `added` has just done so.
+    ///
+    /// Only answers to heartbeats from now on count. If voter 3 died a moment ago, its last answer is still recent, but removing voter 2
+    /// would leave a quorum that can never commit again.
+    async fn check_majority(
         &self,
-        state: &QuorumState,
-        change: impl FnOnce(&mut Vec<bool>),
+        added: Option<u64>,
+        removed: Option<u64>,
     ) -> Result<(), ChangeError> {
-        let answers =
-            |heard: Option<Duration>| heard.is_some_and(|at| at < self.election_timeout * 2);
-        let voters = state.members.iter().filter(|known| known.is_voter);
-        let mut voters: Vec<bool> = voters.map(|known| answers(known.last_heard)).collect();
-        change(&mut voters);
-        let answering_count = voters.iter().filter(|answers| **answers).count();
-        if answering_count * 2 > voters.len() {
-            Ok(())
-        } else {
-            let cause =
-                format!("only {answering_count} of {} voters would be reachable", voters.len());
-            Err(ChangeError::WouldLoseQuorum { cause })
+        let began = Instant::now();
+        loop {
+            let waited = began.elapsed();
+            let state = self.describe();
+            self.check_leading()?;
+            let stays = |it: &&MemberState| it.is_voter && Some(it.member.node_id) != removed;
+            let has_answered = |it: &MemberState| it.last_heard.is_some_and(|ago| ago <= waited);
+            let answers = state.members.iter().filter(stays).map(has_answered);
+            let answers: Vec<bool> = answers.chain(added.map(|_| true)).collect();
+            let answering_count = answers.iter().filter(|answers| **answers).count();
+            if answering_count * 2 > answers.len() {
+                return Ok(());
+            }
+            if waited >= self.election_timeout * ANSWER_TIMEOUTS {
+                let cause = format!(
+                    "only {answering_count} of {} voters would be reachable",
+                    answers.len()
+                );
+                return Err(ChangeError::WouldLoseQuorum { cause });
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
         }
     }
 
@@ -274,9 +283,7 @@ impl Quorum {
         let near = async {
             loop {
                 let state = self.describe();
-                if !matches!(*self.leadership.borrow(), Leadership::Leading { .. }) {
-                    return Err(ChangeError::NotLeader { leader: state.leader });
-                }
+                self.check_leading()?;
                 let learner = state.members.iter().find(|known| known.member.node_id == node_id);
                 let matched = learner.and_then(|learner| learner.matched);
                 let last = state.last.unwrap_or(LogIndex::ZERO);

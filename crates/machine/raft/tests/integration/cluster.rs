@@ -328,11 +328,15 @@ async fn voters_come_and_go_and_what_would_end_the_quorum_is_refused() {
     cluster.places.remove(&1);
     cluster.settle().await;
 
-    // With one of three away, losing another voter would leave one of two.
-    cluster.crash(2).await;
-    tokio::time::sleep(ELECTION * 4).await;
-    let refused = cluster.try_change(async |active| active.remove_voter(3).await).await;
-    assert!(matches!(refused, Err(ChangeError::WouldLoseQuorum { .. })), "{refused:?}");
+    // With one of three away, losing another voter would leave one of two. It is so also if the first has answered a moment ago.
+    let leader = cluster.leader().await;
+    let [dead, healthy] = [2, 3].map(|id| if id == leader { 4 } else { id });
+    cluster.crash(dead).await;
+    let refusal = cluster.try_change(async |active| active.remove_voter(healthy).await);
+    let refused = tokio::time::timeout(PATIENCE, refusal).await;
+    assert!(matches!(refused, Ok(Err(ChangeError::WouldLoseQuorum { .. }))), "{refused:?}");
+    cluster.change(async |active| ignore_repeated(active.remove_voter(dead).await)).await;
+    cluster.propose(1).await;
     cluster.stop().await;
 }
 
