@@ -32,6 +32,33 @@ pub(crate) fn is_read_elsewhere(error: &Error) -> bool {
     )
 }
 
+/// Whether a read has failed only because the leader is missing, busy or changing.
+pub fn is_about_leader(error: &Error) -> bool {
+    matches!(
+        error.code,
+        ErrorCode::NotLeaderOrFollower
+            | ErrorCode::LeaderNotAvailable
+            | ErrorCode::BrokerNotAvailable
+            | ErrorCode::NetworkException
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::OffsetNotAvailable
+            | ErrorCode::ReplicaNotAvailable
+            | ErrorCode::ThrottlingQuotaExceeded
+    )
+}
+
+/// Whether the error ends once the partition has a leader that knows of it.
+pub fn awaits_leader(error: &Error) -> bool {
+    is_about_leader(error)
+        || matches!(
+            error.code,
+            ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::FencedLeaderEpoch
+                | ErrorCode::UnknownLeaderEpoch
+        )
+}
+
 /// Removes the leader's internal address, which clients must not see.
 pub(crate) fn for_clients(error: Error) -> Error {
     let Error { leader, .. } = error;

@@ -42,6 +42,7 @@ pub use calls::{
 };
 pub use coordinators::RoutedCoordinators;
 pub use cursor::{Cursor, TopicShape};
+pub use errors::{awaits_leader, is_about_leader};
 pub use fetched::Fetched;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};
 pub use relay::Relay;

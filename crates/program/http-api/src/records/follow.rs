@@ -14,11 +14,11 @@ use http::request::Parts as Head;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use thalweg_notation::StartAt;
 use thalweg_proto::consumer::v1::{ReadRequest, ReadResponse, Record};
-use thalweg_routes::Cursor;
+use thalweg_routes::{Cursor, awaits_leader};
 use thalweg_rpc::Error;
 use thalweg_rpc::slices::{self, Messages};
 use thalweg_types::ErrorCode;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::reading::{Reading, Start};
 use crate::media;
@@ -45,6 +45,9 @@ const RETRY: &str = "retry: 1000\n";
 
 /// How often an idle stream sends a comment, by which both ends notice a dead connection.
 const COMMENT_PAUSE: Duration = Duration::from_secs(5);
+
+/// While a partition has no leader, a stream with a filter looks for records this often.
+const LEADERLESS_PAUSE: Duration = Duration::from_millis(250);
 
 const MESSAGE_BYTES: u32 = 128 << 10;
 const MATCHES_MAX: usize = 1_000;
@@ -83,8 +86,7 @@ pub(crate) async fn open(call: Call<'_>, topic: &str) -> Result<Response, Proble
     }
     let reading = Reading::begin(call.gateway, topic, from, query).await?;
     // An out-of-range position or an invalid filter must fail with a status, or a browser would reconnect endlessly.
-    reading.check_cursor().await?;
-    reading.check_filter().await?;
+    reading.check_start().await?;
     // Without an id, a reader from `latest` that is cut off before its first record would resume at a later end.
     let greeting = format!("{RETRY}id: {}\n\n", reading.cursor).into_bytes();
     let follower = Follower { responses: read(&reading).await?, reading };
@@ -149,9 +151,12 @@ impl Follower {
             None => {
                 // A partition that the cursor lacks was added after it, so all its records are new.
                 self.reading.fill_cursor(StartAt::Earliest).await?;
-                let found = self.reading.search(MATCHES_MAX, COMMENT_PAUSE).await?;
+                let found = self.reading.search(MATCHES_MAX, COMMENT_PAUSE, awaits_leader).await?;
                 let mut after = self.reading.cursor.clone();
                 after.offsets.extend(found.iter().map(|one| (one.partition, one.next_offset)));
+                if after == self.reading.cursor && found.iter().any(|one| one.error.is_some()) {
+                    sleep(LEADERLESS_PAUSE).await;
+                }
                 let records: Vec<_> = found.iter().flat_map(|one| &one.records).collect();
                 self.write(&records, after, out).await?;
             }

@@ -103,7 +103,7 @@ impl Page {
     /// Adds what one fetch brings.
     async fn fill(&mut self, wait: Duration) -> Result<(), Problem> {
         let fetched = match self.reading.filter {
-            Some(_) => self.reading.search(self.room, wait).await?,
+            Some(_) => self.reading.search(self.room, wait, |_| false).await?,
             None => self.reading.fetch(self.next_fetch(), FETCH_BYTES, wait).await?,
         };
         let records: Vec<_> = fetched.iter().flat_map(|one| &one.records).collect();

@@ -201,83 +201,93 @@ impl Reading {
             .collect()
     }
 
+    /// Fails if any partition does: a reader must not take a part of the topic for all of it.
     pub(super) async fn fetch(
         &self,
         partitions: Vec<FetchPartition>,
         max_bytes: u32,
         wait: Duration,
     ) -> Result<Vec<FetchedPartition>, Error> {
-        self.ask(Request::new(FetchRequest {
+        let request = FetchRequest {
             partitions,
             min_bytes: 1,
             max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
             max_bytes,
             isolation_level: self.isolation.into(),
             ..FetchRequest::default()
-        }))
-        .await
+        };
+        let fetched = self.gateway.consumer().fetch(request).await?.into_inner().partitions;
+        check(&fetched, |_| false)?;
+        Ok(fetched)
     }
 
-    /// Where the logs end. Fails as a fetch at the cursor would.
+    /// Fails as reading would, for a position that is out of range or an invalid filter.
     ///
     /// It asks for no record. A large one would wait in line for memory, only to be thrown away, and its reader would then join the line
     /// again, ahead of those who have come since.
-    pub(super) async fn check_cursor(&self) -> Result<Vec<FetchedPartition>, Error> {
+    pub(super) async fn check_start(&self) -> Result<(), Error> {
+        let partitions = self.fetch_offsets().await?;
+        check(&partitions, |_| false)?;
+        if self.filter.is_some() {
+            self.gateway.consumer().search(self.search_request(&partitions, |start| start)).await?;
+        }
+        Ok(())
+    }
+
+    /// What a fetch at the cursor would bring, without the records.
+    async fn fetch_offsets(&self) -> Result<Vec<FetchedPartition>, Error> {
         let mut request = Request::new(FetchRequest {
             partitions: self.positions(0),
             isolation_level: self.isolation.into(),
             ..FetchRequest::default()
         });
         request.extensions_mut().insert(OffsetsOnly);
-        self.ask(request).await
+        Ok(self.gateway.consumer().fetch(request).await?.into_inner().partitions)
     }
 
-    /// Fails if any partition does: a reader must not take a part of the topic for all of it.
-    async fn ask(&self, request: Request<FetchRequest>) -> Result<Vec<FetchedPartition>, Error> {
-        let fetched = self.gateway.consumer().fetch(request).await?.into_inner().partitions;
-        fetched.iter().try_for_each(check)?;
-        Ok(fetched)
-    }
-
-    /// Fails if the filter is invalid. Like [`Self::check_cursor`], it asks for no record.
-    pub(super) async fn check_filter(&self) -> Result<(), Error> {
-        if self.filter.is_some() {
-            self.gateway.consumer().search(self.search_until(|start| start)).await?;
-        }
-        Ok(())
-    }
-
-    /// A search from the cursor on. `end_of` makes each range's end from its start.
-    fn search_until(&self, end_of: impl Fn(i64) -> i64) -> SearchRequest {
-        let range = |(&partition, &start_offset)| SearchRange {
+    /// For the partitions that have no error. `end_of` makes each range's end from its start.
+    fn search_request(
+        &self,
+        partitions: &[FetchedPartition],
+        end_of: fn(i64) -> i64,
+    ) -> SearchRequest {
+        let range = |one: &FetchedPartition| SearchRange {
             topic: self.topic.clone(),
-            partition,
-            start_offset,
-            end_offset: Some(end_of(start_offset)),
+            partition: one.partition,
+            start_offset: one.next_offset,
+            end_offset: Some(end_of(one.next_offset)),
             error: None,
         };
         SearchRequest {
-            ranges: self.cursor.offsets.iter().map(range).collect(),
+            ranges: partitions.iter().filter(|one| one.error.is_none()).map(range).collect(),
             filter: self.filter.clone(),
             isolation_level: self.isolation.into(),
             ..SearchRequest::default()
         }
     }
 
-    /// The next records that match the filter, as if they had been fetched.
+    /// The next records that match the filter, as if they had been fetched. It fails if a partition does, unless its error `is_tolerated`.
     pub(super) async fn search(
         &mut self,
         records_max: usize,
         wait: Duration,
+        is_tolerated: fn(&Error) -> bool,
     ) -> Result<Vec<FetchedPartition>, Error> {
         // A search would pass over deleted records in silence, and does not tell where the logs end.
-        let mut partitions = self.check_cursor().await?;
-        let request = SearchRequest {
+        let mut partitions = self.fetch_offsets().await?;
+        check(&partitions, is_tolerated)?;
+        let mut request = SearchRequest {
             max_records: u32::try_from(records_max).unwrap_or(u32::MAX),
             max_bytes: MATCHES_BYTES,
-            max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
-            ..self.search_until(|_| i64::MAX)
+            ..self.search_request(&partitions, |_| i64::MAX)
         };
+        if request.ranges.is_empty() {
+            return Ok(partitions);
+        }
+        // A partition that was left out may be back before the wait would end.
+        if request.ranges.len() == partitions.len() {
+            request.max_wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
+        }
         let found = self.gateway.consumer().search(request).await?.into_inner();
         if self.undecided.is_none() && !found.undecided_reason.is_empty() {
             self.undecided = Some(found.undecided_reason);
@@ -288,12 +298,12 @@ impl Reading {
         }
         let mut rests: BTreeMap<_, _> =
             found.remaining.into_iter().map(|rest| (rest.partition, rest)).collect();
-        for one in &mut partitions {
+        for one in partitions.iter_mut().filter(|one| one.error.is_none()) {
             let rest = rests.remove(&one.partition).ok_or(ErrorCode::UnknownServerError)?;
             (one.next_offset, one.error) = (rest.start_offset, rest.error);
             one.records = matches.remove(&one.partition).unwrap_or_default();
-            check(one)?;
         }
+        check(&partitions, is_tolerated)?;
         Ok(partitions)
     }
 
@@ -330,7 +340,13 @@ impl Reading {
     }
 }
 
-fn check(fetched: &FetchedPartition) -> Result<(), Error> {
-    let Some(error) = fetched.error.clone().map(Error::from_detail) else { return Ok(()) };
-    Err(Error { message: format!("partition {}: {}", fetched.partition, error.message), ..error })
+fn check(partitions: &[FetchedPartition], is_tolerated: fn(&Error) -> bool) -> Result<(), Error> {
+    for one in partitions {
+        let error = one.error.clone().map(Error::from_detail);
+        if let Some(error) = error.filter(|error| !is_tolerated(error)) {
+            let message = format!("partition {}: {}", one.partition, error.message);
+            return Err(Error { message, ..error });
+        }
+    }
+    Ok(())
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Cursor, FetchPartition, OffsetQuery, TopicShape, Wanted};
+use thalweg_routes::{Cursor, FetchPartition, OffsetQuery, TopicShape, Wanted, awaits_leader};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{Caller, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
@@ -308,7 +308,7 @@ impl<'a> Read<'a> {
         let Some(error) = error.clone().map(Error::from_detail) else { return Ok(()) };
         let question = match error.code {
             ErrorCode::OffsetOutOfRange => Question::OutOfRange(Offset(next_offset)),
-            _ if lookups::passes(&error) => Question::Retry(Offset(next_offset)),
+            _ if awaits_leader(&error) => Question::Retry(Offset(next_offset)),
             _ => return Err(lookups::of_partition(partition, error)),
         };
         self.lookups.ask(partition, question);

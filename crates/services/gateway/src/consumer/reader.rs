@@ -15,10 +15,12 @@ use std::time::Duration;
 
 use thalweg_access::Rights;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Resting};
+use thalweg_routes::{
+    Bounds, FetchCall, FetchPartition, FetchedPartition, Resting, is_about_leader,
+};
 use thalweg_rpc::unsent::Lease;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{Caller, ErrorCode, IsolationLevel, PartitionIndex, TopicName};
+use thalweg_types::{Caller, IsolationLevel, PartitionIndex, TopicName};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
@@ -251,25 +253,11 @@ fn withhold_forbidden(in_hand: &mut VecDeque<InHand>, rights: Rights<'_>) {
     }
 }
 
-pub(super) fn is_about_leader(error: &Error) -> bool {
-    matches!(
-        error.code,
-        ErrorCode::NotLeaderOrFollower
-            | ErrorCode::LeaderNotAvailable
-            | ErrorCode::BrokerNotAvailable
-            | ErrorCode::NetworkException
-            | ErrorCode::RequestTimedOut
-            | ErrorCode::OffsetNotAvailable
-            | ErrorCode::ReplicaNotAvailable
-            | ErrorCode::ThrottlingQuotaExceeded
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use thalweg_record::BatchBuilder;
     use thalweg_routes::Wanted;
-    use thalweg_types::{CompressionType, LeaderEpoch, Offset, Timestamp};
+    use thalweg_types::{CompressionType, ErrorCode, LeaderEpoch, Offset, Timestamp};
 
     use super::*;
     use thalweg_routes::Fetched;

@@ -8,7 +8,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
-use thalweg_routes::{Bounds, Cursor, FetchCall, FetchPartition, OffsetQuery, Wanted};
+use thalweg_routes::{
+    Bounds, Cursor, FetchCall, FetchPartition, OffsetQuery, Wanted, awaits_leader,
+};
 use thalweg_rpc::Error;
 use thalweg_types::{
     Caller, ErrorCode, IsolationLevel, LeaderEpoch, Offset, PartitionIndex, TopicName,
@@ -16,7 +18,6 @@ use thalweg_types::{
 use tokio::time::sleep;
 
 use crate::consumer::offsets::QUERIES_IN_FLIGHT_MAX;
-use crate::consumer::reader::is_about_leader;
 use crate::consumer::{reading, starts};
 use crate::shared::Shared;
 
@@ -95,7 +96,7 @@ impl<'a> Lookups<'a> {
             };
             match result {
                 Ok((offset, end)) => return Ok(Found { partition, question, offset, end }),
-                Err(error) if passes(&error) => {
+                Err(error) if awaits_leader(&error) => {
                     // A broker says the same of a deleted topic as of one that it has not heard of yet.
                     self.logs.shared.partition_count(&self.logs.topic)?;
                     self.ask(partition, question);
@@ -138,7 +139,7 @@ impl<'a> Lookups<'a> {
 impl Logs<'_> {
     async fn attempt(self, partition: i32, question: Question) -> Attempt {
         let result = self.answer(partition, question).await;
-        if result.as_ref().is_err_and(passes) {
+        if result.as_ref().is_err_and(awaits_leader) {
             sleep(PAUSE).await;
         }
         (partition, question, result)
@@ -208,18 +209,6 @@ impl Logs<'_> {
             wanted: Wanted { offset, max_bytes: 1, reader_epoch: LeaderEpoch::NONE },
         }
     }
-}
-
-/// Whether the error ends once the partition has a leader that knows of it.
-pub(super) fn passes(error: &Error) -> bool {
-    is_about_leader(error)
-        || matches!(
-            error.code,
-            ErrorCode::UnknownTopicOrPartition
-                | ErrorCode::UnknownTopicId
-                | ErrorCode::FencedLeaderEpoch
-                | ErrorCode::UnknownLeaderEpoch
-        )
 }
 
 pub(super) fn of_partition(partition: i32, error: Error) -> Error {

@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use thalweg_routes::OffsetQuery;
+use thalweg_routes::{OffsetQuery, is_about_leader};
 use thalweg_rpc::{CallContext, Deadline, Error};
 use thalweg_types::ErrorCode;
 use tokio::time::{Instant, sleep_until};
 
 use super::options::{Options, Reset};
-use crate::consumer::reader::is_about_leader;
 use crate::convert;
 use crate::convert::Name;
 use crate::groups::offsets;

@@ -1,4 +1,4 @@
-//! What each kind of stream hears from a stopping gateway, and how it goes on at another.
+//! How streams go on when a node stops: at another gateway, or once a leader is back.
 
 use std::fmt::Debug;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -11,7 +11,7 @@ use thalweg_proto::consumer::v1::subscribe_response::Message as Told;
 use thalweg_proto::queue::v1 as q;
 use thalweg_rpc::Error;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, wait_until};
+use thalweg_testkit::{Cluster, Operator as _, wait_until};
 use thalweg_types::Outcome;
 use tonic::{Code, Status};
 
@@ -43,12 +43,16 @@ fn assert_sent_away(ended: Result<impl Debug, Status>) {
 }
 
 /// The lines of the events that follow the topic `jobs` over HTTP, after the event with this id.
-fn events(gateway: SocketAddr, last_id: Option<&str>) -> impl Iterator<Item = String> + use<> {
+fn events(
+    gateway: SocketAddr,
+    query: &str,
+    last_id: Option<&str>,
+) -> impl Iterator<Item = String> + use<> {
     let mut stream = TcpStream::connect(gateway).unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let resumed = last_id.map(|id| format!("Last-Event-ID: {id}\r\n")).unwrap_or_default();
     let head = format!("Host: {gateway}\r\nAccept: text/event-stream\r\n{resumed}");
-    write!(stream, "GET /v1/topics/jobs/records?from=earliest HTTP/1.0\r\n{head}\r\n").unwrap();
+    write!(stream, "GET /v1/topics/jobs/records?{query} HTTP/1.0\r\n{head}\r\n").unwrap();
     BufReader::new(stream).lines().map(Result::unwrap)
 }
 
@@ -80,7 +84,7 @@ async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
     let mut slow = Worker::open(old, "workers", "jobs").await.unwrap();
     let (short_job, long_job) = (quick.until(job).await.unwrap(), slow.until(job).await.unwrap());
 
-    let mut followed = events(cluster.http(STOPPING), None);
+    let mut followed = events(cluster.http(STOPPING), "from=earliest", None);
     // The stream's start has an id, and so has each record.
     let last_id = (0..=3).map(|_| field(&mut followed, "id:")).last();
 
@@ -110,9 +114,35 @@ async fn every_stream_goes_on_at_another_gateway_without_a_gap_or_a_repeat() {
     assert!(failure.to_string().contains(r#""retriable":true"#), "{failure}");
     assert!(cluster.wait_end(STOPPING).success());
     run(&cluster, "produce jobs", "3\n");
-    let mut followed = events(cluster.http(Party::Gateway(1)), last_id.as_deref());
+    let mut followed = events(cluster.http(Party::Gateway(1)), "from=earliest", last_id.as_deref());
     assert!(field(&mut followed, "data:").contains(r#""offset":3"#));
     let partitions = vec![with!(c::FetchPartition { topic: "jobs".into(), offset })];
     let mut reader = Reader::open(new, partitions).await.unwrap();
     assert_eq!(reader.until(|mut it| it.partitions.pop()).await.unwrap().records[0].offset, 3);
+}
+
+#[test]
+fn an_event_stream_goes_on_with_the_other_partitions_until_a_killed_leader_is_back() {
+    let Some(mut cluster) = Cluster::start("retries::stops::leader", &shape(1, 2, 1)) else {
+        return;
+    };
+    run(&cluster, "topic create jobs --partitions 2 --replication-factor 1", "");
+    let gateway = cluster.http(Party::Gateway(1));
+    let mut streams = ["from=earliest", "where=true"].map(|query| events(gateway, query, None));
+    let mut pass_through = |cluster: &Cluster, partition, value: &str| {
+        run(cluster, &format!("produce jobs --partition {partition}"), value);
+        for stream in &mut streams {
+            let event = field(stream, "data:");
+            assert!(event.contains(&format!(r#""value":"{value}""#)), "{event}");
+        }
+    };
+    pass_through(&cluster, 0, "before");
+    let leader = cluster.partition("jobs", 0)["leader"].as_i64().unwrap();
+    let leader = Party::Broker(cluster.broker_with_id(leader));
+    cluster.kill(leader);
+    // The first may come with the fetch that was waiting at the kill.
+    pass_through(&cluster, 1, "meanwhile");
+    pass_through(&cluster, 1, "still");
+    cluster.restart(leader);
+    pass_through(&cluster, 0, "after");
 }
