@@ -147,8 +147,9 @@ fn degraded(facts: &Facts, findings: &mut Vec<Finding>) {
             )
         };
         let advice = match node.degraded.as_str() {
-            "disk dead" => "repair or replace the disk, and restart the broker; with automatic \
-                            balancing, its replicas move to other brokers after the repair delay"
+            "disk dead" => "repair the disk and restart the broker, or give it a new disk with \
+                            `thalweg cluster replace-broker`; with automatic balancing, its \
+                            replicas move to other brokers after the repair delay"
                 .to_owned(),
             "disk full" => returns("free space on its disk"),
             "clock wrong" => returns("correct its machine's clock"),
@@ -267,7 +268,7 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     let each = all.iter().map(|(version, nodes)| format!("{version} ({})", named(nodes)));
     findings.push(match &Vec::from_iter(all.keys())[..] {
         [] => return,
-        [version] => Finding::ok("versions", format!("all checked nodes run {version}")),
+        [version] => Finding::ok("versions", format!("the brokers and this gateway run {version}")),
         _ => Finding::warning(
             "versions",
             format!("nodes run different versions: {}", named(&Vec::from_iter(each))),

@@ -98,7 +98,7 @@ fn sequel(remove: bool) -> String {
     let then = if remove { ", and each broker is stopped once it is empty" } else { "" };
     format!(
         "the moves go on without this command{then}; to cancel, run `thalweg config unset broker \
-         ID {CORDON_CONFIG}`"
+         ID {CORDON_CONFIG}` and then `thalweg cluster rebalance --cancel`"
     )
 }
 
