@@ -352,7 +352,8 @@ pub(crate) struct Rebalance {
 Nothing changes unless the other brokers can take every replica. The controller
 cordons the brokers (cordoned.log.dirs=*) and moves their replicas. It goes on
 if the command is interrupted. To cancel, lift the cordon with `thalweg config
-unset broker ID cordoned.log.dirs`, and run `thalweg cluster rebalance --cancel`.
+unset broker ID cordoned.log.dirs`, then run `thalweg cluster rebalance
+--cancel`.
 
 If a supervisor restarts stopped brokers, use --keep-running, remove the
 brokers from the supervisor, then run `thalweg cluster unregister-broker`.")]
