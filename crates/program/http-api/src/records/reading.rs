@@ -13,7 +13,7 @@ use thalweg_proto::consumer::v1::{
     Record, RecordFilter, SearchRange, SearchRequest,
 };
 use thalweg_proto::registry::v1::{DecodeRecordsRequest, DecodedRecord};
-use thalweg_routes::{Cursor, OffsetsOnly};
+use thalweg_routes::{Cursor, OffsetsOnly, awaits_leader};
 use thalweg_rpc::Error;
 use thalweg_types::access::Operation::Read;
 use thalweg_types::{ErrorCode, Offset};
@@ -221,15 +221,16 @@ impl Reading {
         Ok(fetched)
     }
 
-    /// Fails as reading would, for a position that is out of range or an invalid filter.
+    /// Fails as a stream would, for a position that is out of range or an invalid filter, but not for a leader that is slow or missing.
     ///
     /// It asks for no record. A large one would wait in line for memory, only to be thrown away, and its reader would then join the line
     /// again, ahead of those who have come since.
     pub(super) async fn check_start(&self) -> Result<(), Error> {
         let partitions = self.fetch_offsets().await?;
-        check(&partitions, |_| false)?;
+        check(&partitions, awaits_leader)?;
         if self.filter.is_some() {
-            self.gateway.consumer().search(self.search_request(&partitions, |start| start)).await?;
+            let empty = self.search_request(partitions.iter(), |start| start);
+            self.gateway.consumer().search(empty).await?;
         }
         Ok(())
     }
@@ -245,10 +246,10 @@ impl Reading {
         Ok(self.gateway.consumer().fetch(request).await?.into_inner().partitions)
     }
 
-    /// For the partitions that have no error. `end_of` makes each range's end from its start.
-    fn search_request(
+    /// `end_of` makes each range's end from its start.
+    fn search_request<'a>(
         &self,
-        partitions: &[FetchedPartition],
+        partitions: impl Iterator<Item = &'a FetchedPartition>,
         end_of: fn(i64) -> i64,
     ) -> SearchRequest {
         let range = |one: &FetchedPartition| SearchRange {
@@ -259,7 +260,7 @@ impl Reading {
             error: None,
         };
         SearchRequest {
-            ranges: partitions.iter().filter(|one| one.error.is_none()).map(range).collect(),
+            ranges: partitions.map(range).collect(),
             filter: self.filter.clone(),
             isolation_level: self.isolation.into(),
             ..SearchRequest::default()
@@ -279,7 +280,7 @@ impl Reading {
         let mut request = SearchRequest {
             max_records: u32::try_from(records_max).unwrap_or(u32::MAX),
             max_bytes: MATCHES_BYTES,
-            ..self.search_request(&partitions, |_| i64::MAX)
+            ..self.search_request(partitions.iter().filter(|one| one.error.is_none()), |_| i64::MAX)
         };
         if request.ranges.is_empty() {
             return Ok(partitions);

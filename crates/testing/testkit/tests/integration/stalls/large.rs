@@ -86,7 +86,7 @@ fn crowd_out(gateway: &Gateway, way: Way, backlog: Backlog, budget: usize, reade
     if way.is_event_stream() {
         // A stream that waited for memory in order to open would join the line twice, and so hold up the fast reader below.
         for reader in &mut stalled {
-            assert_eq!(reader.read_status().as_deref(), Ok("HTTP/1.0 200 OK\r\n"), "{name}");
+            assert_eq!(reader.read_status(), Ok(()), "{name}");
         }
         wait_until(&format!("{name}: most have opened before their turn"), || {
             gateway.figures().waiting_calls > reader_count / 2

@@ -1,6 +1,6 @@
 //! A reader of a backlog for each way to read. It reads nothing until it is told to.
 
-use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
 use socket2::{Domain, Socket, Type};
@@ -252,14 +252,18 @@ impl Readers {
 }
 
 impl Reader {
-    /// Waits for the status line of an HTTP response.
-    pub(super) fn read_status(&mut self) -> Result<String, End> {
+    /// Waits for the status line of an HTTP response. A refusal fails with all its text.
+    pub(super) fn read_status(&mut self) -> Result<(), End> {
         let Response::Http(response) = &mut self.response else {
             panic!("gRPC has no status line")
         };
-        let mut line = String::new();
-        response.read_line(&mut line)?;
-        Ok(line)
+        let mut text = String::new();
+        response.read_line(&mut text)?;
+        if text.ends_with("200 OK\r\n") {
+            return Ok(());
+        }
+        response.read_to_string(&mut text)?;
+        Err(End::Failed(text))
     }
 
     /// Whether records have begun to arrive. An HTTP response shows its end only to a reader.
