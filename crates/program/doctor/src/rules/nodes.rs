@@ -268,7 +268,10 @@ fn versions(facts: &Facts, findings: &mut Vec<Finding>) {
     let each = all.iter().map(|(version, nodes)| format!("{version} ({})", named(nodes)));
     findings.push(match &Vec::from_iter(all.keys())[..] {
         [] => return,
-        [version] => Finding::ok("versions", format!("the brokers and this gateway run {version}")),
+        [version] => Finding::ok(
+            "versions",
+            format!("this gateway and the brokers that responded run {version}"),
+        ),
         _ => Finding::warning(
             "versions",
             format!("nodes run different versions: {}", named(&Vec::from_iter(each))),

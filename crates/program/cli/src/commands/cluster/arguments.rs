@@ -353,7 +353,7 @@ Nothing changes unless the other brokers can take every replica. The controller
 cordons the brokers (cordoned.log.dirs=*) and moves their replicas. It goes on
 if the command is interrupted. To cancel, lift the cordon with `thalweg config
 unset broker ID cordoned.log.dirs`, then run `thalweg cluster rebalance
---cancel`.
+--cancel`, which cancels all moves and pauses automatic balancing for an hour.
 
 If a supervisor restarts stopped brokers, use --keep-running, remove the
 brokers from the supervisor, then run `thalweg cluster unregister-broker`.")]
