@@ -142,8 +142,8 @@ fn the_guide_works_with_curl_alone() {
     assert_eq!(printed.matches(r#""offset":4}]"#).count(), 2, "{printed}");
     assert!(printed.contains(r#""next":"0:5""#), "{printed}");
     assert!(printed.contains(r#"{"offsets":[{"partition":0,"offset":5,"#), "{printed}");
-    let is_alices = |line: &str| line.starts_with("data: {") && line.contains(r#""key":"alice""#);
-    assert!(printed.lines().any(is_alices), "{printed}");
+    let has_event = |key| printed.lines().any(|it| it.starts_with("data: {") && it.contains(key));
+    assert!(has_event(r#""key":"alice""#) && !has_event(r#""key":"bob""#), "{printed}");
     assert!(printed.contains("\ndata: {") && printed.contains("\"partitionCount\":3"), "{printed}");
 }
 

@@ -143,7 +143,7 @@ fn an_event_stream_goes_on_with_the_other_partitions_until_a_killed_leader_is_ba
     // The first may come with the fetch that was waiting at the kill.
     pass_through(&cluster, 1, "meanwhile");
     pass_through(&cluster, 1, "still");
-    // Such a stream also opens now. It is named its start, which only the leader could find.
+    // A new stream opens without that leader too, if its cursor says where each partition starts.
     let mut late = events(gateway, "where=true&from=0:1,1:1", None);
     assert!(field(&mut late, "data:").contains(r#""value":"still""#));
     cluster.restart(leader);
