@@ -178,8 +178,8 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         name: THALWEG_VERSION,
         level_min: 0,
-        level_max: 5,
-        level_default: 5,
+        level_max: 6,
+        level_default: 6,
         is_reversible: false,
     },
     Feature {
