@@ -55,9 +55,9 @@ pub use mirror::{MirrorError, MirroredBatch, is_mirrored, unmarked};
 pub use offsets::LogOffsets;
 pub use partition_log::{LogStartError, PartitionLog, RecoveredLog};
 pub use producers::{
-    BATCHES_KEPT, CorruptSnapshot, LastMarker, OpenTransaction, PRODUCER_BYTES, PRODUCERS_MAX,
-    ProducerBatch, ProducerError, ProducerState, ProducerStates, REQUEST_ID_BYTES, Request,
-    Requests, SequenceCheck,
+    BATCHES_KEPT, CorruptSnapshot, Grace, LastMarker, OVERDUE_UNCOUNTED_MAX, OpenTransaction,
+    PRODUCER_BYTES, PRODUCERS_MAX, ProducerBatch, ProducerError, ProducerState, ProducerStates,
+    REQUEST_ID_BYTES, Request, Requests, SequenceCheck,
 };
 pub use segment::{
     Placement, RollReason, SegmentFacts, holding, jitter_ms, roll_reason, with_timestamp_from,

@@ -12,7 +12,7 @@ use crate::compaction;
 use crate::config::LogConfig;
 use crate::epochs::{EpochEnd, EpochIndex};
 use crate::offsets::LogOffsets;
-use crate::producers::ProducerStates;
+use crate::producers::{Grace, ProducerStates};
 use crate::retention;
 use crate::segment::{self, SegmentFacts};
 use crate::truncation::{self, TruncateError, TruncationPlan};
@@ -257,9 +257,9 @@ impl PartitionLog {
         self.producers.expire(now, silence_ms, self.offsets.high_watermark())
     }
 
-    /// Forgets the request ids whose time is over. That takes no time for those that stay.
-    pub fn expire_requests(&mut self, now: AgreedTime) {
-        self.producers.expire_requests(now);
+    /// Forgets the overdue request ids that `grace` does not cover. That takes no time for those that stay.
+    pub fn expire_requests(&mut self, now: AgreedTime, grace: Grace) {
+        self.producers.expire_requests(now, grace);
     }
 
     // ---- Compaction ----

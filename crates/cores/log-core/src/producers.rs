@@ -27,7 +27,7 @@ mod requests;
 mod snapshot;
 mod unstable;
 
-pub use requests::{REQUEST_ID_BYTES, Request, Requests};
+pub use requests::{Grace, OVERDUE_UNCOUNTED_MAX, REQUEST_ID_BYTES, Request, Requests};
 pub use snapshot::CorruptSnapshot;
 use unstable::Unstable;
 
@@ -342,9 +342,9 @@ impl ProducerStates {
     }
 
     /// Forgets the producers not heard of for `expiration_ms` and says how many they were. A producer stays while it has a transaction
-    /// open, or a marker at or above `high_watermark`, whose truncation would open one again. Request ids expire too, by their own times.
+    /// open, or a marker at or above `high_watermark`, whose truncation would open one again. Request ids expire too, after their longest grace.
     pub fn expire(&mut self, now: AgreedTime, expiration_ms: i64, high_watermark: Offset) -> usize {
-        self.expire_requests(now);
+        self.expire_requests(now, Grace::MAX);
         let before = self.producers.len();
         self.producers.retain(|_, state| {
             state.last_heard = now.cap(state.last_heard);
@@ -358,9 +358,14 @@ impl ProducerStates {
         before - self.producers.len()
     }
 
-    /// Forgets the request ids whose time is over.
-    pub fn expire_requests(&mut self, now: AgreedTime) {
-        self.requests.expire(now);
+    /// Forgets the overdue request ids that `grace` does not cover.
+    pub fn expire_requests(&mut self, now: AgreedTime, grace: Grace) {
+        self.requests.expire(now, grace);
+    }
+
+    /// Bounds the overdue ids of a replay, which calls this after each batch and has only its local time.
+    pub fn trim_requests(&mut self, count_max: usize, now: Timestamp) {
+        self.requests.trim(count_max, now);
     }
 
     pub fn requests(&self) -> &Requests {

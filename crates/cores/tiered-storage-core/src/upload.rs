@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, Digest};
-use thalweg_log_core::ProducerStates;
+use thalweg_log_core::{Grace, OVERDUE_UNCOUNTED_MAX, ProducerStates};
 use thalweg_record::{BatchError, BatchHeader, Batches, ControlRecord, verify_crc};
 use thalweg_types::{
     AbortedRange, AgreedTime, ClusterId, LeaderEpoch, ObjectId, ObjectName, Offset, Timestamp,
@@ -289,5 +289,7 @@ pub fn snapshot(
     }
     producers.commit(end);
     producers.expire(now, expiration_ms, end);
+    // Every upload writes the manifest again, and every replica holds it in memory.
+    producers.expire_requests(now, Grace { count_max: OVERDUE_UNCOUNTED_MAX, ..Grace::MAX });
     producers.snapshot(end).into()
 }

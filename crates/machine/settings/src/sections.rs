@@ -141,6 +141,7 @@ pub struct Broker {
     pub fetch_bytes_max: usize,
     pub fetch_sessions_max: usize,
     pub producer_state_bytes_max: u64,
+    pub request_id_grace_ms: i64,
     pub internal: AdvertisedInternal,
     pub kafka: Kafka,
     pub log: Log,

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use thalweg_log_core::{AbortEntry, ProducerStates};
+use thalweg_log_core::{AbortEntry, OVERDUE_UNCOUNTED_MAX, ProducerStates};
 use thalweg_record::{BatchHeader, ControlRecord};
 use thalweg_types::{AbortedRange, Offset, Timestamp};
 
@@ -18,6 +18,8 @@ pub(crate) struct Replay {
     pub(crate) states: ProducerStates,
     floor: Offset,
     now: Timestamp,
+    /// A log may have more request ids than fit into memory. A replay from a recent snapshot adds fewer than that has, and so keeps all.
+    request_count_max: usize,
 }
 
 /// What the indexes of aborts need to know of a batch. Only a batch in or during a transaction has one.
@@ -39,7 +41,8 @@ impl Replay {
         if at < floor {
             states.forget_open_transactions();
         }
-        Self { states, floor, now }
+        let request_count_max = OVERDUE_UNCOUNTED_MAX + 2 * states.requests().len();
+        Self { states, floor, now, request_count_max }
     }
 
     pub(crate) fn apply(
@@ -48,6 +51,7 @@ impl Replay {
         control: Option<ControlRecord>,
     ) -> Option<Note> {
         let aborted = self.states.apply_with(header, control, self.now);
+        self.states.trim_requests(self.request_count_max, self.now);
         if header.next_offset() <= self.floor {
             self.states.forget_open_transactions();
         }

@@ -223,6 +223,7 @@ pub(super) fn options(
         return_timeout: Duration::from_millis(broker.return_timeout_ms),
         retention_check_interval: Duration::from_millis(broker.log.retention_check_interval_ms),
         producer_state_bytes_max: broker.producer_state_bytes_max,
+        request_id_grace_ms: broker.request_id_grace_ms,
         tiered_storage: bucket
             .map(|bucket| bucket::tiered_storage(bucket, settings, &machine.registry)),
         ..BrokerOptions::new(incarnation, endpoints)

@@ -86,7 +86,10 @@ impl Broker {
         };
         let is_look_up = matches!(
             condition,
-            Some(Condition::Request { expected_offset: Some(ProduceCall::LOOK_UP), .. })
+            Some(
+                Condition::Request { expected_offset: Some(ProduceCall::LOOK_UP), .. }
+                    | Condition::Offset(ProduceCall::LOOK_UP)
+            )
         );
         if !is_look_up {
             self.metrics.count_append(partition, appended.as_ref(), bytes);

@@ -49,6 +49,7 @@ pub struct Metrics {
     pub(crate) producers: Gauge,
     pub(crate) producers_forgotten: Counter,
     pub(crate) request_ids: Gauge,
+    pub(crate) request_ids_forgotten: Counter,
     pub(crate) stray_replicas: Gauge,
     pub(crate) stray_bytes: Gauge,
     pub(crate) backlog_cache: CacheMetrics,
@@ -98,6 +99,7 @@ impl Metrics {
             producers: Gauge::default(),
             producers_forgotten: Counter::default(),
             request_ids: Gauge::default(),
+            request_ids_forgotten: Counter::default(),
             stray_replicas: Gauge::default(),
             stray_bytes: Gauge::default(),
             backlog_cache: CacheMetrics::default(),
@@ -151,6 +153,11 @@ impl Metrics {
             "request_ids",
             "Request ids that the replicas remember",
             metrics.request_ids.clone(),
+        );
+        registry.register(
+            "request_ids_forgotten",
+            "Request ids forgotten within their grace for lack of memory",
+            metrics.request_ids_forgotten.clone(),
         );
         registry.register("fetches", "Fetch requests served", metrics.fetches.clone());
         registry.register_with_unit(

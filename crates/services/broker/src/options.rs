@@ -43,6 +43,8 @@ pub struct BrokerOptions {
     pub retention_check_interval: Duration,
     /// Memory for the producers and request ids of all replicas.
     pub producer_state_bytes_max: u64,
+    /// How long a request id still counts after its expiry, if that memory has room.
+    pub request_id_grace_ms: i64,
     /// `None` without a bucket.
     pub tiered_storage: Option<TieredStorage>,
 }
@@ -86,6 +88,7 @@ impl BrokerOptions {
             replica_lag_time_max: Self::REPLICA_LAG_TIME_MAX,
             retention_check_interval: Self::RETENTION_CHECK_INTERVAL,
             producer_state_bytes_max: Self::PRODUCER_STATE_BYTES_MAX,
+            request_id_grace_ms: thalweg_record::REQUEST_ID_GRACE_MS_MAX,
             tiered_storage: None,
         }
     }

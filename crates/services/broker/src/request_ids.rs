@@ -26,7 +26,10 @@ impl Broker {
             let (is_new, own_count) = partition.log().inspect(|log| {
                 let requests = log.producers().requests();
                 let is_in_place = expected_offset.is_none_or(|it| it == log.offsets().log_end());
-                (is_in_place && requests.get(id).is_none(), requests.len())
+                (
+                    is_in_place && requests.get(id).is_none(),
+                    requests.len() - requests.overdue_count(),
+                )
             });
             if is_new { Ok(self.producer_budget.admit_request(own_count)?) } else { Ok(()) }
         };

@@ -165,7 +165,8 @@ impl Broker {
         let settings = options.static_configs.clone();
         let sweeping = Arc::clone(&strays).sweep_forever(feed.clone(), settings, clock.clone());
         tasks.add("the task that deletes stray replicas", sweeping);
-        let producer_budget = ProducerBudget::new(options.producer_state_bytes_max);
+        let producer_budget =
+            ProducerBudget::new(options.producer_state_bytes_max, options.request_id_grace_ms);
         let hosted = Arc::clone(&events.hosted);
         let keeping = Arc::clone(&producer_budget).keep(hosted, clock.clone(), metrics.clone());
         tasks.add("the task that expires request ids", keeping);

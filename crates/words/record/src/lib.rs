@@ -56,6 +56,6 @@ pub use filter::{start_hole_at, surely_has_record_from, without_empty_batches};
 pub use header::{Attributes, BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, MAGIC};
 pub use produce::{ProduceLimits, Produced, check_produced};
 pub use records::{Headers, Record, RecordHeader, Records, RecordsCursor, RecordsIter, records};
-pub use request_id::{Expiry, REQUEST_ID_WINDOW_MS_MAX, RequestId};
+pub use request_id::{Expiry, REQUEST_ID_GRACE_MS_MAX, REQUEST_ID_WINDOW_MS_MAX, RequestId};
 pub use stamp::{stamp, stamp_create_time, stamp_log_append_time, stamp_producer, stamp_settled};
 pub use walk::{RecordSummary, summarize, visit_records};

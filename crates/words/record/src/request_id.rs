@@ -5,7 +5,7 @@
 //! ```text
 //! producer id      bit 62, and 61 bits of a hash of the request id. Bit 52 is left to mirrors.
 //! producer epoch   32,767, which no producer ever gets
-//! base sequence    until when the id is remembered, in ticks of four seconds since the Unix epoch
+//! base sequence    until when the id must be remembered, in ticks of four seconds since the Unix epoch
 //! ```
 //!
 //! The time is in the batch so that a replica which copies last week's log does not take its requests for new ones.
@@ -21,8 +21,11 @@ const HASH_BITS: i64 = (REQUEST_BIT - 1) & !(1 << 52);
 /// With whole seconds, a sequence would run out in 2038.
 const TICK_MS: i64 = 4_000;
 
-/// The longest time for which a request id can be remembered.
+/// The longest time from a request to its id's expiry.
 pub const REQUEST_ID_WINDOW_MS_MAX: i64 = 3_600_000;
+
+/// The longest time for which a broker that has the memory remembers an id after its expiry.
+pub const REQUEST_ID_GRACE_MS_MAX: i64 = 24 * 3_600_000;
 
 /// A request id as a log knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

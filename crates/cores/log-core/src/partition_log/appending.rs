@@ -192,7 +192,8 @@ impl PartitionLog {
             return Err(AppendError::FencedLeaderEpoch { given: epoch, current });
         }
         if mutant!(Mutant::M106) {
-            self.producers.expire_requests(AgreedTime::assumed(Timestamp(i64::MAX)));
+            self.producers
+                .expire_requests(AgreedTime::assumed(Timestamp(i64::MAX)), crate::Grace::NONE);
         }
         self.leader_epoch = epoch;
         if epoch <= LeaderEpoch::NONE {

@@ -151,7 +151,9 @@ fn read_requests(reader: &mut Reader<'_>) -> Result<Requests, CorruptSnapshot> {
     let Some(rest) = reader.rest.strip_prefix(&[REQUESTS_VERSION]) else { return Ok(requests) };
     reader.rest = rest;
     let (mut end, mut expiry) = (Offset::ZERO, Expiry(0));
-    for _ in 0..u32::from_be_bytes(reader.take()?) {
+    let count = u32::from_be_bytes(reader.take()?) as usize;
+    requests.reserve(count.min(reader.rest.len() / REQUEST_BYTES));
+    for _ in 0..count {
         let request = Request {
             hash: reader.i64()?,
             base_offset: Offset(reader.i64()?),

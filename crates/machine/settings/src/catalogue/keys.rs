@@ -585,10 +585,19 @@ pub const KEYS: &[Key] = &[
         MIB,
         2 * GIB,
         "Memory for the request ids and idempotent producers of all replicas. When it is short, \
-         new request ids are refused with a retriable error. If producers need more than half, \
-         those are forgotten that have been silent for longest, but for at least five minutes.",
+         ids are forgotten that are older than `gateway.request_id_window_ms`, and then new ones \
+         are refused with a retriable error. If producers need more than half, those are \
+         forgotten that have been silent for longest, but for at least five minutes.",
     )
     .within_memory(8),
+    Key::integer(
+        "broker.request_id_grace_ms",
+        DAY_MS,
+        0,
+        DAY_MS,
+        "How long a request id still counts after `gateway.request_id_window_ms`, as far as \
+         `broker.producer_state_bytes_max` has room.",
+    ),
     Key::new(
         "broker.internal.address",
         Kind::Address,
@@ -943,8 +952,8 @@ pub const KEYS: &[Key] = &[
         300 * SECOND_MS,
         SECOND_MS,
         HOUR_MS,
-        "How long a `request_id` or an `Idempotency-Key` is remembered. Give all gateways the same \
-         value. The brokers' memory for ids grows with it.",
+        "How long a `request_id` or an `Idempotency-Key` is remembered even when the brokers' \
+         memory is short. Give all gateways the same value.",
     ),
     Key::integer(
         "gateway.stop_delay_ms",

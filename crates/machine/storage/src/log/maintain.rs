@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::MutexGuard;
 use thalweg_env::fs::{check_present, is_out_of_space, remove_file_if_there};
 use thalweg_log_core::retention::Plan;
-use thalweg_log_core::{PartitionLog, SegmentFacts};
+use thalweg_log_core::{Grace, PartitionLog, SegmentFacts};
 use thalweg_types::{AgreedTime, Offset};
 
 use super::{Files, Log, State};
@@ -38,13 +38,14 @@ impl Log {
         self.retain(&|core| core.plan_follower_retention(now), now)
     }
 
-    /// Forgets the request ids whose time is over, and the producers that have been silent for `silence_ms`. Never waits for the disk.
-    pub fn expire_producers(&self, silence_ms: Option<i64>, now: AgreedTime) {
-        let core = &mut self.state.lock().core;
-        match silence_ms {
-            Some(silence_ms) => _ = core.expire_producers_after(silence_ms, now),
-            None => core.expire_requests(now),
-        }
+    /// Forgets the producers that have been silent for `silence_ms`. Never waits for the disk.
+    pub fn expire_producers(&self, silence_ms: i64, now: AgreedTime) {
+        self.state.lock().core.expire_producers_after(silence_ms, now);
+    }
+
+    /// Forgets the overdue request ids that `grace` does not cover. Never waits for the disk.
+    pub fn expire_requests(&self, now: AgreedTime, grace: Grace) {
+        self.state.lock().core.expire_requests(now, grace);
     }
 
     fn retain(

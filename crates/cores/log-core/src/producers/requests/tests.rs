@@ -54,12 +54,12 @@ fn an_id_expires_by_its_batch_and_only_by_the_clusters_time() {
     // The local clock is a day ahead.
     states.apply(&request(1, 5), after(24 * 60));
     states.apply(&request(2, 9).at(2), after(24 * 60));
-    states.expire_requests(AgreedTime::UNKNOWN);
-    states.expire_requests(AgreedTime::assumed(Timestamp(after(5).0 - 1)));
+    states.expire_requests(AgreedTime::UNKNOWN, Grace::NONE);
+    states.expire_requests(AgreedTime::assumed(Timestamp(after(5).0 - 1)), Grace::NONE);
     assert_eq!(original(&states, &request(1, 5)), Some(0));
-    states.expire_requests(AgreedTime::assumed(after(5)));
+    states.expire_requests(AgreedTime::assumed(after(5)), Grace::NONE);
     assert_eq!([1, 2].map(|hash| original(&states, &request(hash, 5))), [None, Some(2)]);
-    states.expire_requests(AgreedTime::assumed(after(9)));
+    states.expire_requests(AgreedTime::assumed(after(9)), Grace::NONE);
     assert!(states.is_empty());
 }
 
@@ -68,9 +68,9 @@ fn an_id_from_the_future_holds_the_others_for_an_hour_at_most() {
     let mut states = ProducerStates::default();
     states.apply(&request(1, 1_000_000), NOW);
     states.apply(&request(2, 5).at(2), NOW);
-    states.expire_requests(AgreedTime::assumed(NOW));
+    states.expire_requests(AgreedTime::assumed(NOW), Grace::NONE);
     assert_eq!(states.requests().len(), 2);
-    states.expire_requests(AgreedTime::assumed(after(60)));
+    states.expire_requests(AgreedTime::assumed(after(60)), Grace::NONE);
     assert!(states.is_empty());
 }
 
@@ -79,18 +79,50 @@ fn an_id_that_was_stored_again_outlives_its_first_batch() {
     let mut states = ProducerStates::default();
     states.apply(&request(1, 5), NOW);
     states.apply(&request(1, 11).at(2), NOW);
-    states.expire_requests(AgreedTime::assumed(after(6)));
+    states.expire_requests(AgreedTime::assumed(after(6)), Grace::NONE);
     assert_eq!(original(&states, &request(1, 5)), Some(2));
 }
 
 #[test]
-fn a_replica_that_copies_an_old_log_keeps_a_bounded_number_of_its_ids() {
+fn an_overdue_id_counts_for_its_grace_and_the_oldest_go_first() {
     let mut states = ProducerStates::default();
-    for number in 0..EXPIRED_KEPT_MAX as i64 + 500 {
-        states.apply(&request(number as u64, 5).at(2 * number), after(60));
+    for (hash, minutes) in [(0, 5), (1, 6), (2, 7), (3, 20)] {
+        states.apply(&request(hash, minutes).at(2 * hash as i64), NOW);
     }
-    assert_eq!(states.requests().len(), EXPIRED_KEPT_MAX);
-    assert_eq!(states.requests().offsets.len(), EXPIRED_KEPT_MAX);
+    let mut known = |minutes, grace| {
+        states.expire_requests(AgreedTime::assumed(after(minutes)), grace);
+        [0, 1, 2, 3].map(|hash| original(&states, &request(hash, 5)).is_some())
+    };
+    assert_eq!(known(10, Grace::MAX), [true; 4]);
+    assert_eq!(known(10, Grace { count_max: 2, ..Grace::MAX }), [false, true, true, true]);
+    assert_eq!(known(24 * 60 + 6, Grace::MAX), [false, false, true, true]);
+}
+
+#[test]
+fn ids_are_found_when_their_numbers_wrap() {
+    let mut requests = Requests { first_number: u32::MAX - 20, ..Requests::default() };
+    let id = |hash| RequestId::new(hash, after(hash as i64));
+    for hash in 0..50 {
+        requests.apply(id(hash), &request(hash, 0).at(2 * hash as i64), NOW);
+    }
+    requests.expire(AgreedTime::assumed(after(39)), Grace::NONE);
+    for hash in 0..50 {
+        let found = requests.get(id(hash)).map(|it| it.base_offset.0);
+        assert_eq!(found, (hash >= 40).then_some(2 * hash as i64));
+    }
+}
+
+#[test]
+fn a_replica_that_copies_an_old_log_keeps_a_bounded_number_of_its_ids() {
+    let count = OVERDUE_UNCOUNTED_MAX + 500;
+    for (hours, kept_count) in [(23, count), (25, OVERDUE_UNCOUNTED_MAX)] {
+        let mut states = ProducerStates::default();
+        for number in 0..count as i64 {
+            states.apply(&request(number as u64, 5).at(2 * number), after(hours * 60));
+        }
+        assert_eq!(states.requests().len(), kept_count);
+        assert_eq!(states.requests().numbers.len(), kept_count);
+    }
 }
 
 #[test]

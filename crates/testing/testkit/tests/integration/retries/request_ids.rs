@@ -61,8 +61,8 @@ async fn a_full_budget_refuses_new_ids_of_busy_partitions_and_forgets_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_id_is_forgotten_after_its_window() {
-    let settings = [("gateway.request_id_window_ms", "1000")];
+async fn without_a_grace_an_id_is_forgotten_after_its_window() {
+    let settings = [("gateway.request_id_window_ms", "1000"), ("broker.request_id_grace_ms", "0")];
     let Some(server) = Server::start_with("request ids, expiry", &settings) else { return };
     server.ok("topic create orders");
     let began = Instant::now();
@@ -72,6 +72,31 @@ async fn an_id_is_forgotten_after_its_window() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     assert!(began.elapsed() >= Duration::from_secs(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ids_outlast_their_window_and_a_restart_and_only_busy_partitions_lose_some() {
+    let settings =
+        [("gateway.request_id_window_ms", "1000"), ("broker.producer_state_bytes_max", "1048576")];
+    let Some(mut server) = Server::start_with("request ids, grace", &settings) else { return };
+    server.ok("topic create busy --partitions 31");
+    server.ok("topic create quiet --partitions 1");
+    assert!(!write(&server, request("quiet", "17", 0..1)).await.unwrap());
+    let busy = |number: u32| request("busy", &number.to_string(), 0..200);
+    // Half of the budget holds 8,192 ids.
+    let mut client = ProducerClient::new(connect(server.grpc()));
+    for number in 0..280 {
+        client.produce(busy(number)).await.unwrap();
+    }
+    wait_until("the oldest ids are forgotten", || {
+        !get(server.http(), "/metrics").unwrap().contains("request_ids_forgotten_total 0\n")
+    });
+    server.kill();
+    server.restart();
+    wait_until("the ids fit", || (1..=8_192).contains(&id_count(&server)));
+    assert!(write(&server, request("quiet", "17", 0..1)).await.unwrap());
+    assert!(write(&server, busy(100)).await.unwrap());
+    assert!(!write(&server, busy(0)).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -105,6 +130,7 @@ async fn under_a_steady_load_memory_levels_off() {
     let window_ms = WINDOW.as_millis().to_string();
     let settings = [
         ("gateway.request_id_window_ms", &*window_ms),
+        ("broker.request_id_grace_ms", "0"),
         // These would grow with the log, and hide what is measured.
         ("broker.tail_bytes_max", "16777216"),
         ("broker.backlog_cache_bytes_max", "0"),
