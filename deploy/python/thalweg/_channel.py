@@ -1,6 +1,6 @@
 """What a gRPC channel needs in order to go on through restarts and elections."""
 
-# It repeats every Produce that fails with UNAVAILABLE, so give each one a request_id.
+# It repeats a call that fails with UNAVAILABLE. The gateway takes a repeated Produce only if that has a request_id or a token.
 SERVICE_CONFIG = """{"methodConfig": [{
   "name": [{"service": "thalweg.producer.v1.Producer", "method": "Produce"}, {"service": "thalweg.consumer.v1.Consumer"}],
   "waitForReady": true,
@@ -9,6 +9,8 @@ SERVICE_CONFIG = """{"methodConfig": [{
 
 CHANNEL_OPTIONS: list[tuple[str, object]] = [
     ("grpc.service_config", SERVICE_CONFIG),
+    # By default, gRPC retries no request above 256 KiB. The gateway takes up to 33 MiB.
+    ("grpc.per_rpc_retry_buffer_size", 34 << 20),
     # Without pings, a stream waits for ever on a connection that has gone silent.
     ("grpc.keepalive_time_ms", 5000),
     ("grpc.keepalive_timeout_ms", 5000),

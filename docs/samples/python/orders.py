@@ -21,7 +21,8 @@ CONFIG = """{"methodConfig": [{
   "waitForReady": true,
   "retryPolicy": {"maxAttempts": 5, "initialBackoff": "0.5s", "maxBackoff": "5s", "backoffMultiplier": 2, "retryableStatusCodes": ["UNAVAILABLE"]}
 }]}"""
-OPTIONS = [("grpc.service_config", CONFIG), ("grpc.keepalive_time_ms", 5000), ("grpc.http2.max_pings_without_data", 0),
+OPTIONS = [("grpc.service_config", CONFIG), ("grpc.per_rpc_retry_buffer_size", 34 << 20),
+           ("grpc.keepalive_time_ms", 5000), ("grpc.http2.max_pings_without_data", 0),
            ("grpc.keepalive_timeout_ms", 5000), ("grpc.http2.ping_timeout_ms", 5000), ("grpc.max_reconnect_backoff_ms", 1000)]
 
 address, topic, role = sys.argv[1:] if len(sys.argv) == 4 else sys.exit("usage: orders.py ADDRESS TOPIC write|work|export")

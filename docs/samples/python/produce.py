@@ -42,6 +42,4 @@ for lines in batches():
     if records := [p.Record(key=key, value=value if equals else None) for key, equals, value in pairs]:
         number += 1
         request = p.ProduceRequest(topic=topic, records={"records": records}, producer_token=token, request_number=number)
-        response = repeat(producer.Produce, request)
-        if not (token := response.producer_token):
-            sys.exit(f"some records were refused:\n{response}")
+        token = repeat(producer.Produce, request).producer_token

@@ -2,7 +2,7 @@
 //
 // A line with only a key is a tombstone. Lines that arrive together share a request.
 import { createClient } from "@connectrpc/connect";
-import { fail, open, readArguments, repeat } from "./connection.js";
+import { open, readArguments, repeat } from "./connection.js";
 import { Producer } from "./thalweg/producer/v1/producer_pb.js";
 
 const [address, topic] = readArguments("ADDRESS", "TOPIC");
@@ -15,9 +15,7 @@ async function send(lines: string[]): Promise<void> {
   const records = pairs.map(([key, ...value]) => ({ key: Buffer.from(key), value: value.length ? Buffer.from(value.join("=")) : undefined }));
   if (records.length === 0) return;
   const request = { topic, payload: { case: "records" as const, value: { records } }, producerToken, requestNumber: ++requestNumber };
-  const response = await repeat(() => producer.produce(request, { timeoutMs: 60_000 }));
-  producerToken = response.producerToken;
-  if (!producerToken.length) fail(`some records were refused: ${response.partitions.find((it) => it.error)?.error?.message}`);
+  ({ producerToken } = await repeat(() => producer.produce(request, { timeoutMs: 60_000 })));
 }
 
 let rest = "";

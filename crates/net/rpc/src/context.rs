@@ -10,6 +10,9 @@ use crate::deadline::{Deadline, deadline_of};
 /// The header in which a client names its application, as Kafka's `client.id` does.
 pub const CLIENT_ID_HEADER: &str = "thalweg-client-id";
 
+/// The headers that stand for a produce request's `request_id`: the standard's, and those that other systems have taught their users.
+pub const REQUEST_ID_HEADERS: [&str; 3] = ["idempotency-key", "x-idempotency-key", "nats-msg-id"];
+
 /// The trailer in which the schema registry gives the error code of its REST API.
 pub const REGISTRY_CODE_HEADER: &str = "thalweg-registry-code";
 

@@ -41,6 +41,10 @@ pub struct Error {
     pub leader: Option<Box<LeaderHint>>,
     /// The records for which a batch was refused, in its order.
     pub record_errors: Box<[RecordError]>,
+    /// Of a produce request whose records have different outcomes. Its own `outcome` is then unknown.
+    pub stored_records: Option<Box<proto::StoredRecords>>,
+    /// The batch that has the id or number of a produce request.
+    pub earlier_batch: Option<Box<proto::EarlierBatch>>,
 }
 
 /// A record that breaks a rule of its topic.
@@ -76,6 +80,8 @@ impl Error {
             status: None,
             leader: None,
             record_errors: Box::default(),
+            stored_records: None,
+            earlier_batch: None,
         }
     }
 
@@ -137,6 +143,11 @@ impl Error {
         Some(Self::new(code, status.message()).not_applied())
     }
 
+    /// Whether some records of the produce request are known to be stored.
+    pub fn is_partly_applied(&self) -> bool {
+        self.stored_records.as_ref().is_some_and(|records| records.stored_count > 0)
+    }
+
     /// The code that generic clients see.
     pub fn grpc_code(&self) -> Code {
         self.status.unwrap_or_else(|| codes::grpc_code(self.code))
@@ -158,6 +169,7 @@ impl fmt::Display for Error {
         write!(f, "{}: {}", self.code, self.message)?;
         match self.outcome {
             Outcome::NotApplied => Ok(()),
+            Outcome::Unknown if self.is_partly_applied() => Ok(()),
             Outcome::Unknown => f.write_str(" (it may have been applied)"),
         }
     }

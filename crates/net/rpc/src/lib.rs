@@ -45,7 +45,9 @@ mod traffic;
 pub mod unsent;
 
 pub use channel::{InvalidEndpoint, channel, channel_in_memory, channel_tls};
-pub use context::{CLIENT_ID_HEADER, CallContext, ClientId, REGISTRY_CODE_HEADER, context_of};
+pub use context::{
+    CLIENT_ID_HEADER, CallContext, ClientId, REGISTRY_CODE_HEADER, REQUEST_ID_HEADERS, context_of,
+};
 pub use deadline::{Deadline, deadline_of};
 pub use dialer::Dialer;
 pub use error::{Error, LeaderHint, RECORD_MESSAGES_MAX, RecordError};

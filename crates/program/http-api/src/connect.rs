@@ -68,6 +68,9 @@ pub(crate) async fn post(
     if !is_json && content_type.media_type != media::PROTOBUF {
         return Err(Problem::media("Content-Type must be application/json or application/proto"));
     }
+    if name == "Produce" {
+        call.heed.request_id_header();
+    }
     let timeout_ms = call.heed.header(TIMEOUT_HEADER);
     let timeout_ms = timeout_ms.map(|ms| query::parse(TIMEOUT_HEADER, ms)).transpose()?;
     if let Some(version) = call.heed.header(VERSION_HEADER).filter(|version| *version != "1") {

@@ -13,7 +13,7 @@ use thalweg_proto::registry::v1::registry_client::RegistryClient;
 use thalweg_routes::TopicShape;
 use thalweg_rpc::stack::identify::refused;
 use thalweg_rpc::unsent::Outlet;
-use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX};
+use thalweg_rpc::{CLIENT_ID_HEADER, Error, GrpcService, MESSAGE_BYTES_MAX, REQUEST_ID_HEADERS};
 use thalweg_telemetry::ops::Client;
 use thalweg_types::access::Operation;
 use thalweg_types::{Caller, ErrorCode};
@@ -53,7 +53,8 @@ impl Gateway {
             Some(session) => session.caller(&client.connected, login).await,
             None => Ok(Arc::clone(&client.connected)),
         };
-        let names = [AUTHORIZATION, HeaderName::from_static(CLIENT_ID_HEADER)].into_iter();
+        let names = [CLIENT_ID_HEADER].into_iter().chain(REQUEST_ID_HEADERS);
+        let names = names.map(HeaderName::from_static).chain([AUTHORIZATION]);
         Ok(Self {
             parts: Arc::clone(parts),
             caller: caller.map_err(|failure| refused(&failure))?,

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use http::request::Parts as Head;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use thalweg_rpc::CLIENT_ID_HEADER;
+use thalweg_rpc::{CLIENT_ID_HEADER, REQUEST_ID_HEADERS};
 
 use crate::media::text;
 use crate::problem::Problem;
@@ -16,7 +16,7 @@ const WARNING_HEADER: HeaderName = HeaderName::from_static("thalweg-warning");
 pub(crate) const WARNINGS_MAX: usize = 10;
 
 /// A header with one of these prefixes asks for some behaviour. The others describe the client, or come from a proxy.
-const DEMANDS: [&str; 17] = [
+const DEMANDS: [&str; 19] = [
     "thalweg-",
     "connect-",
     "grpc-",
@@ -24,6 +24,8 @@ const DEMANDS: [&str; 17] = [
     "ce-",
     "if-",
     "idempotency-key",
+    "x-idempotency-key",
+    "nats-",
     "last-event-id",
     "prefer",
     "range",
@@ -71,6 +73,12 @@ impl<'a> Heed<'a> {
     pub(crate) fn header(&self, name: &'static str) -> Option<&'a str> {
         self.taken().headers.push(name);
         text(&self.head.headers, name)
+    }
+
+    /// The name of a header that gives a write its request id. The gateway's `Produce` gets these headers, and reads them.
+    pub(crate) fn request_id_header(&self) -> Option<&'static str> {
+        self.taken().headers.extend(REQUEST_ID_HEADERS);
+        REQUEST_ID_HEADERS.into_iter().find(|name| self.head.headers.contains_key(*name))
     }
 
     pub(crate) fn warn(&self, warning: impl Into<String>) {

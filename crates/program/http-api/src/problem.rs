@@ -75,6 +75,7 @@ pub(crate) fn summary(error: &Error) -> Value {
 pub(crate) fn outcome(error: &Error) -> &'static str {
     match error.outcome {
         Outcome::NotApplied => "not_applied",
+        Outcome::Unknown if error.is_partly_applied() => "partly_applied",
         Outcome::Unknown => "unknown",
     }
 }

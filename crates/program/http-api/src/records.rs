@@ -4,6 +4,7 @@
 //! |---|---|
 //! | what does a POST do, and answer? | `write.rs` |
 //! | which records are in its body? | `input.rs` |
+//! | how are they written once, although their schemas have changed? | `versions.rs` |
 //! | what became of them? | `fates.rs` |
 //! | a POST as Confluent's REST Proxy takes it | `rest_proxy.rs` |
 //! | where does a GET begin, and what does it show? | `reading.rs` |
@@ -17,4 +18,5 @@ mod input;
 pub(crate) mod read;
 mod reading;
 pub(crate) mod rest_proxy;
+mod versions;
 pub(crate) mod write;

@@ -357,9 +357,7 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
             payload: Some(Payload::Batch(batch)),
             ..Default::default()
         };
-        let produced =
-            self.call(ProducerClient::new(self.transport.clone()).produce(request)).await?;
-        produced.partitions.into_iter().try_for_each(|it| refusal(it.error))
+        self.call(ProducerClient::new(self.transport.clone()).produce(request)).await.map(drop)
     }
 
     async fn report(

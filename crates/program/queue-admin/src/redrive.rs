@@ -12,7 +12,7 @@ use thalweg_proto::producer::v1 as proto;
 use thalweg_proto::producer::v1::producer_client::ProducerClient;
 
 use crate::pending::progress_group;
-use crate::{Choice, Fault, Gateway, Letter, Origin, Pending, answer, check};
+use crate::{Choice, Fault, Gateway, Letter, Origin, Pending, answer};
 
 const MAY_BE_HIDDEN: &str = "your permissions hide some topics of this group, and a dead letter may belong to one of them; \
                              it stays pending, so choose others with --only";
@@ -252,10 +252,7 @@ impl<'a, G: Gateway> Writer<'a, G> {
                 request_number,
                 ..Default::default()
             };
-            let produced = answer(self.gateway, self.client.produce(request).await)?;
-            let error = produced.partitions.into_iter().find_map(|partition| partition.error);
-            check(self.gateway, &format!("topic {}", produced.topic), error)?;
-            self.token = produced.producer_token;
+            self.token = answer(self.gateway, self.client.produce(request).await)?.producer_token;
         }
         let request = proto::AddOffsetsRequest {
             group_id: self.progress_group.clone(),

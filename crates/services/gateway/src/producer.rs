@@ -1,11 +1,13 @@
 //! The Producer service: requests to batches, batches to brokers, answers back.
 //!
 //! ```text
-//! request (read) ─► order (checked) ─► topic known, or created if asked ─► plan (batches by partition) ─► sharing ─► brokers ─► answer
+//! request (read) ─► order (checked) ─► topic known, or created if asked ─► plan (batches, screened) ─► sharing ─► brokers ─► answer
 //! ```
 
+mod attempt;
 mod batches;
 mod delivery;
+mod failure;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 mod identity;
@@ -14,6 +16,7 @@ mod plan;
 mod repeats;
 mod request;
 mod request_ids;
+mod screening;
 mod sharing;
 mod stream;
 pub(crate) mod token;
@@ -26,14 +29,17 @@ use std::sync::atomic::AtomicBool;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
+use thalweg_routes::{ProduceCall, Receipt};
 use thalweg_rpc::{Requests, context_of};
 use tonic::body::Body;
 use tonic::{Request, Response, Status};
 
 use crate::room::Room;
 use crate::shared::Shared;
+use attempt::Attempt;
 use delivery::Sharer;
 use request::Unread;
+pub(crate) use screening::TopicConfigs;
 use sharing::Sharing;
 use token::Ahead;
 
@@ -56,11 +62,27 @@ impl proto::producer_server::Producer for ProducerService {
         request: Request<Unread>,
     ) -> Result<Response<proto::ProduceResponse>, Status> {
         let context = context_of(&request);
-        let request = request::read(request.into_inner())?;
-        let plan = plan::plan(&self.shared, request, &context, Ahead::Nothing).await?;
-        let sharer = Sharer { sharing: &self.sharing, has_waited: &AtomicBool::new(false) };
-        let answer = delivery::deliver(&self.shared, plan, &context, Some(sharer)).await?;
-        Ok(Response::new(answer))
+        let (headers, extensions, message) = request.into_parts();
+        let (mut attempt, receipt) = (Attempt::of_call(&headers)?, extensions.get::<Receipt>());
+        let mut request = request::read(message)?;
+        let is_repeatable = attempt.admit(&mut request.options)?;
+        let answer = async {
+            let mut plan = plan::plan(&self.shared, request, &context, Ahead::Nothing).await?;
+            if receipt.is_some_and(|receipt| receipt.is_look_up) {
+                (plan.order.expected_offset, plan.is_shareable) =
+                    (Some(ProduceCall::LOOK_UP), false);
+            }
+            let sharer = Sharer { sharing: &self.sharing, has_waited: &AtomicBool::new(false) };
+            delivery::deliver(&self.shared, plan, &context, Some(sharer), receipt).await
+        };
+        match answer.await {
+            Ok(answer) => Ok(Response::new(answer)),
+            // A log shipper drops a body whose status is not 5xx, which is worse than storing it twice.
+            Err(error) if is_repeatable || receipt.is_some() => {
+                Err(attempt.of_all_attempts(error).into())
+            }
+            Err(error) => Err(attempt::without_retry(error)),
+        }
     }
 
     type ProduceStreamStream = BoxStream<'static, Result<proto::ProduceStreamResponse, Status>>;
@@ -69,11 +91,17 @@ impl proto::producer_server::Producer for ProducerService {
         &self,
         request: Request<Body>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let context = context_of(&request);
+        let (context, attempt) = (context_of(&request), Attempt::of_stream(request.metadata())?);
         let (shared, sharing) = (Arc::clone(&self.shared), Arc::clone(&self.sharing));
         let (injector, room) = (request.extensions().get().cloned(), Room::of(&request));
-        let answers =
-            stream::answers(shared, sharing, Requests::new(request), context, room, injector);
+        let answers = stream::answers(
+            shared,
+            sharing,
+            Requests::new(request),
+            (context, attempt),
+            room,
+            injector,
+        );
         Ok(Response::new(answers))
     }
 

@@ -19,13 +19,14 @@ use crate::budgets::Budgets;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
+use crate::producer::TopicConfigs;
 use crate::ticks::Ticks;
 use crate::turns::Turns;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.
 pub(crate) const OWN_CHANGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How long a request id is remembered by default.
+/// The default time from a request to its id's expiry.
 pub(crate) const REQUEST_ID_WINDOW_MS: i64 = 300_000;
 
 /// The parts a gateway is made of.
@@ -62,6 +63,7 @@ pub(crate) struct Shared {
     pub(crate) request_id_window_ms: i64,
     /// Partitions for records without a key.
     pub(crate) rotation: Rotation,
+    pub(crate) topic_configs: TopicConfigs,
     /// A user's filters run on at most half of the processors, so that producers keep the others.
     pub(crate) search_threads: Turns,
     pub(crate) budgets: Budgets,
@@ -92,6 +94,7 @@ impl Shared {
             leader_wait_max,
             request_id_window_ms: REQUEST_ID_WINDOW_MS,
             rotation: Rotation::default(),
+            topic_configs: TopicConfigs::default(),
             search_threads: Turns::with_spare((processors() / 2).max(1)),
             budgets,
             idle_workers: IdleWorkers::default(),

@@ -257,6 +257,7 @@ fn mutants(seeds: u64, only: Option<&str>) -> ExitCode {
             || bug.is_of_queues()
             || bug.is_of_tiered_storage()
             || bug.is_of_mirrors()
+            || bug.is_of_gateways()
             || bug.is_of_balancing()
             || bug.is_of_reassignments()
  // The histories of `group-core` find these, whose members are slow and have processes.

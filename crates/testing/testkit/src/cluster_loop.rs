@@ -117,7 +117,7 @@ pub fn cluster_loop(cluster: &mut Cluster, client: Client, plan: Plan) -> Report
     create_topic(cluster, replicas);
     let target = Target { client, kafka, grpc: cluster.grpc(1) };
     let mut breaker = Breaker { cluster, random: Dice::new(seed), troubles: Vec::new() };
-    let crowd = Crowd::new(TOPIC, Rate::for_program());
+    let crowd = Crowd::new(TOPIC, Rate::for_program()).with_careless_writer();
     let (begun, begun_at) = (Instant::now(), SystemTime::now());
     let (history, complaints) = crowd.under(&target, |crowd| {
         crowd.wait_for_all();

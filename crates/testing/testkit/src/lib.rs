@@ -61,6 +61,7 @@ pub use folder::Folder;
 pub use grpcurl::Grpcurl;
 pub use kafka_tools::KafkaTools;
 pub use kill_loop::{Report, kill_loop};
+pub use load::careless::under_careless_writer;
 pub use machine_faults::MachineFaults;
 pub use operator::Operator;
 pub use ports::reserve_port;

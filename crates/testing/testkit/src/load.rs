@@ -5,6 +5,7 @@
 //! | [`kafka`] | librdkafka, idempotent, acks=all | retries by itself |
 //! | [`stream`] | gRPC ProduceStream with a producer id and numbers | sends what was not answered again, in order |
 //! | [`unary`] | gRPC Produce, unique values | never sends anything twice: the answer, or its absence, stands |
+//! | [`careless`] | gRPC Produce without ids, to all partitions at once | leaves it to the published retry policy |
 //! | [`tail`] | reads over gRPC what the others write | goes on where it was |
 
 use std::net::SocketAddr;
@@ -17,6 +18,7 @@ use thalweg_tls::{Application, ClientFiles, Connector};
 use crate::history::{Clock, End, History, Outcome, Place, Reading, Send, Value};
 use crate::rate::Rate;
 
+pub(crate) mod careless;
 pub(crate) mod crowd;
 pub(crate) mod drain;
 pub(crate) mod kafka;

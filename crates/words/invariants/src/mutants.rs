@@ -11,6 +11,7 @@
 //!
 //! Without the feature `mutants`, which only dev-dependencies and the simulator switch on, the macro is the constant `false` and costs nothing.
 //! With it, a [`Plant`] in force on this thread decides: cores run in their caller's thread, so tests do not see each other's bugs.
+//! A test that starts the unoptimised program plants a bug in all its threads with the variable `THALWEG_PLANTED_BUG`.
 
 macro_rules! catalogue {
     ($($name:ident $meaning:literal,)+) => {
@@ -55,6 +56,11 @@ macro_rules! catalogue {
             /// Whether it is a bug in how a reassignment ends, which the model checker finds.
             pub fn is_of_reassignments(self) -> bool {
                 matches!(self, Self::M107 | Self::M108)
+            }
+
+            /// Whether it is a bug of the gateway, which the checker finds with real processes.
+            pub fn is_of_gateways(self) -> bool {
+                matches!(self, Self::M134 | Self::M135)
             }
 
             /// Whether it is a bug of a broker's or a controller's files, which only simulations with the real ones find.
@@ -199,6 +205,8 @@ catalogue! {
     M122 "A commit of an earlier epoch counts although its member got the partition or task later.",
     M123 "A repeated report counts as giving up what the member may still be taking up.",
     M124 "Two members of one process may hold the same task.",
+    M134 "A write succeeds although some of its batches have failed.",
+    M135 "A gateway takes gRPC's retry of a write that no leader would recognise.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`
@@ -221,12 +229,18 @@ pub struct Plant {
 #[cfg(feature = "mutants")]
 mod planted {
     use std::cell::Cell;
+    use std::sync::LazyLock;
 
     use super::{Mutant, Plant};
 
     thread_local! {
         static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
+
+    static IN_PROCESS: LazyLock<Option<Mutant>> = LazyLock::new(|| {
+        let name = std::env::var("THALWEG_PLANTED_BUG").ok()?;
+        Mutant::ALL.iter().copied().find(|mutant| mutant.name() == name)
+    });
 
     impl Plant {
         pub fn new(mutant: Mutant) -> Self {
@@ -242,7 +256,7 @@ mod planted {
 
     #[doc(hidden)]
     pub fn is_planted(mutant: Mutant) -> bool {
-        PLANTED.get() == Some(mutant)
+        PLANTED.get().or_else(|| *IN_PROCESS) == Some(mutant)
     }
 }
 

@@ -33,6 +33,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost_build::Config::new()
         // Payload fields are slices of the received frame, not copies of it.
         .bytes(["."])
+        // They are rare, and every item of a response has room for an error.
+        .boxed(".thalweg.common.v1.ErrorDetail.stored_records")
+        .boxed(".thalweg.common.v1.ErrorDetail.earlier_batch")
         // It is part of a fact, which every controller must encode alike.
         .btree_map([".thalweg.mirror.v1.FollowedConfigs"])
         // `src/lib.rs` gives each a `Debug` that hides the secret (S8).

@@ -41,7 +41,8 @@ func main() {
 	reconnects := backoff.DefaultConfig
 	reconnects.MaxDelay = time.Second
 	channel, err := grpc.NewClient(os.Args[1], grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultServiceConfig(config), grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}),
+		grpc.WithDefaultServiceConfig(config), grpc.WithDefaultCallOptions(grpc.MaxRetryRPCBufferSize(34<<20)),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnects, MinConnectTimeout: 5 * time.Second}))
 	if err != nil {
 		log.Fatal(err)

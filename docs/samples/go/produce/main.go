@@ -54,9 +54,7 @@ func send(records []*p.Record) {
 		if err != nil {
 			return err
 		}
-		if request.ProducerToken = response.ProducerToken; len(request.ProducerToken) == 0 {
-			log.Fatal("some records were refused: ", response)
-		}
+		request.ProducerToken = response.ProducerToken
 		return nil
 	})
 }

@@ -17,6 +17,10 @@ const DETAIL_TYPE_URL: &str = "type.googleapis.com/thalweg.common.v1.ErrorDetail
 /// A status travels in headers, of which some libraries take only 8 KiB.
 const RECORDS_IN_STATUS_MAX: usize = 500;
 
+/// Of each of the two sets of records. Beside them, a status names fewer refused records.
+const SET_BYTES_IN_STATUS_MAX: usize = 1_000;
+const RECORDS_BESIDE_SETS_MAX: usize = 50;
+
 /// How the library begins its messages about an answer that ended too early. These have no source.
 const CUT_SHORT: [&str; 3] = [
     "Unexpected EOF decoding stream",
@@ -48,6 +52,11 @@ pub(super) fn to_status(error: &Error) -> Status {
     let code = error.grpc_code();
     let mut detail = to_detail(error);
     detail.record_errors.truncate(RECORDS_IN_STATUS_MAX);
+    if let Some(records) = &mut detail.stored_records {
+        records.stored.truncate(SET_BYTES_IN_STATUS_MAX);
+        records.not_stored.truncate(SET_BYTES_IN_STATUS_MAX);
+        detail.record_errors.truncate(RECORDS_BESIDE_SETS_MAX);
+    }
     let rich = RichStatus {
         code: code as i32,
         message: error.message.clone(),
@@ -123,6 +132,7 @@ pub(super) fn to_detail(error: &Error) -> proto::ErrorDetail {
         name: error.code.name().to_owned(),
         outcome: match error.outcome {
             Outcome::NotApplied => proto::Outcome::NotApplied,
+            Outcome::Unknown if error.is_partly_applied() => proto::Outcome::PartlyApplied,
             Outcome::Unknown => proto::Outcome::Unknown,
         }
         .into(),
@@ -136,6 +146,8 @@ pub(super) fn to_detail(error: &Error) -> proto::ErrorDetail {
             endpoint: leader.endpoint.clone().unwrap_or_default(),
         }),
         record_errors: error.record_errors.iter().cloned().map(named).collect(),
+        stored_records: error.stored_records.clone(),
+        earlier_batch: error.earlier_batch.clone(),
     }
 }
 
@@ -147,7 +159,9 @@ pub(super) fn from_detail(detail: proto::ErrorDetail) -> Error {
         .unwrap_or(ErrorCode::UnknownServerError);
     let outcome = match detail.outcome() {
         proto::Outcome::NotApplied => Outcome::NotApplied,
-        proto::Outcome::Unknown | proto::Outcome::Unspecified => Outcome::Unknown,
+        proto::Outcome::Unknown | proto::Outcome::PartlyApplied | proto::Outcome::Unspecified => {
+            Outcome::Unknown
+        }
     };
     let mut message = detail.message;
     cut(&mut message, MESSAGE_BYTES_MAX);
@@ -163,6 +177,8 @@ pub(super) fn from_detail(detail: proto::ErrorDetail) -> Error {
         status: None,
         leader,
         record_errors,
+        stored_records: detail.stored_records,
+        earlier_batch: detail.earlier_batch,
     }
 }
 

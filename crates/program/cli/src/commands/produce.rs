@@ -298,7 +298,8 @@ fn report(
 
 fn report_partial(totals: Totals) {
     eprintln!(
-        "thalweg: {} records were acknowledged before the failure, the first {} of the input",
+        "thalweg: {} records were acknowledged before the failure, the first {} of the input; \
+         later ones may be stored too",
         totals.records,
         output::bytes(totals.input_bytes)
     );

@@ -112,7 +112,6 @@ pub(crate) async fn send(
 ) -> Result<Vec<i64>, Fault> {
     let mut offsets = Vec::new();
     for batch in run.gateway.producer().produce(request).await?.into_inner().partitions {
-        Fault::check(batch.error)?;
         offsets.extend((batch.base_offset..).take(batch.record_count as usize));
     }
     if offsets.len() == record_count && offsets.iter().all(|offset| *offset >= 0) {

@@ -11,6 +11,7 @@ use crate::query::Query;
 const CALL_BYTES_MAX: usize = 512 << 10;
 
 /// For the key and for the value. Each is without its JSON.
+#[derive(Clone)]
 pub(super) struct Encoding([Option<EncodeJsonRequest>; 2]);
 
 impl Encoding {
@@ -46,14 +47,29 @@ impl Encoding {
         Self(versions.map(|version| version.map(request)))
     }
 
-    /// A null stays null.
+    /// For the key and for the value, whether it is encoded with its subject's latest version.
+    pub(super) fn takes_latest(&self) -> [bool; 2] {
+        self.0.each_ref().map(|request| request.as_ref().is_some_and(|it| it.version <= 0))
+    }
+
+    /// With the versions that lie so far before its own. `None` if there is no such number.
+    pub(super) fn before(&self, steps: [i32; 2]) -> Option<Self> {
+        let mut earlier = self.clone();
+        for (request, steps) in earlier.0.iter_mut().zip(steps).filter(|(_, steps)| *steps > 0) {
+            let version = &mut request.as_mut()?.version;
+            *version = Some(*version - steps).filter(|version| *version > 0)?;
+        }
+        Some(earlier)
+    }
+
+    /// A null stays null. Afterwards this names the versions that it has used.
     pub(super) async fn apply(
-        self,
+        &mut self,
         gateway: &Gateway,
         records: &mut [Record],
     ) -> Result<(), Problem> {
-        for (name, request) in ["key", "value"].into_iter().zip(self.0) {
-            let Some(mut request) = request else { continue };
+        for (name, request) in ["key", "value"].into_iter().zip(&mut self.0) {
+            let Some(request) = request else { continue };
             let refusal = |number: usize, why: &str| {
                 Problem::input(format!("record {number}: the {name}: {why}; nothing was stored"))
             };

@@ -19,7 +19,7 @@ use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::Write;
 
 use super::encode::Encoding;
-use super::fates::{Fate, Fates};
+use super::fates::{Called, Fate, Fates};
 use super::write;
 use crate::gateway::Gateway;
 use crate::media::ContentType;
@@ -85,8 +85,8 @@ pub(crate) async fn post(
         return Err(Problem::input("the path names the partition, and so does a parameter"));
     }
     // Refuse these headers, because the sender would wrongly believe that a retry is safe.
-    let mut promises = [write::TOKEN_HEADER, write::IDEMPOTENCY_HEADER].into_iter();
-    if let Some(name) = promises.find(|name| call.heed.header(name).is_some()) {
+    let token = call.heed.header(write::TOKEN_HEADER).map(|_| write::TOKEN_HEADER);
+    if let Some(name) = token.or_else(|| call.heed.request_id_header()) {
         return Err(Problem::input(format!(
             "header {name} does not go with a body of the REST Proxy"
         )));
@@ -108,7 +108,13 @@ pub(crate) async fn post(
             *own = own.or_else(|| Some(partition_of(record.key.as_ref()?, count).0));
         }
     }
-    let fates = produce(&call.gateway, &request, partitions, records).await;
+    if count.is_some() {
+        // The body takes several calls, so none of them sees whether the topic refuses a record of another.
+        let found =
+            produce(&call.gateway, &request, partitions.clone(), records.clone(), true).await;
+        found.check_any_stored().map_err(Error::not_applied)?;
+    }
+    let fates = produce(&call.gateway, &request, partitions, records, false).await;
     fates.check_any_stored()?;
     let (status, problem) = fates.status();
     let offsets = fates.records.iter().map(Offset::from).collect();
@@ -141,6 +147,7 @@ async fn produce(
     request: &ProduceRequest,
     partitions: Vec<Option<i32>>,
     records: Vec<Record>,
+    is_look_up: bool,
 ) -> Fates {
     let mut fates = Fates::new(records.len());
     let mut groups = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
@@ -150,13 +157,13 @@ async fn produce(
     let calls = groups.into_iter().map(|(partition, (positions, records))| async move {
         let payload = Some(Payload::Records(Records { records }));
         let request = ProduceRequest { partition, payload, ..request.clone() };
-        (partition, positions, gateway.producer().produce(request).await)
+        (positions, Called::produce(gateway, request, is_look_up).await)
     });
     let mut answers = stream::iter(calls.collect::<Vec<_>>()).buffered(CALLS_IN_FLIGHT_MAX);
-    while let Some((partition, positions, answer)) = answers.next().await {
-        match answer {
-            Ok(produced) => fates.note(produced.get_ref(), |at| positions.get(at).copied()),
-            Err(status) => fates.note_failure(status.into(), partition.unwrap_or(-1), &positions),
+    while let Some((positions, called)) = answers.next().await {
+        // A look-up that finds nothing wrong fails with this.
+        if !called.result.as_ref().is_err_and(|it| it.code == ErrorCode::InvalidUpdateVersion) {
+            fates.note(called, &positions);
         }
     }
     fates

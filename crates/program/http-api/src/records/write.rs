@@ -14,8 +14,9 @@ use thalweg_proto::producer::v1::produce_request::Payload;
 use thalweg_proto::producer::v1::{ProduceRequest, Record, Records};
 
 use super::encode::Encoding;
-use super::fates::{Fate, Fates};
+use super::fates::{Called, Fate, Fates};
 use super::input::{Input, SHAPES};
+use super::versions;
 use crate::heed::Heed;
 use crate::limits::Place;
 use crate::media::{self, ContentType};
@@ -24,7 +25,6 @@ use crate::query::{self, Query};
 use crate::server::Call;
 
 pub(super) const BODY_BYTES_MAX: usize = 16 << 20;
-pub(super) const IDEMPOTENCY_HEADER: &str = "idempotency-key";
 pub(super) const TOKEN_HEADER: &str = "thalweg-producer-token";
 const NUMBER_HEADER: &str = "thalweg-request-number";
 
@@ -69,14 +69,14 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
         },
     };
     let (producer_token, request_number) = numbering(heed)?;
+    let has_id = heed.request_id_header().is_some() && producer_token.is_empty();
     let mut request = ProduceRequest {
-        request_id: request_id(heed, &producer_token)?,
         expected_offset: query.parsed("expected_offset")?,
         producer_token,
         request_number,
         ..request(topic, &mut query)?
     };
-    let encoding = Encoding::of(&mut query, topic)?;
+    let mut encoding = Encoding::of(&mut query, topic)?;
     query.finish()?;
     let body = limits.receive(call.head, body, BODY_BYTES_MAX).await?;
     // The records may be copies. The body is kept until the response, so that they count against the budget.
@@ -84,12 +84,20 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
     let (mut records, doubt) = limits.convert(body.len(), move || input.records(&read)).await?;
     doubt.into_iter().chain(in_seconds(&records)).for_each(|warning| heed.warn(warning));
     let has_timestamp = records.iter().any(|record| record.timestamp_ms.is_some());
-    encoding.apply(&call.gateway, &mut records).await?;
-    let mut fates = Fates::new(records.len());
-    request.payload = Some(Payload::Records(Records { records }));
-    let produced = call.gateway.producer().produce(request).await?.into_inner();
-    fates.note(&produced, Some);
-    if has_timestamp && produced.partitions.iter().any(|it| it.log_append_time_ms.is_some()) {
+    let (fates, producer_token) = if has_id && encoding.takes_latest().contains(&true) {
+        (Box::pin(versions::write(&call.gateway, request, encoding, records)).await?, Bytes::new())
+    } else {
+        encoding.apply(&call.gateway, &mut records).await?;
+        let (mut fates, in_body) = (Fates::new(records.len()), Vec::from_iter(0..records.len()));
+        request.payload = Some(Payload::Records(Records { records }));
+        let token = fates.note(Called::produce(&call.gateway, request, false).await, &in_body);
+        (fates, token)
+    };
+    if has_id || request_number > 0 {
+        fates.check_repeatable()?;
+    }
+    fates.check_any_stored()?;
+    if has_timestamp && fates.has_append_time {
         heed.warn(
             "timestamp_ms is replaced, because the topic's message.timestamp.type is LogAppendTime",
         );
@@ -101,12 +109,12 @@ pub(crate) async fn post(call: Call<'_>, topic: &str, body: Body) -> Result<Resp
     }
     let (status, problem) = fates.status();
     let answer = Answer {
-        topic: &produced.topic,
+        topic,
         stored: fates.stored,
         duplicates: Some(fates.duplicates).filter(|count| *count > 0),
         problem,
         warnings: heed.warnings(),
-        producer_token: BASE64_STANDARD.encode(&produced.producer_token),
+        producer_token: BASE64_STANDARD.encode(producer_token),
         records: fates.records,
     };
     Ok(respond(call.place, media::JSON, status, &answer))
@@ -150,19 +158,6 @@ fn header(given: &str) -> Result<Header, Problem> {
     let (key, value) =
         given.split_once('=').ok_or_else(|| Problem::input("expected header=NAME=VALUE"))?;
     Ok(Header { key: key.to_owned(), value: Some(value.to_owned().into()) })
-}
-
-/// Empty without one. A token makes a retry safe by itself, and some clients add the header to every request.
-fn request_id(heed: &Heed<'_>, token: &[u8]) -> Result<String, Problem> {
-    let Some(key) = heed.header(IDEMPOTENCY_HEADER).filter(|_| token.is_empty()) else {
-        return Ok(String::new());
-    };
-    // The standard puts the key in quotes, and most clients do not.
-    match key.strip_prefix('"').and_then(|key| key.strip_suffix('"')).unwrap_or(key) {
-        // The sender would wrongly believe that a retry is safe.
-        "" => Err(Problem::input("Idempotency-Key must be ASCII text, and not empty")),
-        key => Ok(key.to_owned()),
-    }
 }
 
 /// The producer's token and the request's number; empty and 0 without them.

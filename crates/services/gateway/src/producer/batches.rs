@@ -34,6 +34,7 @@ const HEADER_OVERHEAD_BYTES_MAX: usize = 10;
 const RECORD_GROWTH_BYTES_LIKELY: usize = 16;
 
 /// One batch of a request.
+#[derive(Clone)]
 pub(super) struct Part {
     pub(super) partition: PartitionIndex,
     pub(super) batch: BytesMut,
@@ -140,7 +141,7 @@ pub(super) async fn build(
 }
 
 /// Whether the records fit into one batch of the topic even without compression, and are few enough to be compressed inline.
-pub(super) fn may_compress_later(shared: &Shared, order: &Order, records: &Records) -> bool {
+pub(super) fn is_small(shared: &Shared, order: &Order, records: &Records) -> bool {
     let bytes = HEADER_BYTES + records.entries.iter().map(bytes_in_batch_max).sum::<usize>();
     bytes <= COMPRESS_INLINE_BYTES_MAX.min(topics::likely_batch_limit(shared, &order.topic))
 }

@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchHeader, Batches};
-use thalweg_routes::{ProduceCall, Produced, Transaction};
-use thalweg_rpc::{CallContext, Error, RECORD_MESSAGES_MAX};
+use thalweg_routes::{ProduceCall, Produced, Receipt, Transaction};
+use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{
     Acks, CompressionType, ErrorCode, Offset, Outcome, PartitionIndex, ProducerId, TopicName,
 };
@@ -19,7 +19,7 @@ use super::batches::{Part, compressed};
 use super::order::Order;
 use super::plan::Plan;
 use super::sharing::Sharing;
-use super::{repeats, topics, transaction_errors, transactions};
+use super::{failure, repeats, topics, transaction_errors, transactions};
 use crate::shared::Shared;
 
 /// Pause before a partition that is just being set up is tried again.
@@ -63,6 +63,7 @@ pub(super) async fn deliver(
     plan: Plan,
     context: &CallContext,
     sharer: Option<Sharer<'_>>,
+    receipt: Option<&Receipt>,
 ) -> Result<proto::ProduceResponse, Error> {
     let Plan { order, mut parts, topic_is_new, turn, is_shareable, found, partition_count, .. } =
         plan;
@@ -77,7 +78,7 @@ pub(super) async fn deliver(
         partition_count,
         ..Delivery::new(shared, context, &order)?
     };
-    for part in &parts {
+    for part in parts.iter().filter(|_| order.expected_offset != Some(ProduceCall::LOOK_UP)) {
         shared.metrics.produced_records.inc_by(part.record_count.into());
         shared.metrics.produced_bytes.inc_by(part.batch.len() as u64);
     }
@@ -94,40 +95,33 @@ pub(super) async fn deliver(
         results.splice(..0, found);
         results.sort_by_key(|(part, _)| part.partition);
     }
-    let is_whole = results.iter().all(|(_, result)| result.is_ok());
-    // A client with a token must repeat the request or abort, so it must not overlook an error.
-    let can_start_over = |error: &Error| {
-        error.retriable || delivery.transaction.is_some() || repeats::is_about_numbers(error)
-    };
-    let is_all_or_nothing = has_id || (turn.is_some() && errors_of(&results).all(can_start_over));
-    if (is_all_or_nothing || results.iter().all(|(_, result)| result.is_err()))
-        && let Some(error) = common_failure(&results, is_all_or_nothing)
-    {
-        let stored = results.iter().filter(|(_, result)| result.is_ok());
-        let stored = stored.flat_map(|(part, _)| part.indexes());
-        return Err(if has_id { repeats::with_id(error, stored) } else { error });
+    let failure = failure::of(&results, delivery.acks, delivery.is_idempotent);
+    let partitions = results.into_iter().map(|(part, result)| answered(part, result)).collect();
+    if let Some(error) = failure {
+        if let Some(receipt) = receipt {
+            receipt.batches.get_or_init(|| partitions);
+        }
+        return Err(if has_id { failure::with_id(error) } else { error });
     }
     Ok(proto::ProduceResponse {
         topic: delivery.topic.as_str().to_owned(),
-        partitions: results.into_iter().map(|(part, result)| answered(part, result)).collect(),
-        producer_token: turn
-            .filter(|_| is_whole)
-            .map(|it| it.token().to_bytes())
-            .unwrap_or_default(),
+        partitions,
+        producer_token: turn.map(|it| it.token().to_bytes()).unwrap_or_default(),
     })
 }
 
-/// Those of `parts` that their partitions have stored already. Nothing is written.
+/// Those of `parts` that their partitions have stored already, or refuse. Nothing is written.
 pub(super) async fn look_up(
     shared: &Shared,
     context: &CallContext,
     order: &Order,
-    partition_count: u32,
+    partition_count: Option<u32>,
     mut parts: Vec<Part>,
 ) -> Result<Vec<Delivered>, Error> {
     let delivery = Delivery {
+        acks: Acks::All,
         expected_offset: Some(ProduceCall::LOOK_UP),
-        partition_count: Some(partition_count),
+        partition_count,
         ..Delivery::new(shared, context, order)?
     };
     let results = parts.iter_mut().map(|part| delivery.deliver_part(part, delivery.timeout));
@@ -135,7 +129,7 @@ pub(super) async fn look_up(
     let mut found: Vec<Delivered> = parts.into_iter().zip(results).collect();
     found
         .retain(|(_, it)| !it.as_ref().is_err_and(|it| it.code == ErrorCode::InvalidUpdateVersion));
-    common_failure(&found, true).map_or(Ok(found), Err)
+    Ok(found)
 }
 
 impl<'a> Delivery<'a> {
@@ -170,6 +164,8 @@ impl<'a> Delivery<'a> {
             match self.deliver_part(part, timeout).await {
                 // An earlier attempt may have stored more batches than the leader remembers. A later batch will tell.
                 Err(error) if self.is_out_of_order(&error) && place + 1 < count => {}
+                // It was stored, so the later batches may follow it.
+                Err(error) if repeats::is_gone(&error) => results.push(Err(error)),
                 // The leader did not know the producer, and another one has written the partition's first batch meanwhile (R16).
                 Ok(produced) if results.len() < place && !produced.duplicate => {
                     results.resize(count, Err(stored_after_gap()));
@@ -300,28 +296,6 @@ fn with_request_indexes(mut error: Error, indexes: &[u32]) -> Error {
         error.message = error.message.replace(&said, &meant);
     }
     error
-}
-
-fn errors_of(results: &[Delivered]) -> impl Iterator<Item = &Error> {
-    results.iter().filter_map(|(_, result)| result.as_ref().err())
-}
-
-/// One error for the whole request: the first, or with `by_weight` the first that is not retriable. `None` if no batch has failed.
-fn common_failure(results: &[Delivered], by_weight: bool) -> Option<Error> {
-    let errors: Vec<&Error> = errors_of(results).collect();
-    let first = Error::clone(errors.iter().min_by_key(|error| by_weight && error.retriable)?);
-    let is_unknown = errors.len() < results.len()
-        || errors.iter().any(|error| error.outcome == Outcome::Unknown);
-    let mut record_errors: Vec<_> =
-        errors.iter().flat_map(|error| error.record_errors.iter().cloned()).collect();
-    record_errors.sort_by_key(|record| record.index);
-    record_errors.iter_mut().skip(RECORD_MESSAGES_MAX).for_each(|record| record.message.clear());
-    Some(Error {
-        record_errors: record_errors.into(),
-        outcome: if is_unknown { Outcome::Unknown } else { Outcome::NotApplied },
-        retriable: errors.iter().all(|error| error.retriable),
-        ..first
-    })
 }
 
 fn answered(part: Part, result: Result<Produced, Error>) -> proto::ProducedPartition {

@@ -1,4 +1,4 @@
-//! Everything that comes before the first byte is handed to a broker. An error here means that nothing was applied.
+//! Everything that comes before the first byte is handed to a broker. An error here means that this attempt has stored nothing.
 
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::access::Operation::Write;
@@ -8,8 +8,9 @@ use super::batches::{self, Part, Route};
 use super::delivery::Delivered;
 use super::order::{self, Load, Order};
 use super::request::ProduceRequest;
+use super::screening::Screening;
 use super::token::{Ahead, Turn};
-use super::{repeats, request_ids, topics};
+use super::{failure, request_ids, topics};
 use crate::shared::{Shared, unknown_topic};
 use crate::transactions::check_enabled;
 
@@ -58,17 +59,17 @@ pub(super) async fn plan(
         && order.request_id.is_none()
         && turn.is_none()
         && matches!(&load, Load::Records(records) if order.compression == CompressionType::None
-            || batches::may_compress_later(shared, &order, records));
+            || batches::is_small(shared, &order, records));
     let mut pending_compression = CompressionType::None;
     if is_plain {
         std::mem::swap(&mut order.compression, &mut pending_compression);
     }
+    let screening = Screening::begin(shared, &order, &load);
     let (parts, found, partition_count) = match (&order.request_id, load) {
         (Some(id), Load::Records(records)) => {
             // Boxed, so that the future of every other request stays small.
             let routed = Box::pin(request_ids::route(shared, context, (&order, id), records));
-            let routed =
-                routed.await.map_err(|error| repeats::with_id(error, std::iter::empty()))?;
+            let routed = routed.await.map_err(failure::with_id)?;
             (routed.parts, routed.found, Some(routed.partition_count))
         }
         (_, load) => {
@@ -77,6 +78,11 @@ pub(super) async fn plan(
             (parts.map_err(Error::not_applied)?, Vec::new(), None)
         }
     };
+    if let Some(screening) = screening {
+        let screened = screening.finish(shared, context, (&order, partition_count), &parts).await;
+        screened
+            .map_err(|it| if order.request_id.is_some() { failure::with_id(it) } else { it })?;
+    }
     let is_split = parts.array_windows().any(|[one, next]| one.partition == next.partition);
     let mut goes_alone = is_split;
     if let Some(turn) = &mut turn {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use thalweg_proto::common::v1::{EarlierBatch, Header};
 use thalweg_proto::consumer::v1::Record;
 use thalweg_record::BatchHeader;
 use thalweg_routes::{Bounds, FetchCall, FetchPartition, Produced, Wanted};
@@ -21,11 +22,27 @@ use crate::shared::Shared;
 /// A new leader may need a moment before it shows the batch that it has just recognised.
 const READ_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// An error travels in a response's trailers, which clients limit to a few kilobytes.
-const RUNS_NAMED_MAX: usize = 50;
+/// Tracing libraries give each attempt other values of these headers. A name that ends in a hyphen stands for all that begin so.
+const TRACE_HEADERS: [&str; 15] = [
+    "traceparent",
+    "tracestate",
+    "baggage",
+    "b3",
+    "x-b3-",
+    "uber-trace-id",
+    "grpc-trace-bin",
+    "x-amzn-trace-id",
+    "x-cloud-trace-context",
+    "x-datadog-",
+    "dd-pathway-",
+    "elasticapmtraceparent",
+    "newrelic",
+    "sentry-trace",
+    "sw8",
+];
 
-/// Succeeds if the records of `original` have the keys, values and headers of `sent`. Timestamps may differ, because each gateway
-/// that sees a request gives them anew.
+/// Succeeds if the records of `original` have the keys, values and headers of `sent`. Trace headers may differ, and so may timestamps,
+/// which each gateway that sees a request sets again.
 pub(super) async fn confirm(
     shared: &Shared,
     (topic, partition): (&TopicName, PartitionIndex),
@@ -42,15 +59,17 @@ pub(super) async fn confirm(
         rack: String::new(),
     };
     let place = || format!("offset {first} of {topic}-{partition}");
+    let earlier_batch =
+        || Some(Box::new(EarlierBatch { partition: partition.0, base_offset: first.0 }));
+    let taken = || Error { earlier_batch: earlier_batch(), ..taken(&place(), has_id) };
+    let gone = || Error { earlier_batch: earlier_batch(), ..gone(&place(), has_id) };
     let fetched = shared.broker.fetch(call).await.and_then(|mut fetched| match fetched.pop() {
         Some(fetched) => fetched.result,
         None => Err(ErrorCode::UnknownServerError.into()),
     });
     let batches = match fetched {
         Ok(fetched) if !fetched.batches.is_empty() => fetched.batches,
-        Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
-            return Err(gone(&place(), has_id));
-        }
+        Err(error) if error.code == ErrorCode::OffsetOutOfRange => return Err(gone()),
         other => {
             let why = other.err().map_or_else(|| "it is not readable yet".into(), |it| it.message);
             let message =
@@ -63,56 +82,37 @@ pub(super) async fn confirm(
     let stored_count = header.map(|it| it.next_offset().records_since(first));
     let (stored, sent) = (records(batches).await?, records(vec![sent]).await?);
     if stored_count.is_some_and(|count| count != sent.len() as i64) {
-        return Err(taken(&place(), has_id));
+        return Err(taken());
     }
     let mut found_count = 0;
     for record in &stored {
         let index = usize::try_from(record.offset - first.0).ok();
         let Some(own) = index.and_then(|index| sent.get(index)) else { continue };
-        if (&own.key, &own.value, &own.headers) != (&record.key, &record.value, &record.headers) {
-            return Err(taken(&place(), has_id));
+        if !is_same(own, record) {
+            return Err(taken());
         }
         found_count += 1;
     }
     if found_count < sent.len() {
-        return Err(gone(&place(), has_id));
+        return Err(gone());
     }
     // A leader does not remember the times of request ids.
     let time = stored.iter().find(|it| it.offset == first.0).map(|it| Timestamp(it.timestamp_ms));
     Ok(Produced { log_append_time: original.log_append_time.and(time), ..original })
 }
 
-/// The error of a request with an id. That is safe to repeat whatever the outcome, so every state that passes gets the status which
-/// gRPC's retry policies repeat. A lasting error names the records that are `stored`, because they must not be sent under another id.
-pub(super) fn with_id(error: Error, stored: impl Iterator<Item = u32>) -> Error {
-    let is_lasting = matches!(error.grpc_code(), Code::NotFound | Code::InvalidArgument);
-    if error.retriable && !is_lasting {
-        return Error { status: Some(Code::Unavailable), ..error };
-    }
-    let mut stored: Vec<_> = stored.collect();
-    if stored.is_empty() {
-        return error;
-    }
-    stored.sort_unstable();
-    let run = |run: &[u32]| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => run[0].to_string(),
-    };
-    let runs = stored.chunk_by(|one, next| one + 1 == *next);
-    let mut named: Vec<_> = runs.map(run).take(RUNS_NAMED_MAX + 1).collect();
-    named.iter_mut().skip(RUNS_NAMED_MAX).for_each(|last| "and more".clone_into(last));
-    let message = format!(
-        "{}. But {} of this request's records are stored, counting from 0: {}",
-        error.message,
-        stored.len(),
-        named.join(", ")
-    );
-    Error { message, ..error }
+/// Whether the error says that a batch was stored under the request's id, and has been deleted since.
+pub(super) fn is_gone(error: &Error) -> bool {
+    error.code == ErrorCode::DuplicateSequenceNumber
 }
 
-/// Whether the request has used a number that belongs to other records, or may have.
-pub(super) fn is_about_numbers(error: &Error) -> bool {
-    matches!(error.code, ErrorCode::InvalidRequest | ErrorCode::OutOfOrderSequenceNumber)
+fn is_same(one: &Record, other: &Record) -> bool {
+    let is_content = |header: &&Header| {
+        let name = header.key.to_ascii_lowercase();
+        !TRACE_HEADERS.iter().any(|it| name == *it || it.ends_with('-') && name.starts_with(it))
+    };
+    (&one.key, &one.value) == (&other.key, &other.value)
+        && one.headers.iter().filter(is_content).eq(other.headers.iter().filter(is_content))
 }
 
 async fn records(batches: Vec<Bytes>) -> Result<Vec<Record>, Error> {
@@ -133,7 +133,9 @@ fn taken(place: &str, has_id: bool) -> Error {
              unchanged until it is answered, or call InitProducer again"
         )
     };
-    Error::invalid_request(message).not_applied()
+    // ALREADY_EXISTS would tell many programs that all is well.
+    let error = Error::new(ErrorCode::DuplicateResource, message).not_applied();
+    Error { status: Some(Code::InvalidArgument), ..error }
 }
 
 fn gone(place: &str, has_id: bool) -> Error {

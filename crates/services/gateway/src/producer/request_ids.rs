@@ -2,16 +2,17 @@
 //!
 //! Each batch gets a hash of the user, the id and its place in the request, and its partition's leader remembers that. But keys move when
 //! partitions are added. Say that order 17 went to partition 1 of 3, its response was lost, and its key now belongs to partition 4 of 6. So
-//! for one window after the change, a request is first routed as among 3 partitions and only looked up. What is not found is then written.
+//! for as long as ids are remembered, a request is first routed as among 3 partitions and only looked up. What is not found is then written.
 
 use ring::digest::{Context, SHA256};
 use thalweg_metadata_core::{REQUEST_ID_LEVEL, THALWEG_VERSION, Topic};
-use thalweg_record::{RequestId, stamp_producer};
+use thalweg_record::{REQUEST_ID_GRACE_MS_MAX, RequestId, stamp_producer};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_types::{AgreedTime, ErrorCode, PartitionIndex};
 
 use super::batches::{self, Part, Route};
 use super::delivery::{self, Delivered};
+use super::failure;
 use super::order::{Load, Order};
 use super::request::Records;
 use crate::shared::{Shared, unknown_topic};
@@ -44,18 +45,17 @@ pub(super) async fn route(
     let (mut found, mut stored) = (Vec::new(), Vec::new());
     for former_count in former_counts {
         let parts = build(shared, order, &request, records.clone(), former_count, &stored).await?;
-        let looking = delivery::look_up(shared, context, order, partition_count, parts);
-        for (part, produced) in Box::pin(looking).await? {
-            stored.extend(part.indexes());
-            found.push((part, produced));
-        }
+        let looking = delivery::look_up(shared, context, order, Some(partition_count), parts);
+        found.extend(Box::pin(looking).await?);
+        failure::before_sending(&found).map_or(Ok(()), Err)?;
+        stored = found.iter().flat_map(|(part, _)| part.indexes()).collect();
         stored.sort_unstable();
     }
     let parts = build(shared, order, &request, records, partition_count, &stored).await?;
     Ok(Routed { found, parts, partition_count })
 }
 
-/// The topic's number of partitions, and those that it has had within the window, oldest first. They do not matter to a request that names
+/// The topic's number of partitions, and those that it has had while ids are remembered, oldest first. They do not matter to a request that names
 /// its partition.
 fn partition_counts(shared: &Shared, order: &Order) -> Result<(u32, Vec<u32>), Error> {
     let image = shared.feed.image();
@@ -69,7 +69,7 @@ fn partition_counts(shared: &Shared, order: &Order) -> Result<(u32, Vec<u32>), E
         return Ok((0, Vec::new()));
     }
     let topic = image.topic(order.topic.as_str()).ok_or_else(|| unknown_topic(&order.topic))?;
-    let window_ms = shared.request_id_window_ms + GROWTH_KNOWN_MS;
+    let window_ms = shared.request_id_window_ms + REQUEST_ID_GRACE_MS_MAX + GROWTH_KNOWN_MS;
     Ok((topic.partitions.len() as u32, former_counts(topic, window_ms, shared.clock.agreed())))
 }
 

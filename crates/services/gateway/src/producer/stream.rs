@@ -26,6 +26,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+use super::attempt::Attempt;
 use super::delivery::{self, Sharer};
 use super::plan::{Plan, plan};
 use super::request::{self, Unread};
@@ -59,7 +60,7 @@ pub(super) fn answers(
     shared: Arc<Shared>,
     sharing: Arc<Sharing>,
     requests: Requests,
-    context: CallContext,
+    (context, attempt): (CallContext, Attempt),
     room: Room,
     injector: Option<Arc<Injector>>,
 ) -> BoxStream<'static, Result<proto::ProduceStreamResponse, Status>> {
@@ -69,6 +70,7 @@ pub(super) fn answers(
         let pipeline = Pipeline {
             shared: &shared,
             context: &context,
+            attempt,
             room: &room,
             injector: injector.as_deref(),
             sharer: Some(Sharer { sharing: &sharing, has_waited: &has_waited }),
@@ -107,6 +109,7 @@ fn in_turn(requests: Requests, room: &Room) -> impl Stream<Item = Result<Unread,
 struct Pipeline<'a> {
     shared: &'a Shared,
     context: &'a CallContext,
+    attempt: Attempt,
     room: &'a Room,
     injector: Option<&'a Injector>,
     /// `None` once the client has sent a request before it had all responses.
@@ -120,7 +123,7 @@ struct Pipeline<'a> {
     last_number: Option<u64>,
     /// The token that the last numbered request will get if it succeeds. The next request builds on it.
     ahead: Option<Token>,
-    /// The last numbered request that was answered got no token.
+    /// The last numbered request that was answered has failed.
     has_gap: bool,
 }
 
@@ -200,11 +203,12 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Starts a request. On return, its batches are queued ahead of any later request's, or later requests wait for its response. Fails if
-    /// the message cannot be read, which ends the stream.
+    /// the message cannot be read or must not be repeated, which ends the stream.
     async fn begin(&mut self, message: Unread, answers: &Answers) -> Result<(), Error> {
         // The message's memory stands for its batches until they are handed over.
         let (size_bytes, _counted) = (message.bytes.len(), message.bytes.clone());
-        let request = request::read(message)?;
+        let mut request = request::read(message)?;
+        self.attempt.admit(&mut request.options)?;
         let number = request.options.request_number;
         let is_numbered = number > 0;
         let fault = self.injector.and_then(Injector::strike);
@@ -227,7 +231,7 @@ impl<'a> Pipeline<'a> {
                 }
                 begun.goes_alone = plan.goes_alone;
                 let mut delivering =
-                    delivery::deliver(self.shared, plan, self.context, self.sharer).boxed();
+                    delivery::deliver(self.shared, plan, self.context, self.sharer, None).boxed();
                 match poll_immediate(&mut delivering).await {
                     Some(result) => std::future::ready(result).boxed(),
                     None => delivering,
@@ -285,7 +289,7 @@ impl<'a> Pipeline<'a> {
             result = Err(Error { retriable: true, ..error });
         }
         if begun.is_numbered {
-            self.has_gap = result.as_ref().map_or(true, |it| it.producer_token.is_empty());
+            self.has_gap = result.is_err();
             // While others are unanswered, `ahead` may be of a client that has started over.
             self.ahead.take_if(|_| self.has_gap && self.begun.is_empty());
         }
@@ -293,7 +297,7 @@ impl<'a> Pipeline<'a> {
             request_index: self.answered_count,
             result: Some(match result {
                 Ok(produced) => Answer::Produced(produced),
-                Err(error) => Answer::Error(error.to_detail()),
+                Err(error) => Answer::Error(self.attempt.of_all_attempts(error).to_detail()),
             }),
         };
         self.answered_count += 1;

@@ -96,6 +96,7 @@ fn every_planted_bug_is_found() {
             || bug.is_of_queues()
             || bug.is_of_tiered_storage()
             || bug.is_of_mirrors()
+            || bug.is_of_gateways()
             || bug.is_of_balancing()
             || bug.is_of_reassignments()
     };

@@ -1,12 +1,13 @@
 """Writing, reading and following records, and calls as JSON, on a server without users. https://shop.example is a named origin."""
 
 import base64
+import json
 import threading
 import time
 import unittest
 from urllib.parse import quote
 
-from api import EVENTS, JSON, LINES, Case, call, send
+from api import EVENTS, JSON, LINES, Answer, Case, call, send
 
 
 class Writing(Case):
@@ -77,6 +78,8 @@ class Writing(Case):
         for key in ["1", '"1"']:
             self.assertEqual(self.ok(self.post("a", {"Idempotency-Key": key})), first | {"duplicates": 1})
         self.refused(self.post("b", {"Idempotency-Key": "1"}), 400, "other records")
+        for name in ["X-Idempotency-Key", "Nats-Msg-Id"]:
+            self.assertEqual(self.ok(self.post("a", {name: "1"})), first | {"duplicates": 1})
         self.assertEqual(len(self.values()), 1)
 
     def test_a_large_body_is_split_in_order(self) -> None:
@@ -85,14 +88,27 @@ class Writing(Case):
         self.assertEqual([record["offset"] for record in written["records"]], list(range(3000)))
         self.assertEqual(self.values("from=2999"), [f"{2999:01000}"])
 
-    def test_a_body_that_is_stored_in_part_says_which_part(self) -> None:
+    def test_a_body_with_a_record_that_is_too_large_stores_nothing(self) -> None:
         self.create(2, {"max.message.bytes": "1000"})
-        answer = self.post_records([{"key": str(n), "value": "x" * (2000 if n == 0 else 1)} for n in range(10)])
+        self.refused(self.post_records([{"key": str(n), "value": "x" * (2000 if n == 0 else 1)} for n in range(10)]), 413, "1000")
+        self.assertEqual(self.values(), [])
+
+    def test_a_body_that_is_stored_in_part_says_which_part(self) -> None:
+        self.create(2)
+        used = {"Idempotency-Key": "1"}
+        self.ok(self.post_records([{"key": "0", "value": "x"}], "", used))
+        answer = self.post_records([{"key": str(n), "value": "y"} for n in range(10)], "", used)
         self.assertEqual((answer.status, answer.json["outcome"], answer.json["retriable"]), (409, "partly_applied", False))
-        self.assertEqual(answer.json["records"][0]["error"], "MESSAGE_TOO_LARGE")
+        self.assertEqual(answer.json["records"][0]["error"], "DUPLICATE_RESOURCE")
         stored = {str(n) for n, record in enumerate(answer.json["records"]) if record["offset"] is not None}
-        self.assertEqual({record["key"] for record in self.ok(self.get())["records"]}, stored)
+        self.assertEqual({record["key"] for record in self.ok(self.get())["records"]}, stored | {"0"})
         self.assertEqual(answer.json["stored"], len(stored))
+
+    def test_a_call_as_json_takes_an_idempotency_key(self) -> None:
+        self.create()
+        request = {"topic": self.topic, "records": {"records": [{"value": "dGVh"}]}}
+        answers = [self.ok(call("Producer/Produce", request, {"Idempotency-Key": "17"})) for _ in range(2)]
+        self.assertEqual([answer["partitions"][0]["duplicate"] for answer in answers], [False, True])
 
     def test_a_numbered_post_is_stored_once(self) -> None:
         self.create(3)
@@ -272,6 +288,28 @@ class Meaning(Case):
         self.assertEqual(self.values("decode=true&limit=3"), [{"n": 1}, None, {"n": 2}])
         self.assertEqual(self.values("from=-1&where=value.n==2&decode=true"), [{"n": 2}])
         self.assertRegex(self.values("from=-1")[0], "^\0\0\0\0.\4$")
+
+    def test_an_encoded_post_is_stored_once_although_its_schemas_change(self) -> None:
+        self.create(6)
+
+        def add_field(part: str, count: int) -> None:
+            fields = [{"name": "n", "type": "int"}] + [{"name": f"f{n}", "type": "int", "default": 0} for n in range(count)]
+            schema = {"text": json.dumps({"type": "record", "name": part, "fields": fields})}
+            self.ok(call("Registry/RegisterSchema", {"subject": f"{self.topic}-{part}", "schema": schema}))
+
+        def post(name: int, change: int = 0) -> Answer:
+            records = [{"key": {"n": n}, "value": {"n": name + change}} for n in range(12)]
+            return self.post_records(records, "encode=true&encode_key=true", {"Idempotency-Key": str(name)})
+
+        add_field("key", 0)
+        firsts = []
+        for part, count in [("value", 0), ("value", 1), ("key", 1), ("value", 2), ("key", 2)]:
+            add_field(part, count)
+            for name, first in enumerate(firsts):
+                self.assertEqual(self.ok(post(name)), first | {"duplicates": 12})
+            firsts.append(self.ok(post(len(firsts))))
+        self.refused(post(4, change=1), 400, "other records")
+        self.assertEqual(len(self.values()), 5 * 12)
 
 
 if __name__ == "__main__":

@@ -110,8 +110,9 @@ class RestProxy(Case):
         self.assertEqual([(it["partition"], it["offset"]) for it in offsets], [(home, 1), (home, 2), (other, 0)])
         self.ok(self.proxy("json", {"records": [{"value": 4}]}, f"/topics/{self.topic}/partitions/{other}"))
         self.assertEqual(self.values(f"partition={other}"), ["3", "4"])
-        partly = self.proxy("json", {"records": [{"partition": 0, "value": "x" * 2000}, {"partition": 1, "value": 5}]})
-        self.assertEqual((partly.status, [it["error_code"] for it in partly.json["offsets"]]), (409, [50002, None]))
+        large = self.proxy("json", {"records": [{"partition": home, "value": "x" * 2000}, {"partition": other, "value": 5}]})
+        self.assertEqual((large.status, large.json["outcome"]), (413, "not_applied"))
+        self.assertEqual(self.values(f"partition={other}"), ["3", "4"])
 
     def test_a_schema_is_registered_or_named_by_its_id(self) -> None:
         self.create()

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Producer, Run, block_on, drain, kafka, stream, tail, unary};
+use super::{Producer, Run, block_on, careless, drain, kafka, stream, tail, unary};
 use crate::client::Client;
 use crate::crash::fail;
 use crate::history::{History, Place};
@@ -36,6 +36,7 @@ pub(crate) struct Crowd {
     by_kafka: Vec<Producer>,
     by_stream: Vec<Producer>,
     by_unary: Vec<Producer>,
+    has_careless_writer: bool,
     places: Vec<Place>,
 }
 
@@ -47,8 +48,14 @@ impl Crowd {
             by_kafka: vec![Producer::new(1, place(0)), Producer::new(2, place(2))],
             by_stream: vec![Producer::new(3, place(1)), Producer::new(4, place(2))],
             by_unary: vec![Producer::new(NOT_IDEMPOTENT, place(1))],
+            has_careless_writer: false,
             places: vec![place(0), place(1), place(2)],
         }
+    }
+
+    /// Only for this release's gateways. Those of earlier ones lose and double its records.
+    pub(crate) fn with_careless_writer(self) -> Self {
+        Self { has_careless_writer: true, ..self }
     }
 
     /// Lets the clients work while `ordeal` goes on, then reads everything; gives what they did and saw, and what they had to give up on.
@@ -69,6 +76,9 @@ impl Crowd {
             }
             for producer in &self.by_unary {
                 scope.spawn(move || block_on(unary::produce(run, producer, target.grpc)));
+            }
+            if self.has_careless_writer {
+                scope.spawn(|| block_on(careless::produce(run, &self.places, target.grpc)));
             }
             for place in &self.places {
                 scope.spawn(move || block_on(tail::consume(run, place, target.grpc)));
@@ -115,7 +125,7 @@ impl Crowd {
     }
 }
 
-struct StopOnDrop<'a>(&'a Run);
+pub(super) struct StopOnDrop<'a>(pub(super) &'a Run);
 
 impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {

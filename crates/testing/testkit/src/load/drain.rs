@@ -30,15 +30,22 @@ pub(crate) fn drain(run: &Run, place: &Place, client: Client, kafka: &str, grpc:
             "{place}: {kafka} records over Kafka and {grpc} over gRPC are not the same, the first difference is at {at:?}"
         ));
     }
-    for (protocol, contents) in [("Kafka", over_kafka), ("gRPC", over_grpc)] {
-        let seen = contents.into_iter().map(|(offset, bytes)| Seen {
-            place: place.clone(),
-            offset,
-            value: Value::from_bytes(&bytes),
-        });
-        let consumer = format!("drain of {place} over {protocol}");
-        run.drained(Reading { consumer, seen: seen.collect() });
-    }
+    note(run, place, "Kafka", over_kafka);
+    note(run, place, "gRPC", over_grpc);
+}
+
+pub(super) fn drain_by_grpc(run: &Run, place: &Place, grpc: SocketAddr) {
+    note(run, place, "gRPC", super::block_on(read_grpc(place, grpc)));
+}
+
+fn note(run: &Run, place: &Place, protocol: &str, contents: Contents) {
+    let seen = contents.into_iter().map(|(offset, bytes)| Seen {
+        place: place.clone(),
+        offset,
+        value: Value::from_bytes(&bytes),
+    });
+    let consumer = format!("drain of {place} over {protocol}");
+    run.drained(Reading { consumer, seen: seen.collect() });
 }
 
 /// From the beginning to where the partition ends now.

@@ -132,20 +132,12 @@ impl Work<'_> {
         let group = *self.unanswered.front().expect("there is one answer to each request");
         let error = match answer.result {
             Some(Answer::Produced(mut produced)) => match produced.partitions.pop() {
-                Some(partition) => match partition.error {
-                    None => {
-                        self.unanswered.pop_front();
-                        let acknowledged = Outcome::Acknowledged(partition.base_offset);
-                        self.run.sent(
-                            self.producer,
-                            (group.first, GROUP),
-                            group.begun,
-                            acknowledged,
-                        );
-                        return Ok(());
-                    }
-                    Some(error) => error,
-                },
+                Some(partition) => {
+                    self.unanswered.pop_front();
+                    let acknowledged = Outcome::Acknowledged(partition.base_offset);
+                    self.run.sent(self.producer, (group.first, GROUP), group.begun, acknowledged);
+                    return Ok(());
+                }
                 None => return Err(Broken::Again),
             },
             Some(Answer::Error(error)) => error,

@@ -52,10 +52,7 @@ pub(crate) async fn produce(run: &Run, producer: &Producer, grpc: SocketAddr) {
         let outcome = match timeout(ANSWER_TIME_MAX, call).await {
             Err(_) => Outcome::Unknown,
             Ok(Ok(answer)) => match answer.into_inner().partitions.pop() {
-                Some(partition) => match partition.error {
-                    None => Outcome::Acknowledged(partition.base_offset),
-                    Some(error) => failed(Error::from_detail(error)),
-                },
+                Some(partition) => Outcome::Acknowledged(partition.base_offset),
                 None => Outcome::Unknown,
             },
             Ok(Err(status)) => failed(Error::from(status)),

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "the helpers of tests fail as tests do")]
 
 pub(crate) mod calls;
+mod careless;
 mod crowd;
 mod idle;
 mod proof;

@@ -163,14 +163,7 @@ impl Found {
                     payload: Some(proto::produce_request::Payload::Records(records)),
                     ..Default::default()
                 };
-                let written =
-                    server.answer(ProducerClient::new(server.channel()).produce(request).await)?;
-                if let Some(error) = written.partitions.into_iter().find_map(|it| it.error) {
-                    return Err(Failure::refused(
-                        format!("a tombstone for {topic}-{partition}"),
-                        error,
-                    ));
-                }
+                server.answer(ProducerClient::new(server.channel()).produce(request).await)?;
             }
         }
         Ok(())

@@ -141,7 +141,5 @@ pub(in crate::pages) async fn produce(
     let request =
         proto::ProduceRequest { topic: topic.to_owned(), partition, payload, ..Default::default() };
     let produced = visit.gateway.producer().produce(request).await.map_err(Problem::of_change)?;
-    let mut written = Problem::first(produced.into_inner().partitions)?;
-    Problem::check_change(written.error.take())?;
-    Ok(written)
+    Problem::first(produced.into_inner().partitions)
 }

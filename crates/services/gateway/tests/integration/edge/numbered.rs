@@ -235,18 +235,17 @@ async fn a_batch_that_a_new_partition_has_refused_is_not_reported_as_stored() {
 }
 
 #[tokio::test]
-async fn a_split_request_keeps_its_place_in_a_stream_and_stops_at_a_refused_batch() {
+async fn a_split_request_keeps_its_place_in_a_stream_and_is_refused_whole() {
     let rig = with_small_batches(1).await;
     let mut spoilt = large(18);
     spoilt[7].timestamp_ms = Some(i64::MAX);
     let requests = [large(20), vec![record(None, "after")], spoilt];
     let answers = stream(&rig, requests.map(|records| records_to("orders", records)).into()).await;
-    let batches = &answers[2].as_ref().unwrap().partitions;
-    let failed: Vec<_> = batches.iter().map(|batch| batch.error.is_some()).collect();
-    assert_eq!(failed, [false, true, true]);
-    assert_eq!(batches[1].error.as_ref().unwrap().record_errors[0].index, 7);
+    let error = answers[2].as_ref().unwrap_err();
+    assert_refused(error, ErrorCode::InvalidTimestamp);
+    assert_eq!(error.record_errors[0].index, 7);
     let stored = stored(&rig, 1).await.concat();
-    assert_eq!((stored.len(), &*stored[20]), (27, "after"));
+    assert_eq!((stored.len(), &*stored[20]), (21, "after"));
 }
 
 #[tokio::test]

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use thalweg_proto::common::v1 as common;
+use thalweg_client_core::partitioner::partition_of;
+use thalweg_proto::common::v1::{self as common, Compression};
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::BatchHeader;
 use thalweg_rpc::Error;
 use thalweg_testkit::assert_in_time;
 use thalweg_types::{CompressionType, ErrorCode, Outcome, ProducerId, Sequence};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Code;
 
+use crate::edge::numbered::{stored, stream};
 use crate::edge::rig::{Rig, assert_refused, batch, batch_to, record, records_to, values};
 use proto::produce_stream_response::Result as Answer;
 
@@ -254,18 +257,90 @@ async fn a_refusing_broker_names_the_leader() {
 }
 
 #[tokio::test]
-async fn when_only_some_partitions_fail_the_answer_says_which() {
+async fn when_only_some_partitions_fail_the_error_says_which_records_are_stored() {
     let rig = Rig::with_foreign_partition(0).await;
     warm_up(&rig, 1).await;
-    let records = (0..20).map(|n| record(Some(&format!("key-{n}")), "v")).collect();
+    let keys: Vec<_> = (0..20_000).map(|n| format!("key-{n}")).collect();
+    let records = keys.iter().map(|key| record(Some(key), "v")).collect();
     let request = proto::ProduceRequest { timeout_ms: TIMEOUT_MS, ..records_to("orders", records) };
-    let answer = rig.produce(request).await;
-    let [failed, written] = &answer.partitions[..] else { panic!("{answer:?}") };
-    let error = Error::from_detail(failed.error.clone().unwrap());
-    assert_refused(&error, ErrorCode::NotLeaderOrFollower);
-    assert_eq!(failed.base_offset, -1);
-    assert_eq!((written.error.clone(), written.base_offset), (None, 1));
-    assert_eq!(failed.record_indexes.len() + written.record_indexes.len(), 20);
+    let streamed = stream(&rig, vec![request.clone()]);
+    let (mut producer, is_stored) =
+        (rig.producer(), |key: &String| partition_of(key.as_bytes(), 2).0 == 1);
+    let (mut streamed, status) = tokio::join!(streamed, producer.produce(request));
+    let status = status.unwrap_err();
+    assert_eq!(status.code(), Code::Aborted, "{status}");
+    // Base64 takes a third more, and some libraries take only 8 KiB of trailers.
+    assert!(status.details().len() * 4 / 3 + status.message().len() * 3 < 7_000);
+    for (error, described) in [(status.into(), 8_000), (streamed.remove(0).unwrap_err(), 20_000)] {
+        let detail = Error::to_detail(&error);
+        assert_eq!((detail.outcome(), detail.retriable), (common::Outcome::PartlyApplied, false));
+        assert_eq!(error.code, ErrorCode::NotLeaderOrFollower);
+        let sets = detail.stored_records.unwrap();
+        assert_eq!(sets.stored_count as usize, keys.iter().filter(|key| is_stored(key)).count());
+        for (index, key) in keys.iter().enumerate() {
+            let has = |set: &[u8]| set.get(index / 8).is_some_and(|it| it >> (index % 8) & 1 == 1);
+            let expected = [is_stored(key), !is_stored(key)].map(|it| it && index < described);
+            assert_eq!([has(&sets.stored), has(&sets.not_stored)], expected, "{index}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_request_with_one_record_that_the_topic_refuses_stores_nothing() {
+    let rig = Rig::start(&[("orders", 3)]).await;
+    rig.set_config("orders", "cleanup.policy", "compact").await;
+    rig.set_config("orders", "max.decompressed.message.bytes", "2000000").await;
+    let spoilers: [(fn(&mut proto::Record), _, _); 4] = [
+        (
+            |it| it.value = Some(vec![0; 1_100_000].into()),
+            Compression::None,
+            ErrorCode::MessageTooLarge,
+        ),
+        (
+            |it| it.value = Some(vec![0; 2_100_000].into()),
+            Compression::Lz4,
+            ErrorCode::InvalidRecord,
+        ),
+        (|it| it.key = None, Compression::None, ErrorCode::InvalidRecord),
+        (|it| it.timestamp_ms = Some(i64::MAX), Compression::None, ErrorCode::InvalidTimestamp),
+    ];
+    for (spoil, compression, code) in spoilers {
+        for request_id in ["", "17"].map(str::to_owned) {
+            let mut records: Vec<_> = (0..30).map(|n| record(Some(&n.to_string()), "v")).collect();
+            spoil(&mut records[17]);
+            let compression = compression.into();
+            let request =
+                proto::ProduceRequest { request_id, compression, ..records_to("orders", records) };
+            assert_refused(&rig.refused(request).await, code);
+        }
+    }
+    assert_eq!(stored(&rig, 3).await.concat(), [""; 0]);
+}
+
+#[tokio::test]
+async fn a_retry_by_grpc_is_taken_only_if_a_leader_would_recognise_it() {
+    fn retry<T>(message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        request.metadata_mut().insert("grpc-previous-rpc-attempts", 1.into());
+        request
+    }
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let plain = || values("orders", &["tea"]);
+    let unary = rig.producer().produce(retry(plain())).await.unwrap_err();
+    let mut answers =
+        rig.producer().produce_stream(retry(tokio_stream::once(plain()))).await.unwrap();
+    for status in [unary, answers.get_mut().message().await.unwrap_err()] {
+        assert_eq!((status.code(), Error::from(status).outcome), (Code::Aborted, Outcome::Unknown));
+    }
+    let with_id = proto::ProduceRequest { request_id: "17".to_owned(), ..plain() };
+    assert_eq!(
+        rig.producer().produce(retry(with_id)).await.unwrap().get_ref().partitions[0].base_offset,
+        0
+    );
+    // The record at that offset may be the first attempt's.
+    let conditional = proto::ProduceRequest { expected_offset: Some(0), ..plain() };
+    let error = Error::from(rig.producer().produce(retry(conditional)).await.unwrap_err());
+    assert_eq!((error.code, error.outcome), (ErrorCode::InvalidUpdateVersion, Outcome::Unknown));
 }
 
 // ------------------------------------------------------------------- ProduceStream

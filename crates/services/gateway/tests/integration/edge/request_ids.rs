@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use thalweg_client_core::partitioner::partition_of;
 use thalweg_gateway::GatewayOptions;
 use thalweg_metadata_core::Image;
 use thalweg_metadata_feed::Feed;
@@ -11,7 +12,6 @@ use thalweg_proto::common::v1::{Compression, Header};
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::{BatchBuilder, RequestId};
 use thalweg_routes::NoCoordinators;
-use thalweg_rpc::Error;
 use thalweg_types::{CompressionType, ErrorCode, Timestamp};
 use tonic::Code;
 
@@ -128,6 +128,7 @@ async fn a_request_of_many_batches_is_recognised_whole() {
 async fn other_records_under_a_used_id_are_refused() {
     let rig = Rig::start(&[("orders", 1), ("other", 1)]).await;
     let records = || vec![record(Some("k"), "a"), record(Some("k"), "b")];
+    rig.produce(with_id("16", vec![record(None, "earlier")])).await;
     rig.produce(with_id("17", records())).await;
     let changes: [fn(&mut Vec<proto::Record>); 5] = [
         |records| records[1].value = None,
@@ -140,10 +141,11 @@ async fn other_records_under_a_used_id_are_refused() {
         let mut changed = records();
         change(&mut changed);
         let error = rig.refused(with_id("17", changed)).await;
-        assert_refused(&error, ErrorCode::InvalidRequest);
-        assert!(error.message.contains("under this request id, at offset 0"), "{error}");
+        assert_refused(&error, ErrorCode::DuplicateResource);
+        assert_eq!(error.grpc_code(), Code::InvalidArgument);
+        assert_eq!(error.earlier_batch.map(|it| (it.partition, it.base_offset)), Some((0, 1)));
     }
-    assert_eq!(stored(&rig, 1).await[0], ["a", "b"]);
+    assert_eq!(stored(&rig, 1).await[0], ["earlier", "a", "b"]);
     let elsewhere = proto::ProduceRequest { topic: "other".to_owned(), ..with_id("17", records()) };
     assert!(!rig.produce(elsewhere).await.partitions[0].duplicate);
 }
@@ -176,16 +178,101 @@ async fn a_repeat_gets_the_first_ones_time_and_passes_its_condition() {
 }
 
 #[tokio::test]
-async fn a_call_with_an_id_fails_if_any_of_its_records_does() {
-    let rig = with_small_batches(3).await;
-    let mut records: Vec<_> = (0..9).map(|key| record(Some(&key.to_string()), "v")).collect();
-    records.push(record(Some("0"), &"x".repeat(2_000)));
-    let status = rig.producer().produce(with_id("17", records)).await.unwrap_err();
-    assert_eq!(status.code(), Code::InvalidArgument);
-    let error = Error::from(status);
-    assert_eq!(error.code, ErrorCode::MessageTooLarge);
-    let count = stored(&rig, 3).await.concat().len();
-    assert!(error.message.contains(&format!("But {count} of this request's records")), "{error}");
+async fn a_repeat_completes_a_request_whose_stored_part_has_been_deleted() {
+    // The stored part is a former partition's batch, or the first batch of a split request.
+    for is_grown in [true, false] {
+        let rig = with_small_batches(1).await;
+        let first = rig.produce(records_to("orders", large(18))).await.partitions[0].record_count;
+        rig.produce(with_id("17", large(18)[..first as usize].to_vec())).await;
+        let records = Some(admin::delete_records_request::Records::All(true));
+        let request =
+            admin::DeleteRecordsRequest { topic: "orders".to_owned(), partition: None, records };
+        let start = rig.produce(with_id("18", large(1))).await.partitions[0].base_offset + 1;
+        rig.admin().delete_records(request).await.unwrap();
+        if is_grown {
+            grow(&rig, 2).await;
+        }
+        let status = rig.producer().produce(with_id("17", large(18))).await.unwrap_err();
+        assert_eq!(status.code(), Code::AlreadyExists, "{status}");
+        let mut ends = 0;
+        for partition in 0..=i32::from(is_grown) {
+            let probe = proto::ProduceRequest {
+                partition: Some(partition),
+                ..records_to("orders", large(1))
+            };
+            ends += rig.produce(probe).await.partitions[0].base_offset;
+        }
+        assert_eq!(ends - start, 18 - i64::from(first));
+    }
+}
+
+#[tokio::test]
+async fn deleted_records_do_not_hide_a_partition_that_fails() {
+    let rig = Rig::with_foreign_partition(0).await;
+    let keyed = |keys: std::ops::Range<u32>| keys.map(|key| record(Some(&key.to_string()), "v"));
+    let is_served = |it: &proto::Record| partition_of(it.key.as_ref().unwrap(), 2).0 == 1;
+    rig.produce(with_id("17", keyed(0..20).filter(is_served).collect())).await;
+    let records = Some(admin::delete_records_request::Records::All(true));
+    let request =
+        admin::DeleteRecordsRequest { topic: "orders".to_owned(), partition: Some(1), records };
+    rig.admin().delete_records(request).await.unwrap();
+    let whole =
+        proto::ProduceRequest { timeout_ms: 2_000, ..with_id("17", keyed(0..20).collect()) };
+    let error = rig.refused(whole).await;
+    assert!(error.grpc_code() == Code::Unavailable && error.retriable, "{error}");
+}
+
+#[tokio::test]
+async fn a_repeat_may_have_other_trace_headers() {
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let traced = |pairs: &[(&str, &'static str)]| {
+        let header = |(key, value): &(&str, &'static str)| Header {
+            key: (*key).to_owned(),
+            value: Some((*value).into()),
+        };
+        with_id(
+            "17",
+            vec![proto::Record {
+                headers: pairs.iter().map(header).collect(),
+                ..record(None, "tea")
+            }],
+        )
+    };
+    let first = rig.produce(traced(&[("traceparent", "00-aa-01"), ("kind", "order")])).await;
+    let again = traced(&[("X-B3-SpanId", "2"), ("kind", "order"), ("traceparent", "00-aa-02")]);
+    assert_eq!(rig.produce(again).await, as_duplicate(first));
+    assert_refused(&rig.refused(traced(&[("kind", "refund")])).await, ErrorCode::DuplicateResource);
+}
+
+#[tokio::test]
+async fn a_header_gives_a_call_its_id_and_is_refused_on_a_stream() {
+    fn with<T>(headers: &[(&'static str, &str)], message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        for (name, value) in headers {
+            request.metadata_mut().insert(*name, value.parse().unwrap());
+        }
+        request
+    }
+    let rig = Rig::start(&[("orders", 1)]).await;
+    let request = |id| with_id(id, vec![record(None, "tea")]);
+    let first = rig.produce(request("17")).await;
+    for (header, id) in [
+        (("idempotency-key", "\"17\""), ""),
+        (("nats-msg-id", "17"), ""),
+        (("x-idempotency-key", "any"), "17"),
+    ] {
+        let again = rig.producer().produce(with(&[header], request(id))).await.unwrap();
+        assert_eq!(again.into_inner(), as_duplicate(first.clone()));
+    }
+    let two = [("idempotency-key", "18"), ("nats-msg-id", "19")];
+    let unary = rig.producer().produce(with(&two, request(""))).await.unwrap_err();
+    let streamed = rig
+        .producer()
+        .produce_stream(with(&two[..1], tokio_stream::once(request(""))))
+        .await
+        .unwrap_err();
+    assert_eq!([unary.code(), streamed.code()], [Code::InvalidArgument; 2]);
+    assert_eq!(stored(&rig, 1).await[0], ["tea"]);
 }
 
 #[tokio::test]

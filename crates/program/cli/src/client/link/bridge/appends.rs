@@ -261,7 +261,6 @@ fn may_pass(error: &Error) -> bool {
     error.retriable || error.outcome == Outcome::Unknown
 }
 
-/// An error may be about the request or about its one partition.
 fn base_offset(response: proto::ProduceStreamResponse) -> Result<i64, Error> {
     use proto::produce_stream_response::Result as Answer;
     let partition = match response.result {
@@ -270,8 +269,7 @@ fn base_offset(response: proto::ProduceStreamResponse) -> Result<i64, Error> {
         None => None,
     };
     let missing = || Error::invalid_request("the response has no result").outcome_unknown();
-    let partition = partition.ok_or_else(missing)?;
-    partition.error.map_or(Ok(partition.base_offset), |detail| Err(Error::from_detail(detail)))
+    Ok(partition.ok_or_else(missing)?.base_offset)
 }
 
 /// The number of records before a batch with this sequence number: the candidate that is nearest to `near`.

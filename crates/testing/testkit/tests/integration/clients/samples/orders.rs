@@ -8,7 +8,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use tempfile::NamedTempFile;
-use thalweg_testkit::documents::{read, script};
+use thalweg_testkit::documents::{read, repository, script};
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
     Client, Cluster, Library, Running, Server, Shape, finish, sample_program, wait_until,
@@ -190,27 +190,32 @@ fn the_samples_and_the_wheel_have_the_manuals_service_config() {
     }
 }
 
-/// The program has no loop of its own. Its only gateway is killed while a write waits for its broker.
+/// The program has no loop of its own. Its only gateway is killed while two large writes wait for their broker, one of them without an id.
 #[test]
 fn the_service_config_alone_gets_a_write_through() {
     const TEST: &str = "the service config";
     const PROGRAM: &str = r#"
-import sys, grpc
+import runpy, sys, grpc
 from thalweg.producer.v1 import producer_pb2 as p, producer_pb2_grpc
-options = [("grpc.service_config", sys.argv[2]), ("grpc.max_reconnect_backoff_ms", 1000)]
+options = runpy.run_path(sys.argv[2])["CHANNEL_OPTIONS"]
 produce = producer_pb2_grpc.ProducerStub(grpc.insecure_channel(sys.argv[1], options)).Produce
-for number in ["1", "2"]:
-    produce(p.ProduceRequest(topic="orders", request_id=number, records={"records": [{"key": b"k", "value": number.encode()}]}), timeout=120)
-    sys.stdin.readline()
+padding = [{"key": "padding", "value": b"." * 800_000}]
+request = lambda topic, id, value: p.ProduceRequest(topic=topic, request_id=id, records={"records": [{"key": b"k", "value": value, "headers": padding}]})
+produce(request("orders", "1", b"1"), timeout=120)
+sys.stdin.readline()
+with_id, without = [produce.future(request(topic, id, b"2"), timeout=120) for topic, id in [("orders", "2"), ("visits", "")]]
+with_id.result()
+assert without.code() == grpc.StatusCode.ABORTED and "request_id" in without.details(), without
 "#;
     let Some(_python) = Client::find(Library::PythonGrpc, TEST) else { return };
     let Some(mut cluster) = Cluster::start(TEST, &Shape::new(1, 1, 1).direct()) else { return };
     run(&cluster, &["topic", "create", "orders"]);
+    run(&cluster, &["topic", "create", "visits"]);
     let sample = sample_program("python", "orders", TEST).expect("Python is there");
     let mut command = Client::python();
     command.envs(sample.get_envs().filter_map(|(name, value)| Some((name, value?))));
     command.args(["-c", PROGRAM, &cluster.grpc(1).to_string()]);
-    command.arg(script("docs/reference/grpc.md", "service-config"));
+    command.arg(repository().join("deploy/python/thalweg/_channel.py"));
     let mut program = Running::start(command.stdin(Stdio::piped()));
     let sent = |cluster: &Cluster| {
         cluster.metric(Party::Gateway(1), "thalweg_gateway_produced_records_total")
@@ -218,10 +223,11 @@ for number in ["1", "2"]:
     wait_until("the first write is stored", || stored(&cluster, "orders").len() == 1);
     cluster.pause(Party::Broker(1));
     drop(program.0.stdin.take());
-    wait_until("the second write is under way", || sent(&cluster) >= 2.0);
+    wait_until("both writes are under way", || sent(&cluster) >= 3.0);
     cluster.kill(Party::Gateway(1));
     cluster.resume(Party::Broker(1));
     cluster.restart(Party::Gateway(1));
     assert!(program.0.wait().is_ok_and(|status| status.success()));
     assert_eq!(stored(&cluster, "orders"), ["k=1", "k=2"]);
+    assert!(stored(&cluster, "visits").len() <= 1);
 }
