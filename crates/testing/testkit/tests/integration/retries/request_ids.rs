@@ -162,3 +162,42 @@ async fn under_a_steady_load_memory_levels_off() {
     );
     wait_until("all ids have expired", || id_count(&server) == 0);
 }
+
+/// More ids than a day's grace has room for, with the default budget.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "stores five million ids; `make soak` runs it"]
+async fn a_days_worth_of_ids_stays_within_the_budget_and_outlasts_a_restart() {
+    const BUDGET_BYTES: u64 = 512 << 20;
+    const CALLS: u32 = 50_000;
+    let settings = [
+        ("gateway.request_id_window_ms", "1000"),
+        ("broker.producer_state_bytes_max", &*BUDGET_BYTES.to_string()),
+        // These would grow with the log, and hide what is measured.
+        ("broker.tail_bytes_max", "16777216"),
+        ("broker.backlog_cache_bytes_max", "0"),
+    ];
+    let Some(mut server) = Server::start_with("request ids, a day", &settings) else { return };
+    server.ok("topic create orders --partitions 100");
+    let (client, idle) = (ProducerClient::new(connect(server.grpc())), server.resident_bytes());
+    let order = |number: u32| request("orders", &number.to_string(), 0..700);
+    let callers = (0..20).map(|first| {
+        let mut client = client.clone();
+        async move {
+            for number in (first..CALLS).step_by(20) {
+                client.produce(order(number)).await.unwrap();
+            }
+        }
+    });
+    callers.collect::<JoinSet<_>>().join_all().await;
+    wait_until("the ids fit into half of the budget", || {
+        id_count(&server) * 64 <= BUDGET_BYTES / 2
+    });
+    let (count, grown) = (id_count(&server), server.resident_bytes_peak() - idle);
+    server.kill();
+    println!(
+        "{count} ids: {grown} bytes above idle at most, and {:?} to restart",
+        server.restart()
+    );
+    assert!(count > 4_000_000 && grown < BUDGET_BYTES);
+    assert!(write(&server, order(CALLS / 4)).await.unwrap());
+}
