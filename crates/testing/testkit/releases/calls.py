@@ -164,6 +164,56 @@ class Server(Connection):
         expect(answer.num("h"), f"OffsetFetch of {group}")
         return sorted((name, *partition) for name, partitions in found for partition in partitions)
 
+    def commit(self, group: str, member: str, epoch: int, topic: str, partition: int, offset: int) -> None:
+        offsets = only(compact(topic) + only(struct.pack(">iqi", partition, offset, -1) + NULL + NO_TAGS) + NO_TAGS)
+        answer = self.ask(8, 9, compact(group) + struct.pack(">i", epoch) + compact(member) + NULL + offsets, True)
+        expect(error_of_only_partition(answer), f"OffsetCommit of {group}")
+
+    def streams_heartbeat(self, group: str, member: str, epoch: int, topology: tuple[str, str] | None = None) -> int:
+        """The member's next epoch. It joins with a topology of one source and one changelog, and says nothing new otherwise."""
+        body = compact(group) + compact(member) + struct.pack(">ii", epoch, 0) + NULL + NULL
+        if topology:
+            source, changelog = map(compact, topology)
+            config = only(compact("cleanup.policy") + compact("compact") + NO_TAGS)
+            store = only(changelog + struct.pack(">ih", 0, 0) + config + NO_TAGS)
+            subtopology = compact("0") + only(source) + EMPTY + store + EMPTY * 3 + NO_TAGS
+            body += struct.pack(">ibi", 60000, 1, 0) + only(subtopology) + NO_TAGS + EMPTY * 3 + compact("process-1")
+        else:
+            body += struct.pack(">ib", -1, -1) + NULL * 4
+        answer = self.ask(88, 0, body + struct.pack(">b", -1) + NULL * 3 + b"\0", True)
+        error, message, _ = answer.num("h"), answer.compact(), answer.compact()
+        expect(error, f"StreamsGroupHeartbeat of {group}: {message}")
+        return answer.num("i")
+
+    def streams_group(self, group: str) -> Row:
+        """(state, subtopologies, first member, its process, its active tasks). A subtopology has its id, sources and changelogs."""
+
+        def names(r: Reader) -> list[str | None]:
+            return [r.compact() for _ in range(r.varint() - 1)]
+
+        def pairs(r: Reader) -> list[Row]:
+            return r.structs(lambda r: (r.compact(), r.compact()))
+
+        def topics(r: Reader) -> list[Row]:
+            return r.structs(lambda r: (r.compact(), *r.nums("ih"), pairs(r)))
+
+        answer = self.ask(89, 0, only(compact(group)) + b"\0", True)
+        answer.varint()
+        expect(answer.num("h"), f"StreamsGroupDescribe of {group}")
+        _, _, state, _ = answer.compact(), answer.compact(), answer.compact(), answer.nums("iibi")
+        found = answer.structs(lambda r: (r.compact(), names(r), names(r), topics(r), topics(r)))
+        answer.tags()
+        if answer.varint() < 2:
+            raise Failure(f"{group} has no member")
+        member, _ = answer.compact(), answer.num("i")
+        for _ in range(4):
+            answer.compact()
+        _, process, _, _ = answer.num("i"), answer.compact(), answer.num("b"), pairs(answer)
+        for _ in range(2):
+            answer.structs(lambda r: (r.compact(), r.nums("iq")))
+        tasks = answer.structs(lambda r: (r.compact(), sorted(r.compact_ints())))
+        return state, [(name, sources, changelogs) for name, sources, _, changelogs, _ in found], member, process, tasks
+
     # ---- Transactions ----
 
     def init_producer(self, name: str | None, timeout_ms: int = 60000) -> tuple[int, int]:

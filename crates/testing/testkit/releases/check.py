@@ -33,10 +33,10 @@ def read(archive: Path, folder: Path, program: Path, port: int, expected: list[s
         nodes.start()
         clients = Clients(nodes)
         state.settle(clients, expected)
-        # The facts then show that the duplicates added nothing.
-        found += [trials.answer(clients, question) for question in questions("duplicate")]
+        # The facts then show that the repeats added nothing.
+        found += [trials.answer(clients, question) for question in questions(*trials.REPEATS)]
         found += state.facts(clients)
-        found += [trials.answer(clients, question) for question in questions(*trials.TRIALS.keys() - {"duplicate"})]
+        found += [trials.answer(clients, question) for question in questions(*trials.TRIALS.keys() - trials.REPEATS)]
         clients.produce("orders", ["written by a later release"])
         nodes.stop_in_order()
         for question in questions("restore-cluster"):

@@ -131,12 +131,17 @@ class Clients:
     def records(self, topic: str, partition: int, isolation: str = "read_uncommitted", form: str = RECORD_FORM) -> list[bytes]:
         return self.records_by_partition(topic, isolation, form)[partition]
 
-    def post(self, path: str, request: dict[str, Any]) -> Any:
-        headers = {"Content-Type": "application/json"}
-        if self.admin:
-            headers["Authorization"] = "Basic " + base64.b64encode(f"{self.admin.user}:{self.admin.password}".encode()).decode()
+    def authorization(self) -> dict[str, str]:
+        if not self.admin:
+            return {}
+        return {"authorization": "Basic " + base64.b64encode(f"{self.admin.user}:{self.admin.password}".encode()).decode()}
+
+    def post(self, path: str, request: dict[str, Any], headers: dict[str, str] | None = None) -> Any:
+        return self.http("POST", path, json.dumps(request), {"Content-Type": "application/json", **(headers or {})})
+
+    def http(self, method: str, path: str, body: str | None = None, headers: dict[str, str] | None = None) -> Any:
         with closing(HTTPConnection(self.nodes.http, timeout=PATIENCE_S)) as connection:
-            connection.request("POST", path, json.dumps(request), headers)
+            connection.request(method, path, body, self.authorization() | (headers or {}))
             response = connection.getresponse()
             answer = json.load(response)
         if response.status != 200:

@@ -46,6 +46,10 @@ class Filler:
         wait(self.admin.create_topics([NewTopic(name, partitions, self.replicas, config=named)]))
         until(f"{name} exists", lambda: self.partitions(name) == partitions)
 
+    def grow(self, name: str, partitions: int) -> None:
+        wait(self.admin.create_partitions([NewPartitions(name, partitions)]))
+        until(f"{name} has grown", lambda: self.partitions(name) == partitions)
+
     def delete(self, name: str) -> None:
         wait(self.admin.delete_topics([name]))
         until(f"{name} is gone", lambda: self.partitions(name) == 0)
@@ -162,8 +166,7 @@ def topics(filler: Filler) -> None:
 
     create("grown", 1, retention_ms=-1)
     produce("grown", [f"before {n}" for n in range(7)])
-    wait(filler.admin.create_partitions([NewPartitions("grown", 3)]))
-    until("grown has grown", lambda: filler.partitions("grown") == 3)
+    filler.grow("grown", 3)
     for p in range(3):
         produce("grown", [f"after {p}"], "-p", str(p))
 

@@ -1,8 +1,9 @@
-"""Fills a cluster with what scaling leaves behind: a stray replica, a broker that is being decommissioned, and a replica that is half copied."""
+"""Fills a cluster with what scaling leaves behind: a stray replica, a departed and a leaving broker, and a replica that is half copied."""
 
 import shutil
 
 import state
+import trials
 from clients import until
 from fill import Filler
 from fill_mishaps import SICK
@@ -39,6 +40,32 @@ def stray(filler: Filler) -> None:
     state.settle(clients, [])
 
 
+def departed(filler: Filler) -> None:
+    """Unregisters a broker that was killed. One that stops would say that its disk is empty."""
+    clients, nodes = filler.clients, filler.clients.nodes
+    nodes.has_spare_broker = True
+    # At the address of the next spare broker, that one could be taken for its replacement.
+    address = nodes.address(24)
+    nodes.launch(SPARE, {"kafka-address": address})
+    assert nodes.comes_up(SPARE)
+    spare = node_id(filler, SPARE)
+    killed = nodes.running.pop(SPARE)
+    killed.kill()
+    killed.wait()
+    forget_spare(filler)
+    until(f"{SPARE} is missed", lambda: spare not in clients.metadata().brokers)
+    clients.thalweg("cluster", "unregister-broker", str(spare))
+    until(f"{SPARE} has departed", lambda: address in trials.departed(clients))
+    # Before the trials that unregister another.
+    filler.trials.insert(0, f"departed{ANSWERED}['{spare} at {address}']")
+
+
+def forget_spare(filler: Filler) -> None:
+    nodes = filler.clients.nodes
+    nodes.has_spare_broker = False
+    shutil.rmtree(nodes.folder / SPARE)
+
+
 def moving(filler: Filler) -> None:
     """Leaves a move that a throttle holds up. Its target will be the only replica, so the records that are read then are its own.
 
@@ -51,8 +78,7 @@ def moving(filler: Filler) -> None:
     create_on(filler, MOVING, [first, second, spare])
     clients.produce(MOVING, [f"moving {n} " + "thalweg " * 120 for n in range(MOVING_RECORDS)], "-z", "none", "-X", "batch.size=60000")
     nodes.stop([SPARE])
-    nodes.has_spare_broker = False
-    shutil.rmtree(nodes.folder / SPARE)
+    forget_spare(filler)
 
     def is_begun() -> bool:
         (broker,) = clients.call("Admin", "DescribeStorage", nodeIds=[new], sizes=True)["brokers"]
@@ -69,5 +95,5 @@ def moving(filler: Filler) -> None:
         f"finish-move {MOVING}": f"replicas [{new}] records {MOVING_RECORDS} ",
         f"await-removal {spare}": "unregistered",
     }
-    # Before the trials that ask every registered broker.
-    filler.trials[:0] = [question + ANSWERED + answer for question, answer in answers.items()]
+    # After `departed`, and before the trials that ask every registered broker.
+    filler.trials[1:1] = [question + ANSWERED + answer for question, answer in answers.items()]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """make.py PROGRAM FOLDER RELEASE: makes the archives of a release, and their text files, with that release's program.
 
-RELEASE names it in the text files, such as "0.2.0 (commit e89746f)". Needs confluent-kafka, faketime and openssl, and what the check needs.
+RELEASE names it in the text files, such as "0.2.0 (commit e89746f)". Needs confluent-kafka, grpcio, faketime, openssl, and what the check needs.
 """
 
 import calendar
@@ -18,10 +18,12 @@ import files
 import fill
 import fill_bucket
 import fill_compaction
+import fill_groups
 import fill_mirrors
 import fill_mishaps
 import fill_moves
 import fill_queues
+import fill_requests
 import fill_schemas
 import fill_security
 import fill_transactions
@@ -39,9 +41,14 @@ YEAR = 2200
 # Certificates are valid from 2000 for so long.
 CERTIFICATE_DAYS = 365_000
 ACKNOWLEDGED_BEFORE_KILL = 3000
+# No request id may expire while an archive is made. It is not in the settings file, so the check has the default of its program.
+LONG_WINDOW = {"THALWEG__GATEWAY__REQUEST_ID_WINDOW_MS": "3600000"}
 STEPS = (
     fill.topics,
     fill.groups,
+    fill_groups.streams,
+    fill_groups.added_partitions,
+    fill_requests.ids_and_cursors,
     fill_security.rights,
     fill_transactions.ended,
     fill_compaction.prices,
@@ -187,7 +194,7 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
     if nodes.is_cluster:
         # A full disk erases the deleted topics.
         steps.remove(fill_bucket.deleted)
-        steps += [fill_mishaps.degraded, fill_moves.stray, fill_bucket.deleted, fill_moves.moving]
+        steps += [fill_moves.departed, fill_mishaps.degraded, fill_moves.stray, fill_bucket.deleted, fill_moves.moving]
     elif has_snapshot:
         steps.append(fill_security.snapshot)
     for step in steps:
@@ -198,6 +205,7 @@ def live(nodes: Nodes, has_snapshot: bool, is_killed: bool) -> tuple[list[str], 
         fill.past_a_journal_file(filler)
         fill.more(filler)
         filler.create(state.UNDER_LOAD, 1, retention_ms=-1)
+    fill_requests.recent_id(filler)
     fill_security.audit(filler)
     fill_transactions.left_open(filler)
     if nodes.is_cluster:
@@ -231,7 +239,7 @@ def make(program: Path, archive: Path, release: str, folder: Path, copy: Path) -
     settings = SETTINGS.format(snapshot_after=100 if has_snapshot else 5000)
     (folder / "thalweg.toml").write_text(settings + (CLUSTER if is_cluster else STANDALONE))
     make_secrets(program, folder / "secrets", is_cluster)
-    with Nodes(program, folder, name, DEFAULT_PORT, future_clock() | FIRST_USER) as nodes:
+    with Nodes(program, folder, name, DEFAULT_PORT, future_clock() | FIRST_USER | LONG_WINDOW) as nodes:
         facts, planned = live(nodes, has_snapshot, is_killed)
     planned.append(checkpoint_trial(nodes))
     confirmed = list(files.confirm(folder, has_snapshot, is_killed))

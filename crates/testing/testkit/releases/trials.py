@@ -1,5 +1,6 @@
 """Trials: lines that say what to do to the server, and what it must answer. Their form is `KIND WORD... answered ANSWER`."""
 
+import base64
 import hashlib
 import json
 import shutil
@@ -20,6 +21,8 @@ from wire import Failure, Login, LoginRefused, batch
 ANSWERED = " answered "
 AUDIT = "__audit"
 THROTTLE = "leader.replication.throttled.rate"
+# These trials must append nothing.
+REPEATS = {"duplicate", "repeat", "repeat-post"}
 TIMESTAMP = 1_700_000_000_000
 
 
@@ -48,6 +51,35 @@ def duplicate(clients: Clients, topic: str, partition: str, sent: str) -> str:
     """Sends a batch of an idempotent producer again. It gets its old offset, and nothing is appended."""
     offset = clients.at_leader(topic, int(partition), lambda leader: leader.produce(topic, int(partition), bytes.fromhex(sent)))
     return f"error 0 offset {offset}"
+
+
+def repeat(clients: Clients, topic: str, request_id: str, value: str, *keys: str) -> str:
+    """Produces that value under each key, with a request id. Gives each key's partition and offset, and counts those not appended."""
+    records = [{"key": base64.b64encode(key.encode()).decode(), "value": base64.b64encode(value.encode()).decode()} for key in keys]
+    places, duplicates = {}, 0
+    for part in clients.call("Producer", "Produce", topic=topic, requestId=request_id, records={"records": records})["partitions"]:
+        for n, index in enumerate(part.get("recordIndexes") or range(len(keys))):
+            places[index] = f"{part.get('partition', 0)}:{int(part.get('baseOffset', 0)) + n}"
+            duplicates += part.get("duplicate", False)
+    return f"at {' '.join(place for _, place in sorted(places.items()))} duplicates {duplicates}"
+
+
+def repeat_post(clients: Clients, topic: str, key: str, value: str) -> str:
+    """The same for one record without a key, over HTTP with an `Idempotency-Key`."""
+    answer = clients.post(f"/v1/topics/{topic}/records", {"value": value}, {"Idempotency-Key": key})
+    return f"at {answer['records'][0]['partition']}:{answer['records'][0]['offset']} duplicates {answer.get('duplicates', 0)}"
+
+
+def read_from(clients: Clients, topic: str, cursor: str) -> str:
+    """Goes on from a cursor that the release has given out."""
+    records = clients.http("GET", f"/v1/topics/{topic}/records?from={cursor}")["records"]
+    return " ".join(sorted(f"{record['key']}={record['value']}" for record in records))
+
+
+def streams(clients: Clients, group: str, member: str, epoch: str) -> str:
+    """Sends a heartbeat as a member of a streams group, and describes the group."""
+    found = clients.at_group(group, partial(Server.streams_heartbeat, group=group, member=member, epoch=int(epoch)))
+    return f"epoch {found} of " + " ".join(map(str, clients.at_group(group, partial(Server.streams_group, group=group))))
 
 
 def login(clients: Clients, user: str, password: str, mechanism: str) -> str:
@@ -212,6 +244,11 @@ def await_removal(clients: Clients, broker: str) -> str:
     return "unregistered"
 
 
+def departed(clients: Clients) -> str:
+    """Lists the brokers that were unregistered while their disks may have held records."""
+    return str([f"{it['nodeId']} at {it['address']}" for it in clients.call("Admin", "DescribeCluster").get("departed", [])])
+
+
 def moves(clients: Clients) -> str:
     """Lists the reassignments in progress."""
     found = clients.call("Admin", "ListReassignments").get("reassignments", [])
@@ -314,6 +351,10 @@ def cut_short(nodes: Nodes, partition: str, checkpoint: bytes | None = None) -> 
 
 TRIALS: dict[str, Callable[..., str]] = {
     "duplicate": duplicate,
+    "repeat": repeat,
+    "repeat-post": repeat_post,
+    "read-from": read_from,
+    "streams": streams,
     "login": login,
     "fetch": fetch,
     "head": head,
@@ -337,6 +378,7 @@ TRIALS: dict[str, Callable[..., str]] = {
     "defaults": defaults,
     "balance": balance,
     "await-removal": await_removal,
+    "departed": departed,
     "moves": moves,
     "finish-move": finish_move,
     "clock-jump": clock_jump,

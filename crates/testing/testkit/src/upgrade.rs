@@ -29,7 +29,7 @@ use securing::{Round, Securing};
 const FEATURE: &str = "thalweg.version";
 
 /// This build's highest level of it.
-const LEVEL: i16 = 5;
+const LEVEL: i16 = 6;
 
 /// How far an upgrade goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use thalweg_test_broker::{Call, TestBroker};
 
 #[rustfmt::skip]
 #[allow(warnings, clippy::all, reason = "released files are never changed, whatever later compilers think of them")]
-#[path = "../../../../testing/testkit/releases/0.5.0/client-examples"]
+#[path = "../../../../testing/testkit/releases/0.6.0/client-examples"]
 mod examples {
     pub(super) mod consume;
     pub(super) mod key_order;
@@ -18,7 +18,7 @@ mod examples {
 }
 
 #[tokio::test]
-async fn the_examples_of_0_5_0_do_what_they_did() {
+async fn the_examples_of_0_6_0_do_what_they_did() {
     let broker = TestBroker::start().await;
     let address = broker.address();
     examples::produce::run(&address).await.unwrap();

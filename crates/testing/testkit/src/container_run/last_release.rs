@@ -20,8 +20,8 @@ struct Release {
 const WITHOUT_ENV: Release =
     Release { version: "0.4.0", commit: "c758b108", files: "Makefile deploy scripts" };
 const LAST: Release = Release {
-    version: "0.5.0",
-    commit: "16635611",
+    version: "0.6.0",
+    commit: "7a4e1927",
     files: "Makefile Cargo.toml compose.yaml deploy scripts",
 };
 
@@ -90,7 +90,7 @@ fn choices_are_kept(image: &str) {
     clone.run("echo old | scripts/thalweg produce orders --create-topic");
 
     clone.update();
-    // The new files alone change every container, and move the nodes to another network.
+    // The new files alone may change containers.
     roll_under_load(&clone);
     serves_and_is_upgraded(&clone, &LAST, image);
 }

@@ -18,7 +18,7 @@ use thalweg_testkit::{
 use crate::offsets_topic::OFFSETS;
 use crate::offsets_topic::commits::Commits;
 
-const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
+const RELEASES: &[&str] = &["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
 const LAST: &str = RELEASES[RELEASES.len() - 1];
 
 fn kept(name: &str) -> PathBuf {
@@ -27,7 +27,7 @@ fn kept(name: &str) -> PathBuf {
 
 /// Unpacks the program of a release into `folder`. Records a skip if it is missing.
 ///
-/// A release that a test of `make test` needs must be in the list `gate` of `scripts/build-old-releases`.
+/// The gate has only the last release, so a test that needs another one belongs to `make soak`.
 pub(crate) fn unpack_program(release: &str, folder: &Path) -> Option<PathBuf> {
     let test = format!("an upgrade from {release}");
     let cure = format!("`scripts/build-old-releases {release}` builds the program");
@@ -58,6 +58,7 @@ fn has_programs(test: &str, programs: &[&str]) -> bool {
 }
 
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn a_list_of_a_gateway_that_does_not_mark_filtered_ones_is_whole_only_for_an_admin() {
     let (test, folder) = ("lists of release 0.5.0", tempfile::tempdir().expect("a folder"));
     let Some(old) = unpack_program("0.5.0", folder.path()) else { return };
@@ -95,9 +96,10 @@ fn what_earlier_releases_stored_opens_whole() {
     let Some(server) = Server::start(test) else { return };
     for release in RELEASES {
         let mut check = Command::new(kept("check-fixture.sh"));
-        let checked = finish(check.arg(kept(release)).arg(server.program()), b"");
-        let said = String::from_utf8_lossy(&checked.stdout);
-        assert!(checked.status.success(), "{release}: {said}{}", checked.stderr);
+        // Each of its waits has a limit, so their sum needs none.
+        let checked = check.arg(kept(release)).arg(server.program()).output().expect("it starts");
+        let said = [checked.stdout, checked.stderr].concat();
+        assert!(checked.status.success(), "{release}: {}", String::from_utf8_lossy(&said));
     }
 }
 
@@ -130,6 +132,12 @@ fn a_cluster_of_the_last_release_is_upgraded_under_load_and_loses_nothing() {
 #[ignore = "three rolling restarts take minutes; part of make soak"]
 fn a_whole_cluster_goes_up_from_the_last_release_back_and_up_again_and_loses_nothing() {
     upgrade_under_load(LAST, Extent::ThisBuild, WayBack::AllNodes);
+}
+
+#[test]
+#[ignore = "only the last release is upgraded for every change; part of make soak"]
+fn a_cluster_of_the_fifth_release_is_upgraded_under_load_and_loses_nothing() {
+    upgrade_under_load("0.5.0", Extent::ThisBuild, WayBack::TwoNodes);
 }
 
 #[test]

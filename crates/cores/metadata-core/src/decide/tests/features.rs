@@ -87,8 +87,10 @@ fn a_level_rises_only_when_every_node_and_voter_supports_it() {
 #[test]
 fn a_build_that_is_too_old_or_too_new_cannot_register() {
     let mut cluster = Cluster::of_brokers(1);
-    let too_new = [(THALWEG_VERSION.to_owned(), 0..=5), ("later.version".to_owned(), 1..=1)];
-    let too_new = RegisterNode { features: too_new.into_iter().collect(), ..broker(2) };
+    let known = SupportedFeatures::known();
+    let known = known.iter().map(|(name, levels)| (name.to_owned(), levels.clone()));
+    let features = known.chain([("later.version".to_owned(), 1..=1)]).collect();
+    let too_new = RegisterNode { features, ..broker(2) };
     for request in [old(broker(1)), old(broker(2)), too_new] {
         assert!(matches!(cluster.register(&request), Err(Error::IncompatibleBuild { .. })));
     }
