@@ -1,4 +1,4 @@
-//! Abstractions of the machine: clock, randomness and files, real and simulated, and sending from the page cache.
+//! Abstractions of the machine: clock, randomness and files, real and simulated.
 //!
 //! Everything that touches time, chance or a disk takes one of these traits, so that the same code runs on the real machine and
 //! on a simulated one that loses power at a chosen write. The traits are synchronous: the threads that use them may block.
@@ -8,7 +8,6 @@ mod cluster_clock;
 pub mod fs;
 mod mapping;
 mod os;
-pub mod page_cache;
 mod random;
 pub mod simulation;
 

@@ -3,9 +3,9 @@
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]
 mod linux;
 #[cfg(all(target_os = "linux", not(feature = "portable-io")))]
-pub use linux::*;
+pub(crate) use linux::*;
 
 #[cfg(not(all(target_os = "linux", not(feature = "portable-io"))))]
 mod portable;
 #[cfg(not(all(target_os = "linux", not(feature = "portable-io"))))]
-pub use portable::*;
+pub(crate) use portable::*;

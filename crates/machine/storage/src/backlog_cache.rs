@@ -4,16 +4,12 @@
 //! the oldest pages at the configured bound. Written and read pages wait in separate queues, and each kind may fill what the other leaves
 //! free. When both need more, each gets half.
 
-use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use thalweg_env::Clock;
-use thalweg_env::fs::File;
-use thalweg_env::page_cache::{Lender, Lent};
 
 use crate::segment::Segment;
 
@@ -28,10 +24,9 @@ use turns::DiskTurns;
 pub(crate) struct BacklogCache {
     pub(crate) turns: DiskTurns,
     written_bytes_max: u64,
-    /// The rest of the bound. It also bounds what is lent.
+    /// The rest of the bound.
     read_bytes_max: u64,
     grains: Mutex<Grains>,
-    lent_bytes: AtomicU64,
     hit_bytes: AtomicU64,
     miss_bytes: AtomicU64,
 }
@@ -41,8 +36,6 @@ pub(crate) struct BacklogCache {
 pub struct CacheFigures {
     /// What was written or read and has not been dropped. The kernel does not tell what it has taken.
     pub bytes: u64,
-    /// What unsent responses refer to.
-    pub held_bytes: u64,
     /// What readers got from pages that this process had written or read before.
     pub hit_bytes: u64,
     /// What they got from other pages, also if the kernel had read those ahead.
@@ -55,19 +48,12 @@ struct Grains {
     read: Queue,
 }
 
-/// Keeps a segment's file whole until a part of it has been sent.
-struct Loan {
-    cache: Arc<BacklogCache>,
-    segment: Arc<Segment>,
-    bytes: u64,
-}
-
 impl BacklogCache {
     /// The bound is the sum of the two sizes, and written batches may take only the first.
     pub(crate) fn new(written_bytes_max: u64, read_bytes_max: u64, clock: Arc<dyn Clock>) -> Self {
-        let (grains, lent_bytes, hit_bytes, miss_bytes) = Default::default();
+        let (grains, hit_bytes, miss_bytes) = Default::default();
         let turns = DiskTurns::new(clock);
-        Self { turns, written_bytes_max, read_bytes_max, grains, lent_bytes, hit_bytes, miss_bytes }
+        Self { turns, written_bytes_max, read_bytes_max, grains, hit_bytes, miss_bytes }
     }
 
     pub(crate) fn keeps_written(&self) -> bool {
@@ -81,30 +67,18 @@ impl BacklogCache {
     }
 
     /// A reader has got these bytes. See [`CacheFigures`] for what is a hit.
-    pub(crate) fn served(&self, segment: &Arc<Segment>, positions: &Range<u64>, is_hit: bool) {
-        let counter = if is_hit { &self.hit_bytes } else { &self.miss_bytes };
-        counter.fetch_add(positions.end - positions.start, Ordering::Relaxed);
-        if !is_hit {
-            let Grains { written, read } = &mut *self.grains.lock();
-            read.add(segment, positions, written);
-        }
-    }
-
-    /// The bytes for a socket, which nobody else may read. `None` if too much is lent already.
-    pub(crate) fn lend(
-        self: &Arc<Self>,
+    pub(crate) fn served(
+        &self,
         segment: &Arc<Segment>,
-        positions: Range<u64>,
-    ) -> Option<Bytes> {
-        let bytes = positions.end - positions.start;
-        let lent_bytes = self.lent_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let loan = Loan { cache: Arc::clone(self), segment: Arc::clone(segment), bytes };
-        if lent_bytes > self.read_bytes_max {
-            return None;
-        }
-        let lent = Lent::new(loan, positions.clone())?;
-        self.served(segment, &positions, true);
-        Some(Bytes::from_owner(lent))
+        positions: &Range<u64>,
+        was_in_memory: bool,
+    ) {
+        let Grains { written, read } = &mut *self.grains.lock();
+        let (bytes, new_bytes) =
+            (positions.end - positions.start, read.add(segment, positions, written));
+        let miss_bytes = if was_in_memory { new_bytes.min(bytes) } else { bytes };
+        self.miss_bytes.fetch_add(miss_bytes, Ordering::Relaxed);
+        self.hit_bytes.fetch_add(bytes - miss_bytes, Ordering::Relaxed);
     }
 
     /// Drops the oldest pages beyond the bound. May wait for the disk.
@@ -134,7 +108,6 @@ impl BacklogCache {
     pub(crate) fn figures(&self) -> CacheFigures {
         CacheFigures {
             bytes: self.grains.lock().bytes(),
-            held_bytes: self.lent_bytes.load(Ordering::Relaxed),
             hit_bytes: self.hit_bytes.load(Ordering::Relaxed),
             miss_bytes: self.miss_bytes.load(Ordering::Relaxed),
         }
@@ -144,18 +117,5 @@ impl BacklogCache {
 impl Grains {
     fn bytes(&self) -> u64 {
         self.written.bytes() + self.read.bytes()
-    }
-}
-
-impl Lender for Loan {
-    /// A truncated segment has no file any more.
-    fn file(&self) -> io::Result<Arc<dyn File>> {
-        self.segment.log_file()
-    }
-}
-
-impl Drop for Loan {
-    fn drop(&mut self) {
-        self.cache.lent_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -10,9 +10,9 @@ use thalweg_types::Offset;
 
 use crate::backlog_cache::BacklogCache;
 use crate::error::ReadError;
-use crate::segment::{Miss, Patience, Segment, check_batch, is_ordinary};
+use crate::segment::{Miss, Patience, Segment, check_batch};
 
-/// A read of this size takes turns with flushes, and may be lent. Fewer bytes are copied faster than a loan is made.
+/// A read of this size takes turns with flushes.
 const LARGE_BYTES_MIN: usize = 128 << 10;
 
 /// A buffer is zeroed and filled in pieces of this size. Asked for zeroed memory, the allocator would fetch new pages for every read.
@@ -59,15 +59,6 @@ pub struct FileSlice {
     pub next_offset: Offset,
 }
 
-/// Whole batches that stay in the page cache until they are sent. They have a record for each offset, and none in a transaction.
-#[derive(Debug)]
-pub struct LentSlice {
-    /// Only a plain socket may get these, and nothing may look at them: see [`thalweg_env::page_cache`].
-    pub bytes: Bytes,
-    /// From the offset asked for on.
-    pub record_count: u64,
-}
-
 impl ReadSlice {
     /// All its batches, waiting for the disk as needed.
     pub fn load(self) -> Result<Vec<Bytes>, ReadError> {
@@ -85,43 +76,13 @@ impl FileRange {
         self.from
     }
 
-    /// The batches for a consumer, without reading them, if they are many, in memory and checked. Does not wait.
-    pub fn lend(&self) -> Option<LentSlice> {
-        let reach = self.is_large().then(|| self.checked_reach())??;
-        if self.segment.has_damage() || !self.segment.checked.lock().is_all_ordinary() {
-            return None;
-        }
-        let first = self.segment.locate(self.from, Patience::CachedOnly).ok()??;
-        let limit = first.position.saturating_add(self.bytes_max as u64).min(reach.end);
-        let (end, next_offset) = self.segment.cut_within(&first, limit, self.end)?;
-        let is_worth_it = end >= first.position + LARGE_BYTES_MIN as u64 / 2;
-        if !(is_worth_it
-            && first.header.base_offset <= self.from
-            && reach.contains(&first.position))
-        {
-            return None;
-        }
-        let record_count = u64::try_from(next_offset.records_since(self.from)).ok()?;
-        Some(LentSlice {
-            bytes: self.cache.lend(&self.segment, first.position..end)?,
-            record_count,
-        })
-    }
-
-    /// Like [`Self::lend`], also if the segment's file and index must be opened first. May wait for the disk.
-    pub fn open_and_lend(&self) -> Option<LentSlice> {
-        self.is_large().then(|| self.reach(Patience::Wait))??;
-        self.segment.log_file().ok()?;
-        self.lend()
-    }
-
     /// Reads without waiting for the disk; `None` when something is not in memory. For event loops.
     pub fn read_cached(&self) -> Result<Option<FileSlice>, ReadError> {
         // Even a read that does not wait would set the disk to work, out of turn.
-        if self.is_large() && self.checked_reach().is_none() {
+        if self.is_large() && !self.is_in_memory(Patience::CachedOnly) {
             return Ok(None);
         }
-        match self.read_with(Patience::CachedOnly) {
+        match self.read_with(Patience::CachedOnly, true) {
             Ok(slice) => Ok(Some(slice)),
             Err(Miss::WouldWait) => Ok(None),
             Err(Miss::Failed(_)) if self.segment.is_cut() => Ok(Some(self.nothing())),
@@ -134,10 +95,11 @@ impl FileRange {
 
     /// Reads, waiting for the disk as needed.
     pub fn read(&self) -> Result<FileSlice, ReadError> {
-        if self.is_large() {
+        let was_in_memory = self.is_in_memory(Patience::Wait);
+        if self.is_large() && !was_in_memory {
             self.load_in_turns();
         }
-        match self.read_with(Patience::Wait).map_err(Miss::into_error) {
+        match self.read_with(Patience::Wait, was_in_memory).map_err(Miss::into_error) {
             // The segment was truncated during the read, so the bytes there now belong to other batches.
             Err(_) if self.segment.is_cut() => Ok(self.nothing()),
             read => read.inspect_err(|error| self.segment.note_damage(error)),
@@ -178,19 +140,20 @@ impl FileRange {
         Some(first.start..end.min(self.segment.whole_end(first.start))).filter(|it| !it.is_empty())
     }
 
-    /// Those positions, if all of them are checked and in memory.
-    fn checked_reach(&self) -> Option<Range<u64>> {
-        let reach = self.reach(Patience::CachedOnly).filter(|_| self.segment.is_open())?;
-        let is_checked = self.segment.checked.lock().covers(&reach);
-        let file = self.segment.log_file().ok().filter(|_| is_checked)?;
-        (file.cached_bytes(&reach)? == reach.end - reach.start).then_some(reach)
+    /// Whether the page cache has all those positions. It says nothing of whether their bytes are right.
+    fn is_in_memory(&self, patience: Patience) -> bool {
+        let may_look = patience == Patience::Wait || self.segment.is_open();
+        self.reach(patience).filter(|_| may_look).is_some_and(|reach| {
+            let cached_bytes = self.segment.log_file().ok().and_then(|it| it.cached_bytes(&reach));
+            cached_bytes == Some(reach.end - reach.start)
+        })
     }
 
     /// While producers are at work, brings the missing pages into memory in turns with their flushes. The read itself reports any failure.
     fn load_in_turns(&self) -> Option<()> {
         let (mut left, file) = (self.reach(Patience::Wait)?, self.segment.log_file().ok()?);
         loop {
-            left.start += self.segment.cached_bytes(&*file, &left)?;
+            left.start += file.cached_bytes(&left)?;
             if left.is_empty() {
                 return Some(());
             }
@@ -202,7 +165,7 @@ impl FileRange {
         }
     }
 
-    fn read_with(&self, patience: Patience) -> Result<FileSlice, Miss> {
+    fn read_with(&self, patience: Patience, was_in_memory: bool) -> Result<FileSlice, Miss> {
         let nothing = self.nothing();
         let Some(first) = self.segment.locate(self.from, patience)? else {
             // The bytes were truncated meanwhile, or lost. If they are lost, every read would come back empty unless this fails.
@@ -243,10 +206,7 @@ impl FileRange {
         }
         bytes.truncate(kept);
         let positions = first.position..first.position + kept as u64;
-        let is_all_ordinary =
-            Batches::new(&bytes).flatten().all(|(header, _)| is_ordinary(&header));
-        let is_hit = self.segment.checked.lock().add(positions.clone(), is_all_ordinary);
-        self.cache.served(&self.segment, &positions, is_hit);
+        self.cache.served(&self.segment, &positions, was_in_memory);
         Ok(FileSlice { bytes: bytes.into(), next_offset })
     }
 

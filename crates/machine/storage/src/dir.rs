@@ -62,7 +62,7 @@ pub struct LogDirOptions {
     pub journal_bytes_max: u64,
     /// Memory for the newest batches of all logs. Default 256 MiB.
     pub tail_bytes_max: u64,
-    /// The part of the backlog cache that is only for reads. It also bounds what responses refer to. Default 512 MiB.
+    /// The part of the backlog cache that is only for reads. Default 512 MiB.
     pub read_cache_bytes_max: u64,
     /// Memory for the offset indexes that readers have loaded. Default 64 MiB.
     pub index_bytes_max: usize,

@@ -62,7 +62,7 @@ mod swap;
 mod tail;
 
 pub use backlog_cache::CacheFigures;
-pub use chunk::{Chunk, FileRange, FileSlice, LentSlice, ReadSlice};
+pub use chunk::{Chunk, FileRange, FileSlice, ReadSlice};
 pub use clean::{Activity, CleanerConfig, CleanerScope, CompactionStatus, RoundReport};
 pub use damage::{Damage, DamagedRange};
 pub use dir::{

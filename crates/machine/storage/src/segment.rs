@@ -24,7 +24,6 @@ use crate::layout;
 use crate::open_files::{OpenFiles, Place};
 
 mod aborts;
-mod checked;
 mod damaged;
 mod indexes;
 mod reader;
@@ -35,8 +34,6 @@ mod window;
 
 use aborts::Aborts;
 pub(crate) use aborts::{AbortIndex, Trace};
-use checked::Checked;
-pub(crate) use checked::is_ordinary;
 use indexes::IndexFiles;
 pub(crate) use reader::{Reader, Source, check_batch};
 pub(crate) use seal::Seal;
@@ -86,7 +83,6 @@ pub(crate) struct Segment {
     is_cut: AtomicBool,
     /// In the order of the file.
     damaged: RwLock<Vec<DamagedRange>>,
-    pub(crate) checked: Mutex<Checked>,
     log: Arc<Place>,
     /// Held while an index file is loaded or changed.
     index_files: Mutex<IndexFiles>,
@@ -121,7 +117,6 @@ impl Segment {
             abandoned: AtomicBool::new(false),
             is_cut: AtomicBool::new(false),
             damaged: RwLock::default(),
-            checked: Mutex::default(),
             log: Arc::default(),
             index_files: Mutex::default(),
             aborts: Mutex::default(),
@@ -306,37 +301,6 @@ impl Segment {
         self.look_at_index(patience, look).ok()
     }
 
-    /// Where the whole batches from `first` on end if they may reach the position `limit` and the offset `end`: the position and the offset.
-    /// `None` if that cannot be told without waiting.
-    pub(crate) fn cut_within(
-        &self,
-        first: &Located,
-        limit: u64,
-        end: Offset,
-    ) -> Option<(u64, Offset)> {
-        let is_within = |it: &IndexEntry| {
-            u64::from(it.position) <= limit && self.offset_of(it.relative_offset) < end
-        };
-        let last =
-            self.index.with(|index| index[..index.partition_point(is_within)].last().copied())?;
-        let mut entry = last.filter(|it| u64::from(it.position) > first.position);
-        let (start, mut cut) = (entry.map_or(first.position, |it| it.position.into()), None);
-        let ends_walk = |Located { position, header }: &Located| {
-            if entry
-                .take()
-                .is_some_and(|it| self.offset_of(it.relative_offset) != header.last_offset())
-            {
-                return true;
-            }
-            let after = (position + header.size_bytes() as u64, header.next_offset());
-            let fits = after.0 <= limit && after.1 <= end;
-            cut = Some(if fits { after } else { (*position, header.base_offset) });
-            !fits
-        };
-        self.walk(start, Patience::CachedOnly, ends_walk).ok()?;
-        cut
-    }
-
     fn index_entry(&self, offset: Offset, patience: Patience) -> Result<Option<IndexEntry>, Miss> {
         let relative = u32::try_from(offset.records_since(self.base_offset)).unwrap_or(0);
         self.look_at_index(patience, |index| entry_for(index, relative))
@@ -431,7 +395,6 @@ impl Segment {
         self.fill_from(&*file, buffer, position, patience)
     }
 
-    /// Every read through the page cache comes here or to [`Segment::cached_bytes`], because [`Checked`] must know of it.
     fn fill_from(
         &self,
         file: &dyn File,
@@ -439,23 +402,13 @@ impl Segment {
         position: u64,
         patience: Patience,
     ) -> Result<(), Miss> {
-        let positions = position..position + buffer.len() as u64;
         if patience == Patience::Wait {
-            self.cached_bytes(file, &positions);
             return Ok(file
                 .read_exact_at(buffer, position)
                 .map_err(|error| self.io_error(error))?);
         }
         let filled = fill_cached(file, buffer, position).map_err(|error| self.io_error(error))?;
-        self.checked.lock().note_read(&positions, filled as u64);
         if filled == buffer.len() { Ok(()) } else { Err(Miss::WouldWait) }
-    }
-
-    /// As [`File::cached_bytes`], for positions that are about to be read.
-    pub(crate) fn cached_bytes(&self, file: &dyn File, positions: &Range<u64>) -> Option<u64> {
-        let cached_bytes = file.cached_bytes(positions);
-        self.checked.lock().note_read(positions, cached_bytes.unwrap_or(0));
-        cached_bytes
     }
 
     /// The bytes of a located batch, checksum verified.

@@ -31,8 +31,6 @@ pub struct RequestContext {
     pub peer: SocketAddr,
     /// The address of this listener that the client has reached.
     pub listener: SocketAddr,
-    /// Responses go straight to a TCP socket, so they may hold bytes of [`thalweg_env::page_cache`].
-    pub is_plain: bool,
     /// Number of the connection, unique within the listener.
     pub connection: u64,
     /// When the last byte of the request had arrived.

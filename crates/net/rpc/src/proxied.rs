@@ -2,15 +2,13 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
-use std::os::fd::AsFd as _;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
-use thalweg_env::page_cache;
 use thalweg_login::Policy;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
@@ -80,25 +78,7 @@ impl AsyncWrite for Proxied {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // Records in the page cache leave without a copy.
-        let Some(uncopied) = slices.iter().position(|it| page_cache::is_lent(it)) else {
-            return Pin::new(&mut self.socket).poll_write_vectored(context, slices);
-        };
-        let (socket, before) = (&self.socket, &slices[..uncopied]);
-        let send = || {
-            if before.iter().any(|it| !it.is_empty()) {
-                page_cache::send_before(socket.as_fd(), before)
-            } else {
-                page_cache::send(socket.as_fd(), &slices[uncopied])
-            }
-        };
-        loop {
-            ready!(socket.poll_write_ready(context))?;
-            match socket.try_io(Interest::WRITABLE, send) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(sent),
-            }
-        }
+        Pin::new(&mut self.socket).poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -26,7 +26,7 @@ use thalweg_types::{
 
 use crate::admission::Admission;
 use crate::error::{AppendError, ConditionError, FetchError, Unknown};
-use crate::fetch::{FetchCall, Outlet, fetch};
+use crate::fetch::{FetchCall, FetchMemory, fetch};
 use crate::hosting::{Hosted, Place};
 use crate::metrics::Metrics;
 use crate::options::BrokerOptions;
@@ -269,15 +269,15 @@ impl Broker {
     /// Fetches without a memory budget, for callers that limit both the size (a few megabytes) and the number of their calls. See
     /// [`crate::fetch`].
     pub async fn fetch(&self, call: &FetchCall) -> Vec<Result<Fetched, FetchError>> {
-        self.fetch_within(call, Outlet::default()).await
+        self.fetch_within(call, None).await
     }
 
     pub(crate) async fn fetch_within(
         &self,
         call: &FetchCall,
-        outlet: Outlet<'_>,
+        memory: Option<&FetchMemory>,
     ) -> Vec<Result<Fetched, FetchError>> {
-        let fetched = fetch(call, outlet).await;
+        let fetched = fetch(call, memory).await;
         self.count_fetch(&fetched);
         fetched
     }

@@ -6,8 +6,8 @@
 //! A leader may redirect the reader to a follower in the reader's rack (KIP-392). A follower serves only readers that allow it.
 //!
 //! A reader sees records up to the high watermark, or up to the last stable offset with `read_committed`. Batches still in memory are sent
-//! as they came in. Older ones are read from their segment, and their checksums are verified (D2), unless a plain socket can get them straight
-//! from the page cache (ADR 62). Reads that find their batches cached happen inline.
+//! as they came in. Older ones are read from their segment, and their checksums are verified every time (D2, ADR 62).
+//! Reads that find their batches cached happen inline.
 //! Others run on blocking threads, several partitions at a time, so that a slow disk stalls no other request. The empty batches
 //! that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the batches that it is sent.
 //!
@@ -26,7 +26,7 @@ use thalweg_record::{
     BatchHeader, Batches, HEADER_BYTES, surely_has_record_from, without_empty_batches,
 };
 use thalweg_routes::{Bounds, Fetched, Wanted};
-use thalweg_storage::{Chunk, FileRange, LentSlice, Log, ReadError, ReadSlice};
+use thalweg_storage::{Chunk, FileRange, Log, ReadError, ReadSlice};
 use thalweg_tiered_storage::Slice;
 use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, RemoteLog};
 use tokio::sync::Notify;
@@ -51,22 +51,6 @@ pub struct FetchCall {
     pub first: usize,
     pub bounds: Bounds,
     pub replicas: Replicas,
-}
-
-/// Where the records of a fetch go.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct Outlet<'a> {
-    /// They are charged to this until they are sent.
-    pub memory: Option<&'a FetchMemory>,
-    /// They go to a plain socket, and nothing in this process looks at them on the way.
-    pub is_plain: bool,
-}
-
-/// The records of a fetch that are not in its results yet, by the partition's position in scan order.
-#[derive(Default)]
-struct Unread {
-    on_disk: Vec<(usize, FileRange)>,
-    lent: Vec<(usize, LentSlice)>,
 }
 
 /// Which replicas may answer a reader (KIP-392).
@@ -125,21 +109,24 @@ struct ReaderRegistration<'a> {
     reader: Arc<Notify>,
 }
 
-/// Serves a fetch: one result for each partition, in request order.
-pub async fn fetch(call: &FetchCall, outlet: Outlet<'_>) -> Vec<Result<Fetched, FetchError>> {
+/// Serves a fetch: one result for each partition, in request order. The records are charged to `memory` until they are sent.
+pub async fn fetch(
+    call: &FetchCall,
+    memory: Option<&FetchMemory>,
+) -> Vec<Result<Fetched, FetchError>> {
     let mut scan = scan(call, call.bounds.max_bytes, None);
     if !scan.answers(call) {
         scan = wait_for_more(call).await;
     }
-    answer(call, outlet, scan).await
+    answer(call, memory, scan).await
 }
 
 /// Like [`fetch`], but it never waits for records. It only starts the loads from a remote log.
 pub(crate) async fn fetch_at_once(
     call: &FetchCall,
-    outlet: Outlet<'_>,
+    memory: Option<&FetchMemory>,
 ) -> Vec<Result<Fetched, FetchError>> {
-    answer(call, outlet, scan(call, call.bounds.max_bytes, None)).await
+    answer(call, memory, scan(call, call.bounds.max_bytes, None)).await
 }
 
 /// What a fetch would return, without the records.
@@ -184,24 +171,22 @@ pub(crate) async fn await_records(
 /// for the remote log. That is not the reader's error.
 async fn answer(
     call: &FetchCall,
-    outlet: Outlet<'_>,
+    memory: Option<&FetchMemory>,
     found: Scan,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let (mut answer, mut lent) = load_all(call, outlet, found).await;
+    let mut answer = load_all(call, memory, found).await;
     if answer.iter().any(|one| matches!(one, Err(FetchError::Log(ReadError::Outdated { .. })))) {
-        drop((answer, lent));
+        drop(answer);
         // Boxed, so that the future of every other fetch stays small.
-        let again = load_all(call, outlet, scan(call, call.bounds.max_bytes, None));
-        (answer, lent) = Box::pin(again).await;
+        let again = load_all(call, memory, scan(call, call.bounds.max_bytes, None));
+        answer = Box::pin(again).await;
     }
-    let mut lent = lent.into_iter().peekable();
-    for (at, (asked, result)) in call.in_order().zip(&answer).enumerate() {
-        let lent_count = lent.next_if(|(place, _)| *place == at).map(|(_, count)| count);
+    for (asked, result) in call.in_order().zip(&answer) {
         // A gateway asks for one byte to learn the age of a group's next record. That does not count as a read of the topic.
         if let (Ok(partition), Ok(fetched), 2..) = (&asked.target, result, asked.wanted.max_bytes) {
-            let records = || record_count(&fetched.batches, asked.wanted.offset);
+            let records = record_count(&fetched.batches, asked.wanted.offset);
             let bytes = fetched.batches.iter().map(|it| it.len() as u64).sum();
-            partition.count_out(bytes, lent_count.unwrap_or_else(records));
+            partition.count_out(bytes, records);
         }
     }
     answer.rotate_right(call.first());
@@ -218,25 +203,25 @@ fn record_count(batches: &[Bytes], from: Offset) -> u64 {
     counts.map(|count| u64::try_from(count).unwrap_or(0)).sum()
 }
 
-/// The results in scan order, and the positions and record counts of those whose batches are lent.
+/// The results in scan order.
 async fn load_all(
     call: &FetchCall,
-    outlet: Outlet<'_>,
+    memory: Option<&FetchMemory>,
     mut scan: Scan,
-) -> (Vec<Result<Fetched, FetchError>>, Vec<(usize, u64)>) {
+) -> Vec<Result<Fetched, FetchError>> {
     let mut lease = Lease::default();
-    if let Some(memory) = outlet.memory {
+    if let Some(memory) = memory {
         (scan, lease) = fit_into(memory, call, scan).await;
     }
-    let mut unread = Unread::default();
+    let mut on_disk = Vec::new();
     let isolation = call.bounds.isolation;
     let load = |(at, found): (usize, Result<PartitionScan, FetchError>)| {
-        load(at, found?, isolation, outlet.is_plain, &mut unread)
+        load(at, found?, isolation, &mut on_disk)
     };
     let is_remote = |(at, found)| matches!(found, &Ok(PartitionScan::Remote { .. })).then_some(at);
     let remote: Vec<_> = scan.found.iter().enumerate().filter_map(is_remote).collect();
     let mut answer: Vec<_> = scan.found.into_iter().enumerate().map(load).collect();
-    read(call, outlet.is_plain, &mut unread, &mut answer).await;
+    read(call, on_disk, &mut answer).await;
     if call.bounds.isolation == IsolationLevel::ReadCommitted {
         add_aborted(call, &remote, &mut answer).await;
     }
@@ -247,13 +232,6 @@ async fn load_all(
             *result = Err(ReadError::Outdated { offset: asked.wanted.offset }.into());
         }
     }
-    let mut lent_counts = Vec::new();
-    for (at, LentSlice { bytes, record_count }) in unread.lent {
-        if let Some(Ok(fetched)) = answer.get_mut(at) {
-            fetched.batches.push(bytes);
-            lent_counts.push((at, record_count));
-        }
-    }
     let mut last = None;
     for batches in answer.iter_mut().flatten().flat_map(|one| &mut one.batches) {
         *batches = lease.tie(std::mem::take(batches));
@@ -262,7 +240,7 @@ async fn load_all(
     if let Some(last) = last {
         lease.tie_rest(last);
     }
-    (answer, lent_counts)
+    answer
 }
 
 /// Shrinks the result to what the memory budget allows, and reserves that memory before anything is read.
@@ -459,8 +437,7 @@ fn load(
     at: usize,
     found: PartitionScan,
     isolation: IsolationLevel,
-    may_lend: bool,
-    Unread { on_disk, lent }: &mut Unread,
+    on_disk: &mut Vec<(usize, FileRange)>,
 ) -> Result<Fetched, FetchError> {
     let mut aborted = Vec::new();
     let (view, chunks, read_at) = match found {
@@ -480,9 +457,6 @@ fn load(
     for chunk in chunks {
         match chunk {
             Chunk::Tail(bytes) => batches.push(bytes),
-            Chunk::File(range) if may_lend && let Some(slice) = range.lend() => {
-                lent.push((at, slice))
-            }
             Chunk::File(range) => match range.read_cached()? {
                 Some(slice) if slice.bytes.is_empty() => {}
                 cached => match cached.map(|slice| without_empty_batches(slice.bytes)) {
@@ -508,33 +482,24 @@ fn without_records(view: &View) -> Fetched {
     }
 }
 
-/// Reads the ranges from disk into their partitions' results, or lends them after all. A slice with a file range has no other chunk, so the order is kept.
+/// Reads the ranges from disk into their partitions' results. A slice with a file range has no other chunk, so the order is kept.
 async fn read(
     call: &FetchCall,
-    may_lend: bool,
-    Unread { on_disk, lent }: &mut Unread,
+    on_disk: Vec<(usize, FileRange)>,
     answer: &mut [Result<Fetched, FetchError>],
 ) {
-    let reads = std::mem::take(on_disk).into_iter().filter_map(|(at, range)| {
+    let reads = on_disk.into_iter().filter_map(|(at, range)| {
         let log = call.log_at(at)?;
-        let read = move || match may_lend.then(|| range.open_and_lend()).flatten() {
-            Some(slice) => Ok((Vec::new(), Some(slice))),
-            None => log.load_records(range).map(|batches| (batches, None)),
-        };
-        Some(async move { (at, blocking(read).await) })
+        Some(async move { (at, blocking(move || log.load_records(range)).await) })
     });
     let mut reads = stream::iter(reads).buffer_unordered(READS_MAX);
     while let Some((at, read)) = reads.next().await {
         match (answer.get_mut(at), read) {
-            (Some(Ok(fetched)), Ok((batches, slice))) => {
-                fetched.batches.extend(batches);
-                lent.extend(slice.map(|slice| (at, slice)));
-            }
+            (Some(Ok(fetched)), Ok(batches)) => fetched.batches.extend(batches),
             (Some(fetched), Err(error)) => *fetched = Err(error.into()),
             _ => {}
         }
     }
-    lent.sort_unstable_by_key(|(at, _)| *at);
 }
 
 /// Adds the aborted transactions. A partition for which that fails returns the error and no batches. The results at `remote`

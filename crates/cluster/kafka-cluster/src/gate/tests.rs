@@ -95,7 +95,6 @@ impl Rig {
             caller: Arc::new(self.caller.clone()),
             peer: address,
             listener: address,
-            is_plain: false,
             connection: 1,
             received_at: Instant::now(),
             hurry: Default::default(),

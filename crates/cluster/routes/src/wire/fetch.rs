@@ -233,7 +233,7 @@ fn decode_piece(answer: &mut Option<Result<Fetched, Error>>, piece: proto::Fetch
     }
 }
 
-/// A broker does not check what it sends from the page cache, and a gRPC client gets no checksum (D2).
+/// A gRPC client gets no checksum, so this is the last check on the way to it (D2).
 fn verify(batches: &[u8]) -> Result<(), BatchError> {
     Batches::new(batches)
         .try_for_each(|it| it.and_then(|(header, batch)| verify_crc(batch, &header)))

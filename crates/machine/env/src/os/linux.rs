@@ -1,4 +1,4 @@
-//! What Linux offers beyond POSIX, for files, memory and sockets.
+//! What Linux offers beyond POSIX, for files and memory.
 
 mod files;
 mod page_cache;
@@ -6,8 +6,7 @@ mod page_cache;
 use rustix::mm::Advice;
 
 pub(crate) use files::*;
-pub use page_cache::send_before;
-pub(crate) use page_cache::{cached_bytes, map, send_file, start_loading};
+pub(crate) use page_cache::{cached_bytes, start_loading};
 
 /// Asks for huge pages.
 pub(crate) const HUGE_PAGES: Option<Advice> = Some(Advice::LinuxHugepage);

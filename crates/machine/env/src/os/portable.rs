@@ -3,13 +3,11 @@
 //! The syncs need nothing from here. On macOS, the standard library's use `F_FULLFSYNC`, which also flushes the disk's own cache.
 
 use std::fs;
-use std::io::{self, IoSlice};
+use std::io;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 
-use memmap2::Mmap;
 use rustix::fs::{FallocateFlags, OFlags};
 use rustix::io::Errno;
 use rustix::mm::Advice;
@@ -54,27 +52,8 @@ pub(crate) fn allocate(file: &fs::File, bytes: u64) -> io::Result<()> {
     }
 }
 
-/// Nothing is lent, so every response is a copy.
-pub(crate) fn map(_: BorrowedFd<'_>, _: &Range<u64>) -> Option<Mmap> {
-    None
-}
-
 pub(crate) fn cached_bytes(_: &fs::File, _: &Range<u64>) -> Option<u64> {
     None
 }
 
 pub(crate) fn start_loading(_: &fs::File, _: &Range<u64>) {}
-
-pub(crate) fn send_file(
-    _: BorrowedFd<'_>,
-    _: BorrowedFd<'_>,
-    _: u64,
-    _: usize,
-) -> rustix::io::Result<usize> {
-    Err(Errno::NOSYS)
-}
-
-/// Writes the start of `slices` to a socket.
-pub fn send_before(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    Ok(rustix::io::writev(socket, slices)?)
-}

@@ -532,8 +532,7 @@ pub const KEYS: &[Key] = &[
         512 * MIB,
         0,
         UNBOUNDED,
-        "The part of the backlog cache that is only for records read from disk. It also bounds \
-         how much of the cache unsent responses may refer to. Further ones get copies.",
+        "The part of the backlog cache that is only for records read from disk.",
     )
     .within_memory(16),
     Key::integer(

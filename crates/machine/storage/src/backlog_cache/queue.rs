@@ -26,8 +26,14 @@ impl Queue {
         self.bytes
     }
 
-    /// A grain that is already in this queue or in `other` keeps its place.
-    pub(super) fn add(&mut self, segment: &Arc<Segment>, positions: &Range<u64>, other: &mut Self) {
+    /// A grain that is already in this queue or in `other` keeps its place. Returns by how much both have grown.
+    pub(super) fn add(
+        &mut self,
+        segment: &Arc<Segment>,
+        positions: &Range<u64>,
+        other: &mut Self,
+    ) -> u64 {
+        let before = self.bytes + other.bytes;
         let first = positions.start / GRAIN_BYTES * GRAIN_BYTES;
         for start in (first..positions.end).step_by(GRAIN_BYTES as usize) {
             let key = (Arc::as_ptr(segment).addr(), start);
@@ -40,6 +46,7 @@ impl Queue {
             *size += growth;
             queue.bytes += growth;
         }
+        self.bytes + other.bytes - before
     }
 
     /// Removes the oldest grain, and returns its positions.

@@ -18,7 +18,6 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 use thalweg_env::fs::{File, Fs, OpenMode, is_out_of_space, read_whole, remove_file_if_there};
 use thalweg_log_core::{PartitionLog, ProducerStates, SegmentFacts};
-use thalweg_record::BatchHeader;
 use thalweg_types::Offset;
 
 use super::pieces::{UNCACHED_BYTES_MIN, write_at_once, write_paced};
@@ -26,7 +25,7 @@ use super::{Files, Log, State};
 use crate::checkpoint::{Change, LogCheckpoint, ProducersAt};
 use crate::error::WriteError;
 use crate::layout;
-use crate::segment::{Segment, Trace, is_ordinary};
+use crate::segment::{Segment, Trace};
 use crate::tail::TailBatch;
 
 /// A log that is to bypass the journal is written again and again, until little has come in the meantime. Other logs must get their turn.
@@ -148,11 +147,7 @@ impl Log {
         drop(state);
         for (segment, batches) in cached {
             let start = batches[0].placement.position;
-            let is_all_ordinary = (batches.iter())
-                .all(|it| BatchHeader::parse(&it.bytes).is_ok_and(|header| is_ordinary(&header)));
-            let positions = start..start + bytes_of(batches);
-            self.shared.backlog_cache.wrote(&segment, &positions);
-            segment.checked.lock().add(positions, is_all_ordinary);
+            self.shared.backlog_cache.wrote(&segment, &(start..start + bytes_of(batches)));
         }
         files.bytes_since_snapshot += bytes_of(&work.batches);
         if work.snapshot.is_some() {

@@ -46,10 +46,6 @@ impl Segment {
         }))
     }
 
-    pub(crate) fn has_damage(&self) -> bool {
-        !self.damaged.read().is_empty()
-    }
-
     /// How far a read from `position` may go. A read that touches an unreadable block fails as a whole.
     pub(crate) fn whole_end(&self, position: u64) -> u64 {
         let next =

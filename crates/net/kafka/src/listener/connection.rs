@@ -175,7 +175,6 @@ pub(super) async fn serve(
             caller,
             peer,
             listener,
-            is_plain: matches!(wire, Wire::Plain(_)),
             connection: number,
             software: None,
             hurry: Hurry::default(),

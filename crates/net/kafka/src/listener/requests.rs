@@ -57,7 +57,6 @@ pub(super) struct Parsed {
 pub(super) struct Client {
     pub(super) peer: SocketAddr,
     pub(super) listener: SocketAddr,
-    pub(super) is_plain: bool,
     pub(super) connection: u64,
     pub(super) caller: Arc<Caller>,
     pub(super) software: Option<ClientSoftware>,
@@ -82,7 +81,6 @@ impl Client {
             caller: Arc::clone(&self.caller),
             peer: self.peer,
             listener: self.listener,
-            is_plain: self.is_plain,
             connection: self.connection,
             received_at,
             hurry: self.hurry.clone(),

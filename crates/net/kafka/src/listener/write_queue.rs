@@ -1,14 +1,11 @@
-//! Answers on their way out: the pieces of several of them leave in one system call. Records in the page cache leave without a copy.
+//! Answers on their way out: the pieces of several of them leave in one system call.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
-use thalweg_env::page_cache;
-use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 use super::wire::{ByteStream, Wire};
@@ -106,23 +103,13 @@ impl WriteQueue {
     }
 
     fn try_write(&self, socket: &TcpStream) -> io::Result<usize> {
-        if let Some(piece) = self.pieces.front().filter(|it| page_cache::is_lent(it)) {
-            let send = || page_cache::send(socket.as_fd(), piece);
-            return socket.try_io(Interest::WRITABLE, send);
-        }
         // A heartbeat's response is a single piece, and a plain write costs less than a vectored one.
         if let (Some(piece), 1) = (self.pieces.front(), self.pieces.len()) {
             return socket.try_write(piece);
         }
         let mut slices = [IoSlice::new(&[]); PIECES_MAX];
         let count = self.slices(&mut slices);
-        let slices = slices.get(..count).unwrap_or_default();
-        let Some(uncopied) = slices.iter().position(|it| page_cache::is_lent(it)) else {
-            return socket.try_write_vectored(slices);
-        };
-        // What comes before the records leaves in one packet with them.
-        let before = slices.get(..uncopied).unwrap_or_default();
-        socket.try_io(Interest::WRITABLE, || page_cache::send_before(socket.as_fd(), before))
+        socket.try_write_vectored(slices.get(..count).unwrap_or_default())
     }
 
     /// Fills `slices` from the front of the queue and says how many.

@@ -48,7 +48,7 @@ fn base_offsets(fetched: &Fetched) -> Vec<i64> {
 }
 
 async fn only(call: FetchCall) -> Result<Fetched, FetchError> {
-    fetch(&call, Outlet::default()).await.pop().unwrap()
+    fetch(&call, None).await.pop().unwrap()
 }
 
 #[tokio::test]
@@ -169,7 +169,7 @@ async fn what_is_read_from_the_disk_at_once_comes_back_in_the_order_asked() {
     call.partitions =
         asked.iter().flat_map(|offset| self::call(&partition, *offset).partitions).collect();
 
-    let answer = fetch(&call, Outlet::default()).await;
+    let answer = fetch(&call, None).await;
 
     let firsts: Vec<_> = answer.iter().map(|one| base_offsets(one.as_ref().unwrap())[0]).collect();
     assert_eq!(firsts, asked);
@@ -204,7 +204,7 @@ async fn an_unknown_partition_does_not_keep_the_others_waiting() {
         wanted: Wanted { offset: Offset(0), max_bytes: 1, reader_epoch: LeaderEpoch::NONE },
     });
 
-    let answer = fetch(&call, Outlet::default()).await;
+    let answer = fetch(&call, None).await;
 
     assert!(answer[0].is_ok());
     assert!(matches!(answer[1], Err(FetchError::Unknown(Unknown::TopicOrPartition))));
@@ -232,7 +232,7 @@ async fn what_is_looked_at_first_gets_the_room_and_answers_keep_the_order_asked(
 
     for first in 0..3 {
         call.first = first;
-        let answer = fetch(&call, Outlet::default()).await;
+        let answer = fetch(&call, None).await;
         let has_records = |one: &Result<Fetched, _>| !one.as_ref().unwrap().batches.is_empty();
         let with_records: Vec<_> = answer.iter().map(has_records).collect();
         let expected: Vec<_> = (0..3).map(|place| place == first).collect();
@@ -253,11 +253,7 @@ async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_
     // The smallest budget, which allows 64 KiB for one response.
     let memory = FetchMemory::new(0);
 
-    let answer = fetch(&call(&partition, 0), Outlet { memory: Some(&memory), is_plain: false })
-        .await
-        .pop()
-        .unwrap()
-        .unwrap();
+    let answer = fetch(&call(&partition, 0), Some(&memory)).await.pop().unwrap().unwrap();
     let bytes: usize = answer.batches.iter().map(Bytes::len).sum();
     assert!(!base_offsets(&answer).is_empty());
     assert!(bytes <= 64 * 1024, "{bytes}");
@@ -265,10 +261,10 @@ async fn an_answer_is_no_larger_than_memory_allows_and_holds_its_share_until_it_
     let same = call(&partition, 0);
     let mut others = Vec::new();
     for _ in 0..3 {
-        others.extend(fetch(&same, Outlet { memory: Some(&memory), is_plain: false }).await);
+        others.extend(fetch(&same, Some(&memory)).await);
     }
     assert!(others.iter().all(Result::is_ok));
-    let mut one_more = Box::pin(fetch(&same, Outlet { memory: Some(&memory), is_plain: false }));
+    let mut one_more = Box::pin(fetch(&same, Some(&memory)));
     let wait = Duration::from_millis(20);
     assert!(tokio::time::timeout(wait, &mut one_more).await.is_err());
     assert!(memory.is_short());
@@ -308,8 +304,8 @@ async fn a_committed_read_that_compaction_overtakes_is_made_again() {
         fixture.log_dir.step_clean();
     }
 
-    let overtaken = load_all(&call, Outlet::default(), found_too).await.0.remove(0);
+    let overtaken = load_all(&call, None, found_too).await.remove(0);
     assert!(matches!(overtaken, Err(FetchError::Log(ReadError::Outdated { .. }))), "{overtaken:?}");
-    let fetched = answer(&call, Outlet::default(), found).await.remove(0).unwrap();
+    let fetched = answer(&call, None, found).await.remove(0).unwrap();
     assert!(base_offsets(&fetched).first().is_some_and(|first| *first > 0), "{fetched:?}");
 }

@@ -1,6 +1,6 @@
 //! The fetches of other nodes, answered in pieces. They come on a [`stream`], or each as a gRPC call.
 //!
-//! Records are slices of the tail, of buffers read from disk, or of the page cache. A piece is sent when the gateway has taken the previous one. Unsent records
+//! Records are slices of the tail, or of buffers read from segments. A piece is sent when the gateway has taken the previous one. Unsent records
 //! count against one memory budget for all gateways.
 
 mod outbox;
@@ -16,7 +16,7 @@ use tonic::Status;
 use super::{InternalCalls, convert};
 use crate::broker::Broker;
 use crate::error::FetchError;
-use crate::fetch::{FetchCall, FetchPartition, Outlet, Replicas};
+use crate::fetch::{FetchCall, FetchPartition, Replicas};
 
 type Pieces = Vec<proto::FetchResponse>;
 
@@ -49,7 +49,7 @@ pub(super) fn pieces(
     let answering = async move {
         let pieces = tokio::select! {
             biased;
-            results = broker.fetch_within(&fetch.call, Outlet { memory: Some(&memory), is_plain: false }) => {
+            results = broker.fetch_within(&fetch.call, Some(&memory)) => {
                 fetch.encode(&broker, results).into_iter().map(Ok).collect()
             }
             _ = closing.wait_for(|is_closing| *is_closing) => {

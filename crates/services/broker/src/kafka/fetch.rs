@@ -15,7 +15,7 @@ use thalweg_types::{IsolationLevel, LeaderEpoch, NodeId, Offset, TopicId};
 use super::{Readers, hints};
 use crate::broker::{Broker, TopicRef};
 use crate::error::{FetchError, Unknown};
-use crate::fetch::{FetchCall, FetchPartition, Outlet, Replicas};
+use crate::fetch::{FetchCall, FetchPartition, Replicas};
 
 /// The fetch sessions of this broker's consumers.
 pub(super) type Sessions = thalweg_kafka::fetch::Sessions<FetchCall>;
@@ -71,12 +71,12 @@ async fn read(
     call: &mut FetchCall,
     context: &RequestContext,
 ) -> Vec<Result<Fetched, FetchError>> {
-    let outlet = Outlet { memory: Some(&readers.memory), is_plain: context.is_plain };
-    if let Some(fetched) = context.hurry.interrupt(broker.fetch_within(call, outlet)).await {
+    let memory = Some(&readers.memory);
+    if let Some(fetched) = context.hurry.interrupt(broker.fetch_within(call, memory)).await {
         return fetched;
     }
     call.bounds.max_wait = Duration::ZERO;
-    broker.fetch_within(call, outlet).await
+    broker.fetch_within(call, memory).await
 }
 
 fn resolve(broker: &Broker, context: &RequestContext, session: &mut Session<FetchCall>) {

@@ -8,7 +8,6 @@ use thalweg_storage::CacheFigures;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CacheMetrics {
     bytes: Gauge,
-    held_bytes: Gauge,
     hit_bytes: Counter,
     miss_bytes: Counter,
 }
@@ -18,8 +17,9 @@ impl CacheMetrics {
         let help = "Page cache with records, including what the kernel has taken back unnoticed";
         registry.register_with_unit("backlog_cache", help, Unit::Bytes, self.bytes.clone());
         let registry = registry.sub_registry_with_prefix("backlog_cache");
-        let help = "Part of the backlog cache that unsent responses refer to";
-        registry.register_with_unit("held", help, Unit::Bytes, self.held_bytes.clone());
+        // A released metric stays.
+        let help = "Always 0, because a response holds a copy of its records";
+        registry.register_with_unit("held", help, Unit::Bytes, Gauge::<i64>::default());
         let help = "Records that readers got from pages that were written or read before";
         registry.register_with_unit("hit", help, Unit::Bytes, self.hit_bytes.clone());
         let help = "Records that readers got from other pages of segment files";
@@ -28,7 +28,6 @@ impl CacheMetrics {
 
     pub(crate) fn set(&self, figures: CacheFigures) {
         self.bytes.set(figures.bytes.cast_signed());
-        self.held_bytes.set(figures.held_bytes.cast_signed());
         self.hit_bytes.inc_by(figures.hit_bytes.saturating_sub(self.hit_bytes.get()));
         self.miss_bytes.inc_by(figures.miss_bytes.saturating_sub(self.miss_bytes.get()));
     }

@@ -38,7 +38,6 @@ async fn delete(rig: &Rig, number: usize, to: i64, wait: Duration) -> Result<i64
         caller: Arc::new(Caller::anonymous("kafka", Some(nowhere))),
         peer: nowhere,
         listener: nowhere,
-        is_plain: false,
         connection: 1,
         received_at: Instant::now(),
     };

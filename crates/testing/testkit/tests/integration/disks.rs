@@ -3,4 +3,5 @@
 mod full;
 mod hosting;
 mod open_files;
+mod rot;
 mod strangers;

@@ -59,6 +59,8 @@ pub(crate) fn read_cached_at(
 ) -> io::Result<Option<usize>> {
     let slices = &mut [IoSliceMut::new(buffer)];
     match rustix::io::preadv2(file, slices, position, ReadWriteFlags::NOWAIT) {
+        // Linux 5.9 and 5.10 may say this before the file's end. A read that waits can tell.
+        Ok(0) => Ok(None),
         Ok(count) => Ok(Some(count)),
         // Not in memory, or a file system that cannot tell: the caller reads the waiting way.
         Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INTR) => Ok(None),
@@ -100,5 +102,30 @@ pub(crate) fn allocate(file: &fs::File, bytes: u64) -> io::Result<()> {
         Err(Errno::OPNOTSUPP) => file.set_len(bytes.max(file.metadata()?.len())),
         Err(errno) => Err(errno.into()),
         Ok(()) => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
+
+    use super::*;
+
+    #[test]
+    fn a_read_that_gives_nothing_without_waiting_is_not_taken_for_the_end_of_the_file() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(b"records").unwrap();
+        // The filter holds for its thread alone, where the call then returns 0.
+        let filtered = std::thread::spawn(move || {
+            let (calls, machine) = ([(libc::SYS_preadv2, Vec::new())], std::env::consts::ARCH);
+            let (others, nothing) = (SeccompAction::Allow, SeccompAction::Errno(0));
+            let filter =
+                SeccompFilter::new(calls.into(), others, nothing, machine.try_into().unwrap());
+            seccompiler::apply_filter(&BpfProgram::try_from(filter.unwrap()).unwrap()).unwrap();
+            read_cached_at(&file, &mut [0; 7], 0).unwrap()
+        });
+        assert_eq!(filtered.join().unwrap(), None);
     }
 }

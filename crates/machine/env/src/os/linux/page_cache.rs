@@ -1,33 +1,22 @@
-//! Linux's calls that look into the page cache, fill it, and send from it.
+//! Linux's calls that look into the page cache and fill it.
 
 use std::fs;
-use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::{AsFd as _, BorrowedFd};
 
-use memmap2::{Mmap, MmapOptions};
+use memmap2::MmapOptions;
 use rustix::fs::Advice;
-use rustix::net::{SendFlags, sendmsg};
 
 /// Linux may cut a longer request to load pages.
 const LOAD_BYTES_MAX: u64 = 128 << 10;
 
-pub(crate) fn map(file: BorrowedFd<'_>, positions: &Range<u64>) -> Option<Mmap> {
-    let bytes = usize::try_from(positions.end.checked_sub(positions.start)?).ok()?;
-    #[expect(unsafe_code, reason = "the file can change under its mapping")]
-    // SAFETY: the process only passes the address to the kernel, and never reads the bytes.
-    unsafe {
-        MmapOptions::new().offset(positions.start).len(bytes).map(&file).ok()
-    }
-}
-
 /// Unlike `cachestat`, `mincore` exists before Linux 6.5 and on overlays, and does not count pages that are still being read.
 pub(crate) fn cached_bytes(file: &fs::File, positions: &Range<u64>) -> Option<u64> {
-    let mapping = map(file.as_fd(), positions)?;
+    let bytes = usize::try_from(positions.end.checked_sub(positions.start)?).ok()?;
     #[expect(unsafe_code, reason = "rustix lacks this call")]
-    // SAFETY: the pages are those of the mapping, and the kernel writes one byte for each into `pages`.
+    // SAFETY: nothing reads the mapping, so the file may change under it. The kernel writes one byte for each of its pages into `pages`.
     unsafe {
+        let mapping = MmapOptions::new().offset(positions.start).len(bytes).map(file).ok()?;
         let page_bytes = usize::try_from(libc::sysconf(libc::_SC_PAGESIZE)).ok()?;
         let before = mapping.as_ptr().addr() % page_bytes;
         let (start, bytes) = (mapping.as_ptr().wrapping_sub(before), before + mapping.len());
@@ -43,18 +32,4 @@ pub(crate) fn start_loading(file: &fs::File, positions: &Range<u64>) {
         let bytes = NonZeroU64::new(LOAD_BYTES_MAX.min(positions.end - start));
         let _ = rustix::fs::fadvise(file, start, bytes, Advice::WillNeed);
     }
-}
-
-pub(crate) fn send_file(
-    socket: BorrowedFd<'_>,
-    file: BorrowedFd<'_>,
-    mut position: u64,
-    bytes: usize,
-) -> rustix::io::Result<usize> {
-    rustix::fs::sendfile(socket, file, Some(&mut position), bytes)
-}
-
-/// Copies what comes before lent bytes, so that it leaves in one packet with them.
-pub fn send_before(socket: BorrowedFd<'_>, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    Ok(sendmsg(socket, slices, &mut Default::default(), SendFlags::MORE | SendFlags::NOSIGNAL)?)
 }

@@ -4,7 +4,6 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 
 use thalweg_env::fs::{OpenMode, RealFs};
-use thalweg_env::page_cache::{is_lent, send};
 
 use super::*;
 use crate::{FileRange, ReadError};
@@ -54,18 +53,13 @@ impl Disk {
         self.dir.inner.shared.backlog_cache.trim();
     }
 
-    fn range(&self, offsets: std::ops::Range<i64>, bytes_max: usize) -> FileRange {
-        let slice =
-            self.logs[0].read_records(Offset(offsets.start), Offset(offsets.end), bytes_max, true);
+    /// From the batch of this number on.
+    fn fetch(&self, number: i64) -> FileRange {
+        let slice = self.logs[0].read_records(Offset(2 * number), Offset::MAX, MIB, true);
         let Chunk::File(range) = slice.unwrap().chunks.remove(0) else { panic!("in the tail") };
         // A broker waits for the index once.
         range.segment.indexed_around(range.from, crate::segment::Patience::Wait);
         range
-    }
-
-    /// From the batch of this number on.
-    fn fetch(&self, number: i64) -> FileRange {
-        self.range(2 * number..i64::MAX, MIB)
     }
 
     fn path(&self, partition: usize) -> std::path::PathBuf {
@@ -84,62 +78,39 @@ impl Disk {
 }
 
 #[test]
-fn what_is_lent_equals_what_is_read() {
+fn a_page_that_rots_after_it_was_read_is_not_served_whoever_has_loaded_it_again() {
     let disk = Disk::new(32, 8);
-    for filler in 0..6 {
-        disk.write(20, filler);
-        // Several of these share an index entry.
-        for _ in 0..100 {
-            append(&disk.logs[0], batch(&[b"a", b"b"], 1, None)).unwrap();
-        }
-    }
-    disk.settle();
-    let (random, mut lent_count) = (SeededRandom::new(7), 0);
-    for _ in 0..500 {
-        let from = random.below(1_440) as i64;
-        let end = 2 * (from / 2 + 1 + random.below(720) as i64);
-        let range = disk.range(from..end, 100_000 + random.below(MIB as u64) as usize);
-        let read = range.read().unwrap();
-        let Some(lent) = range.lend() else {
-            assert!(read.bytes.len() < 128 << 10, "{from}..{end}");
-            continue;
-        };
-        assert!(is_lent(&lent.bytes) && lent.bytes == read.bytes, "{from}..{end}");
-        assert_eq!(lent.record_count, (read.next_offset.0 - from) as u64);
-        lent_count += 1;
-    }
-    let figures = disk.dir.backlog_cache();
-    assert!(lent_count > 300 && figures.miss_bytes == 0 && figures.held_bytes == 0, "{figures:?}");
-}
-
-#[test]
-fn pages_that_come_back_from_the_disk_are_checked_before_they_are_lent() {
-    let disk = Disk::new(32, 8);
-    disk.write(5 * STEP, 1);
-    assert!(disk.fetch(3 * STEP).lend().is_some());
-    // The disk's copy has rotted in the fourth MiB, and the kernel drops the pages.
-    let file = fs::File::options().read(true).write(true).open(disk.path(0)).unwrap();
-    file.write_all_at(&[2], 3 * MIB as u64 + 500_000).unwrap();
+    disk.write(2 * STEP, 1);
+    let whole = disk.fetch(0).read_cached().unwrap().expect("it is in memory");
+    assert_eq!(whole.next_offset.0, 2 * STEP);
+    let file = fs::File::options().write(true).open(disk.path(0)).unwrap();
+    file.write_all_at(&[2], 3 * VALUE_BYTES as u64 + 10_000).unwrap();
     disk.drop_pages();
-    assert!(disk.fetch(0).lend().is_none() && disk.fetch(0).read_cached().unwrap().is_none());
-    disk.fetch(0).read().unwrap();
-    // The kernel may read ahead as far as it likes.
     fs::read(disk.path(0)).unwrap();
-    let mut number = STEP;
-    let error = loop {
-        assert!(disk.fetch(number).lend().is_none());
-        match disk.fetch(number).read() {
-            Ok(slice) => number = slice.next_offset.0 / 2,
-            Err(error) => break error,
-        }
-    };
-    assert!(matches!(error, ReadError::Corrupt { .. }), "{error:?}");
-    assert_eq!(disk.dir.backlog_cache().miss_bytes / MIB as u64, 3);
-    assert!(disk.fetch(STEP).lend().is_some(), "a second reader needs no check");
+    let sound = disk.fetch(0).read_cached().unwrap().expect("it is in memory again");
+    assert!(sound.next_offset.0 == 2 * 3 && whole.bytes.starts_with(&sound.bytes));
+    assert!(matches!(disk.fetch(3).read_cached(), Err(ReadError::Corrupt { .. })));
+    assert!(matches!(disk.fetch(3).read(), Err(ReadError::Corrupt { .. })));
 }
 
 #[test]
-fn a_restart_keeps_the_pages_and_their_first_reader_checks_them() {
+fn a_page_that_the_kernel_has_dropped_is_a_miss_and_is_not_read_on_an_event_loop() {
+    let disk = Disk::new(32, 8);
+    disk.write(2 * STEP, 1);
+    let counts = || {
+        let figures = disk.dir.backlog_cache();
+        [figures.hit_bytes, figures.miss_bytes].map(|bytes| bytes.div_ceil(MIB as u64))
+    };
+    disk.fetch(0).read().unwrap();
+    assert_eq!(counts(), [1, 0]);
+    disk.drop_pages();
+    assert!(disk.fetch(0).read_cached().unwrap().is_none() && !disk.is_cached(0, 0));
+    disk.fetch(0).read().unwrap();
+    assert_eq!(counts(), [1, 1]);
+}
+
+#[test]
+fn a_restart_keeps_the_pages_and_only_their_first_reader_counts_as_a_miss() {
     let mut disk = Disk::new(32, 8);
     disk.write(3 * STEP, 1);
     disk.dir.shutdown().unwrap();
@@ -147,35 +118,11 @@ fn a_restart_keeps_the_pages_and_their_first_reader_checks_them() {
     drop((dir, logs));
     let dir = bench.open();
     disk = Disk { logs: vec![dir.log(&id(0)).unwrap()], bench, dir, _folder };
-    assert!(disk.is_cached(0, MIB) && disk.fetch(0).lend().is_none());
-    [0, STEP].into_iter().for_each(|number| drop(disk.fetch(number).read().unwrap()));
-    assert!(disk.fetch(0).lend().is_some());
-}
-
-#[test]
-fn a_segment_with_a_gap_in_its_records_is_not_lent() {
-    let disk = Disk::new(32, 8);
-    disk.write(STEP, 1);
-    let hole =
-        thalweg_record::BatchHeader::hole(Offset(2 * STEP)..Offset(2 * STEP + 2), LeaderEpoch(0));
-    disk.logs[0].append_as_follower(&hole.unwrap().to_bytes()).unwrap();
-    disk.write(STEP, 1);
-    assert!(disk.fetch(5).lend().is_none() && disk.fetch(5).read_cached().unwrap().is_some());
-}
-
-#[test]
-fn what_was_lent_is_bounded_and_is_not_sent_after_a_truncation() {
-    let disk = Disk::new(32, 2);
-    disk.write(2 * STEP, 1);
-    let lent = Vec::from_iter((0..3).map_while(|_| disk.fetch(0).lend()));
-    assert_eq!(disk.dir.backlog_cache().held_bytes, 2 * lent[0].bytes.len() as u64);
-    disk.logs[0].truncate(Offset(10), true).unwrap();
-    disk.write(2 * STEP, 2);
-    let (socket, _peer) = std::os::unix::net::UnixStream::pair().unwrap();
-    socket.set_nonblocking(true).unwrap();
-    assert!(send(std::os::fd::AsFd::as_fd(&socket), &lent[0].bytes).is_err());
-    drop(lent);
-    assert_eq!(disk.fetch(10).lend().unwrap().bytes[VALUE_BYTES / 2], 2);
+    assert!(disk.is_cached(0, MIB));
+    let bytes = disk.fetch(0).read().unwrap().bytes.len() as u64;
+    assert!(disk.fetch(0).read_cached().unwrap().is_some());
+    let figures = disk.dir.backlog_cache();
+    assert_eq!((figures.hit_bytes, figures.miss_bytes), (bytes, bytes));
 }
 
 #[test]

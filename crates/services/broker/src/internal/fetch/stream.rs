@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::outbox::{Answer, Outbox};
 use super::{Pieces, resolve};
-use crate::fetch::{Outlet, await_change, fetch, fetch_at_once, fetch_offsets};
+use crate::fetch::{await_change, fetch, fetch_at_once, fetch_offsets};
 use crate::internal::InternalCalls;
 
 /// Twice what a caller may have open, because it does not count the waits that it has cancelled.
@@ -92,9 +92,7 @@ impl Serving {
         while self.reads.try_join_next().is_some() {}
         for asked in request.reads {
             let (place, outbox) = (place(&self.read_places, READS_MAX)?, self.outbox.clone());
-            // Only a peer with TLS has a role.
-            let (calls, is_plain) = (Arc::clone(&self.calls), self.role.is_none());
-            let answering = answer(asked.number, place, read(calls, asked, is_plain));
+            let answering = answer(asked.number, place, read(Arc::clone(&self.calls), asked));
             self.reads.spawn(answering.map(move |answer| drop(outbox.send(Ok(answer)))));
         }
         for asked in request.watches {
@@ -146,20 +144,16 @@ fn answer(
     })
 }
 
-async fn read(
-    calls: Arc<InternalCalls>,
-    asked: proto::StreamRead,
-    is_plain: bool,
-) -> Result<Pieces, Error> {
+async fn read(calls: Arc<InternalCalls>, asked: proto::StreamRead) -> Result<Pieces, Error> {
     let mut resolved = resolve(&calls.broker, asked.request.unwrap_or_default())?;
     let call = &mut resolved.call;
     let only_offsets: Vec<_> = (call.partitions.iter())
         .map(|it| (it.wanted.max_bytes == 0).then(|| fetch_offsets(it, &call.replicas)))
         .collect();
     call.partitions.retain(|it| it.wanted.max_bytes > 0);
-    let outlet = Outlet { memory: Some(&calls.memory), is_plain };
+    let memory = Some(&calls.memory);
     let read =
-        if asked.at_once { fetch_at_once(call, outlet).await } else { fetch(call, outlet).await };
+        if asked.at_once { fetch_at_once(call, memory).await } else { fetch(call, memory).await };
     calls.broker.count_fetch(&read);
     let mut read = read.into_iter();
     let results = only_offsets.into_iter().filter_map(|it| it.or_else(|| read.next()));
@@ -169,9 +163,9 @@ async fn read(
 async fn watch(calls: Arc<InternalCalls>, asked: proto::StreamWatch) -> Result<Pieces, Error> {
     let resolved = resolve(&calls.broker, asked.request.unwrap_or_default())?;
     await_change(&resolved.call, Offset(asked.high_watermark)).await;
-    let outlet = Outlet { memory: Some(&calls.memory), is_plain: false };
+    let memory = Some(&calls.memory);
     // Boxed, so that an idle watch stays small.
-    let read = Box::pin(fetch_at_once(&resolved.call, outlet)).await;
+    let read = Box::pin(fetch_at_once(&resolved.call, memory)).await;
     calls.broker.count_fetch(&read);
     Ok(resolved.encode(&calls.broker, read))
 }

@@ -31,7 +31,6 @@ async fn ask(cluster: &Cluster, version: i16, request: impl Into<Request>) -> Re
         caller: Caller::local().into(),
         peer: "127.0.0.1:1".parse().unwrap(),
         listener: "127.0.0.1:2".parse().unwrap(),
-        is_plain: false,
         connection: 1,
         received_at: std::time::Instant::now(),
     };

@@ -99,7 +99,6 @@ pub(crate) async fn ask_as(
         caller: Arc::new(caller),
         peer: "127.0.0.1:1".parse().unwrap(),
         listener: "127.0.0.1:2".parse().unwrap(),
-        is_plain: false,
         connection: 1,
         received_at: Instant::now(),
     };

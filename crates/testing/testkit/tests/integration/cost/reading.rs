@@ -66,23 +66,21 @@ fn four_readers_of_a_backlog_share_what_is_read_from_the_disk() {
 }
 
 #[test]
-fn a_recent_backlog_is_neither_read_from_the_disk_nor_copied() {
+fn a_recent_backlog_is_not_read_from_the_disk() {
     let Some((server, _)) = start("the cost of a recent backlog", &[(BACKLOG_CACHE, "1073741824")])
     else {
         return;
     };
     let bytes = END as u64 * BATCH_BYTES as u64;
     let account = || Account::of(server.process_id()).expect("as before");
-    let (before, peak_before) = (account(), server.resident_bytes_peak());
+    let before = account();
     let (mut reader, mut offset) = (Connection::open(server.kafka()), 0);
     while offset < END {
-        ask_for(&mut reader, offset, 48 << 20);
+        ask(&mut reader, offset);
         offset += take(&mut reader);
     }
     let read = account().since(before).disk_read_bytes;
     assert!(read < bytes / 10, "{read} of {bytes} bytes came from the disk");
-    let grown = server.resident_bytes_peak() - peak_before;
-    assert!(grown < 8 << 20, "the responses took {grown} bytes of memory");
 }
 
 /// The listener's thread wakes for the produce request, for the commit that ends the fetch, and for the next fetch. The acknowledgement
