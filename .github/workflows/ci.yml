@@ -43,8 +43,8 @@ jobs:
             ~/thalweg-cache/thalweg-ci
           key: gate-${{ hashFiles('.github/gate.Dockerfile') }}-${{ hashFiles('Cargo.*', 'scripts/install-test-clients', 'scripts/lib/rustc-with-lints') }}
           restore-keys: gate-${{ hashFiles('.github/gate.Dockerfile') }}-
-      - name: Build the earlier releases, for the tests of upgrades
-        run: scripts/lib/in-debian scripts/build-old-releases gate
+      - name: Build the last release, for the tests of upgrades
+        run: scripts/lib/in-debian scripts/build-old-releases last
       # It is saved now, so that a gate that fails does not lose it.
       - if: steps.old-releases.outputs.cache-hit != 'true'
         uses: actions/cache/save@v6

@@ -1,7 +1,7 @@
 //! Waiting for something that a server does in its own time.
 //!
 //! A failed wait is final, like any assertion, unless it is declared to depend on the machine's speed by ending in [`too_slow`]. Declare a
-//! wait for a start, an election or a latency. Never declare one that lost data would also fail, such as "all records have arrived".
+//! wait for a start or an election. Never declare one that lost data would also fail, such as "all records have arrived".
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub fn too_slow(what: impl Display) -> ! {
     panic!("the machine may be too slow: {what}")
 }
 
-/// Like `assert!`, for a deadline or a latency that depends on the machine's speed. It fails through [`too_slow`].
+/// Like `assert!`, for what a stalled machine can break too: a timer under test, or a bound of `make soak`. It fails through [`too_slow`].
 #[macro_export]
 macro_rules! assert_in_time {
     ($is_in_time:expr, $($what:tt)+) => {

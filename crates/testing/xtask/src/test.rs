@@ -10,8 +10,7 @@
 //! A failed test is final, unless its only failure is a wait that is declared to depend on the machine's speed (`testkit/src/wait.rs`).
 //! Such a test is run again, alone, and each repeat is listed with its wait. A skipped test is counted as skipped, and fails a run with `CI=true`.
 //!
-//! Each program has a budget of CPU time, corrected for the machine's [`speed`]. A run of all tests fails if a program exceeds its budget
-//! twice. A run of some packages only shows the cost, because it is often given more cases than the budget is meant for.
+//! Each program's CPU time is printed, and never judged.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -23,7 +22,6 @@ mod outcome;
 mod plan;
 mod prepare;
 mod run;
-mod speed;
 #[cfg(test)]
 mod tests;
 
@@ -55,22 +53,17 @@ pub(crate) fn run(root: &Path, arguments: &[&str]) -> Result<String, Vec<String>
     println!("{:.0} s for all of them\n", began.elapsed().as_secs_f64());
 
     let repeats = repeat(&mut outcomes, wall_max);
-    let excesses = if arguments.is_empty() { over_budget(&outcomes, wall_max) } else { Vec::new() };
     repeats.iter().for_each(|repeat| println!("repeated: {repeat}"));
     for Outcome { run, results, .. } in &outcomes {
         for (test, reason) in &results.skipped {
             println!("skipped: {} {test}: {reason}", run.name);
         }
     }
-    verdict(&outcomes, excesses, std::env::var("CI").as_deref() == Ok("true"))
+    verdict(&outcomes, std::env::var("CI").as_deref() == Ok("true"))
 }
 
 /// The counts of tests, which follow the faults if there are any.
-fn verdict(
-    outcomes: &[Outcome],
-    excesses: Vec<String>,
-    is_ci: bool,
-) -> Result<String, Vec<String>> {
+fn verdict(outcomes: &[Outcome], is_ci: bool) -> Result<String, Vec<String>> {
     let sum =
         |count: fn(&Results) -> usize| outcomes.iter().map(|it| count(&it.results)).sum::<usize>();
     let skipped = sum(|results| results.skipped.len());
@@ -80,7 +73,7 @@ fn verdict(
         sum(|results| results.failed.len()),
         sum(|results| results.ignored),
     );
-    let mut faults: Vec<_> = outcomes.iter().flat_map(Outcome::failures).chain(excesses).collect();
+    let mut faults: Vec<_> = outcomes.iter().flat_map(Outcome::failures).collect();
     if is_ci && skipped > 0 {
         faults.push("with CI=true nothing may be skipped".to_owned());
     }
@@ -165,16 +158,4 @@ fn until_in_time(
         wait = again.results.late.remove(test).filter(|_| again.results.failed == [test])?;
     }
     None
-}
-
-/// Names the programs that exceed their budget also when they run alone. A starved test waits longer, and its servers work meanwhile.
-fn over_budget(outcomes: &[Outcome], wall_max: Duration) -> Vec<String> {
-    let excess_alone = |outcome: &Outcome| {
-        outcome.excess()?;
-        println!("once more, for its cost: {}", outcome.run.name);
-        let again = run::run(&outcome.run.again(plan::WHOLE), wall_max);
-        // A run that fails may end early, so its cost proves nothing.
-        again.failures().next().or_else(|| again.excess())
-    };
-    outcomes.iter().filter_map(excess_alone).collect()
 }

@@ -21,7 +21,11 @@ fn a_frozen_broker_does_not_keep_an_erasure_beyond_its_timeout() {
 
     let said = shell.fails("erase --accept-data-loss --timeout 1s", 1);
 
-    assert!(begun.elapsed() < Duration::from_secs(13), "{:?}: {said}", begun.elapsed());
+    thalweg_testkit::assert_in_time!(
+        begun.elapsed() < Duration::from_secs(13),
+        "{:?}: {said}",
+        begun.elapsed()
+    );
     assert_says(&said, "--timeout has passed before");
     assert!(!said.contains("Erased"), "{said}");
     cluster.resume(Party::Broker(2));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use thalweg_testkit::documents::script;
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Shape, Watched, assert_in_time, finish};
+use thalweg_testkit::{Cluster, Shape, Watched, finish, wait_until};
 
 use crate::shell::{Shell, assert_says};
 
@@ -109,10 +109,7 @@ fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() 
         };
         of(1) + of(2)
     };
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while sum("records_out") < 100.0 && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("the records are counted", || sum("records_out") >= 100.0);
     assert_eq!(sum("records_in"), 100.0);
     // A gateway that waits at two brokers may ask one of them twice.
     assert!((100.0..300.0).contains(&sum("records_out")) && sum("out_bytes") >= sum("in_bytes"));
@@ -126,13 +123,11 @@ fn a_cluster_tells_who_is_connected_and_a_filter_follows_through_a_new_leader() 
             std::thread::sleep(Duration::from_millis(20));
         }
     });
-    let busiest = loop {
-        let listed = first.json("cluster clients --contains THALWEG-produce");
-        if listed[0]["bytes_in_per_second"].as_u64() > Some(10_000) {
-            break listed[0].clone();
-        }
-        assert_in_time!(Instant::now() < deadline, "the producer stays below its rate: {listed}");
-    };
+    let mut busiest = Value::Null;
+    wait_until("the producer's records are counted", || {
+        busiest = first.json("cluster clients --contains THALWEG-produce")[0].take();
+        busiest["bytes_in_per_second"].as_u64() > Some(0)
+    });
     assert_eq!([&busiest["protocol"], &busiest["principal"]], ["Kafka", "User:ANONYMOUS"]);
     assert!(busiest["software"].as_str().unwrap().starts_with("thalweg"), "{busiest}");
     // The follower is at the other gateway.

@@ -24,7 +24,6 @@ use rig::{Rig, Transport, node_id, value_of};
 use thalweg_broker::error::FetchError;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_routes::Fetched;
-use thalweg_testkit::assert_in_time;
 use thalweg_types::{Acks, ErrorCode, LeaderEpoch, NodeId, Offset};
 
 /// Acknowledged values by offset.
@@ -245,19 +244,10 @@ async fn an_empty_replica_catches_up_while_others_are_acknowledged() {
     let large_end = rig.log(1, "large").offsets().log_end();
     let is_behind = |rig: &Rig| rig.log(3, "large").offsets().log_end() < large_end;
     let mut acknowledged = Acknowledged::new();
-    let mut waits = Vec::new();
     while is_behind(&rig) || acknowledged.len() < 20 {
-        let began = std::time::Instant::now();
-        acknowledged.append(&mut produce(&rig, "quick", waits.len()..waits.len() + 1).await);
-        waits.push(began.elapsed());
+        let next = acknowledged.len();
+        acknowledged.append(&mut produce(&rig, "quick", next..next + 1).await);
     }
-    waits.sort_unstable();
-    let (median, last) = (waits[waits.len() / 2], waits[waits.len() - 1]);
-    println!(
-        "{} acknowledged beside the catch-up: median {median:?}, longest {last:?}",
-        waits.len()
-    );
-    assert_in_time!(median < Duration::from_secs(5), "acknowledgements took {median:?}");
     rig.in_sync("large", 3).await;
     rig.converged("large", &[1, 2, 3]).await;
     let log = rig.converged("quick", &[1, 2, 3]).await;

@@ -136,6 +136,7 @@ fn a_restored_group_begins_at_the_first_record_that_an_added_partition_still_has
 }
 
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn a_group_of_release_0_5_0_reads_a_partition_that_is_added_after_the_upgrade() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let Some(old) = unpack_program("0.5.0", folder.path()) else { return };

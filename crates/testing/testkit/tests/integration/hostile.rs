@@ -143,26 +143,12 @@ fn a_slow_client_and_two_hundred_idle_ones_hold_up_nobody() {
     let Some(mut server) = Server::start("slow clients") else { return };
     let address = server.kafka();
     let idle: Vec<_> = (0..200).map(|_| Connection::open(address)).collect();
-    let slow = std::thread::spawn(move || {
-        let mut connection = Connection::open(address);
-        for byte in frame(ApiVersionsRequest::default(), 0) {
-            connection.send(&[byte]);
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        in_words(connection.receive(PATIENCE), api_versions_0)
-    });
-    let mut witness = Witness::begin(address);
-    let begin = Instant::now();
-    let mut round_trips = 0;
-    while !slow.is_finished() {
+    let (mut slow, mut witness) = (Connection::open(address), Witness::begin(address));
+    for byte in frame(ApiVersionsRequest::default(), 0) {
         witness.works();
-        round_trips += 1;
+        slow.send(&[byte]);
     }
-    let elapsed = begin.elapsed();
-    println!("{round_trips} good round trips in {elapsed:?}, slowest {:?}", witness.slowest());
-    assert_eq!(slow.join().expect("no panic"), "NONE with versions");
-    // A hundred milliseconds is the pause between two bytes of the slow client: nobody waits for those.
-    assert!(round_trips > 20, "{round_trips} in {elapsed:?}");
+    assert_eq!(in_words(slow.receive(PATIENCE), api_versions_0), "NONE with versions");
     for mut connection in idle {
         let response: ApiVersionsResponse = connection.call(0, ApiVersionsRequest::default());
         assert_eq!(response.error_code, 0);

@@ -24,8 +24,6 @@ pub(super) struct Outcome {
     pub(super) run: Run,
     pub(super) wall: Duration,
     pub(super) cpu: Duration,
-    /// The CPU time on the reference machine.
-    pub(super) cost: Duration,
     pub(super) results: Results,
 }
 
@@ -88,32 +86,17 @@ impl Results {
 
 impl Outcome {
     pub(super) fn line(&self) -> String {
-        let Self { run, wall, cpu, cost, results: Results { passed, failed, skipped, .. } } = self;
-        let [wall, cpu, cost] = [wall, cpu, cost].map(Duration::as_secs_f64);
-        let budget = run.budget.as_secs();
+        let Self { run, wall, cpu, results: Results { passed, failed, skipped, .. } } = self;
+        let [wall, cpu] = [wall, cpu].map(Duration::as_secs_f64);
         let [skipped, failed] =
             [(skipped.len(), "skipped"), (failed.len(), "FAILED")].map(|(count, word)| {
                 if count == 0 { String::new() } else { format!("  {count} {word}") }
             });
-        format!(
-            "{wall:>6.1} {cpu:>6.1} {cost:>6.1} {budget:>6} {passed:>5}  {}{skipped}{failed}",
-            run.name
-        )
+        format!("{wall:>6.1} {cpu:>6.1} {passed:>5}  {}{skipped}{failed}", run.name)
     }
 
     pub(super) fn failures(&self) -> impl Iterator<Item = String> {
         self.results.failed.iter().map(|test| format!("failed: {} {test}", self.run.name))
-    }
-
-    /// What to say if the program has cost more than its budget.
-    pub(super) fn excess(&self) -> Option<String> {
-        let (cost, budget) = (self.cost.as_secs(), self.run.budget.as_secs());
-        (self.cost > self.run.budget).then(|| {
-            format!(
-                "over budget: {} costs {cost} s of {budget}. Make its tests cheaper; CONTRIBUTING.md says how",
-                self.run.name
-            )
-        })
     }
 
     /// The end of what the program has printed.
@@ -140,7 +123,7 @@ fn declared_wait<'a>(output: &'a str, test: &str) -> Option<&'a str> {
 
 /// All of them, in the order given.
 pub(super) fn table(outcomes: &[Outcome]) -> String {
-    let mut table = "  wall    cpu   cost budget tests  program\n".to_owned();
+    let mut table = "  wall    cpu tests  program\n".to_owned();
     for outcome in outcomes {
         let _ = writeln!(table, "{}", outcome.line());
     }

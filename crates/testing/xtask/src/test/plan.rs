@@ -4,15 +4,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use cargo_metadata::{MetadataCommand, Package};
 
 use super::prepare::prepare;
 use crate::{cargo, tidy};
 
-/// The budget of a program for which its package's manifest names none.
-const BUDGET_DEFAULT: Duration = Duration::from_secs(20);
+/// The weight of a program for which its package's manifest names none.
+const WEIGHT_DEFAULT: u64 = 20;
 
 /// The name under which a program fails that does not come to its end.
 pub(super) const WHOLE: &str = "(the program itself)";
@@ -39,18 +38,15 @@ pub(super) struct Run {
     pub(super) directory: PathBuf,
     pub(super) log: PathBuf,
     pub(super) pace: Pace,
-    /// The CPU time that it may take on the reference machine, with all the processes that it starts.
-    pub(super) budget: Duration,
+    /// Heavier programs start first. Only the order of the weights matters.
+    pub(super) weight: u64,
 }
 
 impl Run {
-    /// The same program once more: with a single test, or with all of them for [`WHOLE`].
-    pub(super) fn again(&self, failed: &str) -> Self {
-        let arguments = match failed.starts_with(WHOLE) {
-            true => self.arguments.clone(),
-            // It may be a test of `make soak`.
-            false => ["--include-ignored", "--exact", failed].map(str::to_owned).into(),
-        };
+    /// The same program once more, with a single test.
+    pub(super) fn again(&self, test: &str) -> Self {
+        // It may be a test of `make soak`.
+        let arguments = ["--include-ignored", "--exact", test].map(str::to_owned).into();
         Self { arguments, log: self.log.with_extension("again.log"), ..self.clone() }
     }
 }
@@ -88,7 +84,7 @@ pub(super) fn build(
             arguments: for_programs.iter().map(|it| (*it).to_owned()).collect(),
             directory: directory.to_owned(),
             pace: pace(package)?,
-            budget: BUDGET_DEFAULT,
+            weight: WEIGHT_DEFAULT,
         };
         if whole.pace == Pace::Waits
             && target.is_test()
@@ -103,7 +99,7 @@ pub(super) fn build(
         let documented = members.iter().filter(|package| has_documented_examples(package));
         runs.extend(documented.map(|package| examples(root, package, &logs)));
         for package in &members {
-            give_budgets(package, &mut runs)?;
+            give_weights(package, &mut runs)?;
         }
     }
     // With nothing in front of them, a low priority would only give their time to the machine's other work.
@@ -113,18 +109,18 @@ pub(super) fn build(
         }
     }
     // The longest first, so that none is left to run alone at the end.
-    runs.sort_by_key(|run| (run.pace, Reverse(run.budget)));
+    runs.sort_by_key(|run| (run.pace, Reverse(run.weight)));
     Ok(runs)
 }
 
-/// Reads `[package.metadata.tests.budgets]`, whose keys are the names of the package's runs without the package.
-fn give_budgets(package: &Package, runs: &mut [Run]) -> Result<(), String> {
-    for (key, seconds) in package.metadata["tests"]["budgets"].as_object().into_iter().flatten() {
-        let refuse = |reason| format!("{}: the budget \"{key}\" {reason}", package.manifest_path);
+/// Reads `[package.metadata.tests.weights]`, whose keys are the names of the package's runs without the package.
+fn give_weights(package: &Package, runs: &mut [Run]) -> Result<(), String> {
+    for (key, weight) in package.metadata["tests"]["weights"].as_object().into_iter().flatten() {
+        let refuse = |reason| format!("{}: the weight \"{key}\" {reason}", package.manifest_path);
         let name = format!("{} {key}", package.name);
         let run = runs.iter_mut().find(|run| run.name == name);
-        let seconds = seconds.as_u64().ok_or_else(|| refuse("is no whole number of seconds"))?;
-        run.ok_or_else(|| refuse("names no test program"))?.budget = Duration::from_secs(seconds);
+        let weight = weight.as_u64().ok_or_else(|| refuse("is no whole number"))?;
+        run.ok_or_else(|| refuse("names no test program"))?.weight = weight;
     }
     Ok(())
 }
@@ -164,7 +160,7 @@ fn examples(root: &Path, package: &Package, logs: &Path) -> Run {
         directory: root.to_owned(),
         log: logs.join(format!("{}-documentation.log", package.name)),
         pace: Pace::Mixed,
-        budget: BUDGET_DEFAULT,
+        weight: WEIGHT_DEFAULT,
     }
 }
 

@@ -9,7 +9,6 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use super::outcome::{Outcome, Results};
 use super::plan::{Pace, Run};
-use super::speed::Speed;
 use crate::cargo::as_from_a_shell;
 
 /// The variable that sets the minutes after which a program counts as hanging. `make soak` needs more than the default.
@@ -36,15 +35,14 @@ pub(super) fn run(run: &Run, wall_max: Duration) -> Outcome {
     let began = Instant::now();
     // At a low priority it may hardly run until the programs in front of it have ended, so it gets their time too.
     let wall_max = if run.pace == Pace::Computes { 2 * wall_max } else { wall_max };
-    let mut speed = Speed::default();
-    let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max, &mut speed)) {
+    let (results, cpu) = match start(run).and_then(|child| finish(child, wall_max)) {
         Ok((status, cpu)) => {
             let output = std::fs::read(&run.log).unwrap_or_default();
             (Results::read(&String::from_utf8_lossy(&output), status.code()), cpu)
         }
         Err(error) => (Results::broken(&error.to_string()), Duration::ZERO),
     };
-    Outcome { run: run.clone(), wall: began.elapsed(), cpu, cost: speed.cost(cpu), results }
+    Outcome { run: run.clone(), wall: began.elapsed(), cpu, results }
 }
 
 fn start(run: &Run) -> std::io::Result<Child> {
@@ -66,11 +64,7 @@ fn start(run: &Run) -> std::io::Result<Child> {
 }
 
 /// How it ended, and the processor time of it and of the processes it has waited for.
-fn finish(
-    mut child: Child,
-    wall_max: Duration,
-    speed: &mut Speed,
-) -> std::io::Result<(ExitStatus, Duration)> {
+fn finish(mut child: Child, wall_max: Duration) -> std::io::Result<(ExitStatus, Duration)> {
     let began = Instant::now();
     let id = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
     let id = id.ok_or_else(|| std::io::Error::other("a process without an id"))?;
@@ -83,7 +77,6 @@ fn finish(
             let error = format!("hangs: it was ended after {} minutes", wall_max.as_secs() / 60);
             return Err(std::io::Error::other(error));
         }
-        speed.sample();
         thread::sleep(LOOK_INTERVAL);
     }
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).unwrap_or_default();

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use super::outcome::Results;
 use super::plan::{Pace, Run};
 use super::run::{cpu, run, wall_max};
-use super::{over_budget, repeat, verdict};
+use super::{repeat, verdict};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const PASSES: &str = "echo 'test result: ok. 1 passed; 0 failed'";
@@ -56,7 +56,7 @@ fn the_time_limit_can_be_set_in_minutes() {
 }
 
 /// A test program that is this shell script. It runs in a folder of its own, which lives as long as the second value.
-fn scripted(script: &str, budget: Duration) -> (Run, TempDir) {
+fn scripted(script: &str) -> (Run, TempDir) {
     let folder = TempDir::new().unwrap();
     std::fs::write(folder.path().join("script"), script).unwrap();
     // A child writes the program: a file that this process wrote could still be open in another thread's fork, and would not start.
@@ -72,34 +72,19 @@ fn scripted(script: &str, budget: Duration) -> (Run, TempDir) {
         directory: folder.path().to_owned(),
         log: folder.path().join("log"),
         pace: Pace::Mixed,
-        budget,
+        weight: 0,
     };
     (run, folder)
 }
 
 #[test]
 fn a_program_is_ended_at_its_time_limit() {
-    let (sleeper, _folder) = scripted("exec sleep 60", MINUTE);
+    let (sleeper, _folder) = scripted("exec sleep 60");
     let outcome = run(&sleeper, Duration::ZERO);
     assert_eq!(
         outcome.results.failed,
         ["(the program itself) hangs: it was ended after 0 minutes"]
     );
-}
-
-#[test]
-fn a_program_fails_only_if_it_exceeds_its_budget_twice() {
-    let work = "i=0; while [ $i -lt 100000 ]; do i=$((i + 1)); done";
-    let excesses = |script: &str, budget| {
-        let (program, _folder) = scripted(&format!("{script}\n{PASSES}"), budget);
-        over_budget(&[run(&program, MINUTE)], MINUTE)
-    };
-    let tight = Duration::from_millis(30);
-    assert!(excesses(work, tight)[0].starts_with("over budget: scripted"));
-    assert_eq!(excesses(work, MINUTE), [""; 0]);
-    let fails_later = format!("[ -e ran ] && exit 1; {work}; : >ran");
-    assert_eq!(excesses(&fails_later, tight), ["failed: scripted (the program itself)"]);
-    assert_eq!(excesses(&format!("[ -e ran ] || {{ {work}; }}; : >ran"), tight), [""; 0]);
 }
 
 /// What the harness prints when these tests fail with these outputs.
@@ -135,7 +120,7 @@ fn a_test_is_late_only_if_all_its_panics_are_declared_waits() {
 fn only_late_tests_are_repeated_and_only_while_they_are_late() {
     let play = |first: &str, later: &str| {
         let script = format!("[ -e ran ] && {{ {later}; exit; }}; : >ran; {first}");
-        let (program, _folder) = scripted(&script, MINUTE);
+        let (program, _folder) = scripted(&script);
         let mut outcomes = [run(&program, MINUTE)];
         let repeats = repeat(&mut outcomes, MINUTE);
         assert!(repeats.iter().all(|it| it == "scripted a: no leader"), "{repeats:?}");
@@ -155,12 +140,12 @@ fn only_late_tests_are_repeated_and_only_while_they_are_late() {
 fn a_skipped_test_has_not_passed_and_fails_in_ci() {
     let script = "echo 'skipped: a::b: no Java'; echo 'skipped: a::b: no Go'
                   echo 'test result: ok. 3 passed; 0 failed; 4 ignored'";
-    let (program, _folder) = scripted(script, MINUTE);
+    let (program, _folder) = scripted(script);
     let outcomes = [run(&program, MINUTE)];
     let counts = "2 passed, 0 failed, 1 skipped, 4 left to `make soak`";
-    assert_eq!(verdict(&outcomes, Vec::new(), false).unwrap(), counts);
+    assert_eq!(verdict(&outcomes, false).unwrap(), counts);
     assert_eq!(
-        verdict(&outcomes, Vec::new(), true).unwrap_err(),
+        verdict(&outcomes, true).unwrap_err(),
         ["with CI=true nothing may be skipped", counts]
     );
 }

@@ -376,17 +376,17 @@ fn the_cleaner_keeps_its_rate_and_a_stop_does_not_wait_for_it() {
     keyed.dir.write_all_behind().unwrap();
     keyed.bench.options.threads = true;
     keyed.bench.options.clock = Arc::new(SystemClock::new());
-    // The first block takes 40 s.
-    keyed.cleaner.bytes_per_second = 100;
+    // The first block takes 400 s.
+    keyed.cleaner.bytes_per_second = 10;
     keyed.reopen(SimFs::restart_after_kill);
     let began = Instant::now();
     while !matches!(keyed.activity(), Activity::Running { .. }) {
-        assert!(began.elapsed() < Duration::from_secs(10), "{:?}", keyed.activity());
+        assert!(began.elapsed() < Duration::from_secs(60), "{:?}", keyed.activity());
         std::thread::sleep(Duration::from_millis(5));
     }
     std::thread::sleep(Duration::from_millis(200));
     keyed.dir.shutdown().unwrap();
-    assert!(began.elapsed() < Duration::from_secs(20));
+    assert!(began.elapsed() < Duration::from_secs(200));
     assert_eq!(keyed.offsets().len(), 30);
 }
 

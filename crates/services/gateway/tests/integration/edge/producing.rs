@@ -8,7 +8,6 @@ use thalweg_proto::common::v1::{self as common, Compression};
 use thalweg_proto::producer::v1 as proto;
 use thalweg_record::BatchHeader;
 use thalweg_rpc::Error;
-use thalweg_testkit::assert_in_time;
 use thalweg_types::{CompressionType, ErrorCode, Outcome, ProducerId, Sequence};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
@@ -432,13 +431,8 @@ async fn a_stopping_gateway_answers_what_it_has_and_ends_its_streams() {
         rig.producer().produce_stream(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
     requests.send(values("orders", &["a"])).await.unwrap();
     answers.message().await.unwrap().unwrap();
-    let started = tokio::time::Instant::now();
     rig.gateway.shutdown().await;
-    assert_in_time!(
-        started.elapsed() < Duration::from_secs(4),
-        "the answer took {:?}",
-        started.elapsed()
-    );
+    // A stream that the end of the drain time broke off would have no such answer.
     let error = Error::from(answers.message().await.unwrap_err());
     assert_refused(&error, ErrorCode::BrokerNotAvailable);
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use thalweg_kafka::messages::{FetchRequest, fetch::ForgottenTopic};
 use thalweg_proto::consumer::v1 as consumer;
 use thalweg_routes::{Resting, RoutedOptions};
+use thalweg_testkit::assert_in_time;
 use tokio::time::{Instant, timeout};
 
 use super::cluster::Cluster;
@@ -97,7 +98,7 @@ async fn a_fetch_session_gets_each_record_at_once_also_after_forgetting_partitio
         assert!(matches!(told(&answer)[..], [(it, 0, 1..)] if it == partition), "{answer:?}");
         moved = vec![(partition, 1)];
     }
-    assert!(began.elapsed() < TIME_MAX);
+    assert_in_time!(began.elapsed() < TIME_MAX, "the records have waited for the rests' ends");
 
     // A seek and a fetch that does not wait both see a resting partition.
     cluster.produce(to(PARTITION_COUNT - 1, 0)).await.unwrap();
@@ -124,5 +125,5 @@ async fn a_read_and_a_subscription_get_each_record_at_once() {
         assert_eq!(read.next_records().await, [format!("{partition}{text}")]);
         assert_eq!(member.records(1).await, [(partition, text)]);
     }
-    assert!(began.elapsed() < TIME_MAX);
+    assert_in_time!(began.elapsed() < TIME_MAX, "the records have waited for the rests' ends");
 }

@@ -11,8 +11,7 @@ use thalweg_testkit::failover::Trickle;
 use thalweg_testkit::members::Member;
 use thalweg_testkit::network::Party;
 use thalweg_testkit::{
-    Client, Cluster, Library, MachineFaults, Operator, Rate, Server, Shape, assert_in_time, finish,
-    wait_until,
+    Client, Cluster, Library, MachineFaults, Operator, Rate, Server, Shape, finish, wait_until,
 };
 
 const DAY: i64 = 86_400;
@@ -130,10 +129,6 @@ impl Stage {
         });
         println!(
             "{party} by {seconds} s: the producer waited {waited:.1?}, the group {silences:.1?}"
-        );
-        assert_in_time!(
-            waited.max(silences[0]).as_secs() < 15,
-            "{party}: {waited:?}, {silences:?}"
         );
         let named =
             format!("clock of {}", party.to_string().split('-').next().expect("it has a role"));

@@ -150,6 +150,7 @@ fn faulty_moves_are_refused_whole_and_a_decommission_outlasts_its_command() {
 }
 
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn the_commands_carry_out_the_plans_of_a_controller_of_release_0_4_0() {
     let _alone = alone();
     let place = tempfile::tempdir().expect("a folder");

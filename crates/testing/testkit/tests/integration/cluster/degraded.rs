@@ -58,15 +58,15 @@ impl Stage {
         Some(Self { producer, groups, session_timeout, cluster, faults, disk })
     }
 
-    /// The fault lasts while the clients go on.
-    fn goes_on(&self, what: &str, seconds_max: u64, fault: impl FnOnce()) {
+    /// The fault lasts while the clients go on. Only `make soak` bounds their wait.
+    fn goes_on(&self, what: &str, seconds_max: Option<u64>, fault: impl FnOnce()) {
         let (waited, _) = self.producer.through(PARTITIONS, &self.groups, || {
             fault();
             // A broker may go on for a while before the fault bites.
             sleep(self.session_timeout);
         });
         println!("{what}: the producer waited {waited:.1?}");
-        assert_in_time!(waited < Duration::from_secs(seconds_max), "{what}: {waited:?}");
+        assert_in_time!(seconds_max.is_none_or(|max| waited.as_secs() < max), "{what}: {waited:?}");
     }
 
     fn names(&self, cause: &str) {
@@ -96,7 +96,7 @@ impl Stage {
         }
     }
 
-    fn outlives_a_full_disk(&self, seconds_max: u64) {
+    fn outlives_a_full_disk(&self, seconds_max: Option<u64>) {
         let filler = self.disk.path().join("filler");
         self.goes_on("a full disk", seconds_max, || self.disk.fill(&filler));
         self.names("disk full");
@@ -111,8 +111,7 @@ fn a_leader_with_a_full_disk_hands_over_and_returns() {
     let Some(stage) = Stage::new("degraded::full", 1, Duration::from_secs(3)) else {
         return;
     };
-    // Unoptimised programs on a busy machine may miss the five seconds that `make soak` checks.
-    stage.outlives_a_full_disk(20);
+    stage.outlives_a_full_disk(None);
     stage.producer.finish(&stage.groups);
 }
 
@@ -143,7 +142,7 @@ fn a_lower_retention_soon_frees_a_full_broker_that_leads_nothing() {
 fn writing_goes_on_within_seconds_of_every_lasting_fault() {
     let _alone = super::alone();
     let Some(mut stage) = Stage::new("degraded::all", 3, Duration::from_secs(9)) else { return };
-    stage.outlives_a_full_disk(5);
+    stage.outlives_a_full_disk(Some(5));
 
     // Its appends go through the page cache, which hangs too.
     stage.cluster.ok("topic create events --partitions 3 --config thalweg.durability=replicated");
@@ -152,25 +151,27 @@ fn writing_goes_on_within_seconds_of_every_lasting_fault() {
         Trickle::start(&librdkafka, stage.cluster.bootstrap(), "events", Rate::for_program());
     beside.through(PARTITIONS, &[], || {});
     let mut frozen = None;
-    stage.goes_on("a hanging disk", 15, || frozen = Some(stage.disk.freeze()));
+    stage.goes_on("a hanging disk", Some(15), || frozen = Some(stage.disk.freeze()));
     stage.names("disk hangs");
     beside.finish(&[]);
     drop(frozen);
     stage.recovers();
 
     let is_broker = |party: &Party| matches!(party, Party::Broker(_));
-    stage.goes_on("a cut from the brokers", 15, || stage.cut(SICK, is_broker));
+    stage.goes_on("a cut from the brokers", Some(15), || stage.cut(SICK, is_broker));
     stage.names("cut off");
     stage.cluster.network().heal();
     stage.recovers();
 
     let is_controller = |party: &Party| matches!(party, Party::Controller(_));
-    stage.goes_on("a cut from the controllers", 15, || stage.cut(SICK, is_controller));
+    stage.goes_on("a cut from the controllers", Some(15), || stage.cut(SICK, is_controller));
     stage.cluster.network().heal();
     stage.recovers();
 
     let active = Party::Controller(stage.cluster.wait_active_controller(None));
-    stage.goes_on("an unreachable controller", 15, || stage.cut(active, |it| !is_controller(it)));
+    stage.goes_on("an unreachable controller", Some(15), || {
+        stage.cut(active, |it| !is_controller(it))
+    });
     stage.cluster.network().heal();
     stage.producer.finish(&stage.groups);
 }

@@ -14,8 +14,8 @@ use thalweg_testkit::{
 const PARTITIONS: usize = 3;
 const CREATE: [&str; 5] = ["topic", "create", "orders", "--partitions", "3"];
 
-/// A third of a member's session. Unoptimised programs on a busy machine may miss the two seconds that `make soak` checks.
-const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// A group that waited for a lost member's session to end would be silent for 40 s or more. `make soak` measures the real pause.
+const PAUSE_MAX: Duration = Duration::from_secs(35);
 
 /// Every way for a gRPC client to come back, with both protocols.
 const STRATEGIES: [&str; 6] =
@@ -30,7 +30,7 @@ fn groups(grpc: &Client, gateways: &str) -> Vec<Vec<Member>> {
     STRATEGIES.map(join).into()
 }
 
-fn assert_short(what: &str, (producer, groups): (Duration, Vec<Duration>)) {
+fn assert_no_session_was_waited_out(what: &str, (producer, groups): (Duration, Vec<Duration>)) {
     println!("{what}: the producer waited {producer:.2?}, the groups {groups:.2?}");
     assert_in_time!(groups.iter().chain([&producer]).all(|pause| *pause < PAUSE_MAX), "{what}");
 }
@@ -62,9 +62,9 @@ fn no_record_fails_and_subscribers_read_on_when_a_broker_and_a_gateway_die() {
         sleep(Duration::from_millis(200));
         cluster.kill(Party::Broker(1));
     });
-    assert_short("a broker", waits);
+    assert_no_session_was_waited_out("a broker", waits);
     let waits = producer.through(PARTITIONS, &groups, || cluster.kill(Party::Gateway(1)));
-    assert_short("a gateway", waits);
+    assert_no_session_was_waited_out("a gateway", waits);
     producer.finish(&groups);
 }
 
@@ -99,7 +99,7 @@ fn a_gateway_that_is_cut_off_stops_sending_before_another_member_begins() {
             other.owned().len() == PARTITIONS
         });
     });
-    assert_short("a cut-off gateway", waits);
+    assert_no_session_was_waited_out("a cut-off gateway", waits);
     let taken_at = other.events().iter().rfind(|event| event.what == What::Own).unwrap().time;
     let last_read = cut_off.events().into_iter().rfind(|event| matches!(event.what, What::Got(_)));
     assert!(last_read.unwrap().time < taken_at, "a partition had two readers");
@@ -123,7 +123,7 @@ fn subscribers_read_on_when_their_server_is_killed_and_started_again() {
         server.restart();
     });
 
-    assert_short("a server", waits);
+    assert_no_session_was_waited_out("a server", waits);
     producer.finish(&groups);
     let command_line = groups.last().unwrap();
     for partition in 0..3 {

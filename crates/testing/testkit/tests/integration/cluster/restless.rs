@@ -37,6 +37,7 @@ fn deleting_records_does_not_wait_for_an_unfinished_copy() {
 
 /// That release does not say in a topic's description which replicas are being added.
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn doctor_misses_no_replica_of_a_move_on_release_0_5_0() {
     let folder = tempfile::tempdir().unwrap();
     let Some(old) = unpack_program("0.5.0", folder.path()) else { return };

@@ -75,6 +75,7 @@ impl Stage {
 }
 
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn a_directory_that_release_0_5_0_left_ahead_of_its_log_starts() {
     let _alone = alone();
     let place = tempfile::tempdir().expect("a folder");

@@ -51,7 +51,13 @@ fn at_full_speed(way: Way) {
     });
 }
 
-fn under_a_quota(cases: &[(Way, Program)], count: usize, records_per_second: usize) {
+/// With `is_timed`, which only `make soak` asks for, the writers must also come near their quota.
+fn under_a_quota(
+    cases: &[(Way, Program)],
+    count: usize,
+    records_per_second: usize,
+    is_timed: bool,
+) {
     if !cases.iter().all(|(way, program)| way.is_installed() && program.is_installed()) {
         return;
     }
@@ -69,7 +75,10 @@ fn under_a_quota(cases: &[(Way, Program)], count: usize, records_per_second: usi
                 // A slow machine alone would also make it take that long.
                 let exceeded = r#"thalweg_quota_exceeded_total{quota="producer_byte_rate"}"#;
                 assert_in_time!(cluster.metric(gateway, exceeded) > 0.0, "no throttle: {times}");
-                assert_in_time!(took < implied * 5 / 4 + Duration::from_secs(20), "{times}");
+                assert_in_time!(
+                    !is_timed || took < implied * 5 / 4 + Duration::from_secs(20),
+                    "{times}"
+                );
             })
         };
         expect_all(cases.iter().zip(gateways()).map(start).collect::<Vec<_>>());
@@ -77,13 +86,18 @@ fn under_a_quota(cases: &[(Way, Program)], count: usize, records_per_second: usi
 }
 
 fn all_under_a_quota(way: Way) {
-    under_a_quota(&Program::ALL.map(|program| (way, program)), RECORDS, QUOTA_RECORDS_PER_SECOND);
+    under_a_quota(
+        &Program::ALL.map(|program| (way, program)),
+        RECORDS,
+        QUOTA_RECORDS_PER_SECOND,
+        true,
+    );
 }
 
 /// The requests of each stream exceed 1 MiB, which is nginx's default limit for a body.
 #[test]
 fn a_go_writer_is_only_slowed_down_by_a_quota_also_behind_nginx() {
-    under_a_quota(&[(Way::Direct, Program::Go), (Way::Nginx, Program::Go)], 26_000, 1300);
+    under_a_quota(&[(Way::Direct, Program::Go), (Way::Nginx, Program::Go)], 26_000, 1300, false);
 }
 
 #[test]

@@ -43,6 +43,21 @@ const SLOW: Duration = Duration::from_millis(500);
 
 #[test]
 fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() {
+    beside_crowds();
+}
+
+#[test]
+#[ignore = "measures delays; `make soak` runs it"]
+fn crowds_slow_a_well_behaved_client_down_only_so_far() {
+    let seen = beside_crowds();
+    for (name, Seen { median, .. }) in &seen {
+        let bound = SLOW.max(seen[0].1.median * SLOWER_MAX);
+        assert_in_time!(*median <= bound, "{name}: {median:?} is more than {bound:?}");
+    }
+}
+
+/// What the witness sees alone, and then beside each crowd. Fails if it is not served, or the server exceeds its limits.
+fn beside_crowds() -> Vec<(String, Seen)> {
     let settings = [
         ("broker.kafka.request_bytes_max", REQUEST_BYTES_MAX),
         ("broker.kafka.frame_bytes_max", FRAME_BYTES_MAX),
@@ -55,7 +70,7 @@ fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() 
     ];
     let settings = settings.map(|(key, value)| (key, value.to_string()));
     let settings: Vec<_> = settings.iter().map(|(key, value)| (*key, value.as_str())).collect();
-    let Some(mut server) = Server::start_with("crowds", &settings) else { return };
+    let Some(mut server) = Server::start_with("crowds", &settings) else { return Vec::new() };
     let address = server.kafka();
     let mut witness = Witness::begin(address);
     let value = vec![7; MIB - 200];
@@ -90,14 +105,13 @@ fn crowds_keep_to_the_servers_limits_and_leave_room_for_a_well_behaved_client() 
             resident_bytes >> 20
         );
     }
-    for (name, Seen { median, resident_bytes, .. }) in &seen {
-        let bound = SLOW.max(seen[0].1.median * SLOWER_MAX);
-        assert_in_time!(*median <= bound, "{name}: {median:?} is more than {bound:?}");
+    for (name, Seen { resident_bytes, .. }) in &seen {
         assert!(
             *resident_bytes <= resident_bytes_max,
             "{name}: {resident_bytes} bytes are more than {resident_bytes_max}"
         );
     }
+    seen
 }
 
 fn limits(limits: &[usize]) -> usize {

@@ -18,7 +18,7 @@ const MACHINE: &str = r#"
     for part in bin/make clone/scripts/{build-all,install-build-tools,test-containers}; do
         mock "$part" 'echo "called ${0##*/} $* with $THALWEG_RELEASES"'
     done
-    THALWEG_RELEASES=shared/releases clone/scripts/build-old-releases --missing gate | xargs -n 1 install -D /dev/null"#;
+    THALWEG_RELEASES=shared/releases clone/scripts/build-old-releases --missing last | xargs -n 1 install -D /dev/null"#;
 
 const GATE: &str = r#"
     env --ignore-environment HOME="$PWD" PATH="$PWD/bin" ${releases:+THALWEG_RELEASES="$releases"} bash clone/.ci/run >said 2>&1 ||
@@ -49,9 +49,9 @@ fn the_gate_runs_with_the_releases_in_any_of_their_places() {
 fn the_gate_lists_all_that_it_lacks_and_starts_nothing() {
     let newcomer = "mock bin/id 'echo 1000'; rm -r shared bin/{clippy-driver,rustfmt,micromamba}";
     let cases: [(&str, &[&str]); 6] = [
-        (newcomer, &["clippy", "rustfmt", "micromamba", "scripts/build-old-releases gate", "root"]),
+        (newcomer, &["clippy", "rustfmt", "micromamba", "scripts/build-old-releases last", "root"]),
         ("rm bin/{cargo,rustc,apt-get}", &["Rust", "apt-get"]),
-        ("rm -r shared/releases/0.1.0", &["THALWEG_RELEASES=shared/releases scripts/build-old"]),
+        ("rm -r shared/releases/*", &["THALWEG_RELEASES=shared/releases scripts/build-old"]),
         ("mock bin/docker false; mock bin/unshare false", &["loop devices", "no new namespaces"]),
         (r#"mock bin/docker '[ "$1" = info ]'"#, &["a container does not start"]),
         ("mock bin/stat 'echo tmpfs'", &["TMPDIR"]),

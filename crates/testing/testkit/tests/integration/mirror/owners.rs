@@ -179,6 +179,7 @@ fn a_group_whose_results_are_given_up_does_not_take_its_offsets_back() {
 }
 
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn a_mirror_that_release_0_4_0_began_goes_on() {
     let (test, folder) = ("mirror: upgraded", tempfile::TempDir::new().unwrap());
     let Some(old) = crate::releases::unpack_program("0.4.0", folder.path()) else { return };

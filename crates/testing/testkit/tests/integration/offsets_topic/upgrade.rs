@@ -10,6 +10,7 @@ use super::{OFFSETS, ONE_PARTITION};
 use crate::releases::unpack_program;
 
 #[test]
+#[ignore = "needs the program of an older release than the last; part of make soak"]
 fn a_grown_log_is_cleaned_after_the_upgrade_and_the_old_release_still_opens_it() {
     let place = tempfile::tempdir().unwrap();
     let Some(old) = unpack_program("0.1.0", place.path()) else { return };

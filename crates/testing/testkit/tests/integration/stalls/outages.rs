@@ -54,23 +54,23 @@ struct Seen {
 #[test]
 fn subscribers_get_their_records_without_any_coordinator() {
     let outages = [Outage::Frozen, Outage::Killed];
-    compare(&outages, Duration::from_secs(4), Duration::from_secs(2));
+    compare(&outages, Duration::from_secs(4), None);
 }
 
 #[test]
 #[ignore = "measures delays; `make soak` runs it"]
 fn thirty_seconds_with_killed_coordinators_delay_subscribers_no_more_than_a_kafka_consumer() {
-    compare(&[Outage::Killed], Duration::from_secs(30), Duration::from_millis(100));
+    compare(&[Outage::Killed], Duration::from_secs(30), Some(Duration::from_millis(100)));
 }
 
 #[test]
 #[ignore = "measures delays; `make soak` runs it"]
 fn thirty_seconds_with_frozen_coordinators_delay_subscribers_no_more_than_a_kafka_consumer() {
-    compare(&[Outage::Frozen], Duration::from_secs(30), Duration::from_millis(100));
+    compare(&[Outage::Frozen], Duration::from_secs(30), Some(Duration::from_millis(100)));
 }
 
-/// `tolerance` allows for the scheduling of the consumers' threads.
-fn compare(outages: &[Outage], length: Duration, tolerance: Duration) {
+/// The delays are compared only with a `tolerance`, which allows for the scheduling of the consumers' threads.
+fn compare(outages: &[Outage], length: Duration, tolerance: Option<Duration>) {
     let shape = Shape::new(1, 1, 1)
         .coordinators(COORDINATORS.len())
         .with("broker.offsets_topic_partitions", "2")
@@ -91,14 +91,20 @@ fn compare(outages: &[Outage], length: Duration, tolerance: Duration) {
         let end = load.end().max(1);
         consumers.iter().for_each(|it| it.wait_until_read(end));
         consumers.iter().for_each(|it| it.seen.lock().longest_delay = Duration::ZERO);
-        outage.last(&mut cluster, length);
+        outage.around(&mut cluster, || {
+            // By then each subscriber has a commit that waits.
+            thread::sleep(length);
+            let end = load.end();
+            consumers.iter().for_each(|it| it.wait_until_read(end));
+        });
         // The coordinators' return may delay records too.
         consumers[1..].iter().for_each(|it| it.wait_until_committed(&mut client, load.end()));
         consumers[0].wait_until_read(load.end());
 
         let delays = consumers.each_ref().map(|it| (it.group, it.seen.lock().longest_delay));
         println!("{outage:?} for {length:?}, the longest delays: {delays:?}");
-        let is_in_time = delays.iter().all(|(_, delay)| *delay <= delays[0].1 + tolerance);
+        let is_in_time = tolerance
+            .is_none_or(|more| delays.iter().all(|(_, delay)| *delay <= delays[0].1 + more));
         assert_in_time!(is_in_time, "{outage:?} coordinators have delayed records: {delays:?}");
     }
     let end = load.stop();
@@ -114,16 +120,16 @@ fn compare(outages: &[Outage], length: Duration, tolerance: Duration) {
 }
 
 impl Outage {
-    fn last(self, cluster: &mut Cluster, length: Duration) {
+    fn around(self, cluster: &mut Cluster, meanwhile: impl FnOnce()) {
         match self {
             Self::Killed => {
                 COORDINATORS.into_iter().for_each(|party| cluster.kill(party));
-                thread::sleep(length);
+                meanwhile();
                 cluster.start_together(&COORDINATORS);
             }
             Self::Frozen => {
                 COORDINATORS.into_iter().for_each(|party| cluster.pause(party));
-                thread::sleep(length);
+                meanwhile();
                 COORDINATORS.into_iter().for_each(|party| cluster.resume(party));
             }
         }

@@ -11,9 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use thalweg_testkit::secure::{ADMIN, ADMIN_PASSWORD, SecureServer};
-use thalweg_testkit::{
-    Running, assert_in_time, finish, sample_program, wait_repeatable, wait_until,
-};
+use thalweg_testkit::{Running, finish, sample_program, wait_repeatable, wait_until};
 
 use super::LANGUAGES;
 
@@ -21,9 +19,6 @@ const TEST: &str = "samples' habits";
 
 /// Each job outlasts the queue's lock of two seconds.
 const SLOW_SECONDS: &str = "2.5";
-
-/// The manual says 15 s. The rest is for a busy machine.
-const SILENCE_MAX: Duration = Duration::from_secs(25);
 
 /// One language's programs, and names of its own on a server that all share.
 struct Stage<'a> {
@@ -102,11 +97,6 @@ fn every_sample_goes_on_when_its_connection_goes_silent() {
                 wait_until("a record is written", || stage.stored(topic).len() == count);
             }
             println!("{} had {value:?} after {:.1?}", stage.language, began.elapsed());
-            assert_in_time!(
-                count == 1 || began.elapsed() < SILENCE_MAX,
-                "a record took {:?}",
-                began.elapsed()
-            );
             relay.silences.fetch_add(1, Ordering::Relaxed);
         }
     });
