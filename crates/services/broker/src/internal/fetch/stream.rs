@@ -151,7 +151,7 @@ async fn read(calls: Arc<InternalCalls>, asked: proto::StreamRead) -> Result<Pie
         .map(|it| (it.wanted.max_bytes == 0).then(|| fetch_offsets(it, &call.replicas)))
         .collect();
     call.partitions.retain(|it| it.wanted.max_bytes > 0);
-    let memory = Some(&calls.memory);
+    let memory = Some(&*calls.memory);
     let read =
         if asked.at_once { fetch_at_once(call, memory).await } else { fetch(call, memory).await };
     calls.broker.count_fetch(&read);
@@ -163,7 +163,7 @@ async fn read(calls: Arc<InternalCalls>, asked: proto::StreamRead) -> Result<Pie
 async fn watch(calls: Arc<InternalCalls>, asked: proto::StreamWatch) -> Result<Pieces, Error> {
     let resolved = resolve(&calls.broker, asked.request.unwrap_or_default())?;
     await_change(&resolved.call, Offset(asked.high_watermark)).await;
-    let memory = Some(&calls.memory);
+    let memory = Some(&*calls.memory);
     // Boxed, so that an idle watch stays small.
     let read = Box::pin(fetch_at_once(&resolved.call, memory)).await;
     calls.broker.count_fetch(&read);
