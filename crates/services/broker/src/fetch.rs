@@ -7,9 +7,9 @@
 //!
 //! A reader sees records up to the high watermark, or up to the last stable offset with `read_committed`. Batches still in memory are sent
 //! as they came in. Older ones are read from their segment, and their checksums are verified every time (D2, ADR 62).
-//! Reads that find their batches cached happen inline.
-//! Others run on blocking threads, several partitions at a time, so that a slow disk stalls no other request. The empty batches
-//! that compaction leaves are skipped. A `read_committed` reader also gets the aborted transactions of exactly the batches that it is sent.
+//! Reads that find their batches cached happen inline. Others run on blocking threads, several partitions at a time, so that a slow disk
+//! stalls no other request. The empty batches that compaction leaves are skipped. A `read_committed` reader also gets the aborted
+//! transactions of exactly the batches that it is sent.
 //!
 //! Records below the local start come from the remote log's cache. A miss starts a load and counts as "nothing yet", so the other partitions
 //! are answered meanwhile.
