@@ -6,7 +6,7 @@ use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{BackupName, BrokerEpoch, ClusterId, LogIndex, NodeId};
 
-use crate::replicas::unreadable;
+use crate::replicas::outcomes;
 use crate::{Answer, ControllerClient};
 
 impl ControllerClient {
@@ -23,15 +23,7 @@ impl ControllerClient {
             proposals: proposals.iter().map(codec::remote_log_proposal_to_proto).collect(),
         };
         let answer = self.client.clone().change_archives(self.timed(request)).await?.into_inner();
-        if answer.archives.len() != proposals.len() {
-            return Err(unreadable("a response with the wrong number of remote logs"));
-        }
-        let result =
-            |it: proto::AlteredResource| it.error.map(Error::from_detail).map_or(Ok(()), Err);
-        Ok(Answer {
-            index: LogIndex(answer.index),
-            items: answer.archives.into_iter().map(result).collect(),
-        })
+        outcomes(answer.index, answer.archives, proposals.len())
     }
 
     pub async fn change_backups(&self, change: &BackupChange) -> Result<LogIndex, Error> {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use thalweg_metadata_core::{AlterPartition, Partition};
+use thalweg_metadata_core::{AlterPartition, LogStartProposal, Partition};
 use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::controller::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_types::{BrokerEpoch, ErrorCode, LogIndex, NodeId, TopicIdPartition};
 
-use crate::ControllerClient;
+use crate::{Answer, ControllerClient};
 
 impl ControllerClient {
     /// AlterPartition (R7) for several partitions of one leader. Returns each partition's state after the change is committed, or the
@@ -51,6 +51,35 @@ impl ControllerClient {
             self.client.clone().report_unfit_replicas(self.timed(request)).await?.into_inner();
         Ok(LogIndex(answer.index))
     }
+
+    /// Commits the log starts of partitions that this broker leads (R22). The call may be repeated.
+    pub async fn move_log_starts(
+        &self,
+        node_id: NodeId,
+        broker_epoch: BrokerEpoch,
+        proposals: &[LogStartProposal],
+    ) -> Result<Answer<()>, Error> {
+        let request = proto::MoveLogStartsRequest {
+            node_id: node_id.0,
+            broker_epoch: broker_epoch.0,
+            proposals: proposals.iter().map(codec::log_start_proposal_to_proto).collect(),
+        };
+        let answer = self.client.clone().move_log_starts(self.timed(request)).await?.into_inner();
+        outcomes(answer.index, answer.partitions, proposals.len())
+    }
+}
+
+/// The answer to `count` proposals.
+pub(super) fn outcomes(
+    index: u64,
+    partitions: Vec<proto::AlteredResource>,
+    count: usize,
+) -> Result<Answer<()>, Error> {
+    if partitions.len() != count {
+        return Err(unreadable("a response with the wrong number of partitions"));
+    }
+    let result = |it: proto::AlteredResource| it.error.map(Error::from_detail).map_or(Ok(()), Err);
+    Ok(Answer { index: LogIndex(index), items: partitions.into_iter().map(result).collect() })
 }
 
 fn proposal(proposal: &AlterPartition) -> proto::Proposal {

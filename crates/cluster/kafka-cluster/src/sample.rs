@@ -101,5 +101,6 @@ fn partition_state() -> State {
         unclean_epoch: None,
         unproven: Vec::new(),
         added_at: None,
+        factor_range: None,
     }
 }

@@ -6,6 +6,7 @@
 mod decode;
 mod encode;
 mod lineage;
+mod log_starts;
 pub mod mirrors;
 mod remote_logs;
 mod security;
@@ -27,6 +28,7 @@ pub use encode::{
     endpoint_to_proto, features_to_proto, node_role_to_proto, partition_to_proto, record_to_proto,
 };
 pub use lineage::{lineage_from_proto, lineage_to_proto, seen_from_proto, seen_to_proto};
+pub use log_starts::{log_start_proposal_from_proto, log_start_proposal_to_proto};
 pub use remote_logs::{
     backup_change_from_proto, backup_change_to_proto, backup_name_to_proto,
     remote_log_proposal_from_proto, remote_log_proposal_to_proto, restore_from_proto,

@@ -14,6 +14,7 @@ const REPEATABLE: &[&str] = &[
     "AllocateProducerIds",
     "DescribeQuorum",
     "ReportUnfitReplicas",
+    "MoveLogStarts",
     "RequestShutdown",
     "PlanMoves",
     "CheckMoves",

@@ -229,6 +229,12 @@ impl Balancer {
         let may_move = rebalance.is_some_and(|it| it.limits.moves != Some(0));
         let (mut goal, obstacles) = self.repair_goal(image, acts, now);
         goal.mends = if rebalance.is_some() { may_move } else { acts };
+        // These wait for no check, and a cluster that is too old to balance by default gets them too.
+        let broker_count = image.placeable_brokers().count();
+        goal.adds_replicas = self.settings.replicas != Some(false)
+            && image.stored_partitions().any(|(_, state)| {
+                state.lacking_count() > 0 && state.replication_factor() < broker_count
+            });
         self.repairs =
             if goal == Goal::default() { Plan::default() } else { image.plan(self.usage(), &goal) };
         self.repairs.obstacles.extend(obstacles);

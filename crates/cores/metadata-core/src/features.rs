@@ -82,6 +82,7 @@ pub const STREAMS_VERSION: &str = "streams.version";
 /// | 3 | see [`HEALTH_LEVEL`] |
 /// | 4 | the configs `group.share.*`; see also [`CHECKPOINT_LEVEL`] and [`CLOCK_LEVEL`] |
 /// | 5 | see [`ADDED_PARTITIONS_LEVEL`], [`DEAD_DISK_LEVEL`] and [`REQUEST_ID_LEVEL`] |
+/// | 6 | a partition's [`FactorRange`](crate::FactorRange); see also [`LOG_START_LEVEL`] |
 pub const THALWEG_VERSION: &str = "thalweg.version";
 
 /// The level of [`THALWEG_VERSION`] for holes in users' topics and for erasing tombstones. Release 0.1.0 would serve the holes to consumers,
@@ -114,6 +115,13 @@ pub const DEAD_DISK_LEVEL: i16 = 5;
 
 /// The level of [`THALWEG_VERSION`] at which brokers remember request ids. Release 0.5.0 would take them for ordinary producers.
 pub const REQUEST_ID_LEVEL: i16 = 5;
+
+/// The level of [`THALWEG_VERSION`] at which leaders commit their log starts (R22). Release 0.6.0 cannot read that fact.
+pub const LOG_START_LEVEL: i16 = 6;
+
+/// The level of [`THALWEG_VERSION`] at which a replication factor follows the number of brokers (BAL10). A controller of release 0.6.0
+/// would drop the range with the partition's next change.
+pub(crate) const FACTOR_RANGE_LEVEL: i16 = 6;
 
 /// Transactions. Release 0.1.0 cannot follow a log that holds one, so there is no way back.
 ///
@@ -366,6 +374,18 @@ impl Record {
                 level: 1,
                 subject: "restoring deleted topics",
             }),
+            Self::LogStartMoved { .. } => Some(RequiredLevel {
+                feature: THALWEG_VERSION,
+                level: LOG_START_LEVEL,
+                subject: "committing a log start",
+            }),
+            Self::PartitionRegistered { state, .. } | Self::PartitionChanged { state, .. } => {
+                state.factor_range.map(|_| RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: FACTOR_RANGE_LEVEL,
+                    subject: "a replication factor that grows",
+                })
+            }
             Self::OwnerChanged(_) => Some(OWNERS_LEVEL),
             Self::MirrorChanged { mirror, .. } if mirror.needs_owners_level() => Some(OWNERS_LEVEL),
             Self::MirrorChanged { .. } => Some(MIRROR_LEVEL),
@@ -377,8 +397,6 @@ impl Record {
             | Self::NodeShuttingDown { .. }
             | Self::NodeUnregistered { .. }
             | Self::TopicCreated { .. }
-            | Self::PartitionRegistered { .. }
-            | Self::PartitionChanged { .. }
             | Self::CoordinatorAssigned { .. }
             | Self::TopicDeleted { .. }
             | Self::ConfigRemoved { .. }

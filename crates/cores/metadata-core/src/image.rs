@@ -9,6 +9,7 @@ mod defaults;
 mod departed;
 mod features;
 mod lineage;
+mod log_starts;
 mod mirrors;
 mod parts;
 mod remote_logs;
@@ -24,8 +25,8 @@ use std::sync::Arc;
 
 use thalweg_types::{
     BrokerEpoch, ClusterId, ControllerEpoch, CoordinatorEpoch, DirId, Durability, GroupId,
-    IncarnationId, LeaderEpoch, LogIndex, NodeId, PartitionEpoch, PartitionIndex, ProducerId,
-    Timestamp, TopicId, TopicIdPartition, TopicName,
+    IncarnationId, LeaderEpoch, LogIndex, NodeId, Offset, PartitionEpoch, PartitionIndex,
+    ProducerId, Timestamp, TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::features::SupportedFeatures;
@@ -37,8 +38,8 @@ use crate::sender::Fingerprint;
 use crate::shared_map::SharedMap;
 pub(crate) use balancing::{DECOMMISSION_CONFIG, REBALANCE_CONFIG};
 pub use balancing::{Decommission, Rebalance, RebalanceLimits};
-pub use defaults::Defaults;
 pub(crate) use defaults::REPLICATION_FACTOR;
+pub use defaults::{Defaults, FactorRange};
 pub(crate) use departed::DISK_CONFIG;
 pub use departed::Departed;
 use remote_logs::RemoteLogs;
@@ -62,6 +63,8 @@ pub struct Image {
     nodes: Arc<BTreeMap<NodeId, Arc<Node>>>,
     topics: Arc<SharedMap<TopicId, Arc<Topic>>>,
     topic_ids: Arc<SharedMap<TopicName, TopicId>>,
+    /// Those above zero. Apart from the topics, so that a deletion neither copies its topic's partitions nor raises a partition epoch.
+    log_starts: Arc<SharedMap<TopicIdPartition, Offset>>,
     /// Of partitions of internal topics that were ever assigned.
     coordinators: Arc<BTreeMap<TopicIdPartition, Coordinator>>,
     configs: Arc<SharedMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
@@ -150,6 +153,8 @@ pub struct Partition {
     pub unproven: Vec<NodeId>,
     /// When it was added to its topic. `None` if it came with the topic, or before [`REQUEST_ID_LEVEL`](crate::REQUEST_ID_LEVEL).
     pub added_at: Option<Timestamp>,
+    /// `None`: its replication factor changes only on request.
+    pub factor_range: Option<FactorRange>,
 }
 
 /// The coordinator assignment of one partition of an internal topic.
@@ -178,6 +183,7 @@ impl Default for Image {
             nodes: Arc::default(),
             topics: Arc::default(),
             topic_ids: Arc::default(),
+            log_starts: Arc::default(),
             coordinators: Arc::default(),
             configs: Arc::default(),
             features: Arc::default(),
@@ -244,6 +250,7 @@ impl Image {
                     Arc::make_mut(topic).partitions.insert(*partition, state.clone());
                 }
             }
+            Record::LogStartMoved { id, log_start } => self.set_log_start(*id, *log_start),
             Record::CoordinatorAssigned { topic_id, partition, node, epoch } => {
                 let coordinator = Coordinator { node: *node, epoch: *epoch };
                 self.set_coordinator(*topic_id, *partition, coordinator);
@@ -318,6 +325,7 @@ impl Image {
             self.forget_mirror(id);
             Arc::make_mut(&mut self.configs).remove(&ConfigResource::Topic(id));
             self.remove_coordinators(&topic);
+            self.remove_log_starts(id);
         }
     }
 
@@ -402,6 +410,9 @@ impl Image {
                     owner: Some(owner),
                 })
             }),
+            Key::LogStart(id) => {
+                self.log_starts.get(id).map(|it| Record::LogStartMoved { id: *id, log_start: *it })
+            }
             Key::Restoration => self.restoration().map(Record::RestorationChanged),
             Key::Coordinator(id) => self.coordinators.get(id).map(|c| c.to_record(*id)),
             Key::ProducerIds => {
@@ -448,6 +459,7 @@ impl Image {
             .chain(self.renamed_topics().keys().copied().map(Key::Trash))
             .chain(self.mirrors.keys().copied().map(Key::Mirror))
             .chain(self.owners().map(|it| Key::Owner(it.source, it.owned)))
+            .chain(self.log_starts.keys().copied().map(Key::LogStart))
             .collect()
     }
 
@@ -461,7 +473,8 @@ impl Image {
         let trash = self.renamed_topics().contains_key(&topic_id).then_some(Key::Trash(topic_id));
         let mirror = self.mirror(topic_id).map(|_| Key::Mirror(topic_id));
         let parts = partitions.chain(coordinators).chain(configs).chain(trash).chain(mirror);
-        [Key::Topic(topic_id)].into_iter().chain(parts).collect()
+        let log_starts = self.with_log_start(topic_id).map(Key::LogStart);
+        [Key::Topic(topic_id)].into_iter().chain(parts).chain(log_starts).collect()
     }
 
     // Accessors -------------------------------------------------------------------------------------------------------------------

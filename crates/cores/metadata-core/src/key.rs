@@ -22,6 +22,7 @@
 //! 16 topic_id[16]                 that a topic is or was in the trash
 //! 17 topic_id[16]                 a topic's mirror
 //! 18 ...                          the owner of something mirrored: see `mirror/owners.rs`
+//! 19 topic_id[16] partition[4]    a partition's committed log start
 //! ```
 
 use thalweg_types::{DirId, NodeId, TopicId, TopicIdPartition};
@@ -51,6 +52,7 @@ pub enum Key {
     Trash(TopicId),
     Mirror(TopicId),
     Owner(String, Owned),
+    LogStart(TopicIdPartition),
 }
 
 impl Key {
@@ -101,6 +103,10 @@ impl Key {
             Self::Owner(source, owned) => {
                 bytes.push(18);
                 owned.push_key(source, &mut bytes);
+            }
+            Self::LogStart(id) => {
+                bytes.push(19);
+                push_partition(&mut bytes, id);
             }
             Self::Coordinator(id) => {
                 bytes.push(8);

@@ -22,6 +22,7 @@
 //! | R13 | registration, damaged replicas | `decide/nodes.rs`, [`Sessions::check_registration`] |
 //! | R20 | a broker's disk that went back in time | `decide/nodes.rs` |
 //! | R21 | brokers that are alive but cannot do their job | `health.rs`, `decide/degraded.rs` |
+//! | R22 | committed log starts | `decide/log_starts.rs` |
 //! | C6, C7 | controllers that went back in time | `lineage.rs`, `decide/recovery.rs` |
 //! | R14 | unclean election by command; preferred leaders | `decide/leaders.rs` |
 //! | | which coordinator has which partition of an internal topic | `decide/coordinators.rs` |
@@ -33,6 +34,7 @@
 //! | N3, N8, N9 | mirror topics | `mirror.rs`, `decide/mirrors.rs` |
 //! | | the order of a rolling restart | `rolling.rs` |
 //! | BAL1 to BAL7 | planning moves, and carrying them out | `placement.rs`, `balancer.rs`, `decide/balancing.rs` |
+//! | BAL10 | replication factors that follow the number of brokers | `image/defaults.rs`, `placement/repair.rs` |
 //! | | topic creation | `decide/topics.rs` |
 //! | S6 | a node speaks only for its own id | `sender.rs` |
 //!
@@ -67,7 +69,7 @@ pub use decide::{
     Balanced, Candidate, ConfigAlteration, ConfigChange, ConfigTarget, CreateMirror,
     CreatePartitions, CreateTopic, CreatedTopic, Decision, DiskPast, ElectUnclean, ElectedUnclean,
     FACTS_PER_REQUEST_MAX, FeatureUpdate, GrowTopic, Heartbeat, HeartbeatAnswer, ItemResult,
-    LogHolding, LostDisk, MirrorChange, MirrorProgress, OngoingReassignment,
+    LogHolding, LogStartProposal, LostDisk, MirrorChange, MirrorProgress, OngoingReassignment,
     PARTITIONS_PER_REQUEST_MAX, PARTITIONS_PER_TOPIC_MAX, PRODUCER_ID_BLOCK_COUNT,
     PartitionReference, Policy, ProducerIdBlock, QuorumSupport, Reassign, Recover,
     RecoveredPartition, Recovery, RegisterNode, Registered, RemoteLogProposal, RemovedTopic,
@@ -77,14 +79,14 @@ pub use error::{Error, FeatureRefusal, Holdout, MirrorRefusal};
 pub use features::{
     ADDED_PARTITIONS_LEVEL, ARCHIVE_VERSION, CHECKPOINT_LEVEL, CLOCK_LEVEL, COMPACTION_LEVEL,
     DEAD_DISK_LEVEL, FEATURES, Feature, GROUP_VERSION, HAS_BUCKET, HEALTH_LEVEL, LINEAGE_LEVEL,
-    MIRROR_VERSION, REGISTRY_VERSION, REQUEST_ID_LEVEL, RequiredLevel, SECURITY_VERSION,
-    SHARE_VERSION, STAND_IN_LEVEL, STREAMS_VERSION, SupportedFeatures, THALWEG_VERSION,
-    TRANSACTION_VERSION,
+    LOG_START_LEVEL, MIRROR_VERSION, REGISTRY_VERSION, REQUEST_ID_LEVEL, RequiredLevel,
+    SECURITY_VERSION, SHARE_VERSION, STAND_IN_LEVEL, STREAMS_VERSION, SupportedFeatures,
+    THALWEG_VERSION, TRANSACTION_VERSION,
 };
 pub use health::{Flush, HealthReport, health_patience_ms};
 pub use image::{
-    Coordinator, Decommission, Defaults, Departed, Image, Node, Partition, Position, Rebalance,
-    RebalanceLimits, Topic, Trashed, aliased_topic,
+    Coordinator, Decommission, Defaults, Departed, FactorRange, Image, Node, Partition, Position,
+    Rebalance, RebalanceLimits, Topic, Trashed, aliased_topic,
 };
 pub use key::Key;
 pub use lineage::{Descent, Lineage, Seen, TENURES_MAX, Tenure};

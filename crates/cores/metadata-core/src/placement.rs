@@ -1,8 +1,8 @@
 //! The planner: which brokers should hold which replicas. Everything here is a pure function.
 //!
-//! A plan first makes the moves that are needed: off brokers that go, into racks that lack a replica, and off disks that fill. Then it evens
-//! out the load. A move copies data and interrupts its partition, so a move for evenness must gain more than it costs, and none starts by
-//! itself while the loads are roughly fair. `docs/internals/balancing.md` works through the numbers.
+//! A plan first makes the moves that are needed: off brokers that go, up to the replication factor, into racks that lack a replica, and off
+//! disks that fill. Then it evens out the load. A move copies data and interrupts its partition, so a move for evenness must gain more than it
+//! costs, and none starts by itself while the loads are roughly fair. `docs/internals/balancing.md` works through the numbers.
 //!
 //! Say that three brokers each have a replica of twelve equal partitions.
 //!

@@ -8,8 +8,8 @@ use std::str::FromStr;
 
 use thalweg_types::{
     Backup, BackupName, BrokerEpoch, ClusterId, CoordinatorEpoch, DirId, GroupId, IncarnationId,
-    LeaderEpoch, LogIndex, NodeId, PartitionIndex, ProducerId, RemoteLog, Timestamp, TopicId,
-    TopicIdPartition, TopicName,
+    LeaderEpoch, LogIndex, NodeId, Offset, PartitionIndex, ProducerId, RemoteLog, Timestamp,
+    TopicId, TopicIdPartition, TopicName,
 };
 
 use crate::access::SecurityFact;
@@ -72,6 +72,11 @@ pub enum Record {
         partition: PartitionIndex,
         state: Partition,
     },
+    /// No replica serves the partition's records below this offset (R22).
+    LogStartMoved {
+        id: TopicIdPartition,
+        log_start: Offset,
+    },
     /// Assigns the coordinator of a partition of an internal topic, replacing any earlier assignment.
     CoordinatorAssigned {
         topic_id: TopicId,
@@ -94,7 +99,7 @@ pub enum Record {
         /// The leader epoch that each partition began with the restore. Leaders abort the open transactions of earlier ones.
         epochs: Vec<LeaderEpoch>,
     },
-    /// Takes the topic's partitions, coordinators and configs with it.
+    /// Takes the topic's partitions, log starts, coordinators and configs with it.
     TopicDeleted {
         topic_id: TopicId,
     },
@@ -252,6 +257,7 @@ impl Record {
             | Self::PartitionChanged { topic_id, partition, .. } => {
                 Key::Partition(TopicIdPartition { topic_id: *topic_id, partition: *partition })
             }
+            Self::LogStartMoved { id, .. } => Key::LogStart(*id),
             Self::CoordinatorAssigned { topic_id, partition, .. } => {
                 Key::Coordinator(TopicIdPartition { topic_id: *topic_id, partition: *partition })
             }

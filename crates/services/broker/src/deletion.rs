@@ -1,7 +1,9 @@
 //! DeleteRecords: moves log start offsets up. The next retention run deletes the segments below them.
 //!
 //! A successful response means that the records cannot reappear, neither after a crash nor under another leader. So the call waits for the
-//! local flush and for every other live replica. The log start never passes an undecided transaction, so the call waits for those first.
+//! local flush, for the controller to commit the log start (R22), and for every other live replica.
+//!
+//! The log start never passes an undecided transaction, so the call waits for those first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +17,9 @@ use crate::blocking::blocking;
 use crate::error::DeleteRecordsError;
 use crate::partition::Partition;
 use crate::{Broker, TopicRef};
+
+/// In Kafka the timeout covers only the wait for followers, so a client may leave it at 0. Here it must outlast the commit.
+const COMMIT_WAIT_MIN: Duration = Duration::from_secs(5);
 
 /// The first offset to keep, and the result of looking up its partition. [`Offset::NONE`] deletes everything committed.
 pub(crate) type Wanted = (Offset, Result<Arc<Partition>, DeleteRecordsError>);
@@ -88,15 +93,17 @@ async fn everywhere(
     log_start: Offset,
     end: Instant,
 ) -> Result<Offset, DeleteRecordsError> {
-    let deleted = async {
+    let committing = async {
         partition.move_remote_log_start(log_start).await?;
-        partition.deleted_everywhere(log_start).await
+        partition.commit_log_start(log_start).await
     };
-    match timeout_at(end, deleted).await {
-        Ok(Ok(())) => Ok(log_start),
-        Ok(Err(not_leading)) => Err(DeleteRecordsError::LeadershipLost(not_leading)),
-        Err(_) => Err(DeleteRecordsError::TimedOut),
-    }
+    let committed = timeout_at(end.max(Instant::now() + COMMIT_WAIT_MIN), committing).await;
+    committed
+        .or(Err(DeleteRecordsError::Uncommitted))?
+        .map_err(DeleteRecordsError::LeadershipLost)?;
+    let deleted = timeout_at(end, partition.deleted_everywhere(log_start)).await;
+    deleted.or(Err(DeleteRecordsError::TimedOut))?.map_err(DeleteRecordsError::LeadershipLost)?;
+    Ok(log_start)
 }
 
 #[cfg(test)]

@@ -180,6 +180,11 @@ pub enum AppendError {
         "a decompressed record exceeds the limit of {0} bytes (max.decompressed.message.bytes)"
     )]
     TooLargeDecompressed(usize),
+    #[error(
+        "the partition does not know producer {producer_id}, so its batch with sequence {sequence} \
+         may have overtaken an earlier one; retry, the oldest batch first"
+    )]
+    MayOvertake { producer_id: thalweg_types::ProducerId, sequence: thalweg_types::Sequence },
     #[error(transparent)]
     Condition(#[from] ConditionError),
     #[error(transparent)]
@@ -194,6 +199,15 @@ pub enum AppendError {
     TimeInDoubt,
     #[error(transparent)]
     Log(#[from] thalweg_storage::AppendError),
+}
+
+/// A replica cannot begin to lead now.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RoleError {
+    #[error("cannot start the leader epoch: {0}")]
+    Epoch(#[from] thalweg_storage::AppendError),
+    #[error("cannot drop the records that were deleted: {0}")]
+    LogStart(#[from] thalweg_storage::StorageError),
 }
 
 /// A produce that did not end in an acknowledgement.
@@ -256,6 +270,8 @@ pub enum DeleteRecordsError {
         "the records were deleted on the leader, but not on every live replica before the timeout"
     )]
     TimedOut,
+    #[error("the deletion is not final, because no controller confirmed it before the timeout")]
+    Uncommitted,
     #[error("the records were deleted on this broker, but the deletion could not be flushed: {0}")]
     Unflushed(thalweg_storage::WriteError),
     #[error(transparent)]
@@ -405,6 +421,8 @@ impl AppendError {
             Self::NotEnoughReplicas { .. } | Self::SchemasUnavailable => {
                 ErrorCode::NotEnoughReplicas
             }
+            // Every client retries this code with the same sequence. OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to some.
+            Self::MayOvertake { .. } => ErrorCode::NotEnoughReplicas,
             Self::Batch(error) => error.code(),
             Self::InternalTopic(_) => ErrorCode::InvalidTopicException,
             Self::Records(error) => error.code,
@@ -489,7 +507,9 @@ impl DeleteRecordsError {
             Self::InternalTopic(_) => ErrorCode::InvalidTopicException,
             Self::CompactedOnly | Self::Mirrored => ErrorCode::PolicyViolation,
             Self::LeadershipLost(error) => error.code(),
-            Self::Unstable { .. } | Self::TimedOut => ErrorCode::RequestTimedOut,
+            Self::Unstable { .. } | Self::TimedOut | Self::Uncommitted => {
+                ErrorCode::RequestTimedOut
+            }
             Self::Unflushed(_) => ErrorCode::KafkaStorageError,
             Self::Log(error) => error.code(),
         }
@@ -497,7 +517,9 @@ impl DeleteRecordsError {
 
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::LeadershipLost(_) | Self::TimedOut | Self::Unflushed(_) => Outcome::Unknown,
+            Self::LeadershipLost(_) | Self::TimedOut | Self::Uncommitted | Self::Unflushed(_) => {
+                Outcome::Unknown
+            }
             Self::Unstable { .. } => Outcome::NotApplied,
             error => error.code().outcome(),
         }

@@ -259,6 +259,7 @@ fn partition_state() -> State {
         recovery: LeaderRecovery::Recovered,
         unclean_epoch: None,
         added_at: None,
+        factor_range: None,
         unproven: Vec::new(),
     }
 }

@@ -14,10 +14,10 @@ use parking_lot::RwLock;
 use thalweg_metadata_core::config::MaintenanceConfig;
 use thalweg_metadata_core::{ConfigResource, Image, Record, StaticConfigs, Topic, TopicConfig};
 use thalweg_replication_core::Metadata;
-use thalweg_storage::{AppendError, LogDir, NewLog, StorageError};
+use thalweg_storage::{LogDir, NewLog, StorageError};
 use thalweg_types::{NodeId, PartitionIndex, RemoteLog, TopicId, TopicIdPartition, TopicPartition};
 
-use crate::error::AckError;
+use crate::error::{AckError, RoleError};
 use crate::partition::{Partition, PartitionHub};
 use configs::{append_rules, cleaner_config, log_config, scrub_config, tiering_policy};
 pub(crate) use registration::of_image;
@@ -68,8 +68,8 @@ pub(crate) struct HostedCount {
 enum HostingError {
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("cannot start the leader epoch: {0}")]
-    Epoch(#[from] AppendError),
+    #[error(transparent)]
+    Role(#[from] RoleError),
     #[error(
         "the replica's files are damaged, and there is no leader with a known complete copy to \
          restore them from; run `thalweg log verify` for details"
@@ -170,6 +170,10 @@ impl Reconciler {
         for record in records {
             match record {
                 Record::TopicDeleted { topic_id } => self.delete_topic(*topic_id),
+                Record::LogStartMoved { id, .. } => {
+                    let log_start = image.log_start(*id);
+                    self.hosted.get(*id).inspect(|it| it.handle_committed_start(log_start));
+                }
                 // An upload must not cost a visit to the whole topic.
                 Record::RemoteLogChanged { id, remote_log } if image.is_tiered(id.topic_id) => {
                     self.hosted
@@ -265,6 +269,7 @@ impl Reconciler {
                 Record::ClusterCreated { .. }
                 | Record::NodeIdAllocated { .. }
                 | Record::PartitionChanged { .. }
+                | Record::LogStartMoved { .. }
                 | Record::CoordinatorAssigned { .. }
                 | Record::FeatureSet { .. }
                 | Record::VoterRetired { .. }
@@ -460,6 +465,7 @@ impl Reconciler {
                 peers: &peers,
             };
             partition.handle_adding(&state.adding);
+            partition.handle_committed_start(image.log_start(id));
             partition.handle_mirror(image.mirror(topic.id));
             let remote_log = image.remote_log(id).copied().unwrap_or(RemoteLog::NONE);
             partition

@@ -26,6 +26,7 @@
 //! | driving `replication-core` | `partition::settle` |
 //! | fetching from leaders and followers | `partition::reading` |
 //! | the start of a tiered log, restarts at the remote log's end | `partition::tiered` |
+//! | the first batches of unknown producers | `partition::first_batches` |
 //! | guards and markers | `partition::transactions` |
 //! | partitions that wait to be created | `hosting::backlog` |
 //! | the speed of moves | `replication::serving::stream::copies` |

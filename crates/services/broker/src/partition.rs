@@ -15,6 +15,7 @@ mod checked;
 mod condition;
 mod deleting;
 mod downstream;
+mod first_batches;
 mod following;
 mod hub;
 mod leading;
@@ -46,7 +47,7 @@ use thalweg_types::{
 };
 use tokio::sync::{Notify, oneshot, watch};
 
-use crate::error::{AckError, AppendError, NotLeading};
+use crate::error::{AckError, AppendError, NotLeading, RoleError};
 use crate::topic_metrics::TopicCounters;
 use crate::trace::{Stage, Timeline};
 pub(crate) use checked::Checked;
@@ -125,6 +126,8 @@ struct PartitionInner {
     unbegun: Option<LeaderEpoch>,
     acks: AckWaiters,
     deletions: DeletionWaiters,
+    /// The log start that the metadata has.
+    committed_start: Offset,
     readers: Vec<Arc<Notify>>,
     /// When the timer will next wake this partition.
     wake_at: Option<Moment>,
@@ -147,7 +150,6 @@ struct PartitionInner {
     has_tiering_task: bool,
     /// `None` if the topic has never had a source.
     mirror: Option<Arc<Mirror>>,
-    postponed: mirror::Postponed,
 }
 
 /// An append that took place; its acknowledgement may still be on its way.
@@ -178,6 +180,7 @@ impl Partition {
             unbegun: None,
             acks: AckWaiters::default(),
             deletions: DeletionWaiters::default(),
+            committed_start: Offset::ZERO,
             readers: Vec::new(),
             wake_at: None,
             chain: Chain::default(),
@@ -190,7 +193,6 @@ impl Partition {
             tiered: None,
             has_tiering_task: false,
             mirror: None,
-            postponed: mirror::Postponed::default(),
         };
         let (rules, inner) = (ArcSwap::from_pointee(rules), Mutex::new(inner));
         let cutting = Mutex::default();
@@ -238,14 +240,14 @@ impl Partition {
     ///
     /// # Errors
     ///
-    /// This broker leads in a new epoch, but the journal has no room to begin it. Call again.
+    /// This broker leads in a new epoch, but the journal has no room to begin it, or to drop deleted records. Call again.
     pub(crate) fn handle_metadata(
         &self,
         metadata: &replication::Metadata<'_>,
         is_dispensable: bool,
         config: LogConfig,
         rules: AppendRules,
-    ) -> Result<(), thalweg_storage::AppendError> {
+    ) -> Result<(), RoleError> {
         self.rules.store(Arc::new(rules));
         let _role_may_change = self.cutting.lock();
         self.enter(|entered| {
@@ -255,13 +257,14 @@ impl Partition {
                 self.rebuild(&mut entered.inner);
             }
             if !entered.hold_for_restart(metadata) {
+                entered.drop_deleted(metadata)?;
                 entered.take_role(metadata);
             }
             // The leader's registration may be newer than this metadata, which must not weaken its durability.
             let durability = entered.inner.durability().unwrap_or(config.durability);
             self.log.configure(LogConfig { durability, ..config });
             entered.settle();
-            entered.inner.begin_epoch(&self.log)
+            Ok(entered.inner.begin_epoch(&self.log)?)
         })
     }
 
@@ -335,9 +338,12 @@ impl Partition {
             let epoch = entered.inner.replica.admit_append(acks)?;
             entered.inner.begin_epoch(&self.log)?;
             admit()?;
-            self.admit_client(&mut entered.inner, &produced.header, epoch)?;
-            if let Some(condition) = condition {
-                self.admit(&entered.inner, condition, epoch, &produced.header)?;
+            self.admit_client(&entered.inner, &produced.header, epoch)?;
+            match condition {
+                Some(condition) => {
+                    self.admit(&entered.inner, condition, epoch, &produced.header)?
+                }
+                None => self.admit_sequence(&produced.header)?,
             }
             let appended = self.log.append_as_leader(batch, produced, epoch)?;
             if !appended.duplicate {

@@ -28,19 +28,23 @@ impl Broker {
         condition: Option<&Condition>,
         transaction: Option<&Transaction>,
     ) -> Result<Submitted, AppendError> {
+        let header = BatchHeader::parse(&batch).ok();
+        let refused = |_: &AppendError| header.iter().for_each(|it| partition.handle_refusal(it));
         let _turn = match partition.rules().checks_schemas {
             [false, false] => None,
             parts => {
                 let turn = Box::pin(self.schemas.check(&self.feed, partition, &batch, parts)).await;
-                let refused =
+                let count =
                     |error: &_| self.metrics.count_append(partition, Err(error), batch.len());
-                Some(turn.inspect_err(refused)?)
+                Some(turn.inspect_err(count).inspect_err(refused)?)
             }
         };
-        let Some(transaction) = transaction.filter(|_| is_transactional(&batch)) else {
+        let is_transactional = header.is_some_and(|it| it.attributes.is_transactional());
+        let Some(transaction) = transaction.filter(|_| is_transactional) else {
             return self
                 .append_if(partition, batch, acks, condition)
                 .await
+                .inspect_err(refused)
                 .map(Submitted::Appended);
         };
         let bytes = batch.len();
@@ -55,7 +59,7 @@ impl Broker {
             Ok(Submitted::Waiting(_)) => {}
             Err(error) => self.metrics.count_append(partition, Err(error), bytes),
         }
-        submitted
+        submitted.inspect_err(refused)
     }
 
     /// Waits, at most `wait` in all, until a submitted batch is appended and may be acknowledged.
@@ -77,8 +81,4 @@ impl Broker {
         };
         self.acknowledged(pending, wait).await
     }
-}
-
-fn is_transactional(batch: &[u8]) -> bool {
-    BatchHeader::parse(batch).is_ok_and(|header| header.attributes.is_transactional())
 }

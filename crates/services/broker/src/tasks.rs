@@ -227,10 +227,10 @@ impl Tasks {
             random: u128::from_be_bytes(*options.incarnation.0.as_bytes()) as u64,
             metrics: metrics.tiered_storage.clone(),
         });
-        let proposing = tiering::propose(Arc::clone(&session.hub), session.controller.clone());
         running.extend([
             spawn("the tiering task", tiering),
-            spawn("the task that commits remote logs", proposing),
+            spawn("the task that commits remote logs", commit_remote_logs(session.clone())),
+            spawn("the task that commits log start offsets", commit_log_starts(session.clone())),
         ]);
         running.push(spawn("the repair task", Arc::clone(&repairs).run()));
         running.push(spawn(
@@ -268,6 +268,22 @@ impl Tasks {
 
 fn spawn(name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     tokio::spawn(essential(name, task))
+}
+
+async fn commit_remote_logs(session: ControllerSession) {
+    let ControllerSession { node_id, broker_epoch, controller, hub, .. } = &session;
+    let call = |proposals: Vec<_>| async move {
+        controller.change_remote_logs(*node_id, *broker_epoch, &proposals).await
+    };
+    hub.remote_log_proposals.run(call).await;
+}
+
+async fn commit_log_starts(session: ControllerSession) {
+    let ControllerSession { node_id, broker_epoch, controller, hub, .. } = &session;
+    let call = |proposals: Vec<_>| async move {
+        controller.move_log_starts(*node_id, *broker_epoch, &proposals).await
+    };
+    hub.log_start_proposals.run(call).await;
 }
 
 /// Spawns the replication tasks.

@@ -1,4 +1,4 @@
-//! The work on remote logs: a task for each tiered partition, and one that sends their proposals to the controller.
+//! The work on remote logs: a task for each tiered partition.
 //!
 //! Each step plans from the fact and the log alone, so no failure leaves a state to get stuck in. A step that fails is repeated.
 
@@ -12,15 +12,13 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use thalweg_backup::Backups;
-use thalweg_controller_client::ControllerClient;
 use thalweg_env::Clock;
 use thalweg_log_core::ProducerStates;
 use thalweg_metadata_feed::Feed;
 use thalweg_panics::critical;
-use thalweg_rpc::Error;
 use thalweg_tiered_storage::TieredStorage;
 use thalweg_tiered_storage_core::replica::LocalRetention;
-use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch};
+use thalweg_types::{ClusterId, LeaderEpoch};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -44,10 +42,6 @@ const CLAIM_CHECK_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// Partitions that use the bucket at a time, apart from their readers. A backup makes all of them upload at once.
 const AT_WORK_MAX: usize = 64;
-
-/// Most proposals in one call.
-const CALL_PROPOSALS_MAX: usize = 5_000;
-const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What the tasks of one broker share.
 #[derive(Debug)]
@@ -88,30 +82,6 @@ pub(crate) async fn run_tasks(broker: Tiering) {
             tasks.spawn(critical("a partition's tiering task", task.run(partition)));
         }
         while tasks.try_join_next().is_some() {}
-    }
-}
-
-/// Sends the waiting proposals in one call, and gives each its outcome.
-pub(crate) async fn propose(hub: Arc<PartitionHub>, controller: ControllerClient) {
-    let me = hub.me();
-    loop {
-        let mut waiting = hub.remote_log_proposals.take().await;
-        while !waiting.is_empty() {
-            let (proposals, answers): (Vec<_>, Vec<_>) =
-                waiting.drain(..waiting.len().min(CALL_PROPOSALS_MAX)).unzip();
-            let call = controller.change_remote_logs(me.node, me.broker_epoch, &proposals);
-            let silence =
-                |_| Err(Error::new(ErrorCode::RequestTimedOut, "the controller did not answer"));
-            let outcomes =
-                match tokio::time::timeout(CALL_TIME_MAX, call).await.unwrap_or_else(silence) {
-                    Ok(answer) => answer.items,
-                    Err(error) => vec![Err(error); answers.len()],
-                };
-            for (answer, outcome) in answers.into_iter().zip(outcomes) {
-                // DeleteRecords may have given up.
-                let _ = answer.send(outcome);
-            }
-        }
     }
 }
 

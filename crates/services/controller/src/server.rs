@@ -5,6 +5,7 @@ mod features;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod hold;
+mod log_starts;
 mod mirrors;
 mod peers;
 mod quorum;
@@ -650,6 +651,14 @@ impl Controller for Server {
             first_producer_id: block.first.0,
             count: block.count,
         }))
+    }
+
+    async fn move_log_starts(
+        &self,
+        request: Request<proto::MoveLogStartsRequest>,
+    ) -> Result<Response<proto::MoveLogStartsResponse>, Status> {
+        let sender = sender_of(&request);
+        log_starts::move_log_starts(self, sender, request.into_inner()).await.map(Response::new)
     }
 
     async fn change_archives(

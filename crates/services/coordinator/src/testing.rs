@@ -39,6 +39,7 @@ pub(crate) fn image() -> Image {
         unclean_epoch: None,
         unproven: Vec::new(),
         added_at: None,
+        factor_range: None,
     };
     let node = Registration {
         node_id: NODE,

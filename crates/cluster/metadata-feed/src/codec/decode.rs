@@ -1,8 +1,8 @@
 //! From messages to facts.
 
 use thalweg_metadata_core::{
-    ConfigResource, Defaults, Degradation, Endpoint, Fingerprint, LeaderRecovery, NodeRole,
-    Partition, Record, Registration, SupportedFeatures,
+    ConfigResource, Defaults, Degradation, Endpoint, FactorRange, Fingerprint, LeaderRecovery,
+    NodeRole, Partition, Record, Registration, SupportedFeatures,
 };
 use thalweg_proto::internal::metadata::v1::{self as proto, record::Fact};
 use thalweg_types::{
@@ -77,6 +77,10 @@ pub fn record_from_proto(record: proto::Record) -> Result<Record, DecodeError> {
         }
         Fact::Security(fact) => Record::Security(security::fact_from_proto(fact)?),
         Fact::LineageSet(fact) => Record::LineageSet(lineage_from_proto(&fact)?),
+        Fact::LogStartMoved(fact) => {
+            let (id, log_start) = super::log_starts::fact_from_proto(&fact)?;
+            Record::LogStartMoved { id, log_start }
+        }
         Fact::ArchiveChanged(fact) => {
             let (id, remote_log) = remote_logs::remote_log_from_proto(&fact)?;
             Record::RemoteLogChanged { id, remote_log }
@@ -203,7 +207,17 @@ pub fn partition_from_proto(state: proto::Partition) -> Result<Partition, Decode
         unclean_epoch: state.unclean_epoch.map(LeaderEpoch),
         unproven: ids(state.unproven),
         added_at: state.added_at_ms.map(Timestamp),
+        factor_range: state.factor_range.map(factor_range).transpose()?,
     })
+}
+
+fn factor_range(
+    proto::FactorRange { min, max }: proto::FactorRange,
+) -> Result<FactorRange, DecodeError> {
+    let bound = |count: u32| i16::try_from(count).ok().map(i16::unsigned_abs);
+    let range = bound(min).zip(bound(max)).filter(|(min, max)| (1..*max).contains(min));
+    let (min, max) = range.ok_or_else(|| invalid("factor_range", format!("{min} to {max}")))?;
+    Ok(FactorRange { min, max })
 }
 
 fn config_resource(resource: Option<proto::ConfigResource>) -> Result<ConfigResource, DecodeError> {

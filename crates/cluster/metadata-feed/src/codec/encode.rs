@@ -57,6 +57,9 @@ pub fn record_to_proto(record: &Record) -> proto::Record {
                 state: Some(partition_to_proto(state)),
             })
         }
+        Record::LogStartMoved { id, log_start } => {
+            Fact::LogStartMoved(super::log_starts::fact_to_proto(*id, *log_start))
+        }
         Record::CoordinatorAssigned { topic_id, partition, node, epoch } => {
             Fact::CoordinatorAssigned(proto::CoordinatorAssigned {
                 topic_id: uuid_to_proto(topic_id.0),
@@ -200,6 +203,9 @@ pub fn partition_to_proto(state: &Partition) -> proto::Partition {
         unclean_epoch: state.unclean_epoch.map(|epoch| epoch.0),
         unproven: ids(&state.unproven),
         added_at_ms: state.added_at.map(|time| time.0),
+        factor_range: state
+            .factor_range
+            .map(|it| proto::FactorRange { min: it.min.into(), max: it.max.into() }),
     }
 }
 

@@ -34,6 +34,7 @@ fn partition() -> Partition {
         unclean_epoch: Some(LeaderEpoch(3)),
         unproven: vec![NodeId(1), NodeId(3)],
         added_at: Some(thalweg_types::Timestamp(7)),
+        factor_range: Some(thalweg_metadata_core::FactorRange { min: 1, max: 3 }),
     }
 }
 
@@ -131,6 +132,7 @@ fn one_of_each() -> Vec<Record> {
         Record::RemoteLogChanged { id, remote_log: RemoteLog::NONE },
         Record::RemoteLogChanged { id, remote_log },
         Record::RemoteLogRemoved { id },
+        Record::LogStartMoved { id, log_start: thalweg_types::Offset(50) },
         backup(BackupStage::Begun),
         backup(BackupStage::Uploading),
         backup(BackupStage::Stored { at: Timestamp(0), is_complete: true }),

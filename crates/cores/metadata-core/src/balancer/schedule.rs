@@ -98,7 +98,7 @@ impl Schedule {
             image.partition_by_id(planned.id).is_some_and(|state| {
                 let replicas = state.target();
                 replicas != planned.target
-                    && replicas.len() == planned.target.len()
+                    && [planned.source.len(), planned.target.len()].contains(&replicas.len())
                     && state
                         .replicas
                         .iter()
@@ -123,6 +123,10 @@ impl Schedule {
     pub(super) fn reason(&self, image: &Image, id: TopicIdPartition, state: &Partition) -> Reason {
         match self.running.get(&id) {
             Some(reason) => *reason,
+            // An operator's reassignment would have ended the range.
+            None if state.factor_range.is_some() && state.adding.len() > state.removing.len() => {
+                Reason::ReplicationFactor
+            }
             None if self.held.contains_key(&id) || state.adding.len() != state.removing.len() => {
                 Reason::Manual
             }

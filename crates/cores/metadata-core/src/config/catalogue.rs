@@ -421,8 +421,8 @@ pub(super) const BROKER: &[Definition] = configs! {
     "offsets.topic.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
         "Partition count of __consumer_offsets, which is created on first use.";
     "offsets.topic.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,
-        "Replication factor of __consumer_offsets; reduced if fewer brokers are live when it is \
-         created.";
+        "Replication factor of __consumer_offsets; with fewer brokers, it gains replicas as \
+         brokers join.";
     "process.roles" List None, Allowed::Any, [], ReadOnly,
         "The role of this node: broker, coordinator or gateway. Only brokers store replicas.";
     "producer.id.expiration.ms" Int Some("86400000"), Allowed::Range(1, INT_MAX), [], Dynamic,
@@ -484,8 +484,8 @@ pub(super) const BROKER: &[Definition] = configs! {
     "transaction.state.log.num.partitions" Int Some("50"), Allowed::Range(1, 10_000), [], ReadOnly,
         "Partition count of __transaction_state, which is created on first use.";
     "transaction.state.log.replication.factor" Int Some("3"), Allowed::Range(1, 32_767), [], ReadOnly,
-        "Replication factor of __transaction_state; reduced if fewer brokers are live when it is \
-         created.";
+        "Replication factor of __transaction_state; with fewer brokers, it gains replicas as \
+         brokers join.";
     "transactional.id.expiration.ms" Int Some("604800000"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Time after which a transactional id without a transaction expires, in milliseconds.";
     "unclean.leader.election.enable" Boolean Some("false"), Allowed::Only("false", UNCLEAN_BY_COMMAND), [], Dynamic,

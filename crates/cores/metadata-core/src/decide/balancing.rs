@@ -138,7 +138,7 @@ impl Image {
         }
         for change in &step.changes {
             if let Some(request) = self.still_wanted(change)
-                && let Ok(record) = self.reassign(&request, policy)
+                && let Ok(record) = self.reassign(&request, false, policy)
             {
                 decision.records.extend(record);
                 let Balanced { started, cancelled, .. } = &mut decision.response;

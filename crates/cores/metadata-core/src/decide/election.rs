@@ -125,6 +125,7 @@ impl Partition {
             unclean_epoch: None,
             unproven: Vec::new(),
             added_at: None,
+            factor_range: None,
         }
     }
 

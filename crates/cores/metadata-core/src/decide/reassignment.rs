@@ -45,7 +45,7 @@ pub struct OngoingReassignment {
 }
 
 impl Image {
-    /// Starts, replaces or cancels reassignments. The answers are in the order of the request.
+    /// Starts, replaces or cancels reassignments for an operator. The answers are in the order of the request.
     pub fn decide_reassign(
         &self,
         requests: &[Reassign],
@@ -62,7 +62,8 @@ impl Image {
                 if counts.get(&(&request.topic, request.partition)) != Some(&1) {
                     return Err(Error::DuplicateTopic(request.topic.clone()));
                 }
-                records.extend(self.reassign(request, policy)?);
+                // BAL10: the operator has chosen a number of replicas.
+                records.extend(self.reassign(request, request.target.is_some(), policy)?);
                 Ok(())
             })
             .collect();
@@ -72,6 +73,7 @@ impl Image {
     pub(super) fn reassign(
         &self,
         request: &Reassign,
+        fixes_factor: bool,
         policy: &Policy,
     ) -> ItemResult<Option<Record>> {
         let Reassign { topic, partition, target } = request;
@@ -88,7 +90,8 @@ impl Image {
             None => old.with_replicas(old.originals(), Default::default(), minimum, is_live),
         };
         let refusal = |reason| Error::InvalidAssignment { partition: *partition, reason };
-        let next = next.ok_or_else(|| refusal("no in-sync replica would remain".to_owned()))?;
+        let mut next = next.ok_or_else(|| refusal("no in-sync replica would remain".to_owned()))?;
+        next.factor_range.take_if(|_| fixes_factor);
         if let Some(broker) = old.needed_copy_outside(target.as_deref().unwrap_or_default()) {
             return Err(refusal(format!(
                 "without the new replica on broker {broker}, fewer than min.insync.replicas would \

@@ -120,7 +120,7 @@ impl Image {
         Ok(restored.filter(|it| self.record_at(&it.key()).as_ref() != Some(it)))
     }
 
-    /// Takes the topic in, and returns its facts. It gets fewer replicas than it had if there are fewer brokers.
+    /// Takes the topic in, and returns its facts. It gets fewer replicas than it had while there are fewer brokers.
     fn restore_topic(
         &mut self,
         backup: &Self,
@@ -150,9 +150,14 @@ impl Image {
         for ((&partition, old), replicas) in topic.partitions.iter().zip(placed) {
             let is_live = |id: NodeId| self.is_live(id);
             let leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(EPOCHS_SKIPPED));
+            let (min, max) = match old.factor_range {
+                Some(range) => (replicas.len().min(range.min.into()), range.max.into()),
+                None => (replicas.len(), old.replication_factor()),
+            };
             let new =
                 Partition::new(replicas, is_live, config.min_in_sync_replicas, config.durability);
-            let state = Partition { leader_epoch, ..new };
+            let state =
+                Partition { leader_epoch, factor_range: self.factor_range(min, max), ..new };
             records.push(Record::PartitionRegistered { topic_id, partition, state });
             let id = TopicIdPartition { topic_id, partition };
             records.extend(backup.remote_log(id).map(|old| Record::RemoteLogChanged {

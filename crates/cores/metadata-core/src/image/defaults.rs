@@ -1,6 +1,9 @@
 //! The defaults that depend on when a cluster was created. An upgrade changes none of them (ADR 38).
+//!
+//! A default replication factor may be more than the cluster has brokers for. The partition then remembers it in a [`FactorRange`].
 
 use super::Image;
+use crate::features::{FACTOR_RANGE_LEVEL, THALWEG_VERSION};
 use crate::record::NodeRole;
 
 /// With three replicas, a partition takes writes while one broker is down, and has each record on two disks even then.
@@ -18,13 +21,33 @@ pub enum Defaults {
     Balanced,
 }
 
+/// The bounds within which a partition's replication factor follows the number of brokers (BAL10).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct FactorRange {
+    /// The factor that it began with. A decommission may lower the factor to this again.
+    pub min: u16,
+    /// The factor that it was meant to have. It is above `min`.
+    pub max: u16,
+}
+
 impl Image {
     /// The default of `default.replication.factor`.
     pub(crate) fn default_replication_factor(&self) -> i16 {
+        self.within_brokers(self.full_replication_factor())
+    }
+
+    /// The same with enough brokers.
+    pub(crate) fn full_replication_factor(&self) -> i16 {
         match self.defaults {
             Defaults::Unreplicated => 1,
-            Defaults::Replicated | Defaults::Balanced => self.within_brokers(REPLICATION_FACTOR),
+            Defaults::Replicated | Defaults::Balanced => REPLICATION_FACTOR,
         }
+    }
+
+    /// The range of a partition that has `min` replicas, and was meant to have `max`.
+    pub(crate) fn factor_range(&self, min: usize, max: usize) -> Option<FactorRange> {
+        let range = FactorRange { min: min.try_into().ok()?, max: max.try_into().ok()? };
+        (min < max && self.feature_level(THALWEG_VERSION) >= FACTOR_RANGE_LEVEL).then_some(range)
     }
 
     /// The default of `auto.leader.rebalance.enable`.
@@ -44,7 +67,7 @@ impl Image {
 
     /// Lowers a replication factor that nobody has asked for to the number of brokers that can take a replica.
     ///
-    /// A replicated cluster counts a broker that is down. Otherwise a topic that is created during a restart would lack a replica for good.
+    /// A replicated cluster counts a broker that is down. Otherwise a topic that is created during a restart would begin with too few replicas.
     pub(crate) fn within_brokers(&self, replication_factor: i16) -> i16 {
         let brokers = self.nodes().filter(|node| {
             node.role == NodeRole::Broker

@@ -2,7 +2,7 @@
 
 use thalweg_types::{BrokerEpoch, ControllerEpoch, LogIndex, TopicIdPartition};
 
-use super::{Node, Partition, Position, Topic};
+use super::{FactorRange, Node, Partition, Position, Topic};
 use crate::key::Key;
 use crate::record::{Endpoint, Registration};
 
@@ -67,6 +67,11 @@ impl Topic {
     pub fn replication_factor(&self) -> i16 {
         let replicas = self.partitions.values().next().map_or(0, Partition::replication_factor);
         i16::try_from(replicas).unwrap_or(i16::MAX)
+    }
+
+    /// That of the first partition, likewise.
+    pub fn factor_range(&self) -> Option<FactorRange> {
+        self.partitions.values().next()?.factor_range
     }
 
     pub(super) fn partition_keys(&self) -> impl Iterator<Item = Key> {

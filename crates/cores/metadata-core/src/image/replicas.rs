@@ -18,6 +18,17 @@ impl Partition {
         self.replicas.len() - self.adding.len()
     }
 
+    /// How many replicas it gains if brokers can take them (BAL10).
+    pub(crate) fn lacking_count(&self) -> usize {
+        self.factor_range
+            .map_or(0, |it| usize::from(it.max).saturating_sub(self.replication_factor()))
+    }
+
+    /// How many replicas a decommission may take from it without a replacement (BAL10).
+    pub(crate) fn gained_count(&self) -> usize {
+        self.factor_range.map_or(0, |it| self.replication_factor().saturating_sub(it.min.into()))
+    }
+
     /// As in Kafka, a replica that is being added is not missed, and once in sync it makes up for another.
     pub fn is_under_replicated(&self) -> bool {
         self.isr.len() < self.original_count()

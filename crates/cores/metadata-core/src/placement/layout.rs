@@ -154,6 +154,17 @@ impl<'a> Layout<'a> {
         changed.for_each(|it| self.room.book(it, self.growth(partition, it)));
     }
 
+    /// BAL1: whether `broker` has room for one more replica of the partition.
+    pub(super) fn has_room_to_add(&self, placed: &Placed<'_>, broker: usize, percent: u64) -> bool {
+        self.room.fits(self.brokers[broker].id, placed.usage.size_bytes, percent)
+    }
+
+    pub(super) fn add(&mut self, partition: usize, broker: usize) {
+        let placed = &mut self.partitions[partition];
+        placed.target.push(broker);
+        self.room.book(self.brokers[broker].id, placed.usage.size_bytes);
+    }
+
     /// The bytes that the partition's move adds to a file system for good. A broker that is down deletes nothing.
     fn growth(&self, partition: usize, file_system: NodeId) -> u64 {
         let Placed { source, target, usage, .. } = &self.partitions[partition];
@@ -167,6 +178,10 @@ impl<'a> Layout<'a> {
     /// Puts each replica that stays back into its slot, so that no preferred leader changes by accident.
     pub(super) fn keep_order(&mut self) {
         for Placed { source, target, .. } in &mut self.partitions {
+            // Dropping a replica keeps the order of the others.
+            if target.len() < source.len() {
+                continue;
+            }
             for (slot, broker) in source.iter().enumerate() {
                 if let Some(at) = target.iter().position(|it| it == broker) {
                     target.swap(slot, at);
@@ -195,7 +210,8 @@ impl<'a> Layout<'a> {
 impl Placed<'_> {
     fn reason(&self) -> Reason {
         let copies = self.target.iter().any(|broker| !self.source.contains(broker));
-        if copies { self.need.unwrap_or(Reason::Balance) } else { Reason::Leaders }
+        let drops = self.target.len() < self.source.len();
+        if copies || drops { self.need.unwrap_or(Reason::Balance) } else { Reason::Leaders }
     }
 }
 

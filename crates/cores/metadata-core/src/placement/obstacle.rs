@@ -74,6 +74,21 @@ impl Obstacle {
         Self { kind: ObstacleKind::NoRoom, message, brokers }
     }
 
+    /// Of partitions that lack a replica, and find no room for it.
+    pub(super) fn of_lacking(layout: &Layout<'_>, partitions: &[usize]) -> Option<Self> {
+        let lacking = || partitions.iter().map(|at| &layout.partitions[*at]);
+        (!partitions.is_empty()).then(|| Self {
+            kind: ObstacleKind::NoRoom,
+            message: format!(
+                "{} cannot get more replicas: {} find no room on a disk that stays below \
+                 {FULL_PERCENT} % full; add disk space, or brokers on other disks",
+                named_partitions(lacking().map(|it| (&layout.topics[it.topic].name, it.id))),
+                amount(lacking().map(|it| it.usage.size_bytes).sum())
+            ),
+            brokers: Vec::new(),
+        })
+    }
+
     pub(crate) fn many_down(brokers: Vec<NodeId>) -> Self {
         let message = format!(
             "{} are down and are not replaced, because over a quarter of the cluster has vanished; \

@@ -20,7 +20,9 @@ pub struct Goal {
     pub lost: BTreeSet<NodeId>,
     /// Brokers that are about to stop. They give up only what would take no writes without them.
     pub stopping: BTreeSet<NodeId>,
-    /// Whether to spread replicas over racks, and to relieve disks.
+    /// Whether to add the replicas that partitions lack (BAL10).
+    pub adds_replicas: bool,
+    /// Whether to do that, to spread replicas over racks, and to relieve disks.
     pub mends: bool,
     pub evening: Evening,
     /// Replicas that do not move for evenness (BAL3).
@@ -68,6 +70,8 @@ pub enum Reason {
     Stopping,
     Lost,
     Decommission,
+    /// It lacks replicas, because the cluster had too few brokers (BAL10).
+    ReplicationFactor,
     Racks,
     DiskFilling,
     Balance,
@@ -92,6 +96,9 @@ impl Image {
         let mut layout = Layout::new(self, usage, goal);
         let staying = repair::replace_departing(&mut layout);
         let mut obstacles = obstacle::of_staying(self, usage, &staying);
+        if goal.adds_replicas || goal.mends {
+            obstacles.extend(repair::add_lacking(&mut layout));
+        }
         if goal.mends {
             repair::spread_over_racks(&mut layout);
             obstacles.extend(repair::relieve_disks(&mut layout));
@@ -161,10 +168,11 @@ impl Move {
 
 impl Reason {
     /// Those for which the balancer starts moves.
-    pub const PLANNED: [Self; 7] = [
+    pub const PLANNED: [Self; 8] = [
         Self::Stopping,
         Self::Lost,
         Self::Decommission,
+        Self::ReplicationFactor,
         Self::Racks,
         Self::DiskFilling,
         Self::Balance,
@@ -177,6 +185,7 @@ impl Reason {
             Self::Stopping => "broker stopping",
             Self::Lost => "broker lost",
             Self::Decommission => "decommission",
+            Self::ReplicationFactor => "replication factor",
             Self::Racks => "racks",
             Self::DiskFilling => "disk filling",
             Self::Balance => "balance",

@@ -1,4 +1,4 @@
-//! The moves that are needed: off brokers that go, into racks that lack a replica, and off disks that fill.
+//! The moves that are needed: off brokers that go, up to the replication factor, into racks that lack a replica, and off disks that fill.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -44,6 +44,27 @@ fn without_leader(layout: &Layout<'_>, placed: &Placed<'_>) -> Option<Staying> {
         missing_count: 0,
         reason: StayReason::NoLeader,
     })
+}
+
+/// BAL10: gives partitions the replicas that they lack, as far as there are brokers. Returns what is missing if some find no room.
+pub(super) fn add_lacking(layout: &mut Layout<'_>) -> Option<Obstacle> {
+    let partitions = largest_first(layout, |placed| {
+        let stays = |broker: &usize| {
+            layout.brokers[*broker].is_registered && layout.brokers[*broker].departure.is_none()
+        };
+        placed.state.lacking_count() > 0
+            && placed.state.leader.is_some()
+            && !placed.state.is_reassigning()
+            && !layout.topics[placed.topic].is_trashed()
+            && placed.source.iter().all(stays)
+    });
+    if partitions.is_empty() {
+        return None;
+    }
+    let mut repair = Repair::new(layout);
+    let without_room: Vec<_> =
+        partitions.into_iter().filter(|it| !repair.add_lacking(*it)).collect();
+    Obstacle::of_lacking(layout, &without_room)
 }
 
 /// Moves replicas that share a rack to racks that have none.
@@ -135,14 +156,25 @@ impl<'a, 'b> Repair<'a, 'b> {
     /// Finds successors for one partition. If its move could not start or end, the choices are taken back, so that they book no room.
     fn replace_departing(&mut self, partition: usize) -> Option<Staying> {
         let departing = self.departing(&self.layout.partitions[partition]);
-        let (mut stay, mut missing_count) = (None, 0);
+        let (mut stay, mut missing_count, mut dropped) = (None, 0, Vec::new());
         for &(slot, reason) in &departing {
             match self.successor(partition, slot, reason) {
                 Ok(broker) => self.replace(partition, slot, broker, reason),
+                Err(StayReason::NoOtherBroker)
+                    if reason == Reason::Decommission
+                        && dropped.len() < self.surplus(partition) =>
+                {
+                    dropped.push(self.layout.partitions[partition].target[slot]);
+                }
                 Err(why) => (stay, missing_count) = (stay.or(Some(why)), missing_count + 1),
             }
         }
-        if let Some(why) = self.hindrance(&self.layout.partitions[partition]) {
+        if stay.is_some() {
+            missing_count += std::mem::take(&mut dropped).len();
+        }
+        let mut planned = self.layout.partitions[partition].clone();
+        planned.target.retain(|broker| !dropped.contains(broker));
+        if let Some(why) = self.hindrance(&planned) {
             for &(slot, reason) in &departing {
                 self.replace(
                     partition,
@@ -153,6 +185,10 @@ impl<'a, 'b> Repair<'a, 'b> {
                 stay = stay.or(Some(why));
             }
             self.layout.partitions[partition].need = None;
+        } else if !dropped.is_empty() {
+            dropped.iter().for_each(|broker| self.scales.add(partition, *broker, -1));
+            planned.need = planned.need.or(Some(Reason::Decommission));
+            self.layout.partitions[partition] = planned;
         }
         let Placed { id, topic, source, target, .. } = &self.layout.partitions[partition];
         let kept = departing.iter().filter(|(slot, _)| source[*slot] == target[*slot]);
@@ -163,6 +199,42 @@ impl<'a, 'b> Repair<'a, 'b> {
             topic: self.layout.topics[*topic].name.clone(),
             brokers: kept.map(|(slot, _)| self.layout.brokers[source[*slot]].id).collect(),
         })
+    }
+
+    /// BAL10: how many replicas the partition gives up because too few brokers remain. One that is only down still counts.
+    fn surplus(&self, partition: usize) -> usize {
+        let (layout, placed) = (&*self.layout, &self.layout.partitions[partition]);
+        let remaining = layout.brokers.iter().enumerate().filter(|(at, broker)| {
+            broker.departure != Some(Reason::Decommission)
+                && (placed.source.contains(at)
+                    || (broker.is_registered && !layout.image.is_cordoned(broker.id)))
+        });
+        placed.source.len().saturating_sub(remaining.count()).min(placed.state.gained_count())
+    }
+
+    /// Adds replicas on the best brokers: in a new rack, with room to spare, and lightly loaded, in that order. Returns false if a broker is
+    /// passed over for lack of room, and no other can take its place.
+    fn add_lacking(&mut self, partition: usize) -> bool {
+        let reason = Reason::ReplicationFactor;
+        for _ in 0..self.layout.partitions[partition].state.lacking_count() {
+            let (layout, placed) = (&*self.layout, &self.layout.partitions[partition]);
+            let mut others = layout.open.iter().copied().filter(|broker| {
+                !placed.target.contains(broker) && !layout.is_barred(placed, *broker)
+            });
+            let roomy = others
+                .clone()
+                .filter(|it| layout.has_room_to_add(placed, *it, reason.percent_max()));
+            let best = roomy.min_by_key(|&broker| {
+                let is_tight = !layout.has_room_to_add(placed, broker, TARGET_PERCENT);
+                let cost = self.scales.cost_of_adding(partition, broker).to_bits();
+                (layout.shares_rack(placed, placed.target.len(), broker), is_tight, cost)
+            });
+            let Some(broker) = best else { return others.next().is_none() };
+            self.layout.partitions[partition].need = Some(reason);
+            self.scales.add(partition, broker, 1);
+            self.layout.add(partition, broker);
+        }
+        true
     }
 
     /// The slots whose replicas must be replaced.

@@ -128,7 +128,8 @@ impl Scales {
         self.add(partition, target, 1);
     }
 
-    fn add(&mut self, partition: usize, broker: usize, sign: i32) {
+    /// A `sign` of -1 takes the load off.
+    pub(super) fn add(&mut self, partition: usize, broker: usize, sign: i32) {
         let (size, loads) = (&self.sizes[partition], &mut self.loads[broker]);
         *loads = each(|load| loads[load] + f64::from(sign) * size.loads[load]);
         let count = &mut self.topic_counts[size.topic_row + broker];

@@ -4,6 +4,7 @@
 
 mod balancer;
 mod cluster;
+mod factors;
 mod planner;
 mod seeded;
 mod simulator;

@@ -456,8 +456,8 @@ pub const KEYS: &[Key] = &[
         0,
         0,
         32_767,
-        "Default replication factor for new topics. 0 means 3, or the number of brokers if there \
-         are fewer. In [upgraded clusters](../guides/upgrading.md) it may mean 1.",
+        "Default replication factor for new topics. 0 means 3, or one replica on each broker until \
+         there are three. In [upgraded clusters](../guides/upgrading.md) it may mean 1.",
     )
     .sets("default.replication.factor"),
     Key::integer(
@@ -473,8 +473,8 @@ pub const KEYS: &[Key] = &[
         3,
         1,
         32_767,
-        "Replication factor of `__consumer_offsets`. Reduced if there are fewer brokers when the \
-         topic is created.",
+        "Replication factor of `__consumer_offsets`. With fewer brokers, the topic gains \
+         replicas as brokers join.",
     )
     .sets("offsets.topic.replication.factor"),
     Key::integer(
@@ -490,8 +490,8 @@ pub const KEYS: &[Key] = &[
         3,
         1,
         32_767,
-        "Replication factor of `__transaction_state`. Reduced if there are fewer brokers when the \
-         topic is created.",
+        "Replication factor of `__transaction_state`. With fewer brokers, the topic gains \
+         replicas as brokers join.",
     )
     .sets("transaction.state.log.replication.factor"),
     Key::integer(

@@ -33,6 +33,7 @@ const ROWS: &[(&str, &[Role])] = &[
     ("controller.v1.Controller/AskTurn", &[Broker]),
     ("controller.v1.Controller/AlterPartitions", &[Broker]),
     ("controller.v1.Controller/ReportUnfitReplicas", &[Broker]),
+    ("controller.v1.Controller/MoveLogStarts", &[Broker]),
     ("controller.v1.Controller/ChangeArchives", &[Broker]),
     ("controller.v1.Controller/ChangeBackups", &[Broker]),
     ("controller.v1.Controller/Restore", &[Broker]),

@@ -59,6 +59,8 @@ pub(super) struct Manifest {
 struct Topic {
     partitions: Option<u32>,
     replication_factor: Option<u32>,
+    /// The factor is a default that follows the number of brokers. A file that named it would fix it, or be out of date soon.
+    follows_broker_count: bool,
     configs: Configs,
 }
 

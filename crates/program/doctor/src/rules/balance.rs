@@ -44,6 +44,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Vec<Finding>) {
 
 fn of_advice(balance: &proto::DescribeBalanceResponse, reason: &str, count: u32) -> Finding {
     let (check, purpose) = match reason {
+        "replication factor" => ("balance", "to get their full number of replicas"),
         "racks" => ("racks", "to spread replicas over more racks"),
         "disk filling" => ("disk", "to relieve disks that are filling"),
         "broker lost" => ("balance", "off brokers that are offline"),

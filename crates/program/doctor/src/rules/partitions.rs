@@ -109,8 +109,9 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
                 "{} has one replica: losing a broker loses offsets, transactions or audit events",
                 named(&internal)
             ),
-            "give its partitions more replicas with `thalweg cluster reassign`; for a new \
-             cluster, set broker.offsets_topic_replication_factor",
+            "after an upgrade, run `thalweg cluster features --latest`; if the controller does not \
+             add replicas by itself, run `thalweg cluster rebalance --execute`; a number of replicas \
+             that was asked for changes only with `thalweg cluster reassign`",
         ).naming(&internal));
     }
     if !others.is_empty() {
@@ -118,9 +119,9 @@ fn one_replica(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::warning(
             "one replica",
             format!("{count} one replica, so losing a disk loses records: {}", named(&others)),
-            "add replicas with `thalweg cluster reassign TOPIC:PARTITION=BROKER,BROKER,...`, and \
-             set broker.default_replication_factor for new topics; if MirrorMaker made the topic, \
-             check its configs too",
+            "if `thalweg cluster rebalance` plans no more replicas, add them with `thalweg cluster \
+             reassign TOPIC:PARTITION=BROKER,BROKER,...`, and set broker.default_replication_factor \
+             for new topics; if MirrorMaker made the topic, check its configs too",
         ).naming(&others));
     }
 }

@@ -80,3 +80,24 @@ fn an_unclear_or_impossible_deletion_deletes_no_record() {
     });
     assert_eq!(shell.values("orders").len(), 2_000);
 }
+
+#[test]
+fn deleted_records_stay_deleted_after_a_damaged_checkpoint() {
+    let Some((mut server, shell)) = Shell::standalone(&[]) else { return };
+    shell.ok("topic create orders --partitions 1");
+    shell.fill("orders");
+    shell.ok("topic delete-records orders --partition 0 --before 1998");
+    // After a restart, the journal no longer has the deletion.
+    server.terminate();
+    server.restart();
+    server.terminate();
+    let path = server.data_directory().join("logs/checkpoint");
+    let mut checkpoint = std::fs::read(&path).unwrap();
+    let middle = checkpoint.len() / 2;
+    checkpoint[middle] ^= 1;
+    std::fs::write(&path, checkpoint).unwrap();
+
+    server.restart();
+    assert_eq!(Shell(server.grpc()).values("orders"), [1998, 1999]);
+    assert_says(&server.log(), "dropped records that had been deleted");
+}

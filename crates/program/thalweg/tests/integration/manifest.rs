@@ -88,7 +88,7 @@ fn only_prune_removes_and_a_refusal_changes_nothing() {
     // A file without groups removes theirs only if that is asked for.
     assert_says(&shell.ok("export"), "[[groups]]");
     shell.ok(&format!("{smaller} --prune --only groups"));
-    let left = "[[topics]]\nname = \"orders\"\npartitions = 7\nreplication_factor = 1\n";
+    let left = "[[topics]]\nname = \"orders\"\npartitions = 7\n";
     assert_eq!(shell.ok("export"), left);
 }
 

@@ -6,6 +6,7 @@
 mod deadlines;
 mod lease;
 mod mailbox;
+mod proposer;
 mod upstreams;
 
 use std::collections::HashMap;
@@ -17,20 +18,23 @@ use parking_lot::Mutex;
 use thalweg_backup::Backups;
 use thalweg_env::Clock;
 use thalweg_metadata_core::config::BrokerConfig;
-use thalweg_metadata_core::{Image, RemoteLogProposal, StaticConfigs};
+use thalweg_metadata_core::{
+    Image, LOG_START_LEVEL, LogStartProposal, RemoteLogProposal, StaticConfigs, THALWEG_VERSION,
+};
 use thalweg_replication_core::{Fitness, Identity, Proposal, Replica, Timing};
-use thalweg_rpc::Error;
 use thalweg_storage::CleanerConfig;
 use thalweg_tiered_storage::TieredStorage;
 use thalweg_types::{Moment, NodeId, TopicIdPartition};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 
 use super::Partition;
+use super::first_batches::RefusedBatches;
 use crate::topic_metrics::TopicMetrics;
 use crate::trace::SlowTrace;
 use deadlines::Deadlines;
 pub(crate) use lease::Lease;
 use mailbox::Mailbox;
+use proposer::Proposer;
 pub(crate) use upstreams::Upstream;
 use upstreams::Upstreams;
 
@@ -64,9 +68,11 @@ pub(crate) struct PartitionHub {
     pub(crate) cleaner: Mutex<CleanerConfig>,
     /// Partitions that have got a remote log, and need a task for it.
     pub(crate) awaiting_tiering_task: Mailbox<Weak<Partition>>,
-    /// For the controller: the next revisions of remote logs, each with the way back for its outcome.
-    pub(crate) remote_log_proposals:
-        Mailbox<(RemoteLogProposal, oneshot::Sender<Result<(), Error>>)>,
+    /// For the controller: the next revisions of remote logs.
+    pub(crate) remote_log_proposals: Proposer<RemoteLogProposal>,
+    /// For the controller: the log starts of leaders.
+    pub(crate) log_start_proposals: Proposer<LogStartProposal>,
+    pub(super) refused_batches: Mutex<RefusedBatches>,
     pub(crate) upstreams: Upstreams,
     pub(crate) topics: TopicMetrics,
 }
@@ -77,6 +83,7 @@ struct Configs {
     own: BrokerConfig,
     /// How fast moves may copy to each broker.
     followers: HashMap<NodeId, u64>,
+    commits_log_starts: bool,
 }
 
 impl PartitionHub {
@@ -106,7 +113,9 @@ impl PartitionHub {
             backups: watch::Sender::default(),
             cleaner: Mutex::default(),
             awaiting_tiering_task: Mailbox::default(),
-            remote_log_proposals: Mailbox::default(),
+            remote_log_proposals: Proposer::default(),
+            log_start_proposals: Proposer::default(),
+            refused_batches: Mutex::default(),
             upstreams: Upstreams::default(),
             topics,
         }
@@ -132,7 +141,13 @@ impl PartitionHub {
         let defaults = StaticConfigs::default();
         let rate = |id| BrokerConfig::resolve(image, id, &defaults).follower_catch_up_rate;
         let followers = image.nodes().map(|node| (node.id, rate(node.id))).collect();
-        self.configs.store(Arc::new(Configs { own, followers }));
+        let commits_log_starts = image.feature_level(THALWEG_VERSION) >= LOG_START_LEVEL;
+        self.configs.store(Arc::new(Configs { own, followers, commits_log_starts }));
+    }
+
+    /// Whether the cluster's feature version allows R22.
+    pub(super) fn commits_log_starts(&self) -> bool {
+        self.configs.load().commits_log_starts
     }
 
     /// The rate limit of moves to a follower, in bytes per second.

@@ -2,17 +2,13 @@
 //!
 //! The topic's state is read under the lock that every append takes. So a promotion falls between two appends, and never into one.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use thalweg_log_core::{MirroredBatch, is_mirrored};
 use thalweg_metadata_core::{Mirror, MirrorState};
 use thalweg_record::BatchHeader;
 use thalweg_storage::Appended;
-use thalweg_types::{
-    Acks, CoordinatorEpoch, LeaderEpoch, Marker, Offset, ProducerEpoch, ProducerId, Sequence,
-    Timestamp,
-};
+use thalweg_types::{Acks, CoordinatorEpoch, LeaderEpoch, Marker, Offset, Timestamp};
 
 use super::waiters::AckPosition;
 use super::{Partition, PartitionInner, Pending};
@@ -25,38 +21,6 @@ pub(crate) struct CopierTerms {
     pub(crate) epoch: u32,
     pub(crate) expected_end: Offset,
     pub(crate) source_start: Offset,
-}
-
-/// The first batch of each producer that was told to retry after the promotion, and how many later ones may still be refused.
-///
-/// The log does not know these producers, so it would take whichever of their batches in flight came first.
-#[derive(Debug, Default)]
-pub(super) struct Postponed(BTreeMap<(ProducerId, ProducerEpoch), (Sequence, u8)>);
-
-impl Postponed {
-    const PRODUCERS_MAX: usize = 1_000;
-
-    /// A producer has five batches in flight at most. One that sends more has given its first one up.
-    const REFUSALS_MAX: u8 = 16;
-
-    fn note(&mut self, header: &BatchHeader) {
-        let has_sequences = header.has_producer() && header.request_id().is_none();
-        if has_sequences && self.0.len() < Self::PRODUCERS_MAX {
-            let first = (header.base_sequence, Self::REFUSALS_MAX);
-            let known = self.0.entry((header.producer_id, header.producer_epoch)).or_insert(first);
-            known.0 = Sequence(known.0.0.min(header.base_sequence.0));
-        }
-    }
-
-    fn is_overtaken_by(&mut self, header: &BatchHeader) -> bool {
-        let key = (header.producer_id, header.producer_epoch);
-        let waiting = self
-            .0
-            .remove(&key)
-            .filter(|(first, left)| first.0 < header.base_sequence.0 && *left > 0);
-        self.0.extend(waiting.map(|(first, left)| (key, (first, left - 1))));
-        waiting.is_some()
-    }
 }
 
 impl Partition {
@@ -105,7 +69,7 @@ impl Partition {
     /// Whether a client's batch may be appended. A batch that the log has already gets its original answer in every state.
     pub(super) fn admit_client(
         &self,
-        inner: &mut PartitionInner,
+        inner: &PartitionInner,
         header: &BatchHeader,
         epoch: LeaderEpoch,
     ) -> Result<(), AppendError> {
@@ -119,14 +83,7 @@ impl Partition {
         };
         match inner.read_only().or_else(aborting) {
             Some(_) if self.has_already(header, epoch) => Ok(()),
-            Some(MirrorAppendError::Promoting) => {
-                inner.postponed.note(header);
-                Err(MirrorAppendError::Promoting.into())
-            }
             Some(refusal) => Err(refusal.into()),
-            None if inner.postponed.is_overtaken_by(header) => {
-                Err(MirrorAppendError::Promoting.into())
-            }
             None => Ok(()),
         }
     }
@@ -188,25 +145,5 @@ pub(crate) fn admit_copier(mirror: Option<&Mirror>, epoch: u32) -> Result<(), Mi
     match mirror {
         Some(mirror) if mirror.epoch == epoch && mirror.state.admits_copier() => Ok(()),
         _ => Err(MirrorAppendError::NotMirroring { epoch }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn batch(producer: i64, sequence: i32) -> BatchHeader {
-        let hole = BatchHeader::hole(Offset(0)..Offset(1), LeaderEpoch::NONE).unwrap();
-        BatchHeader { producer_id: ProducerId(producer), base_sequence: Sequence(sequence), ..hole }
-    }
-
-    #[test]
-    fn a_batch_in_flight_waits_for_the_one_that_was_refused_but_not_for_ever() {
-        let mut postponed = Postponed::default();
-        [batch(1, 0), batch(1, 5), batch(2, 0)].iter().for_each(|it| postponed.note(it));
-        let sent = [batch(1, 9), batch(3, 9), batch(1, 0), batch(1, 5)];
-        assert_eq!(sent.map(|it| postponed.is_overtaken_by(&it)), [true, false, false, false]);
-        let refused = (0..100).take_while(|_| postponed.is_overtaken_by(&batch(2, 5)));
-        assert_eq!(refused.count(), usize::from(Postponed::REFUSALS_MAX));
     }
 }

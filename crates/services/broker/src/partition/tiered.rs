@@ -14,7 +14,7 @@ use thalweg_rpc::Error;
 use thalweg_storage::{Activity, CompactionStatus, StorageError};
 use thalweg_tiered_storage::{BrokenObject, Retention};
 use thalweg_tiered_storage_core::replica::{self as rules, LocalRetention};
-use thalweg_types::{ErrorCode, LeaderEpoch, LogIndex, Offset, RemoteLog};
+use thalweg_types::{LeaderEpoch, LogIndex, Offset, RemoteLog};
 use tokio::sync::oneshot;
 
 use super::following::Cut;
@@ -23,7 +23,7 @@ use super::{Partition, PartitionInner};
 use crate::error::NotLeading;
 
 /// Wait before a refused move of the start is planned again.
-const MOVE_RETRY_WAIT: Duration = Duration::from_millis(50);
+pub(super) const MOVE_RETRY_WAIT: Duration = Duration::from_millis(50);
 
 /// The configs of a tiered topic. Its log has no retention of its own.
 #[derive(Debug, Clone, Copy)]
@@ -196,11 +196,8 @@ impl Partition {
         remote_log: RemoteLog,
     ) -> Result<(), Error> {
         let mut changes = self.remote_log_changes.subscribe();
-        let (answer, answered) = oneshot::channel();
         let proposal = RemoteLogProposal { id: self.id, leader_epoch: epoch, remote_log };
-        self.hub.remote_log_proposals.put((proposal, answer));
-        let stopping = |_| Error::new(ErrorCode::BrokerNotAvailable, "the broker is stopping");
-        answered.await.map_err(stopping)??;
+        self.hub.remote_log_proposals.commit(proposal).await?;
         while self.remote_log().is_some_and(|known| known.revision < remote_log.revision) {
             // The partition holds the sender.
             let _ = changes.changed().await;

@@ -227,6 +227,7 @@ impl Partition {
             return Ok(Admitted::Yes { epoch, is_verified });
         }
         let guard = inner.guards.note(header, epoch).map_err(TransactionError::from)?;
+        self.admit_sequence(header)?;
         Ok(Admitted::Ask(VerificationRequest {
             transaction: transaction.clone(),
             producer_id: header.producer_id,

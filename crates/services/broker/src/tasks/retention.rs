@@ -1,20 +1,26 @@
-//! Applies retention to all replicas, and expires their idle producers.
+//! Applies retention to all replicas, expires their idle producers, and commits the leaders' log starts.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use thalweg_metadata_core::{Degradation, Image};
 use thalweg_metadata_feed::Feed;
 use thalweg_storage::{LogDir, StorageError};
-use tokio::time::{Instant, sleep_until};
+use thalweg_types::Offset;
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::blocking::blocking;
 use crate::log_events::LogEvents;
+use crate::partition::Partition;
 use crate::strays::is_filling;
 
 /// Time between two runs while a disk is full. An operator is then likely to lower the retention and wait for its effect.
 const FULL_DISK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Retention must go on without a controller.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(super) async fn retain(
     events: Arc<LogEvents>,
@@ -38,14 +44,18 @@ pub(super) async fn retain(
         }
         if !events.log_dir_failed() {
             let (events, log_dir) = (Arc::clone(&events), Arc::clone(&log_dir));
-            blocking(move || run(&events, &log_dir)).await;
+            let moved = blocking(move || run(&events, &log_dir)).await;
+            // R22: a retention that was shortened for a while is a way to delete records too. The next run commits what this one could not.
+            let commits = moved.iter().map(|(partition, start)| partition.commit_log_start(*start));
+            let _late = timeout(COMMIT_WAIT_MAX, join_all(commits)).await;
         }
         last_run = Instant::now();
     }
 }
 
-fn run(events: &LogEvents, log_dir: &LogDir) {
-    let mut used_bytes = 0;
+/// Returns the leaders whose log starts are not committed.
+fn run(events: &LogEvents, log_dir: &LogDir) -> Vec<(Arc<Partition>, Offset)> {
+    let (mut used_bytes, mut moved) = (0, Vec::new());
     for partition in events.hosted.all() {
         match partition.apply_retention() {
             // The replica may have been deleted since this run began.
@@ -55,6 +65,8 @@ fn run(events: &LogEvents, log_dir: &LogDir) {
             }
         }
         used_bytes += partition.log().size_bytes();
+        moved.extend(partition.uncommitted_start().map(|start| (partition, start)));
     }
     events.is_disk_filling.store(is_filling(log_dir.disk_space(), used_bytes), Ordering::Relaxed);
+    moved
 }

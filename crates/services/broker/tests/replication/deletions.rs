@@ -15,7 +15,7 @@ use thalweg_rpc::Error;
 use thalweg_types::{Caller, ErrorCode, Offset, Outcome};
 
 use crate::produce;
-use crate::rig::{PATIENCE, Rig};
+use crate::rig::{PATIENCE, Rig, value_of};
 
 /// Asks a broker as a Kafka client does; returns the low watermark.
 async fn delete(rig: &Rig, number: usize, to: i64, wait: Duration) -> Result<i64, ErrorCode> {
@@ -104,6 +104,87 @@ async fn deleted_records_do_not_come_back_with_the_next_leader() {
     rig.start(1).await;
     rig.in_sync("orders", 3).await;
     rig.until("the records are gone everywhere", || log_start(&rig, 1) == Offset(8)).await;
+    rig.stop().await;
+}
+
+/// Waits until the broker leads and serves, and returns its log start.
+async fn start_as_leader(rig: &Rig, number: usize) -> Offset {
+    rig.until("it leads", || rig.leader("orders") == Some(number)).await;
+    rig.nodes[&number].broker.served(rig.image().position().index).await;
+    log_start(rig, number)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_was_down_during_a_deletion_drops_the_records_before_it_leads() {
+    let mut rig = Rig::new(2).await;
+    rig.create("orders", &[1, 2], 2).await;
+    produce(&rig, "orders", 0..10).await;
+    rig.stop_one(2).await;
+    rig.in_sync("orders", 1).await;
+    assert_eq!(delete(&rig, 1, 6, PATIENCE).await, Ok(6));
+    rig.stop_one(1).await;
+
+    rig.start(2).await;
+    assert_eq!(start_as_leader(&rig, 2).await, Offset(6));
+    rig.start(1).await;
+    rig.in_sync("orders", 2).await;
+    assert_eq!(rig.converged("orders", &[1, 2]).await.len(), 4);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_that_a_short_retention_has_deleted_stay_deleted_under_a_longer_one() {
+    let mut rig = Rig::new(0).await;
+    rig.retention_check_interval = Duration::from_millis(50);
+    for number in 1..=2 {
+        rig.start(number).await;
+    }
+    rig.create("orders", &[1, 2], 2).await;
+    produce(&rig, "orders", 0..10).await;
+    rig.stop_one(2).await;
+    rig.configure_all("log.retention.ms", "1").await;
+    let id = rig.partition(1, "orders").id();
+    rig.until("the log start is committed", || rig.image().log_start(id) == Offset(10)).await;
+    rig.configure_all("log.retention.ms", "-1").await;
+    rig.stop_one(1).await;
+
+    rig.start(2).await;
+    assert_eq!(start_as_leader(&rig, 2).await, Offset(10));
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unclean_leader_whose_log_ends_among_the_deleted_records_begins_after_them() {
+    let mut rig = Rig::new(2).await;
+    rig.create("orders", &[1, 2], 1).await;
+    produce(&rig, "orders", 0..5).await;
+    rig.stop_one(2).await;
+    rig.in_sync("orders", 1).await;
+    produce(&rig, "orders", 5..10).await;
+    assert_eq!(delete(&rig, 1, 8, PATIENCE).await, Ok(8));
+    rig.stop_one(1).await;
+
+    rig.start(2).await;
+    rig.until("nobody leads", || rig.state("orders").leader.is_none()).await;
+    assert_eq!(rig.elect_unclean("orders", false).await.error, None);
+    assert_eq!(start_as_leader(&rig, 2).await, Offset(8));
+    assert_eq!(rig.produce("orders", b"later").await, Offset(8));
+    rig.start(1).await;
+    rig.in_sync("orders", 2).await;
+    let log = rig.converged("orders", &[1, 2]).await;
+    assert_eq!(Vec::from_iter(log.iter().map(|batch| value_of(batch))), [b"later"]);
+    rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_that_no_controller_has_committed_does_not_succeed() {
+    let mut rig = Rig::new(1).await;
+    rig.create("orders", &[1], 1).await;
+    produce(&rig, "orders", 0..3).await;
+    rig.cut_from_controller(1);
+    let error = delete_for_gateway(&rig, 1, 2, Duration::ZERO).await.unwrap_err();
+    assert!(error.code.is_retriable(), "{error:?}");
+    rig.kill(1).await;
     rig.stop().await;
 }
 

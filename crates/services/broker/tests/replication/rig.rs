@@ -45,6 +45,7 @@ pub(crate) struct Rig {
     controller: Handle,
     /// The transport of brokers that are started from now on.
     pub(crate) transport: Transport,
+    pub(crate) retention_check_interval: Duration,
     /// The verifier of all brokers.
     pub(crate) coordinators: Arc<Coordinators>,
     pub(crate) nodes: BTreeMap<usize, Node>,
@@ -82,6 +83,7 @@ impl Rig {
             dir,
             controller,
             transport: Transport::Frames,
+            retention_check_interval: BrokerOptions::RETENTION_CHECK_INTERVAL,
             coordinators: Arc::default(),
             nodes: BTreeMap::new(),
         };
@@ -105,7 +107,10 @@ impl Rig {
         let kept = Arc::downgrade(&log_dir);
         let registry = Registry::new();
         let broker = Broker::start(Parts {
-            options: options(address),
+            options: BrokerOptions {
+                retention_check_interval: self.retention_check_interval,
+                ..options(address)
+            },
             log_dir,
             events,
             feed: Feed::start(channel.clone(), FeedOptions::default()),

@@ -47,6 +47,7 @@ pub(super) async fn update(
                 decision.records.extend(image.security_after(&decision.records, &policy));
             }
         }
+        decision.records.extend(image.factor_ranges_after(&decision.records, &policy));
         Ok(decision)
     };
     let (index, ()) = server.calls.decide(decide).await.map_err(|error| server.status(error))?;

@@ -164,6 +164,7 @@ fn listing(image: &Image, topic: &Topic) -> proto::TopicListing {
         partition_count: topic.partition_count().unsigned_abs(),
         replication_factor: topic.replication_factor().unsigned_abs().into(),
         internal: image.is_internal_topic(&topic.name),
+        follows_broker_count: topic.factor_range().is_some(),
     }
 }
 

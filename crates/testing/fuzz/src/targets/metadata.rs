@@ -41,6 +41,7 @@ pub(super) fn fact_seeds() -> Seeds {
         unclean_epoch: Some(LeaderEpoch(3)),
         unproven: vec![NodeId(1)],
         added_at: None,
+        factor_range: None,
     };
     let endpoint =
         Endpoint { listener: Endpoint::KAFKA.to_owned(), host: "broker-7".to_owned(), port: 9092 };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thalweg_types::{CoordinatorEpoch, NodeId, TopicIdPartition, TopicName};
+use thalweg_types::{CoordinatorEpoch, NodeId, Offset, TopicIdPartition, TopicName};
 
 use super::{EPOCHS_SKIPPED, Inventory};
 use crate::features::{LINEAGE_LEVEL, THALWEG_VERSION};
@@ -35,10 +35,12 @@ impl Image {
         records
     }
 
-    /// Records that copy the source's configs, remote log states, backups and mirrors. A topic that the source lacks keeps its configs.
+    /// Records that copy the source's configs, log starts, remote log states, backups and mirrors. A topic that the source lacks keeps
+    /// its own.
     pub(super) fn configs_as_in(&self, source: &Self) -> Vec<Record> {
         let is_meant = |key: &Key| match key {
             Key::Config(ConfigResource::Topic(id), _) => source.stored_topic(*id).is_some(),
+            Key::LogStart(id) => source.partition_by_id(*id).is_some(),
             key => {
                 matches!(
                     key,
@@ -65,13 +67,16 @@ impl Image {
         keys.filter_map(differing).collect()
     }
 
-    /// Records that remove the configs, backups, owners and security entries that `is_meant` selects and that `source` does not have.
+    /// Records that remove the configs, log starts, backups, owners and security entries that `is_meant` selects and that `source` does not have.
     fn lacking_in(&self, source: &Self, is_meant: impl Fn(&Key) -> bool) -> Vec<Record> {
         let keys = self.keys().into_iter().filter(is_meant);
         let own = keys.filter(|key| source.record_at(key).is_none());
         own.filter_map(|key| match self.record_at(&key)? {
             Record::ConfigSet { resource, name, .. } => {
                 Some(Record::ConfigRemoved { resource, name })
+            }
+            Record::LogStartMoved { id, .. } => {
+                Some(Record::LogStartMoved { id, log_start: Offset::ZERO })
             }
             Record::BackupChanged(it) => Some(Record::BackupRemoved { number: it.name.number }),
             Record::OwnerChanged(it) => {

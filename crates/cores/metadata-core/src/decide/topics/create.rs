@@ -16,6 +16,8 @@ use crate::image::{Image, Partition};
 use crate::placement::Placement;
 use crate::record::{ConfigResource, Record};
 
+const FACTOR_SETTING: &str = "default.replication.factor";
+
 /// Topics of one request, as far as they have been decided.
 pub(super) struct Creation<'a> {
     policy: &'a Policy,
@@ -64,10 +66,14 @@ impl<'a> Creation<'a> {
                 .map_or(0, |replicas| i16::try_from(replicas.len()).unwrap_or(i16::MAX)),
             configs: describe_topic(&self.image, topic_id, None, settings),
         };
+        let full_factor = self.full_factor(request).map_or(0, |it| it.unsigned_abs().into());
         for (partition, replicas) in (0..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);
             let minimum = config.min_in_sync_replicas;
-            let state = Partition::new(replicas, is_live, minimum, config.durability);
+            let state = Partition {
+                factor_range: self.image.factor_range(replicas.len(), full_factor),
+                ..Partition::new(replicas, is_live, minimum, config.durability)
+            };
             records.push(Record::PartitionRegistered { topic_id, partition, state });
         }
         self.records.append(&mut records);
@@ -117,7 +123,7 @@ impl<'a> Creation<'a> {
             return self.assigned(request);
         }
         let partition_count = self.partition_count(request.partition_count)?;
-        let replication_factor = self.replication_factor(request.replication_factor)?;
+        let replication_factor = self.replication_factor(request)?;
         if self.partition_count + partition_count > PARTITIONS_PER_REQUEST_MAX {
             return Err(too_many(self.partition_count + partition_count));
         }
@@ -170,11 +176,22 @@ impl<'a> Creation<'a> {
             .ok_or(Error::InvalidPartitionCount { given, max })
     }
 
-    fn replication_factor(&self, given: i16) -> ItemResult<i16> {
-        let factor = match (given, self.policy.settings.get("default.replication.factor")) {
-            (-1, None) => Some(self.image.default_replication_factor()),
-            (-1, Some(setting)) => setting.parse().ok(),
-            _ => Some(given),
+    /// The default that the topic gets as far as there are brokers. `None` if the request or a setting asks for a number of replicas.
+    fn full_factor(&self, request: &CreateTopic) -> Option<i16> {
+        if request.replication_factor != -1 || !request.assignments.is_empty() {
+            return None;
+        }
+        let is_set = self.policy.settings.get(FACTOR_SETTING).is_some();
+        internal::replication_factor(&self.image, &request.name, self.policy)
+            .or_else(|| (!is_set).then(|| self.image.full_replication_factor()))
+    }
+
+    fn replication_factor(&self, request: &CreateTopic) -> ItemResult<i16> {
+        let given = request.replication_factor;
+        let factor = match (self.full_factor(request), given) {
+            (Some(full), _) => Some(self.image.within_brokers(full)),
+            (None, -1) => self.policy.settings.get(FACTOR_SETTING).and_then(|it| it.parse().ok()),
+            (None, _) => Some(given),
         };
         factor.filter(|factor| *factor >= 1).ok_or(Error::InvalidReplicationFactor(given))
     }

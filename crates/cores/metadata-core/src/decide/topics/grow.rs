@@ -51,11 +51,13 @@ impl<'a> Growth<'a> {
         let last = topic.partitions.values().next_back().and_then(|it| it.added_at);
         let added_at = (self.image.feature_level(THALWEG_VERSION) >= REQUEST_ID_LEVEL)
             .then(|| last.map_or(now, |last| now.max(last.saturating_add_ms(1))));
+        let factor_range = topic.factor_range().filter(|_| request.assignments.is_empty());
         for (partition, replicas) in (topic.partition_count()..).map(PartitionIndex).zip(assigned) {
             let is_live = |id| self.image.is_live(id);
             let minimum = config.min_in_sync_replicas;
             let state = Partition {
                 added_at,
+                factor_range,
                 ..Partition::new(replicas, is_live, minimum, config.durability)
             };
             self.records.push(Record::PartitionRegistered { topic_id: topic.id, partition, state });

@@ -4,12 +4,15 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use thalweg_types::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 use super::{CreateTopic, static_value};
 use crate::decide::{Policy, reserved};
-use crate::image::{Image, REPLICATION_FACTOR};
+use crate::features::{FACTOR_RANGE_LEVEL, THALWEG_VERSION};
+use crate::image::{Image, Partition, REPLICATION_FACTOR, Topic};
+use crate::record::Record;
 
 /// As Kafka's, for topics that have no setting of their own.
 const PARTITION_COUNT: i32 = 50;
@@ -23,26 +26,21 @@ const CONFIGS: [(&str, &str); 4] = [
     ("thalweg.durability", "fsync"),
 ];
 
-/// The request, with what it leaves open filled in if its topic is an internal one.
+/// The request, with what it leaves open filled in if its topic is an internal one. That leaves out [`replication_factor`].
 pub(super) fn completed<'a>(
     image: &Image,
     request: &'a CreateTopic,
     policy: &Policy,
 ) -> Cow<'a, CreateTopic> {
     if image.is_reserved_topic(&request.name) {
-        return Cow::Owned(reserved_topic(image, request));
+        return Cow::Owned(reserved_topic(request));
     }
-    let Some((partition_count, replication_factor)) = dimensions(&request.name, policy) else {
+    let Some((partition_count, _)) = dimensions(&request.name, policy) else {
         return Cow::Borrowed(request);
     };
     let mut request = request.clone();
-    if request.assignments.is_empty() {
-        if request.partition_count == -1 {
-            request.partition_count = partition_count;
-        }
-        if request.replication_factor == -1 {
-            request.replication_factor = image.within_brokers(replication_factor);
-        }
+    if request.assignments.is_empty() && request.partition_count == -1 {
+        request.partition_count = partition_count;
     }
     let min_in_sync = static_value(policy, "transaction.state.log.min.isr")
         .filter(|_| request.name == TRANSACTIONS_TOPIC)
@@ -55,12 +53,38 @@ pub(super) fn completed<'a>(
     Cow::Owned(request)
 }
 
+/// The replication factor that an internal topic is meant to have. `None` for any other topic.
+pub(super) fn replication_factor(image: &Image, name: &str, policy: &Policy) -> Option<i16> {
+    let reserved = image.is_reserved_topic(name).then_some(REPLICATION_FACTOR);
+    reserved.or_else(|| Some(dimensions(name, policy)?.1))
+}
+
+impl Image {
+    /// BAL10: if `records` raise the feature version that allows it, the facts that let internal topics of earlier releases gain the replicas
+    /// that they lack. Other topics do not show whether their factor was asked for.
+    pub fn factor_ranges_after(&self, records: &[Record], policy: &Policy) -> Vec<Record> {
+        if self.feature_level(THALWEG_VERSION) >= FACTOR_RANGE_LEVEL {
+            return Vec::new();
+        }
+        let raised = self.with(records);
+        let of_topic = |topic: &Arc<Topic>| {
+            let max =
+                usize::try_from(replication_factor(self, topic.name.as_str(), policy)?).ok()?;
+            Some(topic.changes(|_, old| {
+                let factor_range = raised.factor_range(old.replication_factor(), max);
+                Some(Partition { factor_range, ..old.clone() })
+            }))
+        };
+        self.topics().filter_map(of_topic).flatten().collect()
+    }
+}
+
 /// Ignores the request's settings. Otherwise the first client to ask could choose a short retention.
-fn reserved_topic(image: &Image, request: &CreateTopic) -> CreateTopic {
+fn reserved_topic(request: &CreateTopic) -> CreateTopic {
     CreateTopic {
         name: request.name.clone(),
         partition_count: 1,
-        replication_factor: image.within_brokers(REPLICATION_FACTOR),
+        replication_factor: -1,
         assignments: BTreeMap::new(),
         configs: reserved::configs(&request.name)
             .iter()

@@ -74,9 +74,13 @@ async fn topics(server: &Server, manifest: &mut Manifest) -> Result<View, Failur
         let resources: Vec<_> = names.iter().cloned().map(Resource::Topic).collect();
         let configs = own_configs(server, &resources).await?;
         for ((name, listed), configs) in names.into_iter().zip(listed).zip(configs) {
-            let (partitions, replication_factor) =
-                (Some(listed.partition_count), Some(listed.replication_factor));
-            manifest.topics.insert(name, Topic { partitions, replication_factor, configs });
+            let topic = Topic {
+                partitions: Some(listed.partition_count),
+                replication_factor: Some(listed.replication_factor),
+                follows_broker_count: listed.follows_broker_count,
+                configs,
+            };
+            manifest.topics.insert(name, topic);
         }
     }
     Ok(view)

@@ -117,6 +117,7 @@ impl Reader {
                 let topic = Topic {
                     partitions: topic.partitions.len().try_into().ok(),
                     replication_factor: replicas.and_then(|count| count.try_into().ok()),
+                    follows_broker_count: false,
                     configs: self.left_out.of_topic(
                         name.as_str(),
                         replicas.unwrap_or(0),

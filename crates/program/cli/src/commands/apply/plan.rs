@@ -147,7 +147,7 @@ fn lacking<'a>(
 }
 
 fn growth(name: &TopicName, present: &Topic, wanted: &Topic) -> Result<Option<Step>, String> {
-    let Topic { partitions, replication_factor, configs: _ } = *wanted;
+    let Topic { partitions, replication_factor, .. } = *wanted;
     if let Some((from, to)) = present.replication_factor.zip(replication_factor)
         && from != to
     {

@@ -58,6 +58,7 @@ fn parse(
                 .take("replication_factor")
                 .map(|it| it.read(count))
                 .transpose()?,
+            follows_broker_count: false,
             configs: configs(fields.take("configs"), &OF_TOPICS, idle)?,
         };
         manifest.topics.insert(name, topic);

@@ -16,8 +16,11 @@ pub(in crate::commands) fn text(manifest: &Manifest) -> String {
     if !defaults.is_empty() {
         blocks.push(format!("[configs]\n{}", configs("", defaults)));
     }
-    for (name, Topic { partitions, replication_factor, configs: own }) in topics {
-        let counts = [("partitions", *partitions), ("replication_factor", *replication_factor)];
+    for (name, Topic { partitions, replication_factor, follows_broker_count, configs: own }) in
+        topics
+    {
+        let factor = replication_factor.filter(|_| !follows_broker_count);
+        let counts = [("partitions", *partitions), ("replication_factor", factor)];
         let counts: String =
             counts.into_iter().filter_map(|(key, count)| Some(line(key, count?))).collect();
         let (name, configs) = (line("name", name.as_str()), configs("configs.", own));

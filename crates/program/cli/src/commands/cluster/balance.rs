@@ -53,6 +53,12 @@ pub(super) fn is_uneven(balance: &proto::DescribeBalanceResponse) -> bool {
     balance.advised.contains_key("balance")
 }
 
+/// Whether partitions are getting the replicas that the cluster had too few brokers for, or should get them.
+pub(super) fn lacks_replicas(balance: &proto::DescribeBalanceResponse) -> bool {
+    const REASON: &str = "replication factor";
+    balance.advised.contains_key(REASON) || balance.moves.iter().any(|it| it.reason == REASON)
+}
+
 /// The moves that would empty the `leaving` brokers, or even out the cluster if there are none.
 pub(super) async fn plan(
     server: &Server,

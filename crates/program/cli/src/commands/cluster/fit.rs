@@ -85,7 +85,11 @@ async fn finish(server: &Server, Fit { keep, timeout, output, .. }: Fit) -> Resu
     // A new topic may have reached the new brokers first, so they need not be empty. Lesser differences are left alone, because
     // supervisors run this after every change, also where balancing is off.
     let is_uneven = match &state {
-        Some(state) => state.rebalancing || (least < most / 2 && balance::is_uneven(state)),
+        Some(state) => {
+            state.rebalancing
+                || balance::lacks_replicas(state)
+                || (least < most / 2 && balance::is_uneven(state))
+        }
         None => least < most / 2,
     };
     if least > 0 && !is_uneven {

@@ -27,6 +27,7 @@ fn topic(partition_count: i32) -> Topic {
         unclean_epoch: None,
         unproven: Vec::new(),
         added_at: None,
+        factor_range: None,
     };
     let partition = |index| (PartitionIndex(index), state.clone());
     Topic {

@@ -308,6 +308,26 @@ async fn a_batch_that_no_broker_reads_is_refused_and_others_under_way_are_not_lo
 }
 
 #[tokio::test]
+async fn a_new_producers_batch_does_not_overtake_its_first_one_however_often_that_fails() {
+    let cluster = Cluster::start(1).await;
+    cluster.produce(numbered("orders", 9)).await.unwrap();
+    for _round in 0..2 {
+        let mut damaged = idempotent("orders", 0);
+        *damaged.batch.last_mut().unwrap() ^= 1;
+        assert_eq!(cluster.produce(damaged).await.unwrap_err().code, ErrorCode::CorruptMessage);
+        let error = cluster.produce(idempotent("orders", 1)).await.unwrap_err();
+        assert_eq!(
+            (error.code, error.outcome),
+            (ErrorCode::NotEnoughReplicas, Outcome::NotApplied)
+        );
+    }
+    for number in 0..2 {
+        cluster.produce(idempotent("orders", number)).await.unwrap();
+    }
+    assert_eq!(cluster.numbers("orders", 0).await, [9, 0, 1]);
+}
+
+#[tokio::test]
 async fn a_stream_that_is_turned_away_unread_leaves_no_unknown_outcome() {
     let cluster = Cluster::start(1).await;
     // A gateway's listener has no such service.

@@ -6,7 +6,9 @@ use serde_json::json;
 use thalweg_kafka::messages::create_topics::CreatableTopic;
 use thalweg_kafka::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use thalweg_testkit::network::Party;
-use thalweg_testkit::{Cluster, Grpcurl, Operator as _, Shape, finish, kcat, wait_repeatable};
+use thalweg_testkit::{
+    Cluster, Grpcurl, Operator as _, Shape, finish, kcat, wait_repeatable, wait_until,
+};
 
 use super::alone;
 use crate::hostile::wire::Connection;
@@ -53,4 +55,46 @@ fn topics_get_three_replicas_by_every_door_and_leaders_return() {
 
     cluster.ok("topic create asked --replication-factor 1");
     assert_eq!(replica_count(&cluster, "asked"), Some(1));
+}
+
+#[test]
+fn a_cluster_that_began_with_one_broker_outlives_it_and_can_shrink_again() {
+    let _alone = alone();
+    let shape = Shape::new(1, 3, 1)
+        .coordinators(1)
+        .with("broker.offsets_topic_partitions", "1")
+        .with("broker.transactions_topic_partitions", "1");
+    let Some(mut cluster) = Cluster::prepare("one broker, then three", &shape) else { return };
+    let (first, later) = (Party::Broker(1), [Party::Broker(2), Party::Broker(3)]);
+    cluster.start_together(&[
+        Party::Controller(1),
+        first,
+        Party::Coordinator(1),
+        Party::Gateway(1),
+    ]);
+    let write = |cluster: &Cluster, line: &[u8]| {
+        finish(&mut cluster.command_of("produce orders --create-topic"), line).expect_success();
+    };
+    write(&cluster, b"one\n");
+    cluster.ok("group reset billing --topic orders --to latest");
+    // It uses transactions, queues and schemas.
+    cluster.ok("cluster test");
+
+    cluster.start_together(&later);
+    for topic in cluster.json("topic list --internal") {
+        let name = topic["name"].as_str().expect("a name");
+        wait_until("it has three replicas in sync", || {
+            cluster.partition(name, 0)["in_sync_replicas"].as_array().map(Vec::len) == Some(3)
+        });
+    }
+    cluster.kill(first);
+    write(&cluster, b"two\n");
+    assert_eq!(cluster.ok("consume orders"), "one\ntwo\n");
+    cluster.wait_in_sync("__consumer_offsets", 0, 2);
+    assert_eq!(cluster.ok("consume orders --group billing --count 1"), "two\n");
+
+    let leaving = [1, 2].map(|broker| cluster.id_of_broker(broker));
+    cluster.ok(&format!("cluster decommission {} {} --wait", leaving[0], leaving[1]));
+    write(&cluster, b"three\n");
+    assert_eq!(cluster.ok("consume orders"), "one\ntwo\nthree\n");
 }

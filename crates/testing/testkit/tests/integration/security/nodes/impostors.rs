@@ -101,6 +101,8 @@ async fn a_broker_is_no_other_broker(secrets: &Secrets, cluster: &Cluster, image
     let alter = controller::AlterPartitionsRequest { node_id, broker_epoch, ..Default::default() };
     let unfit =
         controller::ReportUnfitReplicasRequest { node_id, broker_epoch, ..Default::default() };
+    let starts = controller::MoveLogStartsRequest { node_id, broker_epoch, ..Default::default() };
+    assert_refused(client.move_log_starts(starts).await, ANOTHER_CERTIFICATE);
     assert_refused(client.heartbeat(stop).await, ANOTHER_CERTIFICATE);
     assert_refused(client.hold_session(hold).await, ANOTHER_CERTIFICATE);
     assert_refused(client.alter_partitions(alter).await, ANOTHER_CERTIFICATE);
