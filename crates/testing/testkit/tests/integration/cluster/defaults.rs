@@ -94,7 +94,8 @@ fn a_cluster_that_began_with_one_broker_outlives_it_and_can_shrink_again() {
     assert_eq!(cluster.ok("consume orders --group billing --count 1"), "two\n");
 
     let leaving = [1, 2].map(|broker| cluster.id_of_broker(broker));
-    cluster.ok(&format!("cluster decommission {} {} --wait", leaving[0], leaving[1]));
+    cluster
+        .ok(&format!("cluster decommission {} {} --wait --keep-running", leaving[0], leaving[1]));
     write(&cluster, b"three\n");
     assert_eq!(cluster.ok("consume orders"), "one\ntwo\nthree\n");
 }
