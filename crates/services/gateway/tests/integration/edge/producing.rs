@@ -121,6 +121,8 @@ async fn a_producer_identity_travels_in_the_batch() {
     // R16: only a partition that has been written lets a producer begin there.
     assert_refused(&rig.refused(request.clone()).await, ErrorCode::OutOfOrderSequenceNumber);
     rig.produce(values("orders", &["first"])).await;
+    // R16.1: and only at the second attempt.
+    assert_refused(&rig.refused(request.clone()).await, ErrorCode::NotEnoughReplicas);
     rig.produce(request.clone()).await;
     let header = BatchHeader::parse(&rig.nodes.batches("orders", 0).await[1]).unwrap();
     assert_eq!(header.producer_id, ProducerId(given.producer_id));

@@ -162,7 +162,7 @@ async fn a_frozen_broker_holds_up_its_own_partitions_only_and_not_after_a_new_le
     let options =
         RoutedOptions { drain_time_max: Duration::from_millis(100), ..RoutedOptions::default() };
     let cluster = Cluster::with(2, &["orders"], options).await;
-    cluster.produce(numbered("orders", 0)).await.unwrap();
+    cluster.produce(numbered("orders", 2)).await.unwrap();
     cluster.tap(1).freeze(true);
     let routed = Arc::clone(&cluster.routed);
     let produce = move |call: ProduceCall| {
@@ -171,7 +171,7 @@ async fn a_frozen_broker_holds_up_its_own_partitions_only_and_not_after_a_new_le
     };
     let plain = produce(numbered("orders", 1));
     cluster.tap(1).until_requests("Append", 2).await;
-    let repeatable = produce(idempotent("orders", 2));
+    let repeatable = produce(idempotent("orders", 0));
     sleep(Duration::from_millis(100)).await;
     assert!(!plain.is_finished() && !repeatable.is_finished());
 
@@ -184,7 +184,7 @@ async fn a_frozen_broker_holds_up_its_own_partitions_only_and_not_after_a_new_le
     assert_eq!((error.code, error.outcome), (ErrorCode::RequestTimedOut, Outcome::Unknown));
     timeout(PATIENCE, repeatable).await.unwrap().unwrap().unwrap();
     cluster.produce(numbered("orders", 3)).await.unwrap();
-    assert_eq!(cluster.numbers("orders", 0).await, [0, 2, 3]);
+    assert_eq!(cluster.numbers("orders", 0).await, [2, 0, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
