@@ -92,6 +92,7 @@ fn a_cluster_that_began_with_one_broker_outlives_it_and_can_shrink_again() {
     assert_eq!(cluster.ok("consume orders"), "one\ntwo\n");
     cluster.wait_in_sync("__consumer_offsets", 0, 2);
     assert_eq!(cluster.ok("consume orders --group billing --count 1"), "two\n");
+    cluster.ok("cluster test");
 
     let leaving = [1, 2].map(|broker| cluster.id_of_broker(broker));
     cluster
