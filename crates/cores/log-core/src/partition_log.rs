@@ -175,24 +175,19 @@ impl PartitionLog {
         self.epochs.truncate_from_start(self.offsets.log_start());
     }
 
-    /// What retention does now on the leader; `verified_end` as in [`retention::plan`].
-    pub fn plan_retention(&self, verified_end: Offset, now: AgreedTime) -> retention::Plan {
-        self.plan_retention_by(&self.config, verified_end, now)
+    /// What retention does now on the leader.
+    pub fn plan_retention(&self, now: AgreedTime) -> retention::Plan {
+        self.plan_retention_by(&self.config, now)
     }
 
     /// Any other replica deletes only what lies below the log start, which it takes from its leader (W5).
     pub fn plan_follower_retention(&self, now: AgreedTime) -> retention::Plan {
         let config = LogConfig { retention_ms: None, retention_bytes: None, ..self.config.clone() };
-        self.plan_retention_by(&config, Offset::ZERO, now)
+        self.plan_retention_by(&config, now)
     }
 
-    fn plan_retention_by(
-        &self,
-        config: &LogConfig,
-        verified_end: Offset,
-        now: AgreedTime,
-    ) -> retention::Plan {
-        let mut plan = retention::plan(&self.segments, &self.offsets, config, verified_end, now);
+    fn plan_retention_by(&self, config: &LogConfig, now: AgreedTime) -> retention::Plan {
+        let mut plan = retention::plan(&self.segments, &self.offsets, config, now);
         plan.roll_active |= self.is_active_past_its_age(now);
         plan
     }
@@ -213,6 +208,15 @@ impl PartitionLog {
             (empty.created_at, empty.appended_at) =
                 (now.cap(empty.created_at), now.cap(empty.appended_at));
         }
+    }
+
+    /// Dates the active segment back to `appended_at`, after a batch was copied that its leader had appended by then. `before` is the
+    /// active segment before that batch. Otherwise every move of a replica would begin the retention of its records again.
+    pub fn date_copy(&mut self, before: &SegmentFacts, appended_at: Timestamp) {
+        let active = self.segments.last_mut().expect("a log has an active segment");
+        let is_continued = before.base_offset == active.base_offset && !before.is_empty();
+        let newest = if is_continued { appended_at.max(before.appended_at) } else { appended_at };
+        active.appended_at = active.appended_at.min(newest);
     }
 
     /// Forgets the planned segments and moves the log start past them. Their files may go once the new log start cannot be lost.

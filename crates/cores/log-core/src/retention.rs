@@ -3,12 +3,13 @@
 //! Whole segments are deleted, oldest first, and never one that reaches above the last stable offset (I17). If the active segment is among
 //! them, the plan rolls it first. The plan also rolls an active segment that is past its age, without waiting for an append.
 //!
-//! A segment's largest timestamp comes from batch headers, and release 0.1.0 stored those as clients sent them, often too small. Replication
-//! copies such batches into new files, too. So headers alone never expire a segment that was written within `retention.ms`: its records must
-//! be read first.
+//! A segment's age counts from its newest timestamp or its last append, whichever is later. So a record stays for `retention.ms` after its
+//! append, whatever its timestamp, and also if release 0.1.0 stored it under a header with a wrong one.
 //!
 //! A timestamp that only a wrong clock can have let in would keep its segment, and all later ones, until that time comes. Such a segment
 //! counts from when it was written instead (W4).
+
+use std::ops::Range;
 
 use thalweg_types::{AgreedTime, Offset, Timestamp};
 
@@ -23,8 +24,6 @@ pub struct Plan {
     pub delete: Vec<Expired>,
     /// Whether a new segment must begin at the log end first: the active one is among those that go, or past its age.
     pub roll_active: bool,
-    /// The next segment, if it can be deleted once its records are verified to be as old as its batch headers say.
-    pub unverified: Option<SegmentFacts>,
 }
 
 /// A segment to delete, and the reason.
@@ -36,7 +35,7 @@ pub struct Expired {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// Its newest record is older than `retention.ms`.
+    /// Its newest record and its last append are older than `retention.ms`.
     Age,
     /// The log without it still has `retention.bytes`.
     Size,
@@ -50,13 +49,11 @@ impl Plan {
     }
 }
 
-/// Decides what retention does with a log of these segments, oldest first. Up to `verified_end` the caller has read the records of every
-/// [`Plan::unverified`] segment and found them expired.
+/// Decides what retention does with a log of these segments, oldest first.
 pub fn plan(
     segments: &[SegmentFacts],
     offsets: &LogOffsets,
     config: &LogConfig,
-    verified_end: Offset,
     now: AgreedTime,
 ) -> Plan {
     let mut plan = Plan::default();
@@ -68,21 +65,13 @@ pub fn plan(
         if end > offsets.last_stable() || (is_active && segment.is_empty()) {
             break;
         }
-        // A segment without timestamps may consist of holes, which must not keep later segments alive.
-        let may_be_holes = segment.max_timestamp.is_none() && config.cleanup_policy.compact;
-        let onward = &segments[position..];
-        let newest = if may_be_holes { Timestamp::NONE } else { newest_time(onward, config, now) };
-        let looks_old = is_expired(newest, config, now);
-        let is_certain =
-            segment.next_offset <= verified_end || is_expired(written_by(onward, now), config, now);
         let reason = if end <= offsets.log_start() {
             Reason::BelowLogStart
-        } else if looks_old && is_certain {
+        } else if is_expired(newest_time(&segments[position..], config, now), config, now) {
             Reason::Age
         } else if is_large_enough(size_bytes - segment.size_bytes, config) {
             Reason::Size
         } else {
-            plan.unverified = looks_old.then_some(*segment);
             break;
         };
         plan.delete.push(Expired { base_offset: segment.base_offset, reason });
@@ -92,20 +81,51 @@ pub fn plan(
     plan
 }
 
-/// Whether a record of this time is older than the log keeps records.
-pub fn is_expired(timestamp: Timestamp, config: &LogConfig, now: AgreedTime) -> bool {
+/// The end of the records that are older than `retention_ms`, as far as whole segments show it. It includes a segment that only its
+/// latest appends keep, because [`plan`] deletes that one as soon as its producers pause.
+pub fn end_of_older(
+    segments: &[SegmentFacts],
+    config: &LogConfig,
+    retention_ms: i64,
+    now: AgreedTime,
+) -> Offset {
+    let is_older = |(position, segment): &(usize, &SegmentFacts)| {
+        let begun = segment.newest_timestamp().max(segment.created_at);
+        now.ms_since(begun.min(newest_time(&segments[*position..], config, now))) > retention_ms
+    };
+    let older = segments.iter().enumerate().take_while(is_older);
+    older.last().map_or(Offset::ZERO, |(_, last)| last.next_offset)
+}
+
+/// The end of the oldest records that do not fit into `retention_bytes`. Each part of the log is given with its offsets and its size, and
+/// its records are taken to be of one size.
+pub fn end_of_excess(parts: &[(Range<Offset>, u64)], retention_bytes: u64) -> Offset {
+    let size_bytes: u64 = parts.iter().map(|(_, bytes)| bytes).sum();
+    let (mut excess, mut end) = (size_bytes.saturating_sub(retention_bytes), Offset::ZERO);
+    for (offsets, bytes) in parts {
+        let taken = excess.min(*bytes);
+        if taken > 0 {
+            let count = u128::from(offsets.end.0.abs_diff(offsets.start.0));
+            let share = (count * u128::from(taken)).div_ceil(u128::from(*bytes));
+            end = Offset(offsets.start.0 + share as i64);
+        }
+        excess -= taken;
+    }
+    end
+}
+
+fn is_expired(timestamp: Timestamp, config: &LogConfig, now: AgreedTime) -> bool {
     config.cleanup_policy.delete
         && config.retention_ms.is_some_and(|limit| now.ms_since(timestamp) > limit)
 }
 
 /// The time from which the age of the first of these segments counts. The others are all that follow it.
 pub fn newest_time(segments: &[SegmentFacts], config: &LogConfig, now: AgreedTime) -> Timestamp {
-    let (newest, appended_at) = (segments[0].newest_timestamp(), segments[0].appended_at);
-    if is_misdated(newest, appended_at, config.timestamp_after_max_ms, now) {
-        written_by(segments, now)
-    } else {
-        newest
-    }
+    let (first, written_by) = (&segments[0], written_by(segments, now));
+    let is_usable = |newest: &Timestamp| {
+        !is_misdated(*newest, first.appended_at, config.timestamp_after_max_ms, now)
+    };
+    Some(first.newest_timestamp()).filter(is_usable).map_or(written_by, |it| it.max(written_by))
 }
 
 /// Whether a timestamp is in the future by the fault of a broker's clock, and not because the topic lets producers choose such times.

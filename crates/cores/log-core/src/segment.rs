@@ -26,7 +26,7 @@ pub struct SegmentFacts {
     pub size_bytes: u64,
     /// Local time when it became the active segment, or when recovery found it.
     pub created_at: Timestamp,
-    /// Local time of its last append, or of the file's last change when recovery found it.
+    /// No batch was appended later. A copied or compacted segment has the time of its source, and an ended one keeps it as its file's time.
     pub appended_at: Timestamp,
     /// Largest timestamp of the first batch, if the segment has one that carries a timestamp: its age is measured from here.
     pub first_timestamp: Option<Timestamp>,
@@ -147,7 +147,7 @@ impl SegmentFacts {
         Some(TimeIndexEntry { timestamp, relative_offset })
     }
 
-    /// The timestamp that retention uses: the largest record timestamp, or the time of the last append if the records have none.
+    /// The largest record timestamp, or the time of the last append if the records have none.
     pub fn newest_timestamp(&self) -> Timestamp {
         self.max_timestamp.map_or(self.appended_at, |(timestamp, _)| timestamp)
     }

@@ -36,11 +36,13 @@ pub(crate) use remote_log::{
     REMOTE_STORAGE_CONFIG, check_buckets, check_tiering, is_tiered_by_default,
 };
 pub use topic::TopicConfig;
-pub use topic::{clock_jump_grace_ms, delete_grace_ms};
+pub use topic::{clock_jump_grace_ms, delete_grace_ms, kafka_acks};
 pub use unknown::Hint;
 
 /// Set on a broker whose disk is lost for good: one empty disk may join at its address (R13.1).
 pub const DISK_LOST_CONFIG: &str = "thalweg.log.dir.lost";
+/// With `leader`, Kafka's `acks=1` waits for the leader alone.
+pub(crate) const ACKS_ONE_CONFIG: &str = "thalweg.acks.one";
 /// With `false`, a topic stays where an operator has put it.
 pub(crate) const BALANCE_CONFIG: &str = "thalweg.balance";
 pub(crate) const SCHEMA_CHECK_CONFIG: &str = "thalweg.schema.check";

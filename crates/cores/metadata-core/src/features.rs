@@ -318,6 +318,14 @@ impl Record {
                     subject: "reading added partitions from their beginning",
                 })
             }
+            // A node of release 0.6.0 would ignore it.
+            Self::ConfigSet { name, .. } if name == crate::config::ACKS_ONE_CONFIG => {
+                Some(RequiredLevel {
+                    feature: THALWEG_VERSION,
+                    level: 6,
+                    subject: "choosing what acks=1 waits for",
+                })
+            }
             // A controller of release 0.2.0 would go on refusing the disk.
             Self::ConfigSet { name, .. } if name == crate::config::DISK_LOST_CONFIG => {
                 Some(RequiredLevel {

@@ -63,9 +63,9 @@ impl Entry {
         entries.splice(first..end, [self]);
     }
 
-    /// The time by which retention and compaction judge the object's age.
+    /// The time by which retention and compaction judge the object's age: its newest timestamp or its last append, whichever is later.
     pub fn newest_timestamp(&self) -> Timestamp {
-        if self.max_timestamp > Timestamp::NONE { self.max_timestamp } else { self.appended_at }
+        self.max_timestamp.max(self.appended_at)
     }
 
     pub fn footer_positions(&self) -> Range<u64> {

@@ -75,7 +75,7 @@ impl Footer {
     }
 
     /// Reconstructs an object's entry from its last bytes, after the manifest or page that listed it was lost. The footer has no append
-    /// time, so the largest timestamp stands in for it.
+    /// time, so the entry has none until a repair dates it.
     pub fn find_entry(address: Address, tail: &[u8]) -> Option<Entry> {
         let beginnings = (0..tail.len()).rev().map(|at| &tail[at..]);
         // The records may have the magic too, but the footer comes after them.
@@ -90,7 +90,7 @@ impl Footer {
             bytes: last.positions().end,
             index_bytes: u32::try_from(bytes.len()).ok()?,
             max_timestamp,
-            appended_at: max_timestamp,
+            appended_at: Timestamp::NONE,
         })
         .filter(|entry| Self::decode(address.id, entry, bytes).is_ok())
     }

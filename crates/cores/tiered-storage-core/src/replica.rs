@@ -84,13 +84,12 @@ pub fn restarted_producers(mut tiered: ProducerStates) -> ProducerStates {
 impl LocalRetention {
     /// Where the local log should begin: at the end of the last segment that is not wanted and ends at or below `limit`.
     ///
-    /// A segment expires by its append time at the latest, so that timestamps in the future cannot pin the disk.
+    /// A segment expires by its append time alone, so that timestamps in the future cannot pin the disk, nor old ones empty it.
     pub fn start(self, segments: &[SegmentFacts], limit: Offset, now: AgreedTime) -> Offset {
         let mut left: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
         let is_unwanted = |(position, segment): &(usize, &SegmentFacts)| {
             left -= segment.size_bytes;
-            let written_by = written_by(&segments[*position..], now);
-            let age_ms = now.ms_since(segment.newest_timestamp().min(written_by));
+            let age_ms = now.ms_since(written_by(&segments[*position..], now));
             let is_old = self.ms.is_some_and(|ms| age_ms > ms);
             segment.next_offset <= limit
                 && (is_old || self.bytes.is_some_and(|bytes| left >= bytes))
@@ -107,12 +106,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn local_retention_drops_whole_uploaded_segments_by_their_append_time_at_the_latest() {
+    fn local_retention_drops_whole_uploaded_segments_by_their_append_time() {
         let segment = |number: i64| SegmentFacts {
             next_offset: Offset(10 * number + 10),
             size_bytes: 100,
             appended_at: Timestamp(1_000 * number),
-            max_timestamp: Some((Timestamp(i64::MAX), Offset(10 * number))),
+            max_timestamp: Some((Timestamp(i64::MAX * (number % 2)), Offset(10 * number))),
             ..SegmentFacts::empty_at(Offset(10 * number), Timestamp(0))
         };
         let segments = [0, 1, 2].map(segment);

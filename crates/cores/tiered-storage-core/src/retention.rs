@@ -1,4 +1,4 @@
-//! Which objects leave a remote log: whole ones, oldest first, by Kafka's rules for segments.
+//! Which objects leave a remote log: whole ones, oldest first, by the rules for segments.
 
 use thalweg_log_core::PartitionLog;
 use thalweg_log_core::retention::is_misdated;
@@ -47,14 +47,11 @@ impl Ages {
 
     pub fn age_ms(&self, entry: &Entry) -> i64 {
         let Self { now, timestamp_after_max_ms, written: (end, written_by) } = *self;
-        let (newest, appended_at) = (entry.newest_timestamp(), entry.appended_at);
-        now.ms_since(if !is_misdated(newest, appended_at, timestamp_after_max_ms, now) {
-            newest
-        } else if now.is_future(appended_at) && entry.end <= end {
-            written_by
-        } else {
-            appended_at
-        })
+        let Entry { max_timestamp, appended_at, .. } = *entry;
+        let written_by =
+            if now.is_future(appended_at) && entry.end <= end { written_by } else { appended_at };
+        let is_misdated = is_misdated(max_timestamp, appended_at, timestamp_after_max_ms, now);
+        now.ms_since(if is_misdated { written_by } else { max_timestamp.max(written_by) })
     }
 }
 
@@ -97,5 +94,29 @@ impl Expiry {
             self.bytes = self.bytes.saturating_sub(entry.bytes);
         }
         entries.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use thalweg_types::{ClusterId, LeaderEpoch, ObjectId, ObjectName, Uuid};
+
+    use super::*;
+
+    #[test]
+    fn an_object_is_as_young_as_its_newest_timestamp_or_its_append() {
+        let (cluster, name) = (Uuid::from_bytes([1; 16]), ObjectName::first_of(LeaderEpoch(0)));
+        let age_ms = |(max_timestamp, appended_at)| {
+            Ages::assumed(Timestamp(1_000)).age_ms(&Entry {
+                object: ObjectId { cluster: ClusterId(cluster), name },
+                start: Offset(0),
+                end: Offset(1),
+                bytes: 1,
+                index_bytes: 1,
+                max_timestamp: Timestamp(max_timestamp),
+                appended_at: Timestamp(appended_at),
+            })
+        };
+        assert_eq!([(5, 900), (-1, 900), (950, 900)].map(age_ms), [100, 100, 50]);
     }
 }

@@ -228,7 +228,7 @@ impl TieredStorage {
                 }
                 self.put_local(&mut repair, from..gap.end, &mut manifest.entries).await?;
             }
-            // An entry that was rebuilt from a footer may have no time, and would then expire at once.
+            // An entry that was rebuilt from a footer has no append time, and its timestamps alone could make it expire at once.
             let dated = |it: Entry| Entry { appended_at: now, ..it };
             manifest
                 .entries

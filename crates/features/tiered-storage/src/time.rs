@@ -8,6 +8,7 @@ use thalweg_tiered_storage_core::entry::Entry;
 use thalweg_tiered_storage_core::footer::Block;
 use thalweg_tiered_storage_core::format::Address;
 use thalweg_tiered_storage_core::layout::Kind;
+use thalweg_tiered_storage_core::retention::Ages;
 use thalweg_tiered_storage_core::time::{self, Timed};
 use thalweg_types::{Offset, RemoteLog, Timestamp, TopicIdPartition};
 
@@ -66,6 +67,22 @@ impl TieredStorage {
             Timestamp::NONE => Ok(None),
             largest => self.offset_for_timestamp(id, remote_log, largest).await,
         }
+    }
+
+    /// The end of the oldest objects that are older than `ms`, or the remote log's start if there are none.
+    pub async fn end_of_older(
+        &self,
+        id: TopicIdPartition,
+        remote_log: &RemoteLog,
+        ms: i64,
+        ages: Ages,
+    ) -> Result<Offset, TieredStorageError> {
+        let (manifest, start) = (self.manifest(id, remote_log, Need::Now).await?, remote_log.start);
+        let ages = ages.within(&manifest, start);
+        let is_kept = |entry: &&Entry| entry.end > start && ages.age_ms(entry) <= ms;
+        let Some(line) = manifest.lines().find(is_kept) else { return Ok(manifest.end) };
+        let entries = self.entries_in(id, &manifest, &(line.start..line.end)).await?;
+        Ok(entries.iter().find(is_kept).map_or(line.end, |entry| entry.start).max(start))
     }
 
     async fn search(

@@ -189,6 +189,9 @@ pub trait File: Debug + Send + Sync {
         None
     }
 
+    /// Changes what [`File::modified`] returns until the next write. Where that is not possible, the time of the last write stays.
+    fn set_modified(&self, _time: Timestamp) {}
+
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

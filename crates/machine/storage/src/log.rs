@@ -34,7 +34,6 @@ use crate::segment::Segment;
 use crate::tail::{self, Tail, TailBatch};
 
 mod aborted;
-mod age;
 mod bypass;
 mod maintain;
 mod marks;
@@ -96,8 +95,6 @@ struct State {
     noted_log_start: Option<Offset>,
     /// The stream position after the newest truncation. A flush that reaches no further covers nothing of the current log.
     truncated_at: u64,
-    /// Base offset and true age of the segment that retention has kept although its headers call it expired.
-    understated: Option<(Offset, Timestamp)>,
     /// Base offset of a segment that became the active one with batches, but without an index of aborts.
     unindexed: Option<Offset>,
     /// It leads, or a consumer has read here in this leader epoch and segment. Only then are written batches worth the page cache.
@@ -218,7 +215,6 @@ impl Log {
                 journal_end: parts.checkpoint.covered_position,
                 noted_log_start: None,
                 truncated_at: 0,
-                understated: None,
                 has_consumers: false,
             }),
             files: Mutex::new(Files {
@@ -332,6 +328,15 @@ impl Log {
     /// At the first batch that is not accepted this ends: those before it are appended, as the log end shows. Every error but
     /// [`AppendError::Failed`] is definite for the others.
     pub fn append_as_follower(&self, batches: &[u8]) -> Result<Offset, AppendError> {
+        self.append_dated(batches, None)
+    }
+
+    /// [`Log::append_as_follower`] for batches that the leader had appended by `appended_at`. Their retention counts from then.
+    pub fn append_dated(
+        &self,
+        batches: &[u8],
+        appended_at: Option<Timestamp>,
+    ) -> Result<Offset, AppendError> {
         self.check_usable()?;
         let now = self.shared.clock.now();
         let mut state = self.state.lock();
@@ -342,7 +347,11 @@ impl Log {
         for batch in Batches::new(batches) {
             let (header, batch) = batch?;
             verify_crc(batch, &header)?;
+            let dating = appended_at.map(|time| (*state.core.active_segment(), time));
             self.append_placed(&mut state, BytesMut::from(batch), &header, now)?;
+            if let Some((active, time)) = dating {
+                state.core.date_copy(&active, time);
+            }
         }
         state.has_consumers &= stretch(&state) == before;
         Ok(state.core.offsets().log_end())

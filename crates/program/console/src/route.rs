@@ -48,6 +48,7 @@ pub(crate) enum Route {
 pub(crate) enum Action {
     CreateTopic,
     AddPartitions,
+    ChangeConfig,
     EmptyTopic,
     DeleteTopic,
     RestoreTopic,
@@ -69,7 +70,7 @@ pub(crate) enum Action {
     DeleteQuota,
 }
 
-const PATHS: [(Route, &str); 55] = [
+const PATHS: [(Route, &str); 56] = [
     (Route::Cluster, "/"),
     (Route::Broker, "/broker"),
     (Route::Backups, "/backups"),
@@ -107,6 +108,7 @@ const PATHS: [(Route, &str); 55] = [
     (Route::Callback, "/login/callback"),
     (Route::Change(Action::CreateTopic), "/topic/create"),
     (Route::Change(Action::AddPartitions), "/topic/add-partitions"),
+    (Route::Change(Action::ChangeConfig), "/topic/change-config"),
     (Route::Change(Action::EmptyTopic), "/topic/empty"),
     (Route::Change(Action::DeleteTopic), "/topic/delete"),
     (Route::Change(Action::SendAgain), "/topic/send-again"),

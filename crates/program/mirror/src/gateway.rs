@@ -333,7 +333,12 @@ impl<T: Transport + Clone + Sync> Target for Gateway<T> {
             .map(|(name, it)| admin::ConfigChange { name, change: Some(Change::Set(it)) });
         let resource = Some(resource(topic));
         let alterations = vec![admin::ConfigAlteration { resource, changes: changes.collect() }];
-        let request = admin::AlterConfigsRequest { alterations, validate_only: false };
+        // The source has made the change already, and a mirror keeps what its source keeps.
+        let request = admin::AlterConfigsRequest {
+            alterations,
+            validate_only: false,
+            accept_data_loss: true,
+        };
         let altered = self.call(self.admin().alter_configs(request)).await?;
         altered.resources.into_iter().try_for_each(|resource| refusal(resource.error))
     }

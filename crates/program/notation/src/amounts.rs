@@ -61,6 +61,17 @@ fn scaled(amount: u64, units: &[&str]) -> String {
     format!("{value:.digits$} {name}").trim_end().to_owned()
 }
 
+/// What a change of configs removes, as the object of a sentence.
+pub fn data_loss(record_count: u64, uncounted_partition_count: u32) -> String {
+    let known = format!("up to {}", counted(record_count, "record"));
+    let partitions = counted(uncounted_partition_count, "partition");
+    match (record_count, uncounted_partition_count) {
+        (_, 0) => known,
+        (0, _) => format!("an unknown number of records in {partitions}"),
+        _ => format!("{known}, and an unknown number in {partitions}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -36,7 +36,7 @@ use crate::blocking::blocking;
 use crate::error::{FetchError, Unknown};
 use crate::partition::{Partition, View};
 pub use offsets::list_offset;
-pub(crate) use offsets::list_offset_in;
+pub(crate) use offsets::{list_offset_in, search_both};
 pub use thalweg_kafka::fetch::FetchMemory;
 use thalweg_kafka::fetch::Lease;
 
@@ -424,7 +424,7 @@ fn scan_remote_log(
     })
 }
 
-fn tiered_storage_of(
+pub(crate) fn tiered_storage_of(
     partition: &Partition,
 ) -> Result<&thalweg_tiered_storage::TieredStorage, FetchError> {
     partition

@@ -245,6 +245,14 @@ impl proto::broker_server::Broker for InternalCalls {
         Ok(Response::new(configs::describe(&self.broker, request.into_inner())?))
     }
 
+    async fn count_losses(
+        &self,
+        request: Request<proto::CountLossesRequest>,
+    ) -> Result<Response<proto::CountLossesResponse>, Status> {
+        let topics = self.broker.count_losses(request.into_inner().topics).await;
+        Ok(Response::new(proto::CountLossesResponse { topics }))
+    }
+
     async fn init_producer(
         &self,
         _: Request<proto::InitProducerRequest>,

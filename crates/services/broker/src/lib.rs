@@ -7,7 +7,7 @@
 //! | starting | `start` |
 //! | protocols | `kafka`; `internal`, the gRPC service for other nodes, with `grpc_errors` |
 //! | features | `share` (share groups), `backup` |
-//! | administration | `configs`, `deletion`, `erasure`, `maintenance`, `shutdown`, `storage_report` |
+//! | administration | `configs`, `deletion`, `erasure`, `losses`, `maintenance`, `shutdown`, `storage_report` |
 //! | writes | `produce`, then `transactions`, then `append`, then `request_ids` |
 //! | the running broker | [`broker`], which holds all that is below |
 //! | background work | `tasks`, `replication`, `tiering`, `metadata_copy`, `producer_budget` |
@@ -54,6 +54,7 @@ mod hosting;
 mod internal;
 mod kafka;
 mod log_events;
+mod losses;
 mod maintenance;
 mod metadata_copy;
 mod metrics;

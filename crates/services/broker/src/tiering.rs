@@ -23,6 +23,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+pub(crate) use self::leading::bytes_between;
 use crate::blocking::blocking;
 use crate::disk_usage::room;
 use crate::error::NO_BUCKET;

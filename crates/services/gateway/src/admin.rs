@@ -10,6 +10,7 @@ mod describe;
 mod erasure;
 mod features;
 mod groups;
+mod losses;
 mod maintenance;
 mod members;
 mod page;

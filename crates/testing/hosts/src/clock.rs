@@ -12,7 +12,7 @@ use crate::nemesis::Machine;
 use crate::trace::Trace;
 
 /// The true time when a run begins.
-const WALL_MS: i64 = 1_700_000_000_000;
+pub(crate) const WALL_MS: i64 = 1_700_000_000_000;
 
 pub(crate) const TEN_YEARS_MS: i64 = 3_650 * 86_400_000;
 

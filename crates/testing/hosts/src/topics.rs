@@ -14,9 +14,13 @@ use crate::cluster::Variant;
 use crate::controllers::endpoints;
 use crate::trace::Trace;
 
-/// Only ended segments are compacted, and only they get flipped bits. The records' timestamps are of 1970, and with this retention
-/// they expire four minutes after the run has begun. No run takes so long.
-const CONFIGS: &[(&str, &str)] = &[("segment.ms", "2000"), ("retention.ms", "1700000240000")];
+/// Only ended segments are compacted, and only they get flipped bits. The records have the true time, and expire after four minutes. No
+/// run takes so long. A broker whose clock is behind must accept them.
+const CONFIGS: &[(&str, &str)] = &[
+    ("segment.ms", "2000"),
+    ("retention.ms", "240000"),
+    ("message.timestamp.after.max.ms", "9223372036854775807"),
+];
 
 /// Tombstones expire sooner than most faults end.
 const COMPACTED_CONFIGS: &[(&str, &str)] = &[

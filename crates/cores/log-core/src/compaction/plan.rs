@@ -53,7 +53,7 @@ pub enum Wait {
     ActiveSegment,
     /// The first dirty segment reaches above the last stable offset, or up to an undecided transaction.
     Uncommitted,
-    /// The first dirty segment has a record younger than `min.compaction.lag.ms`.
+    /// The first dirty segment has a record or an append younger than `min.compaction.lag.ms`.
     MinLag,
     /// The cleanable share does not exceed `min.cleanable.dirty.ratio`.
     DirtyRatio,
@@ -166,16 +166,20 @@ pub fn needs_roll(log: &PartitionLog, occasion: &Occasion) -> bool {
 /// How many of `segments`, from the first on, are rewritten into one. At least one, even if it exceeds `bytes_max`.
 pub fn next_group(segments: &[SegmentFacts], config: &LogConfig, bytes_max: u64) -> usize {
     let Some(first) = segments.first() else { return 0 };
-    let (mut bytes, mut oldest) = (0, None::<Timestamp>);
+    let (mut bytes, mut oldest, mut first_period) = (0, None::<Timestamp>, None);
     let fits = |segment: &&SegmentFacts| {
         bytes += segment.size_bytes;
         let newest = segment.max_timestamp.map(|(newest, _)| newest);
         oldest = oldest.or(segment.first_timestamp).or(newest);
         // Retention deletes whole segments, so a long span would keep old records alive.
         let span_ms = newest.zip(oldest).map_or(0, |(newest, oldest)| newest.ms_since(oldest));
+        // So would a later append. Fixed periods keep a segment that is merged again and again from staying young.
+        let period = segment.appended_at.0 / config.segment_ms.max(1);
+        first_period = first_period.or_else(|| newest.map(|_| period));
+        let is_near = span_ms <= config.segment_ms && first_period.is_none_or(|it| it == period);
         bytes <= config.segment_bytes.min(bytes_max)
             && first.relative_offset(segment.next_offset).is_some()
-            && (!config.cleanup_policy.delete || span_ms <= config.segment_ms)
+            && (!config.cleanup_policy.delete || is_near)
     };
     segments.iter().take(GROUP_SEGMENTS_MAX).take_while(fits).count().max(1)
 }

@@ -19,7 +19,7 @@ fn log(clean_end: i64, change: impl FnOnce(&mut CompactionConfig)) -> PartitionL
     let cleanup_policy = CleanupPolicy { delete: false, compact: true };
     let mut config = LogConfig { cleanup_policy, ..LogConfig::default() };
     change(&mut config.compaction);
-    let mut log = PartitionLog::new(config, 0, NOW.now.latest());
+    let mut log = PartitionLog::new(config, 0, Timestamp(0));
     (0..5).for_each(|_| add_segment(&mut log));
     log.follow_high_watermark(Offset(50));
     log.set_compaction(state(clean_end, 0));
@@ -29,7 +29,8 @@ fn log(clean_end: i64, change: impl FnOnce(&mut CompactionConfig)) -> PartitionL
 fn add_segment(log: &mut PartitionLog) {
     let end = log.offsets().log_end().0;
     log.roll_active(NOW.now.latest());
-    log.apply_append(&batch(10).at(end).epoch(1).time(100 + end * 10), None, NOW.now.latest());
+    let time = 100 + end * 10;
+    log.apply_append(&batch(10).at(end).epoch(1).time(time), None, Timestamp(time));
 }
 
 fn state(clean_end: i64, erased_to: i64) -> State {
@@ -99,14 +100,37 @@ fn the_active_segment_is_rolled_only_for_a_reason() {
 fn a_group_fits_one_segment_in_bytes_offsets_and_time() {
     let log = log(0, |_| {});
     let (segments, config) =
-        (log.segments(), LogConfig { segment_ms: 100, ..log.config().clone() });
+        (log.segments(), LogConfig { segment_ms: 250, ..log.config().clone() });
     assert_eq!(next_group(segments, &config, u64::MAX), 5);
     assert_eq!(next_group(segments, &config, 3_500), 3);
     assert_eq!(next_group(segments, &config, 0), 1);
     let wide = [segments[0], SegmentFacts { next_offset: Offset(1 << 31), ..segments[1] }];
     assert_eq!(next_group(&wide, &config, u64::MAX), 1);
     let cleanup_policy = CleanupPolicy { delete: true, compact: true };
-    assert_eq!(next_group(segments, &LogConfig { cleanup_policy, ..config }, u64::MAX), 2);
+    let config = LogConfig { cleanup_policy, ..config };
+    let count = |change: fn(&mut SegmentFacts)| {
+        let mut segments = segments.to_vec();
+        segments.iter_mut().for_each(change);
+        next_group(&segments, &config, u64::MAX)
+    };
+    assert_eq!(count(|it| it.appended_at = Timestamp(0)), 3, "by timestamps");
+    let backfilled = |it: &mut SegmentFacts| {
+        (it.first_timestamp, it.max_timestamp) = (None, Some((Timestamp(0), it.base_offset)));
+    };
+    assert_eq!(count(backfilled), 2, "by appends");
+}
+
+#[test]
+fn the_minimum_lag_counts_from_the_append_too() {
+    let mut log = log(50, |it| it.lag_ms_min = 100);
+    log.apply_append(&batch(10).at(50).epoch(1).time(1), None, NOW.now.latest());
+    log.roll_active(NOW.now.latest());
+    log.follow_high_watermark(Offset(60));
+    let after = |ms: i64| {
+        let now = AgreedTime::assumed(Timestamp(1_000 + ms));
+        plan(&log, &Occasion { now, requested_to: Offset(60), ..NOW })
+    };
+    assert_eq!([after(99), after(100)], [Err(Wait::MinLag), due(50, 60, Urgency::Requested)]);
 }
 
 #[test]

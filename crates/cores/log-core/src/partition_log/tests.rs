@@ -459,7 +459,7 @@ proptest! {
                     log.move_log_start(to);
                 }
                 Step::Retain => {
-                    let plan = log.plan_retention(log.offsets().log_end(), AgreedTime::assumed(NOW));
+                    let plan = log.plan_retention(AgreedTime::assumed(NOW));
                     let size = log.size_bytes();
                     log.apply_retention(&plan, NOW);
                     prop_assert!(size < 3_000 || log.size_bytes() >= 3_000 || log.offsets().log_start() > Offset::ZERO);

@@ -9,11 +9,12 @@ use crate::test_batch::{Vary, batch};
 
 const NOW: Timestamp = Timestamp(10_000);
 
-/// Segments of ten records and 100 bytes each, with these newest timestamps; the last is the active one.
+/// Segments of ten records and 100 bytes each, with these newest timestamps, and appended at 9,000 at the latest. The last is active.
 fn segments(timestamps: &[i64]) -> Vec<SegmentFacts> {
     let segment = |(position, timestamp): (i64, &i64)| SegmentFacts {
         next_offset: Offset(position * 10 + 10),
         size_bytes: 100,
+        appended_at: Timestamp(if (0..9_000).contains(timestamp) { *timestamp } else { 9_000 }),
         max_timestamp: (*timestamp >= 0).then_some((Timestamp(*timestamp), Offset(position * 10))),
         ..SegmentFacts::empty_at(Offset(position * 10), Timestamp(9_000))
     };
@@ -29,14 +30,13 @@ fn keep(retention_ms: Option<i64>, retention_bytes: Option<u64>) -> LogConfig {
     LogConfig { retention_ms, retention_bytes, ..LogConfig::default() }
 }
 
-/// The plan for a log whose headers are all right.
 fn plan(
     segments: &[SegmentFacts],
     offsets: &LogOffsets,
     config: &LogConfig,
     now: Timestamp,
 ) -> Plan {
-    super::plan(segments, offsets, config, offsets.log_end(), AgreedTime::assumed(now))
+    super::plan(segments, offsets, config, AgreedTime::assumed(now))
 }
 
 fn deleted(plan: &Plan) -> Vec<(i64, Reason)> {
@@ -44,23 +44,44 @@ fn deleted(plan: &Plan) -> Vec<(i64, Reason)> {
 }
 
 #[test]
-fn headers_alone_do_not_expire_a_segment_that_was_written_lately() {
-    let (segments, offsets) = (segments(&[0, 0, 9_500]), offsets(0, 30, 30));
-    let planned = |config, verified_end| {
-        let plan = super::plan(
-            &segments,
-            &offsets,
-            &config,
-            Offset(verified_end),
-            AgreedTime::assumed(NOW),
-        );
-        (plan.delete.len(), plan.unverified.map(|segment| segment.base_offset.0))
+fn a_segment_stays_for_the_retention_after_its_append_whatever_its_timestamps() {
+    let mut segments = segments(&[0, 0, 9_500]);
+    (segments[0].appended_at, segments[1].appended_at) = (Timestamp(8_000), Timestamp(9_000));
+    for compact in [false, true] {
+        let cleanup_policy = CleanupPolicy { delete: true, compact };
+        let count = |ms, bytes| {
+            let config = LogConfig { cleanup_policy, ..keep(Some(ms), bytes) };
+            plan(&segments, &offsets(0, 30, 30), &config, NOW).delete.len()
+        };
+        assert_eq!([2_000, 1_999, 1_000, 999, 499].map(|ms| count(ms, None)), [0, 1, 1, 2, 3]);
+        assert_eq!(count(2_000, Some(100)), 2, "size needs no age");
+    }
+}
+
+#[test]
+fn a_copy_is_as_old_as_its_source_but_no_older_than_what_its_segment_has() {
+    let mut log = crate::PartitionLog::new(LogConfig::default(), 0, NOW);
+    let mut copy = |at, appended_at| {
+        let before = *log.active_segment();
+        log.apply_append(&batch(10).at(at).epoch(1).time(5), None, NOW);
+        log.date_copy(&before, Timestamp(appended_at));
+        log.active_segment().appended_at.0
     };
-    assert_eq!(planned(keep(Some(1_000), None), 0), (0, Some(0)));
-    assert_eq!(planned(keep(Some(1_000), None), 10), (1, Some(10)));
-    assert_eq!(planned(keep(Some(1_000), None), 20), (2, None));
-    assert_eq!(planned(keep(Some(999), None), 0), (2, None), "written long enough ago");
-    assert_eq!(planned(keep(Some(1_000), Some(100)), 0), (2, None), "size needs no timestamps");
+    let dates = [copy(0, 2_000), copy(10, 1_000), copy(20, 3_000), copy(30, i64::MAX)];
+    assert_eq!(dates, [2_000, 2_000, 3_000, NOW.0]);
+}
+
+#[test]
+fn a_new_limit_reaches_records_before_their_segment_can_go() {
+    let mut segments = segments(&[1_000, 1_000]);
+    segments[1].appended_at = NOW;
+    let end = |ms| end_of_older(&segments, &LogConfig::default(), ms, AgreedTime::assumed(NOW)).0;
+    assert_eq!([9_000, 1_000, 999].map(end), [0, 10, 20]);
+    let parts = [(Offset(0)..Offset(10), 100), (Offset(10)..Offset(30), 100)];
+    assert_eq!(
+        [200, 199, 100, 50, 0].map(|bytes| end_of_excess(&parts, bytes).0),
+        [0, 1, 10, 20, 30]
+    );
 }
 
 #[test]
@@ -104,7 +125,7 @@ fn a_segment_that_a_wrong_clock_has_dated_counts_from_when_it_was_written() {
     };
     assert_eq!([count(&segments, 1_000, 0), count(&segments, 999, 0)], [0, 2]);
     assert_eq!(count(&segments, 999, i64::MAX), 0, "the topic lets producers choose such times");
-    segments[0].appended_at = Timestamp(FUTURE);
+    (segments[0].appended_at, segments[1].appended_at) = (Timestamp(FUTURE), Timestamp(9_000));
     assert_eq!([count(&segments, 1_000, i64::MAX), count(&segments, 999, i64::MAX)], [0, 2]);
 }
 
@@ -115,11 +136,11 @@ fn an_idle_log_from_the_future_is_rolled_and_then_expires_on_its_leader_only() {
     log.apply_append(&batch(10).at(0).epoch(1).time(future.0), None, future);
     log.flushed(Offset(10));
     log.advance_high_watermark(Offset(10));
-    let plan = log.plan_retention(Offset::ZERO, at(5_000));
+    let plan = log.plan_retention(at(5_000));
     assert_eq!((plan.delete.len(), plan.roll_active), (0, true));
     log.apply_retention(&plan, Timestamp(5_000));
-    assert!(log.plan_retention(Offset::ZERO, at(6_000)).is_empty());
-    assert_eq!(deleted(&log.plan_retention(Offset::ZERO, at(6_001))), [(0, Reason::Age)]);
+    assert!(log.plan_retention(at(6_000)).is_empty());
+    assert_eq!(deleted(&log.plan_retention(at(6_001))), [(0, Reason::Age)]);
     assert!(log.plan_follower_retention(at(i64::MAX)).is_empty());
     log.move_log_start(Offset(10));
     assert_eq!(log.plan_follower_retention(AgreedTime::UNKNOWN).delete.len(), 1);

@@ -18,6 +18,7 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 const POLICIES: &[&str] = &["compact", "delete"];
 const SELECTORS: &[&str] = &[super::broker::LEADER_ONLY, super::broker::RACK_AWARE];
 const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
+const ACKS_ONE_MEANINGS: &[&str] = &["all", "leader"];
 const DURABILITIES: &[&str] = &["fsync", "replicated"];
 
 const SHARE_STARTS: Allowed = Allowed::Such(
@@ -136,7 +137,8 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Retention size per partition; -1 means no limit.";
     "retention.ms" Long Some("604800000"), Allowed::Range(-1, LONG_MAX),
         ["log.retention.ms", "log.retention.minutes" * MINUTE_MS, "log.retention.hours" * HOUR_MS], Dynamic,
-        "Retention time, after which segments are deleted; -1 means no limit.";
+        "Retention time, from a record's timestamp or its append, whichever is later; -1 means no \
+         limit.";
     "segment.bytes" Int Some("1073741824"), Allowed::Range(1 << 20, INT_MAX), ["log.segment.bytes"], Dynamic,
         "Maximum segment file size.";
     "segment.index.bytes" Int Some("10485760"), Allowed::Range(4, INT_MAX), ["log.index.size.max.bytes"], Dynamic,
@@ -145,6 +147,9 @@ pub(super) const TOPIC: &[Definition] = configs! {
         "Maximum random time subtracted from segment.ms.";
     "segment.ms" Long Some("604800000"), Allowed::Range(1, LONG_MAX), ["log.roll.ms", "log.roll.hours" * HOUR_MS], Dynamic,
         "Age at which the active segment is rolled.";
+    "thalweg.acks.one" String Some("all"), Allowed::OneOf(ACKS_ONE_MEANINGS), ["thalweg.acks.one"], Dynamic,
+        "What a Kafka producer with acks=1 waits for: all in-sync replicas, or only the leader, \
+         which can lose acknowledged records.";
     "thalweg.balance" Boolean Some("true"), Allowed::Any, [], Dynamic,
         "Whether the topic's replicas and leaders may move to even out the brokers. Repairs and \
          the relief of full disks ignore it.";
@@ -451,6 +456,8 @@ pub(super) const BROKER: &[Definition] = configs! {
     "sasl.login.refresh.window.jitter" Double Some("0.05"), Allowed::Any, [], Dynamic, NO_SASL_CLIENT;
     "socket.request.max.bytes" Int Some("104857600"), Allowed::Range(1, INT_MAX), [], ReadOnly,
         "Maximum size of a request, in bytes.";
+    "thalweg.acks.one" String Some("all"), Allowed::OneOf(ACKS_ONE_MEANINGS), [], AllBrokers,
+        "Default of the topic config of the same name.";
     "thalweg.backup.interval.ms" Long Some("300000"), Allowed::Range(100, LONG_MAX), [], AllBrokers,
         "Time between two backups.";
     "thalweg.backup.keep.ms" Long Some("86400000"), Allowed::Range(0, LONG_MAX), [], AllBrokers,

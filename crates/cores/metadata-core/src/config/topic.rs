@@ -1,11 +1,12 @@
 //! The typed configs of one topic.
 
-use thalweg_types::{CompressionType, Durability, NodeId, TimestampType, TopicId};
+use thalweg_types::{Acks, CompressionType, Durability, NodeId, TimestampType, TopicId};
 
 use super::definition::{Definition, list};
 use super::describe::Resolver;
-use super::{StaticConfigs, TieringConfig, broker_config, topic_config};
+use super::{ACKS_ONE_CONFIG, StaticConfigs, TieringConfig, broker_config, topic_config};
 use crate::image::Image;
+use crate::record::ConfigResource;
 
 /// A topic's effective configs, from its overrides and the defaults. "Unlimited", which Kafka writes as -1, is `None`.
 #[derive(Debug, Clone, PartialEq)]
@@ -104,6 +105,17 @@ impl TopicConfig {
             timestamp_type: values.text("message.timestamp.type").parse().unwrap_or_default(),
         }
     }
+}
+
+/// What a Kafka producer that asks for `acks` waits for. Several clients send `acks=1` by default, and a request does not show whether its
+/// user chose that, so it counts as `acks=all` unless the topic says otherwise.
+pub fn kafka_acks(image: &Image, topic: &str, acks: Acks) -> Acks {
+    let leader_suffices = || {
+        let own = image.topic(topic).map(|topic| ConfigResource::Topic(topic.id));
+        let mut resources = own.into_iter().chain([ConfigResource::Cluster]);
+        resources.find_map(|it| image.config(&it, ACKS_ONE_CONFIG)) == Some("leader")
+    };
+    if acks == Acks::Leader && !leader_suffices() { Acks::All } else { acks }
 }
 
 /// How long a topic stays in the trash.

@@ -12,7 +12,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{Access, AtFlags, CWD, FlockOperation};
 use rustix::io::Errno;
@@ -216,6 +216,14 @@ impl File for RealFile {
     fn modified(&self) -> Option<Timestamp> {
         let since = self.file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).ok()?;
         i64::try_from(since.as_millis()).ok().map(Timestamp)
+    }
+
+    fn set_modified(&self, time: Timestamp) {
+        let since = u64::try_from(time.0).ok().map(Duration::from_millis);
+        if let Some(time) = since.and_then(|since| UNIX_EPOCH.checked_add(since)) {
+            // Only the file's owner may do this.
+            let _ = self.file.set_modified(time);
+        }
     }
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {

@@ -736,7 +736,7 @@ pub const KEYS: &[Key] = &[
         7 * DAY_MS,
         -1,
         UNBOUNDED,
-        "Segments whose newest record is older than this are deleted. -1 means no time limit.",
+        "Segments whose newest record and last append are older than this are deleted. -1 means no time limit.",
     )
     .sets("log.retention.ms"),
     Key::integer(

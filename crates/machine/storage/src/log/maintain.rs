@@ -29,8 +29,7 @@ impl Log {
     /// disk. Their files go after the next checkpoint.
     pub fn apply_retention(&self, now: AgreedTime) -> Result<Retained, StorageError> {
         self.usable()?;
-        let verified_end = self.verify_expired(now);
-        self.retain(&|core| core.plan_retention(verified_end, now), now)
+        self.retain(&|core| core.plan_retention(now), now)
     }
 
     /// The same on any other replica, which deletes only the segments below the log start (W5).

@@ -266,6 +266,7 @@ impl Rewrite {
     fn finish_output(&mut self) -> Result<(), RewriteError> {
         let Some(mut output) = self.output.take() else { return Ok(()) };
         let written = output.write_front(output.unwritten.len());
+        output.file.set_modified(output.facts.appended_at);
         let synced = written.and_then(|()| output.file.sync_all().map_err(failed_sync));
         synced.map_err(|error| self.claim.write_error(error))?;
         output

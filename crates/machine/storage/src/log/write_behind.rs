@@ -377,7 +377,7 @@ impl Log {
         known.or_else(|| self.state.lock().segments.get(&base_offset).cloned())
     }
 
-    /// A segment gets no more batches: its time index ends with its largest timestamp.
+    /// A segment gets no more batches: its time index ends with its largest timestamp, and its file has the time of its last append.
     pub(super) fn end_segment(
         &self,
         base_offset: Offset,
@@ -387,6 +387,9 @@ impl Log {
         let facts = facts.iter().find(|facts| facts.base_offset == base_offset);
         let entry = facts.and_then(|facts| { *facts }.index_time());
         let Some(segment) = self.find_segment(base_offset, created) else { return Ok(()) };
+        if let Some(facts) = facts {
+            segment.log_file()?.set_modified(facts.appended_at);
+        }
         segment.extend_indexes(&[], entry.as_slice())?;
         // Retention and look-ups by time trust the last entry of a complete segment.
         segment.sync_indexes()

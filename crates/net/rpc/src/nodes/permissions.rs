@@ -76,6 +76,7 @@ const ROWS: &[(&str, &[Role])] = &[
     // A gateway sends an operator's abort.
     ("broker.v1.Broker/WriteMarkers", &[Coordinator, Gateway]),
     ("broker.v1.Broker/DescribeConfigs", &[Coordinator, Gateway]),
+    ("broker.v1.Broker/CountLosses", &[Gateway]),
     ("broker.v1.Broker/InitProducer", &[Coordinator, Gateway]),
     ("broker.v1.Broker/DescribeLog", &[Coordinator]),
     ("broker.v1.Broker/DescribeProducers", &[Gateway]),

@@ -116,8 +116,8 @@ async fn apply(
     let mut steps = plan::steps(&present, &wanted, prune, tiers)
         .map_err(|(name, reason)| of_topic(&name, reason))?;
     steps.retain(|step| sections.contains(&step.section()));
-    let check::Verdict { refused, mut forbidden } =
-        check::plan(&server, &present, &mut steps).await?;
+    let check::Verdict { refused, mut forbidden, losses } =
+        check::plan(&server, &present, &mut steps, accept_data_loss).await?;
     // A reviewer needs to see the plan, but often lacks the permissions to carry it out.
     if let Some((step, failure)) = forbidden.first().filter(|_| dry_run) {
         let count = output::counted(forbidden.len(), "step");
@@ -135,14 +135,10 @@ async fn apply(
             (failure, _) => Failure::Incomplete(format!("{step}: {failure}; nothing was changed")),
         });
     }
-    let losing = steps.iter().filter(|step| step.may_lose_records());
-    let mut held = losing.filter(|_| !accept_data_loss);
-    let first_held = held.next();
-    run_steps(&server, &steps, dry_run || first_held.is_some(), format).await?;
-    if let Some(step) = first_held {
-        let count = output::counted(1 + held.count(), "step");
-        let reason =
-            format!("{count} can delete records, such as \"{step}\"; add --accept-data-loss");
+    let objection = loss::objection(&steps, &losses).filter(|_| !accept_data_loss);
+    let is_plan = dry_run || objection.is_some();
+    run_steps(&server, &steps, is_plan, accept_data_loss, format).await?;
+    if let Some(reason) = objection {
         if !dry_run {
             return Err(Failure::Incomplete(format!("nothing was changed: {reason}")));
         }
@@ -182,6 +178,7 @@ async fn run_steps(
     server: &Server,
     steps: &[Step],
     is_plan: bool,
+    accept_data_loss: bool,
     format: Option<OutputFormat>,
 ) -> Result<(), Failure> {
     let (mut facts, mut failure) = (Vec::new(), None);
@@ -189,7 +186,7 @@ async fn run_steps(
         let result = match (is_plan, &failure) {
             (true, _) => "planned",
             (false, Some(_)) => "skipped",
-            (false, None) => match steps::take(server, step).await {
+            (false, None) => match steps::take(server, step, accept_data_loss).await {
                 Ok(()) => "done",
                 Err(cause) => {
                     let progress = format!("{done} of {} steps are done", steps.len());

@@ -157,7 +157,7 @@ async fn configure(
         changes: vec![proto::ConfigChange { name: name.to_owned(), change: Some(change) }],
     };
     let request =
-        proto::AlterConfigsRequest { alterations: vec![alteration], validate_only: false };
+        proto::AlterConfigsRequest { alterations: vec![alteration], ..Default::default() };
     let response =
         server.admin().alter_configs(request).await.map_err(|status| server.failed(status))?;
     match response.into_inner().resources.into_iter().find_map(|resource| resource.error) {

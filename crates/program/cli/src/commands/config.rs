@@ -36,7 +36,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, command: Config) -> Result<(), Fa
             Ok((resource, names.into_iter().map(unset).collect()))
         })?,
     };
-    change(&server, &resource, changes, arguments.dry_run, arguments.output.format).await
+    change(&server, &resource, changes, &arguments).await
 }
 
 fn with(
@@ -209,9 +209,9 @@ async fn change(
     server: &Server,
     resource: &Resource,
     changes: Changes,
-    dry_run: bool,
-    format: OutputFormat,
+    arguments: &ChangeArguments,
 ) -> Result<(), Failure> {
+    let &ChangeArguments { dry_run, accept_data_loss, .. } = arguments;
     let names: Vec<String> = changes.iter().map(|(name, _)| name.clone()).collect();
     let mut before = Vec::new();
     if names.iter().any(|name| kept_by(name).is_some()) {
@@ -219,7 +219,9 @@ async fn change(
         let answers = described(server, std::slice::from_ref(resource)).await.unwrap_or_default();
         before.extend(answers.into_iter().flatten().flatten());
     }
-    alter(server, resource, changes, dry_run).await.inspect_err(|failure| {
+    let request =
+        proto::AlterConfigsRequest { accept_data_loss, ..request(resource, changes, dry_run) };
+    send(server, resource, request).await.inspect_err(|failure| {
         if failure.is(ErrorCode::InvalidConfig) {
             let all = describe_all(resource);
             eprintln!("thalweg: nothing was changed; `{all}` lists every config and its value");
@@ -240,7 +242,7 @@ async fn change(
         .iter()
         .filter_map(|now| shortening(&before, now))
         .for_each(|it| eprintln!("thalweg: {it}"));
-    write(format, &[(resource.clone(), configs)])
+    write(arguments.output.format, &[(resource.clone(), configs)])
 }
 
 pub(super) async fn alter(
@@ -249,12 +251,31 @@ pub(super) async fn alter(
     changes: Changes,
     validate_only: bool,
 ) -> Result<(), Failure> {
+    send(server, resource, request(resource, changes, validate_only)).await
+}
+
+fn request(
+    resource: &Resource,
+    changes: Changes,
+    validate_only: bool,
+) -> proto::AlterConfigsRequest {
     let changes = changes
         .into_iter()
         .map(|(name, change)| proto::ConfigChange { name, change: Some(change) });
     let alteration =
         proto::ConfigAlteration { resource: Some(wire(resource)), changes: changes.collect() };
-    let request = proto::AlterConfigsRequest { alterations: vec![alteration], validate_only };
+    proto::AlterConfigsRequest {
+        alterations: vec![alteration],
+        validate_only,
+        accept_data_loss: false,
+    }
+}
+
+async fn send(
+    server: &Server,
+    resource: &Resource,
+    request: proto::AlterConfigsRequest,
+) -> Result<(), Failure> {
     let altered = server.answer(server.admin().alter_configs(request).await)?.resources.pop();
     let altered = altered.ok_or_else(|| Failure::Protocol(format!("no result for {resource}")))?;
     altered.error.map_or(Ok(()), |error| Err(Failure::refused(resource.to_string(), error)))
@@ -262,8 +283,7 @@ pub(super) async fn alter(
 
 /// Names the data that is deleted sooner if this config is lowered.
 fn kept_by(config: &str) -> Option<&'static str> {
-    match config.trim_start_matches("log.") {
-        "retention.ms" | "retention.bytes" => Some("records"),
+    match config {
         "thalweg.backup.keep.ms" => Some("backups"),
         "thalweg.delete.grace.ms" => Some("deleted topics"),
         _ => None,

@@ -20,8 +20,8 @@ mod placement;
 mod progress;
 mod receipts;
 mod records;
-mod retention;
 mod text;
+mod timestamps;
 mod tombstones;
 mod trial;
 mod warnings;
@@ -49,7 +49,7 @@ use placement::Placement;
 use progress::Progress;
 use receipts::{Batches, Receipts, Totals};
 use records::Records;
-use retention::Retention;
+use timestamps::Timestamps;
 use trial::Trial;
 use warnings::Warnings;
 
@@ -84,8 +84,8 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
         Trial::of_topic(&link, &arguments, configs.as_ref()).run(&arguments, encoder.as_mut())?;
     }
     let ranges = tombstones::ranges(&link, &arguments).await;
-    let retention = Retention::of(arguments.topic.as_str(), configs.as_ref());
-    send(&link, &arguments, input, encoder, retention).await?;
+    let timestamps = Timestamps::of(configs.as_ref());
+    send(&link, &arguments, input, encoder, timestamps).await?;
     if arguments.tombstone {
         tombstones::warn_of_misses(&link, &arguments, ranges).await;
     }
@@ -97,7 +97,7 @@ async fn send(
     arguments: &Arc<Produce>,
     input: lines::Input,
     mut encoder: Option<Encoder>,
-    retention: Retention,
+    timestamps: Timestamps,
 ) -> Result<(), Failure> {
     let progress = Progress::new(&input);
     let started = Instant::now();
@@ -109,7 +109,7 @@ async fn send(
     let reading = thread::Builder::new().name("lines".to_owned()).spawn(move || {
         let (encoder, warnings) = (encoder.as_mut(), Warnings::default());
         let records = Records::new(&shared, Some(count), &mut outlet, encoder, warnings);
-        lines::read_all(input, records.warning_of(retention))
+        lines::read_all(input, records.warning_of(timestamps))
     })?;
     let mut receipts = Receipts::new(link, arguments, &progress, &batches);
     let delivered = link.run(receipts.await_all(deliveries)).await;

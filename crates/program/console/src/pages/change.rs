@@ -113,6 +113,7 @@ fn form(action: Action) -> (&'static str, &'static [Field]) {
     match action {
         Action::CreateTopic => ("Create a topic", topics::CREATE),
         Action::AddPartitions => ("Add partitions", topics::GROW),
+        Action::ChangeConfig => ("Change a config", topics::CONFIG),
         Action::EmptyTopic => ("Empty a topic", topics::TOPIC),
         Action::DeleteTopic => ("Delete a topic", topics::TOPIC),
         Action::RestoreTopic => ("Restore a topic", topics::RESTORE),
@@ -139,6 +140,7 @@ async fn plan(visit: &Visit, action: Action) -> Result<Plan<'_>, Problem> {
     match action {
         Action::CreateTopic => topics::create(visit).await,
         Action::AddPartitions => topics::add_partitions(visit).await,
+        Action::ChangeConfig => topics::change_config(visit).await,
         Action::EmptyTopic => topics::empty(visit).await,
         Action::DeleteTopic => topics::delete(visit).await,
         Action::RestoreTopic => topics::restore(visit),

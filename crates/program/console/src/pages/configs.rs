@@ -1,5 +1,7 @@
 //! The configs of a topic, a queue or a broker, and the form that changes one.
 
+use std::time::Duration;
+
 use maud::{Markup, html};
 use thalweg_notation::{amounts, units};
 use thalweg_proto::admin::v1::config_change::{Change, Unset};
@@ -12,11 +14,14 @@ use crate::html::widgets::Column::Text;
 use crate::html::widgets::{self, Tone, badge};
 use crate::html::{Page, text};
 use crate::problem::Problem;
-use crate::route::{Address, Route};
+use crate::route::{Action, Address, Route};
 use crate::visit::Visit;
 
 /// How the documentation of such a config begins.
 const NO_EFFECT: &str = "No effect";
+
+/// The gateway may wait this long for brokers to count the records that a change removes.
+const COUNT_WAIT: Duration = Duration::from_secs(20);
 
 /// Whose configs they are.
 #[derive(Clone, Copy)]
@@ -105,25 +110,43 @@ pub(super) async fn change(visit: &Visit) -> Result<Changed, Problem> {
         Owner::Topic(topic) => Route::Configs.of_topic(topic),
         Owner::Queue(group) => Route::Queue.of_group(group),
     };
-    Ok(match alter(visit, owner, name).await {
-        Ok(()) => Changed::back(visit, format!("The config {name} is changed."), result),
+    let altered = async { alter(visit, request(owner, name, new_value(visit, name)?)).await };
+    Ok(match altered.await {
+        Ok(None) => Changed::back(visit, format!("The config {name} is changed."), result),
+        Ok(Some(_)) => {
+            Changed::Shown(Box::pin(super::change::show(visit, Action::ChangeConfig)).await)
+        }
         Err(problem) => Changed::Shown(form(visit, Some(&problem)).await?),
     })
 }
 
-async fn alter(visit: &Visit, owner: Owner<'_>, name: &str) -> Result<(), Problem> {
-    let change = match visit.text("unset") {
-        "" => Change::Set(
-            units::without_unit(name, visit.text("value").trim()).map_err(Problem::input)?,
-        ),
-        _ => Change::Unset(Unset {}),
-    };
+/// What the form asks for; `None` is the default.
+pub(super) fn new_value(visit: &Visit, name: &str) -> Result<Option<String>, Problem> {
+    let typed = visit.text("unset").is_empty().then(|| visit.text("value").trim());
+    typed.map(|typed| units::without_unit(name, typed).map_err(Problem::input)).transpose()
+}
+
+pub(super) fn request(
+    owner: Owner<'_>,
+    name: &str,
+    value: Option<String>,
+) -> proto::AlterConfigsRequest {
+    let change = value.map_or(Change::Unset(Unset {}), Change::Set);
     let changes = vec![proto::ConfigChange { name: name.to_owned(), change: Some(change) }];
     let resource = Some(proto::ConfigResource { resource: Some(owner.resource()) });
     let alterations = vec![proto::ConfigAlteration { resource, changes }];
-    let request = proto::AlterConfigsRequest { alterations, validate_only: false };
-    let altered = visit.gateway.admin().alter_configs(request).await.map_err(Problem::of_change)?;
-    Problem::check_change(Problem::first(altered.into_inner().resources)?.error)
+    proto::AlterConfigsRequest { alterations, ..Default::default() }
+}
+
+/// Returns what the change would remove, if it was refused for that.
+pub(super) async fn alter(
+    visit: &Visit,
+    request: proto::AlterConfigsRequest,
+) -> Result<Option<proto::DataLoss>, Problem> {
+    let altered = visit.gateway.waiting(COUNT_WAIT).admin().alter_configs(request).await;
+    let altered = Problem::first(altered.map_err(Problem::of_change)?.into_inner().resources)?;
+    Problem::check_change(altered.error.filter(|_| altered.data_loss.is_none()))?;
+    Ok(altered.data_loss)
 }
 
 pub(super) async fn describe(
@@ -192,7 +215,7 @@ fn source(config: &proto::DescribedConfig) -> Markup {
 }
 
 /// The value as it is set, and what it amounts to.
-fn value(name: &str, value: Option<&str>) -> Markup {
+pub(super) fn value(name: &str, value: Option<&str>) -> Markup {
     let Some(value) = value.filter(|value| !value.is_empty()) else {
         return html! { span.quiet { "not set" } };
     };

@@ -149,8 +149,7 @@ fn in_seconds(records: &[Record]) -> Option<String> {
     let times = (1..).zip(records).filter_map(|(at, it): (u32, _)| Some((at, it.timestamp_ms?)));
     let (number, time) = times.into_iter().find(|(_, time)| SECONDS_OF_OUR_TIME.contains(time))?;
     Some(format!(
-        "record {number}: timestamp_ms {time} is in 1970, so retention may delete it at once; if \
-         it is in seconds, multiply it by 1000"
+        "record {number}: timestamp_ms {time} is in 1970; if it is in seconds, multiply it by 1000"
     ))
 }
 

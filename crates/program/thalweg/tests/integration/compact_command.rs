@@ -79,7 +79,7 @@ fn configs_in_the_way_are_named_with_their_remedy() {
     assert_says(&shell.fails("doctor --strict", 1), "broker 1 cannot compact prices");
     shell.ok("config set cluster log.cleaner.threads=1");
     assert_says(&shell.fails("topic compact prices", 1), "prices min.compaction.lag.ms=0");
-    shell.ok("config set topic prices min.compaction.lag.ms=0");
+    shell.ok("config set topic prices min.compaction.lag.ms=0 --accept-data-loss");
     shell.ok("topic compact prices");
 }
 

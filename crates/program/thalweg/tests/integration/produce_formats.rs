@@ -94,16 +94,10 @@ fn an_unnamed_index_is_kept_and_titles_and_expired_records_are_warned_of() {
 
     let dump = "{\"key\":\"k\",\"value\":\"new\"}\n{\"key\":\"k\",\"value\":\"old\",\"timestamp_ms\":1700000000000}";
     let said = finish(&mut shell.command("produce t --input json"), dump.as_bytes()).stderr;
-    assert_says(&said, "line 2 has an old timestamp, so retention will soon delete");
+    assert!(said.starts_with("2 records"), "{said}");
     shell.ok("topic create stamped -c message.timestamp.type=LogAppendTime");
     let said = produce(&shell, "stamped --input json", dump).stderr;
     assert_says(&said, "line 2 has a timestamp, which the topic replaces");
-    assert!(!said.contains("retention"), "{said}");
-    for (topic, config) in [("kept", "retention.ms=-1"), ("compacted", "cleanup.policy=compact")] {
-        shell.ok(&format!("topic create {topic} -c {config}"));
-        let said = produce(&shell, &format!("{topic} --input json"), dump).stderr;
-        assert!(said.starts_with("2 records"), "{config}: {said}");
-    }
 }
 
 #[test]

@@ -87,7 +87,7 @@ async fn search_log(
 }
 
 /// The log goes first: what leaves it meanwhile is in the remote log by then.
-async fn search_both(
+pub(crate) async fn search_both(
     partition: &Partition,
     time: Option<Timestamp>,
 ) -> Result<Option<ListedOffset>, FetchError> {

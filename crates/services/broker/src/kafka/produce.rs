@@ -11,6 +11,7 @@ use thalweg_kafka::messages::produce::{
     LeaderIdAndEpoch, PartitionProduceData, PartitionProduceResponse, TopicProduceResponse,
 };
 use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
+use thalweg_metadata_core::config::kafka_acks;
 use thalweg_record::BatchHeader;
 use thalweg_routes::Transaction;
 use thalweg_routes::kafka::{produce_code, record_errors, transaction};
@@ -105,6 +106,7 @@ async fn store(
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return Err(AppendError::CompressionNotCarried(CompressionType::Zstd).into());
     }
+    let acks = broker.feed.with_image(|image| kafka_acks(image, name.as_str(), acks));
     let submitted = broker.submit(&awaited.partition, batch, acks, None, transaction).await?;
     drop(awaited);
     match submitted {

@@ -11,7 +11,7 @@ use thalweg_replication_core::{
     BatchSpan, Handshake, HandshakeAnswer, Push, PushRefusal, Replica, Report, Role,
 };
 use thalweg_storage::{AppendError, StorageError};
-use thalweg_types::{BATCH_BYTES_MAX, Durability, LeaderEpoch, NodeId, Offset};
+use thalweg_types::{BATCH_BYTES_MAX, Durability, LeaderEpoch, NodeId, Offset, Timestamp};
 
 use super::settle::Entered;
 use super::{Partition, PartitionInner};
@@ -43,6 +43,8 @@ pub(crate) struct ReceivedPush {
     pub(crate) high_watermark: Offset,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
+    /// When the leader had appended the batches, unless they are live.
+    appended_at: Option<Timestamp>,
     spans: Vec<BatchSpan>,
     slices: Vec<Bytes>,
 }
@@ -81,7 +83,21 @@ impl ReceivedPush {
                 size_bytes: bytes.len(),
             });
         }
-        Ok(Self { session, leader_epoch, high_watermark, log_start, log_end, spans, slices })
+        let appended_at = None;
+        Ok(Self {
+            session,
+            leader_epoch,
+            high_watermark,
+            log_start,
+            log_end,
+            appended_at,
+            spans,
+            slices,
+        })
+    }
+
+    pub(crate) fn dated(self, appended_at: Option<Timestamp>) -> Self {
+        Self { appended_at, ..self }
     }
 
     pub(crate) fn has_batches(&self) -> bool {
@@ -125,8 +141,8 @@ impl Partition {
             }
             // Each batch is copied out of its frame. Otherwise one batch would keep the whole frame in memory.
             let mut slices = push.slices.iter();
-            let appended =
-                slices.try_for_each(|slice| self.log.append_as_follower(slice).map(|_end| ()));
+            let appended = slices
+                .try_for_each(|slice| self.log.append_dated(slice, push.appended_at).map(drop));
             if push.has_batches() {
                 entered.handle_local();
             }

@@ -13,7 +13,9 @@ use thalweg_replication_core::{
 };
 use thalweg_rpc::Error;
 use thalweg_storage::{Chunk, ReadError, ReadSlice};
-use thalweg_types::{LeaderEpoch, Moment, NodeId, Offset, TopicIdPartition, TopicPartition};
+use thalweg_types::{
+    LeaderEpoch, Moment, NodeId, Offset, Timestamp, TopicIdPartition, TopicPartition,
+};
 
 use super::settle::Entered;
 use super::{Downstream, Partition, PartitionInner};
@@ -71,6 +73,8 @@ pub(crate) struct OwnedPush {
     pub(crate) cursor: PushCursor,
     pub(crate) batches: Vec<Bytes>,
     pub(crate) bytes: usize,
+    /// No batch was appended later. `None` for live records, which the follower dates itself.
+    pub(crate) appended_at: Option<Timestamp>,
 }
 
 /// A replica that is not in sync with its leader here.
@@ -306,7 +310,13 @@ impl Partition {
     /// The push that [`Self::finish_push`] would return. It does not count as sent.
     pub(crate) fn preview_push(&self, cursor: PushCursor, batches: Vec<Bytes>) -> OwnedPush {
         let start_max = self.inner.lock().shared_start_max();
-        OwnedPush::new(cursor, start_max, batches)
+        self.dated(OwnedPush::new(cursor, start_max, batches))
+    }
+
+    fn dated(&self, push: OwnedPush) -> OwnedPush {
+        let last = Offset(push.end().0 - 1);
+        let appended_at = self.log.inspect(|log| Some(log.segment_holding(last)?.appended_at));
+        OwnedPush { appended_at, ..push }
     }
 
     /// As the leader: the replicas that are not in sync.
@@ -332,7 +342,7 @@ impl Partition {
         let is_it = |link: &&mut Link| link.is_on(stream) && link.is_of(&cursor);
         let link = links.iter_mut().find(is_it)?;
         link.is_reading = false;
-        let push = OwnedPush::new(cursor, start_max, batches);
+        let push = self.dated(OwnedPush::new(cursor, start_max, batches));
         replica.pushed(link.node, &cursor, push.end());
         acks.trace(Stage::Sent(link.node), || push.end());
         // Producers may wait for the follower from here on.
@@ -449,7 +459,7 @@ impl OwnedPush {
             start_hole_at(first, cursor.from);
         }
         let bytes = batches.iter().map(Bytes::len).sum();
-        Self { cursor, batches, bytes }
+        Self { cursor, batches, bytes, appended_at: None }
     }
 
     /// Where the pushed batches end.

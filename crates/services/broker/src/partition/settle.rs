@@ -89,7 +89,7 @@ impl Entered<'_> {
                     AckFailure::LeadershipLost => {
                         self.inner.acks.fail_all(AckError::from(failure), &mut self.due);
                     }
-                    // Waiters with `acks=1` need no other replica, so they keep waiting.
+                    // Waiters for the leader alone need no other replica, so they keep waiting.
                     AckFailure::NotEnoughReplicas => {
                         self.inner.acks.fail_replicated(AckError::from(failure), &mut self.due);
                     }

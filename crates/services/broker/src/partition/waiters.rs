@@ -17,7 +17,7 @@ use crate::trace::{Stage, Timeline};
 /// Which position must reach the end of the appended batch before its producer is answered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AckPosition {
-    /// Flushed on this leader, or committed (`acks=1`).
+    /// Flushed on this leader, or committed ([`Acks::Leader`]).
     DurableEnd,
     /// Committed on every in-sync replica (`acks=all`).
     HighWatermark,

@@ -14,7 +14,7 @@ use thalweg_replication_core::{
 use thalweg_rpc::MESSAGE_BYTES_MAX;
 use thalweg_rpc::slices::Slices;
 use thalweg_types::{
-    BrokerEpoch, DirId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId,
+    BrokerEpoch, DirId, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId,
     TopicIdPartition, Uuid,
 };
 
@@ -255,6 +255,7 @@ pub(crate) fn push_to_proto(
     id: TopicIdPartition,
     cursor: &PushCursor,
     batches: Vec<Bytes>,
+    appended_at: Option<Timestamp>,
 ) -> proto::Push {
     proto::Push {
         partition: Some(id_to_proto(id)),
@@ -264,6 +265,7 @@ pub(crate) fn push_to_proto(
         high_watermark: cursor.high_watermark.0,
         log_start: cursor.log_start.0,
         log_end: cursor.log_end.0,
+        appended_at_ms: appended_at.map(|time| time.0),
     }
 }
 

@@ -224,13 +224,13 @@ fn retained_start(
     now: AgreedTime,
 ) -> Offset {
     let config = LogConfig { retention_ms: ms, retention_bytes: bytes, ..log.config().clone() };
-    let plan = retention::plan(log.segments(), &log.offsets(), &config, Offset::ZERO, now);
+    let plan = retention::plan(log.segments(), &log.offsets(), &config, now);
     let expired = log.segments()[..plan.delete.len()].last();
     expired.map_or(Offset::ZERO, |last| last.next_offset).max(log.offsets().log_start())
 }
 
 /// Estimates the bytes of these offsets, as if the records of a segment were of one size.
-pub(super) fn bytes_between(log: &PartitionLog, from: Offset, to: Offset) -> u64 {
+pub(crate) fn bytes_between(log: &PartitionLog, from: Offset, to: Offset) -> u64 {
     let later = log.segments().iter().rev().take_while(|segment| segment.next_offset > from);
     let shares = later.map(|segment| {
         let (base, next) = (segment.base_offset, segment.next_offset);

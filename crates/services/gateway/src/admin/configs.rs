@@ -10,11 +10,14 @@ use thalweg_types::NodeId;
 use thalweg_types::access::Operation::{self, AlterConfigs, DescribeConfigs};
 
 use super::changes::CHANGE_TIME_MAX;
+use super::losses::{self, Refusal};
 use crate::convert;
 use crate::shared::Shared;
 
 /// Resources in one call, and changes of each.
 const ITEMS_MAX: usize = 1_000;
+
+type Wanted = Result<Alteration, Refusal>;
 
 pub(super) async fn describe(
     shared: &Shared,
@@ -45,38 +48,53 @@ pub(super) async fn alter(
 ) -> Result<proto::AlterConfigsResponse, Error> {
     convert::some_but_at_most("alterations", request.alterations.len(), ITEMS_MAX)?;
     let rights = shared.rights(context)?;
-    let wanted: Vec<_> = request
+    let (resources, mut wanted): (Vec<_>, Vec<Wanted>) = request
         .alterations
         .into_iter()
-        .map(|one| (one.resource.clone(), alteration(rights, one)))
-        .collect();
-    let asked: Vec<_> = wanted.iter().filter_map(|(_, one)| one.as_ref().ok()).cloned().collect();
-    let answers = if asked.is_empty() {
-        Vec::new()
-    } else {
-        ask(shared, asked, request.validate_only, context).await?
-    };
-    let mut answers = answers.into_iter();
-    let resources = wanted
-        .into_iter()
-        .map(|(resource, one)| proto::AlteredResource {
+        .map(|one| (one.resource.clone(), alteration(rights, one).map_err(Refusal::from)))
+        .unzip();
+    if !request.accept_data_loss && wanted.iter().flatten().any(losses::may_remove_records) {
+        // An invalid change gets its own error, and the count starts from the controller's metadata.
+        let valid = ask(shared, &wanted, true, context).await?;
+        refuse(&mut wanted, valid);
+        let harmless =
+            losses::check(shared, rights, &Vec::from_iter(wanted.iter().flatten())).await;
+        refuse(&mut wanted, harmless);
+    }
+    let answers = ask(shared, &wanted, request.validate_only, context).await?;
+    refuse(&mut wanted, answers);
+    let altered = resources.into_iter().zip(wanted).map(|(resource, one)| {
+        let refusal = one.err();
+        let data_loss = refusal.as_ref().and_then(|it| it.data_loss);
+        proto::AlteredResource {
             resource,
-            error: match one {
-                Ok(_) => answers.next().and_then(convert::detail),
-                Err(error) => Some(error.to_detail()),
-            },
-        })
-        .collect();
-    Ok(proto::AlterConfigsResponse { resources })
+            error: refusal.map(|it| it.error.to_detail()),
+            data_loss,
+        }
+    });
+    Ok(proto::AlterConfigsResponse { resources: altered.collect() })
 }
 
-/// Sends the changes to the controller, and waits until they are in force on this node.
+/// `results` has one for each alteration that is not refused yet.
+fn refuse(wanted: &mut [Wanted], results: Vec<Result<(), impl Into<Refusal>>>) {
+    for (one, result) in wanted.iter_mut().filter(|one| one.is_ok()).zip(results) {
+        if let Err(refusal) = result {
+            *one = Err(refusal.into());
+        }
+    }
+}
+
+/// Sends the changes that are not refused to the controller, and waits until they are in force on this node.
 async fn ask(
     shared: &Shared,
-    alterations: Vec<Alteration>,
+    wanted: &[Wanted],
     validate_only: bool,
     context: &CallContext,
 ) -> Result<Vec<Result<(), Error>>, Error> {
+    let alterations = Vec::from_iter(wanted.iter().flatten().cloned());
+    if alterations.is_empty() {
+        return Ok(Vec::new());
+    }
     let controller = shared.controller_for(context, CHANGE_TIME_MAX);
     let answer = controller.alter_configs(alterations, validate_only).await?;
     shared.see(answer.index, context.deadline).await;

@@ -8,6 +8,7 @@ use thalweg_kafka::messages::produce::{
 use thalweg_kafka::messages::{ProduceRequest, ProduceResponse};
 use thalweg_kafka::{KafkaString, Reply, RequestContext, Response, all_begun_at_once};
 use thalweg_metadata_core::Image;
+use thalweg_metadata_core::config::kafka_acks;
 use thalweg_record::BatchHeader;
 use thalweg_routes::kafka::{produce_code, record_errors, transaction};
 use thalweg_routes::{ProduceCall, Produced, Transaction};
@@ -106,6 +107,7 @@ fn check(
     if version < ZSTD_SINCE && is_zstd(&batch) {
         return refused(ErrorCode::UnsupportedCompressionType);
     }
+    let acks = kafka_acks(image, topic.as_str(), acks);
     Ok(ProduceCall {
         topic,
         partition,

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Record;
 use super::protocol::Protocol;
+use crate::clock::WALL_MS;
 use crate::pace::{self, LAST_TIME_MAX, is_over, pause_between};
 use crate::table;
 use crate::topics::{self, Topic};
@@ -143,7 +144,12 @@ impl<'a, P: Protocol> Lane<'a, P> {
             let bytes = (key.is_none() || !table::is_tombstone(&value)).then(|| value.to_bytes());
             self.number += 1;
             builder
-                .push(Timestamp(now), key.as_deref().map(str::as_bytes), bytes.as_deref(), &[])
+                .push(
+                    Timestamp(WALL_MS + now),
+                    key.as_deref().map(str::as_bytes),
+                    bytes.as_deref(),
+                    &[],
+                )
                 .map_err(|error| error.to_string())?;
         }
         builder.finish().map_err(|error| error.to_string())

@@ -201,8 +201,7 @@ impl Broker {
             self.with(env, id, |broker, env, part| {
                 let log_start = part.log.log_start();
                 let plan = match part.replica.as_leader() {
-                    // Simulated batches are only headers, so those are right.
-                    Some(_) => part.log.core.plan_retention(part.log.end(), agreed),
+                    Some(_) => part.log.core.plan_retention(agreed),
                     None => part.log.core.plan_follower_retention(agreed),
                 };
                 // Records are kept for a week, and a run is over in minutes.

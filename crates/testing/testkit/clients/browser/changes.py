@@ -76,6 +76,20 @@ def a_topic_lives_and_dies(person: Visitor) -> None:
     person.run(deleting)
 
 
+def a_shorter_retention_is_confirmed(person: Visitor) -> None:
+    person.run("thalweg topic create brief; seq 100 | thalweg produce brief")
+    person.open("/topic/config?topic=brief&config=retention.ms")
+    person.submit("Set", {"New value": "7"})
+    person.sees("That removes up to 100 records")
+    person.submit("Confirm", {"To confirm": "yes"})
+    person.sees("Nothing was changed")
+    assert "retention.ms" not in person.run("thalweg export --only topics")
+    assert confirm(person, "brief") == "thalweg config set topic brief retention.ms=7 --accept-data-loss"
+    assert '"retention.ms" = "7"' in person.run("thalweg export --only topics")
+    person.run("thalweg topic delete brief --now")
+    person.open("/topics")
+
+
 def lists_are_filtered_and_sorted(person: Visitor) -> None:
     person.run("""
         for topic in eu.Orders us.orders salaries; do thalweg topic create $topic --partitions 2; done
@@ -193,6 +207,7 @@ def main() -> None:
         admin = (arguments.admin, Path(arguments.password_file).read_text())
         log_in(person, *admin)
         a_topic_lives_and_dies(person)
+        a_shorter_retention_is_confirmed(person)
         lists_are_filtered_and_sorted(person)
         a_group_loses_its_offsets(person)
         rights_are_given_and_taken(person)

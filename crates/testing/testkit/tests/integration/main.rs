@@ -35,6 +35,7 @@ mod power_cuts;
 mod queues;
 mod recovery;
 mod releases;
+mod retention;
 mod retries;
 mod schemas;
 mod security;

@@ -59,6 +59,16 @@ impl Cluster {
 }
 
 #[test]
+fn the_meaning_of_acks_one_can_be_chosen_once_every_node_knows_it() {
+    let (name, value) = ("thalweg.acks.one".to_owned(), "leader".to_owned());
+    let fact = Record::ConfigSet { resource: crate::ConfigResource::Cluster, name, value };
+    assert_eq!(
+        fact.required_level().map(|it| (it.feature, it.level)),
+        Some(("thalweg.version", 6))
+    );
+}
+
+#[test]
 fn a_level_rises_only_when_every_node_and_voter_supports_it() {
     let mut cluster = Cluster::upgraded();
     let fenced = cluster.register(&old(broker(2))).unwrap().node_id;

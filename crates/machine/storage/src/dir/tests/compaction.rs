@@ -348,7 +348,6 @@ fn retention_is_not_held_up_by_holes_or_rewritten_files() {
     keyed.wait(9_000);
     keyed.compact();
     keyed.write("young=1");
-    keyed.reopen(SimFs::restart_after_kill);
     keyed.log.apply_retention(keyed.bench.clock.agreed()).unwrap();
     assert_eq!(keyed.offsets(), [19, 21, 22, 23]);
     keyed.wait(2_000);

@@ -140,6 +140,7 @@ fn limits_that_change_while_the_log_is_used_hold_from_the_next_look_on() {
     assert!(segment_bases(&log).len() >= before + 5, "the new size holds for new segments");
 
     log.configure(LogConfig { retention_ms: Some(1_000), ..keep });
+    bench.clock.advance_ms(1_001);
     assert!(retain() > 0);
     assert_eq!(log.offsets().log_start(), log.offsets().log_end());
 }

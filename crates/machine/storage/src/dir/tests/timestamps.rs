@@ -1,8 +1,10 @@
 //! Batches whose headers are wrong about their records' times: from producers, and as release 0.1.0 stored them.
 
+use thalweg_env::fs::RealFs;
 use thalweg_record::{BatchHeader, stamp, stamp_create_time, stamp_log_append_time};
 use thalweg_types::{AgreedTime, ErrorCode, TimestampType};
 
+use super::keyed::Keyed;
 use super::*;
 
 const NOW: i64 = 1_000_000;
@@ -99,9 +101,29 @@ fn stored_headers_that_are_too_old_neither_expire_nor_hide_fresh_records() {
 
         assert_eq!(offset_at(&log, NOW - 550), Some(2));
         assert_eq!(deleted_at(NOW), 0);
-        let reads = bench.fs.reads();
-        assert_eq!(deleted_at(NOW + 500), 0);
-        assert_eq!(bench.fs.reads(), reads, "the segment is not read at every look");
-        assert_eq!(deleted_at(NOW + 501), 1, "it goes when its newest record is due");
+        assert_eq!(deleted_at(NOW + 1_000), 0);
+        assert_eq!(deleted_at(NOW + 1_001), 1, "it goes when its append is due");
     }
+}
+
+#[test]
+fn ended_and_compacted_segments_keep_their_append_time_through_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut bench = Bench::new(1);
+    (bench.options.fs, bench.options.path) = (Arc::new(RealFs), folder.path().into());
+    let mut keyed = Keyed::on(bench);
+    keyed.write("a=1|a=2");
+    keyed.wait(100);
+    assert_eq!(keyed.compact(), 1);
+    keyed.write("b=1");
+    keyed.wait(100);
+    keyed.log.roll().unwrap();
+    keyed.dir.shutdown().unwrap();
+    let Keyed { bench, dir, log, .. } = keyed;
+    drop((dir, log));
+
+    let dir = bench.open();
+    let log = dir.log(&id(0)).unwrap();
+    let times = log.inspect(|core| [0, 1].map(|at| core.segments()[at].appended_at.0 - NOW));
+    assert_eq!(times, [1, 102]);
 }

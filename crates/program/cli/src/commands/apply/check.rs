@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use thalweg_metadata_core::ARCHIVE_VERSION;
-use thalweg_proto::admin::v1::DescribeFeaturesRequest;
+use thalweg_proto::admin::v1::{DataLoss, DescribeFeaturesRequest};
 use thalweg_types::ErrorCode;
 use thalweg_types::access::Operation::{Describe, DescribeConfigs};
 
@@ -22,6 +22,8 @@ pub(super) struct Verdict {
     pub(super) refused: Option<(Step, Failure)>,
     /// The steps for which the caller lacks permission. The cluster does not validate them any further.
     pub(super) forbidden: Vec<(Step, Failure)>,
+    /// The steps that would remove stored records without the caller's consent.
+    pub(super) losses: Vec<(Step, DataLoss)>,
 }
 
 /// Also moves the steps that remove the caller's own permissions to the end.
@@ -29,6 +31,7 @@ pub(super) async fn plan(
     server: &Server,
     present: &Manifest,
     plan: &mut Vec<Step>,
+    accept_data_loss: bool,
 ) -> Result<Verdict, Failure> {
     let mut verdict = Verdict::default();
     if plan.is_empty() {
@@ -38,9 +41,14 @@ pub(super) async fn plan(
     let features = server.answer(features)?.features.into_iter();
     let levels: BTreeMap<_, _> = features.map(|it| (it.name, it.level)).collect();
     let mut inherited = Configs::new();
-    for step in plan.iter() {
-        match steps::check(server, &inheriting(step, present, &inherited)).await {
-            Ok(()) => {}
+    for (at, step) in plan.iter().enumerate() {
+        let in_effect = inheriting(step, present, &inherited);
+        match steps::check(server, &in_effect).await {
+            Ok(()) if accept_data_loss => {}
+            Ok(()) => {
+                let loss = steps::data_loss(server, &in_effect, &plan[..at]).await?;
+                verdict.losses.extend(loss.map(|loss| (step.clone(), loss)));
+            }
             Err(failure) if is_forbidden(&failure) => {
                 verdict.forbidden.push((step.clone(), failure))
             }

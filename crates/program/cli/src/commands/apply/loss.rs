@@ -1,13 +1,30 @@
-//! Finds the steps that can lose records because the file omits something.
+//! Finds the steps that can lose records: because the file omits something, or because the cluster has counted records that they remove.
 
 use thalweg_metadata_core::config::broker_config;
+use thalweg_notation::amounts;
+use thalweg_proto::admin::v1::DataLoss;
 
 use super::plan::{Difference, Step};
 
 pub(super) const TIERING: &str = "remote.storage.enable";
 
+/// Why the plan needs `--accept-data-loss`, if it does. `losses` are the cluster's counts.
+pub(super) fn objection(plan: &[Step], losses: &[(Step, DataLoss)]) -> Option<String> {
+    let is_counted = |step: &Step| losses.iter().any(|(counted, _)| counted == step);
+    let losing = Vec::from_iter(plan.iter().filter(|it| it.may_lose_records() || is_counted(it)));
+    let example = match losses.iter().max_by_key(|(_, loss)| loss.record_count) {
+        Some((step, loss)) => {
+            let removed = amounts::data_loss(loss.record_count, loss.uncounted_partition_count);
+            format!("\"{step}\", which removes {removed}")
+        }
+        None => format!("\"{}\"", losing.first()?),
+    };
+    let count = amounts::counted(losing.len(), "step");
+    Some(format!("{count} can delete records, such as {example}; add --accept-data-loss"))
+}
+
 impl Step {
-    pub(super) fn may_lose_records(&self) -> bool {
+    fn may_lose_records(&self) -> bool {
         match self {
             Self::DeleteTopic(_) => true,
             Self::AlterConfigs(_, all) => all.iter().any(|Difference { key, from, to }| {

@@ -125,13 +125,13 @@ impl Settings {
             Step::RemoveMember(it) => !mine.contains(&it.member) && it.role != ADMIN_ROLE,
             _ => true,
         });
-        let check::Verdict { refused, forbidden } =
-            check::plan(server, &present, &mut steps).await?;
+        let check::Verdict { refused, forbidden, .. } =
+            check::plan(server, &present, &mut steps, false).await?;
         if let Some((step, failure)) = forbidden.into_iter().next().or(refused) {
             return Err(Failure::Incomplete(format!("{step}: {failure}")));
         }
         for step in &steps {
-            steps::take(server, step)
+            steps::take(server, step, false)
                 .await
                 .map_err(|cause| Failure::Incomplete(format!("{step}: {cause}")))?;
             tracing::info!(%step, "copied from the source");

@@ -16,22 +16,56 @@ use super::ENTITY_PARTS;
 use super::plan::{Difference, Step};
 use crate::client::{Failure, Server};
 use crate::commands::config;
+use crate::commands::config::arguments::Resource;
 
 const THROTTLED_PAUSE: Duration = Duration::from_millis(500);
 
-/// Asks the cluster whether it would take the step now.
-pub(super) async fn check(server: &Server, step: &Step) -> Result<(), Failure> {
-    patiently(server, step, true).await
+/// Alterations in one call.
+const ALTERATIONS_MAX: usize = 1_000;
+
+#[derive(Clone, Copy)]
+struct Terms {
+    validate_only: bool,
+    accept_data_loss: bool,
 }
 
-pub(super) async fn take(server: &Server, step: &Step) -> Result<(), Failure> {
-    patiently(server, step, false).await
+/// Asks the cluster whether it would take the step now, whatever it removes.
+pub(super) async fn check(server: &Server, step: &Step) -> Result<(), Failure> {
+    patiently(server, step, Terms { validate_only: true, accept_data_loss: true }).await
+}
+
+/// The stored records that a valid step would remove after the `earlier` ones.
+pub(super) async fn data_loss(
+    server: &Server,
+    step: &Step,
+    earlier: &[Step],
+) -> Result<Option<admin::DataLoss>, Failure> {
+    // Topics' own configs can protect them from a new default.
+    let shields = match step {
+        Step::AlterConfigs(Resource::Topic(_), _) => &[],
+        Step::AlterConfigs(Resource::AllBrokers, _) => earlier,
+        _ => return Ok(None),
+    };
+    let alterations = [step].into_iter().chain(shields).filter_map(alteration);
+    let alterations = alterations.take(ALTERATIONS_MAX).collect();
+    let request =
+        admin::AlterConfigsRequest { alterations, validate_only: true, accept_data_loss: false };
+    let altered = server.answer(server.admin().alter_configs(request).await)?.resources;
+    Ok(altered.first().and_then(|it| it.data_loss))
+}
+
+pub(super) async fn take(
+    server: &Server,
+    step: &Step,
+    accept_data_loss: bool,
+) -> Result<(), Failure> {
+    patiently(server, step, Terms { validate_only: false, accept_data_loss }).await
 }
 
 /// A quota slows the run, but must not end it. A throttled call has changed nothing.
-async fn patiently(server: &Server, step: &Step, validate_only: bool) -> Result<(), Failure> {
+async fn patiently(server: &Server, step: &Step, terms: Terms) -> Result<(), Failure> {
     loop {
-        match call(server, step, validate_only).await {
+        match call(server, step, terms).await {
             Err(failure) if failure.is(ErrorCode::ThrottlingQuotaExceeded) => {
                 tokio::time::sleep(THROTTLED_PAUSE).await;
             }
@@ -40,7 +74,8 @@ async fn patiently(server: &Server, step: &Step, validate_only: bool) -> Result<
     }
 }
 
-async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), Failure> {
+async fn call(server: &Server, step: &Step, terms: Terms) -> Result<(), Failure> {
+    let Terms { validate_only, accept_data_loss } = terms;
     let (mut admin, mut security) = (server.admin(), server.security());
     match step {
         Step::CreateTopic(name, topic) => {
@@ -60,15 +95,10 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             let request = admin::CreatePartitionsRequest { topics, validate_only };
             only(server.answer(admin.create_partitions(request).await)?.topics, |it| it.error)
         }
-        Step::AlterConfigs(resource, differences) => {
-            let changes =
-                differences.iter().map(|Difference { key, to, .. }| admin::ConfigChange {
-                    name: key.clone(),
-                    change: Some(to.clone().map_or(Change::Unset(Unset {}), Change::Set)),
-                });
-            let (resource, changes) = (Some(config::wire(resource)), changes.collect());
-            let alterations = vec![admin::ConfigAlteration { resource, changes }];
-            let request = admin::AlterConfigsRequest { alterations, validate_only };
+        Step::AlterConfigs(..) => {
+            let alterations = Vec::from_iter(alteration(step));
+            let request =
+                admin::AlterConfigsRequest { alterations, validate_only, accept_data_loss };
             only(server.answer(admin.alter_configs(request).await)?.resources, |it| it.error)
         }
         Step::AlterQuota(Difference { key: (entity, kind), to, .. }) => {
@@ -113,6 +143,18 @@ async fn call(server: &Server, step: &Step, validate_only: bool) -> Result<(), F
             only(server.answer(admin.delete_topics(request).await)?.topics, |it| it.error)
         }
     }
+}
+
+fn alteration(step: &Step) -> Option<admin::ConfigAlteration> {
+    let Step::AlterConfigs(resource, differences) = step else { return None };
+    let changes = differences.iter().map(|Difference { key, to, .. }| admin::ConfigChange {
+        name: key.clone(),
+        change: Some(to.clone().map_or(Change::Unset(Unset {}), Change::Set)),
+    });
+    Some(admin::ConfigAlteration {
+        resource: Some(config::wire(resource)),
+        changes: changes.collect(),
+    })
 }
 
 async fn check_writable(server: &Server, subject: &str) -> Result<(), Failure> {

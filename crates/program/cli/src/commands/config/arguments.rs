@@ -29,7 +29,8 @@ coordinators' configuration file.")]
 
 Values of .ms configs accept a unit (ms, s, m, h, d, w), as do values of .bytes
 configs (kB, MB, GB, TB, KiB, MiB, GiB, TiB). The changes in one command are
-applied atomically.")]
+applied atomically. A change that would remove stored records, such as a shorter
+retention, is refused with their number unless you add --accept-data-loss.")]
     Set(Change),
     /// Reset configs to their defaults.
     #[command(after_help = "Example:
@@ -69,6 +70,9 @@ pub(crate) struct Change {
     /// Validate the changes without applying them.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Allow a change that removes stored records.
+    #[arg(long)]
+    pub(crate) accept_data_loss: bool,
     #[command(flatten)]
     pub(crate) output: Output,
 }

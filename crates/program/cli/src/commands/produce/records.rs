@@ -11,8 +11,8 @@ use super::csv::Csv;
 use super::documents::{self, Document};
 use super::encoder::Encoder;
 use super::outlet::{Line, Sink, Stopped};
-use super::retention::Retention;
 use super::text::{self, Text};
+use super::timestamps::Timestamps;
 use super::warnings::Warnings;
 use super::{dumps, guess};
 
@@ -32,7 +32,7 @@ pub(super) struct Records<'a> {
     /// Of the input since the last record.
     input_bytes: u64,
     warnings: Warnings,
-    retention: Retention,
+    timestamps: Timestamps,
     sink: &'a mut dyn Sink,
     encoder: Option<&'a mut Encoder>,
 }
@@ -57,14 +57,14 @@ impl<'a> Records<'a> {
             line_number: 1,
             input_bytes: 0,
             warnings,
-            retention: Retention::default(),
+            timestamps: Timestamps::default(),
             sink,
             encoder,
         }
     }
 
-    pub(super) fn warning_of(self, retention: Retention) -> Self {
-        Self { retention, ..self }
+    pub(super) fn warning_of(self, timestamps: Timestamps) -> Self {
+        Self { timestamps, ..self }
     }
 
     /// Takes a line without its newline, which the last one may lack.
@@ -170,7 +170,7 @@ impl<'a> Records<'a> {
     fn send_dumped(&mut self, (parsed, named): (Parsed<'_>, Option<i32>)) -> Result<(), Stopped> {
         let Parsed { timestamp, key, value, headers } = parsed;
         if let Some(time) = timestamp {
-            self.retention.check(self.line_number, time, &mut self.warnings);
+            self.timestamps.check(self.line_number, time, &mut self.warnings);
         }
         let partition = self.kept(named).map_err(Stopped::BadLine)?;
         let headers = headers.iter().map(|(name, value)| Header { name, value: value.as_deref() });

@@ -1,10 +1,10 @@
-//! Creates, grows, empties, deletes and restores a topic.
+//! Creates, grows, configures, empties, deletes and restores a topic.
 
 use std::num::NonZeroU32;
 
 use maud::{Markup, html};
 use thalweg_doctor::growth;
-use thalweg_notation::units;
+use thalweg_notation::{amounts, units};
 use thalweg_proto::admin::v1 as proto;
 use thalweg_proto::admin::v1::delete_records_request::Records;
 use thalweg_types::access::Operation;
@@ -12,6 +12,7 @@ use thalweg_types::access::Operation;
 use super::{Confirmation, Field, Next, Plan, filled};
 use crate::command::Command;
 use crate::html::{findings, text};
+use crate::pages::configs::{self, Owner};
 use crate::pages::topic;
 use crate::problem::Problem;
 use crate::reading;
@@ -21,6 +22,8 @@ use crate::visit::Visit;
 pub(super) const TOPIC: &[Field] = &[Field::Given("topic")];
 pub(super) const GROW: &[Field] =
     &[Field::Given("topic"), Field::Typed("partitions", "Partitions in all", "12")];
+pub(super) const CONFIG: &[Field] =
+    &[Field::Given("topic"), Field::Given("config"), Field::Given("value"), Field::Given("unset")];
 pub(super) const RESTORE: &[Field] =
     &[Field::Given("topic"), Field::Given("id"), Field::Typed("name", "Under the name", "")];
 pub(super) const CREATE: &[Field] = &[
@@ -108,6 +111,43 @@ pub(super) async fn add_partitions(visit: &Visit) -> Result<Plan<'_>, Problem> {
 /// A group's name that cannot begin a command in a warning.
 fn without_backticks(group: &str) -> String {
     text::shortened(group).replace('`', "\\x60")
+}
+
+/// The config's own form leads here if the change would remove records.
+pub(super) async fn change_config(visit: &Visit) -> Result<Plan<'_>, Problem> {
+    let (topic, name) = (visit.required("topic")?, visit.required("config")?);
+    let (owner, value) = (Owner::Topic(topic), configs::new_value(visit, name)?);
+    let request = configs::request(owner, name, value.clone());
+    let trial = proto::AlterConfigsRequest { validate_only: true, ..request.clone() };
+    let loss = configs::alter(visit, trial).await?;
+    let command = match &value {
+        Some(value) => {
+            Command::new("config set topic").operand(topic).operand(format!("{name}={value}"))
+        }
+        None => Command::new("config unset topic").operand(topic).operand(name),
+    };
+    Ok(Plan {
+        effect: html! {
+            p {
+                "The config " code { (name) } " of " strong { (text::name(topic)) } " becomes "
+                @if value.is_some() { (configs::value(name, value.as_deref())) } @else { "its default" } "."
+            }
+            @if let Some(loss) = loss {
+                p { "That removes " (amounts::data_loss(loss.record_count, loss.uncounted_partition_count)) ". This cannot be undone." }
+            }
+        },
+        confirmation: loss.map_or(Confirmation::Button, |_| Confirmation::Name(topic.to_owned())),
+        command: if loss.is_some() { command.flag("--accept-data-loss") } else { command },
+        done: format!("The config {name} is changed."),
+        next: Next::Back(Route::Configs.of_topic(topic)),
+        apply: Box::pin(async move {
+            let request =
+                proto::AlterConfigsRequest { accept_data_loss: loss.is_some(), ..request };
+            let unconfirmed =
+                || Problem::input("nothing was changed, because the change now removes records");
+            configs::alter(visit, request).await?.map_or(Ok(()), |_| Err(unconfirmed()))
+        }),
+    })
 }
 
 pub(super) async fn empty(visit: &Visit) -> Result<Plan<'_>, Problem> {

@@ -396,7 +396,12 @@ impl ResponseBuilder {
     fn push(&mut self, id: TopicIdPartition, push: OwnedPush) {
         self.bytes += push.bytes;
         self.sizes.push((id, push.bytes));
-        self.message.pushes.push(wire::push_to_proto(id, &push.cursor, push.batches));
+        self.message.pushes.push(wire::push_to_proto(
+            id,
+            &push.cursor,
+            push.batches,
+            push.appended_at,
+        ));
     }
 
     /// The follower must send a new handshake.

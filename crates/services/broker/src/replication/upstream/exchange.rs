@@ -11,7 +11,9 @@ use thalweg_metadata_feed::codec;
 use thalweg_proto::internal::replication::v1 as proto;
 use thalweg_rpc::Error;
 use thalweg_storage::AppendError;
-use thalweg_types::{ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use thalweg_types::{
+    ClusterId, ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp, TopicIdPartition,
+};
 use tokio::sync::Notify;
 
 use super::Following;
@@ -173,6 +175,7 @@ impl Following {
         if is_copy {
             partition.log().expect_bulk(push.batches.iter().map(Bytes::len).sum());
         }
+        let appended_at = push.appended_at_ms.map(Timestamp);
         let push = ReceivedPush::new(
             push.session,
             LeaderEpoch(push.leader_epoch),
@@ -181,7 +184,8 @@ impl Following {
             Offset(push.log_end),
             push.batches,
         )
-        .map_err(|error| bad_push(id, &error))?;
+        .map_err(|error| bad_push(id, &error))?
+        .dated(appended_at);
         let pushed = if !push.has_batches() {
             partition.handle_push(&push)
         } else {

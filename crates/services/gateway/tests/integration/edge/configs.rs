@@ -38,7 +38,7 @@ fn alteration(of: Resource, changes: &[(&str, Change)]) -> proto::ConfigAlterati
 impl Rig {
     /// What each of the resources was refused for.
     async fn alter(&self, alterations: Vec<proto::ConfigAlteration>) -> Vec<Option<String>> {
-        let request = proto::AlterConfigsRequest { alterations, validate_only: false };
+        let request = proto::AlterConfigsRequest { alterations, ..Default::default() };
         let altered = self.admin().alter_configs(request).await.unwrap().into_inner().resources;
         altered.into_iter().map(|one| one.error.map(|error| error.name)).collect()
     }
@@ -115,6 +115,7 @@ async fn lists_are_edited_and_a_check_changes_nothing() {
     let request = proto::AlterConfigsRequest {
         alterations: vec![alteration(topic("orders"), &[("cleanup.policy", set("delete"))])],
         validate_only: true,
+        accept_data_loss: false,
     };
     rig.admin().alter_configs(request).await.unwrap();
     assert_eq!(rig.value(topic("orders"), "cleanup.policy").await.0, "compact");
@@ -148,7 +149,7 @@ async fn each_resource_of_a_request_is_refused_by_itself_with_name_value_and_ran
         ]
     );
     let wrong = alteration(topic("orders"), &[("segment.bytes", set("14"))]);
-    let request = proto::AlterConfigsRequest { alterations: vec![wrong], validate_only: false };
+    let request = proto::AlterConfigsRequest { alterations: vec![wrong], ..Default::default() };
     let altered = rig.admin().alter_configs(request).await.unwrap().into_inner();
     let message = &altered.resources[0].error.as_ref().unwrap().message;
     for part in ["segment.bytes", "\"14\"", "1048576 to 2147483647"] {

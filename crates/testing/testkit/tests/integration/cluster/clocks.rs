@@ -157,7 +157,7 @@ impl Stage {
     fn finish(self) {
         let cluster = &self.cluster;
         self.producer.finish(&self.groups);
-        cluster.ok("config set cluster log.retention.ms=1s thalweg.backup.keep.ms=1s thalweg.delete.grace.ms=1s");
+        cluster.ok("config set cluster log.retention.ms=1s thalweg.backup.keep.ms=1s thalweg.delete.grace.ms=1s --accept-data-loss");
         wait_until("the records expire", || is_empty(cluster, "kept"));
         wait_until("the trash is emptied", || {
             !cluster.ok("topic list --deleted").contains("mistake")
@@ -286,7 +286,8 @@ fn a_single_node_serves_on_after_a_jump_and_waits_before_it_deletes() {
     server.ok("backup now");
     server.ok("group reset idle --topic new --to latest");
     faults.set_clock(0);
-    server.ok("config set cluster log.retention.ms=1s thalweg.delete.grace.ms=1s");
+    server
+        .ok("config set cluster log.retention.ms=1s thalweg.delete.grace.ms=1s --accept-data-loss");
     wait_until("the new records expire", || {
         is_empty(&server, "new") && is_empty(&server, "tiered")
     });

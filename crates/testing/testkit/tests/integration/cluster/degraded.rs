@@ -133,7 +133,7 @@ fn a_lower_retention_soon_frees_a_full_broker_that_leads_nothing() {
     cluster.wait_readiness(SICK, false, "degraded: disk full");
     // The leader's log will start beyond the end of this follower's.
     write(2);
-    cluster.ok("config set topic large retention.ms=1");
+    cluster.ok("config set topic large retention.ms=1 --accept-data-loss");
     wait_until("its segments are deleted", || segment_count() <= 1);
 }
 

@@ -126,13 +126,6 @@ fn batches() -> Vec<Case> {
         case(
             "B34",
             V2,
-            "a transactional batch with acks=1",
-            changed(|request| request.acks = 1),
-            "INVALID_REQUIRED_ACKS; reads []",
-        ),
-        case(
-            "B34",
-            V2,
             "a batch outside the open transaction",
             outside,
             "INVALID_TXN_STATE; reads [a]",

@@ -50,7 +50,8 @@ fn it_reads_like_its_twin_and_refuses_delete_records_like_it() {
             );
             let mut command = client.command(server.kafka(), "transact", &[topic, "idle"]);
             finish(&mut command, steps.as_bytes()).expect_success();
-            server.ok(&format!("config set topic {topic} cleanup.policy=compact"));
+            server
+                .ok(&format!("config set topic {topic} cleanup.policy=compact --accept-data-loss"));
             write_round(&server, topic, round);
         }
         let expected = compact(&server, "twin");

@@ -69,8 +69,4 @@ fn it_names_a_segment_that_also_has_live_records_and_shorter_retention_is_warned
     assert!(told.contains("before offset 10 have"), "{told}");
     server.ok("topic delete-records orders --partition 0 --before 10");
     said(&server, "erase --topic orders", 0);
-
-    let warning = "retention.ms was 604800000; the records beyond the new limit will be deleted";
-    assert!(said(&server, "config set topic orders retention.ms=1d", 0).contains(warning));
-    assert!(!said(&server, "config set topic orders retention.ms=-1", 0).contains("deleted"));
 }

@@ -147,7 +147,12 @@ fn deletions_retention_and_switching_off_move_the_start() {
 
     produce(&server, "orders", 10..20);
     wait_dropped(kafka, "orders", 20);
-    server.ok("config set topic orders retention.ms=1");
+    for limit in ["retention.ms=1", "retention.bytes=0"] {
+        let refusal = said(&server, &format!("config set topic orders {limit}"), 1);
+        assert!(refusal.contains("up to 16 records"), "{refusal}");
+    }
+    server.ok("config set topic orders retention.ms=1h retention.bytes=1MB");
+    server.ok("config set topic orders retention.ms=1 --accept-data-loss");
     wait_until("retention has emptied the remote log", || start() == 20);
     server.ok("config set topic orders retention.ms=-1");
     produce(&server, "orders", 20..30);
@@ -159,7 +164,10 @@ fn deletions_retention_and_switching_off_move_the_start() {
     let off = "config set topic orders remote.storage.enable=false";
     let refusal = finish(&mut server.command_of(off), b"").expect_failure();
     assert!(refusal.contains("set remote.log.delete.on.disable=true too"), "{refusal}");
-    server.ok(&format!("{off} remote.log.delete.on.disable=true"));
+    let off = format!("{off} remote.log.delete.on.disable=true");
+    let refusal = said(&server, &off, 1);
+    assert!(refusal.contains("up to 10 records"), "{refusal}");
+    server.ok(&format!("{off} --accept-data-loss"));
     wait_until("the local start is the start", || start() == 30);
     assert_eq!(consume(&server, "orders"), lines(30..40));
 }

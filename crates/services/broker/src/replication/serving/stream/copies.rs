@@ -279,7 +279,9 @@ impl FollowerStream {
         let batches = slice.load();
         let unsent = batches.as_ref().ok().filter(|_| self.takes_parts).map(|batches| {
             let push = partition.preview_push(cursor, batches.clone());
-            wire::push_to_proto(partition.id(), &push.cursor, push.batches).encode_to_vec().into()
+            wire::push_to_proto(partition.id(), &push.cursor, push.batches, push.appended_at)
+                .encode_to_vec()
+                .into()
         });
         let read = FinishedRead { partition, cursor, batches };
         let mut state = self.state.lock();
