@@ -42,7 +42,8 @@ def answer(clients: Clients, question: str) -> str:
     except Refused as refusal:
         return f"{question}{ANSWERED}error {refusal.code}"
     except CallRefused as refusal:
-        return f"{question}{ANSWERED}error {refusal.name}"
+        # Release 0.6.0 had no name of its own for other records under a used request id.
+        return f"{question}{ANSWERED}error {refusal.name.replace('DUPLICATE_RESOURCE', 'INVALID_REQUEST')}"
     except LoginRefused:
         return f"{question}{ANSWERED}refused"
 
