@@ -12,7 +12,7 @@ use thalweg_tiered_storage_core::format::{Address, FormatError};
 use thalweg_tiered_storage_core::layout::{Kind, object_path};
 use thalweg_tiered_storage_core::manifest::Manifest;
 use thalweg_tiered_storage_core::page::Page;
-use thalweg_types::{ClusterId, ObjectId, Offset, RemoteLog, TopicIdPartition};
+use thalweg_types::{AgreedTime, ClusterId, ObjectId, Offset, RemoteLog, TopicIdPartition};
 
 use crate::cache::{Key, Need};
 use crate::compact::compute;
@@ -24,11 +24,19 @@ pub(crate) struct Located {
     pub(crate) footer: Arc<Footer>,
 }
 
+/// What a restored cluster takes over of a manifest's producer states. It may have given the producers' ids to others before its restore.
+pub(crate) fn request_ids(manifest: &Manifest) -> ProducerStates {
+    // The records are worth restoring without them.
+    let mut states = manifest.producers().unwrap_or_default();
+    states.forget_open_transactions();
+    states.expire(AgreedTime::UNKNOWN, 0, Offset::MAX);
+    states
+}
+
 impl TieredStorage {
     /// The producers at [`RemoteLog::next_offset`]. Checks the manifest against the fact (O4).
     ///
-    /// There are none if the start has passed the end, or if another cluster wrote them, because cluster `own` may have assigned the same
-    /// producer ids before its restore.
+    /// There are none if the start has passed the end. Of another cluster than `own`, there are only [`request_ids`].
     pub async fn producers(
         &self,
         own: ClusterId,
@@ -36,10 +44,8 @@ impl TieredStorage {
         remote_log: &RemoteLog,
     ) -> Result<ProducerStates, TieredStorageError> {
         let manifest = self.manifest(id, remote_log, Need::Now).await?;
-        match remote_log
-            .manifest
-            .filter(|it| it.cluster == own && remote_log.start <= remote_log.end)
-        {
+        match remote_log.manifest.filter(|_| remote_log.start <= remote_log.end) {
+            Some(object) if object.cluster != own => Ok(request_ids(&manifest)),
             Some(object) => manifest.producers().map_err(unusable_manifest(id, object)),
             None => Ok(ProducerStates::default()),
         }

@@ -19,7 +19,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinError, JoinSet};
 
 use crate::cache::{Key, Need};
-use crate::objects::unusable_manifest;
+use crate::objects::{request_ids, unusable_manifest};
 use crate::{TieredStorage, TieredStorageError};
 
 /// The most objects in one pass. They are uploaded in parallel.
@@ -248,9 +248,8 @@ pub(crate) fn continued(
 ) -> Manifest {
     names.skip_to(remote_log.settled);
     let mut manifest = Arc::unwrap_or_clone(previous);
-    // This cluster may have given out the ids of the source's producers before its restore.
     if remote_log.manifest.is_some_and(|it| it.cluster != names.cluster()) {
-        manifest.snapshot.clear();
+        manifest.snapshot = request_ids(&manifest).snapshot(manifest.end).into();
     }
     manifest
 }

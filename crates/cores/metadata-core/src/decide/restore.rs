@@ -156,8 +156,9 @@ impl Image {
             };
             let new =
                 Partition::new(replicas, is_live, config.min_in_sync_replicas, config.durability);
-            let state =
-                Partition { leader_epoch, factor_range: self.factor_range(min, max), ..new };
+            // A repeated request is looked for where its keys led before the topic grew.
+            let (factor_range, added_at) = (self.factor_range(min, max), old.added_at);
+            let state = Partition { leader_epoch, factor_range, added_at, ..new };
             records.push(Record::PartitionRegistered { topic_id, partition, state });
             let id = TopicIdPartition { topic_id, partition };
             records.extend(backup.remote_log(id).map(|old| Record::RemoteLogChanged {

@@ -100,6 +100,28 @@ async fn ids_outlast_their_window_and_a_restart_and_only_busy_partitions_lose_so
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_knows_the_ids_of_its_backup_and_hands_them_on() {
+    let bucket = tempfile::tempdir().unwrap();
+    let url = bucket.path().display().to_string();
+    let start = || Server::start_with("request ids, restore", &[("bucket.url", &url)]);
+    let Some(mut server) = start() else { return };
+    server.ok("topic create orders --partitions 2 --config remote.storage.enable=true");
+    let order = |id: u32| request("orders", &id.to_string(), 0..20);
+    assert!(!write(&server, order(0)).await.unwrap());
+    server.ok("topic add-partitions orders --partitions 5");
+    for generation in 1..3 {
+        assert!(!write(&server, order(generation)).await.unwrap());
+        let id = server.json("backup now")[0]["backup"]["cluster_id"].take();
+        let heir = start().unwrap();
+        heir.ok(&format!("cluster restore --from {} --execute", id.as_str().unwrap()));
+        for earlier in 0..=generation {
+            assert!(write(&heir, order(earlier)).await.unwrap(), "{earlier} of {generation}");
+        }
+        server = heir;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_id_belongs_to_its_user_who_needs_only_the_right_to_write() {
     let Some(secure) = SecureServer::start("request ids, users") else { return };
     let run = |line: &str| {
