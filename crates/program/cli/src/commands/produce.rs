@@ -72,16 +72,19 @@ pub(crate) async fn run(bootstrap: &Bootstrap, arguments: Produce) -> Result<(),
     // A pipe cannot be read twice.
     let is_file = arguments.file.is_some() && input.size_bytes.is_some();
     if is_file && arguments.create_topic {
-        Trial::default().run(&arguments, None)?;
+        Trial::run(&arguments, None, None)?;
     }
     let link = link(bootstrap, &arguments).await?;
     // A producer need not have the permission to read configs.
-    let configs = match link.bridge.as_ref().filter(|_| is_file || arguments.input.is_dump()) {
+    let configs = match link.bridge.as_ref().filter(|_| arguments.input.is_dump()) {
         Some(bridge) => config::of_topic(&bridge.server, &arguments.topic).await.ok(),
         None => None,
     };
     if is_file {
-        Trial::of_topic(&link, &arguments, configs.as_ref()).run(&arguments, encoder.as_mut())?;
+        let trial = Trial::run(&arguments, Some(link.partition_count()), encoder.as_mut())?;
+        if let Some(bridge) = &link.bridge {
+            trial.offer(&bridge.server, &arguments).await?;
+        }
     }
     let ranges = tombstones::ranges(&link, &arguments).await;
     let timestamps = Timestamps::of(configs.as_ref());

@@ -129,8 +129,13 @@ fn a_file_with_a_mistake_writes_nothing_and_names_the_line() {
         ("rpk", &RPK.replace(r"\\", r"\"), "rpk has replaced binary data"),
         ("kcat", r#"{"key": "k"}"#, "missing field `payload`"),
         ("json", RPK, "--input rpk"),
-        ("text -K =", "a=1\nb\n", "line 2: the topic is compacted"),
-        ("text -k k", &format!("a\n{:1000}", 1), "line 2: a record of 1001 bytes"),
+        ("text -K =", "a=1\nb\n", "line 2: INVALID_RECORD: a record of a compacted topic"),
+        ("text -k k", &format!("a\n{:1000}", 1), "line 2: MESSAGE_TOO_LARGE"),
+        (
+            "kcat",
+            "{\"key\": \"a\", \"payload\": \"1\"}\n{\"key\": \"b\", \"payload\": \"2\", \"ts\": 99999999999999}",
+            "line 2: INVALID_TIMESTAMP",
+        ),
     ] {
         let said = produce(&shell, &format!("t --input {format}"), content).expect_failure();
         assert_says(&said, cause);
