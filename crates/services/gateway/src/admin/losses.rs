@@ -4,6 +4,7 @@
 //! while a leader is missing. Defaults may come from a broker's own settings, so each partition is judged by those of its leader.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -100,7 +101,11 @@ async fn judge(
     alteration: &Alteration,
 ) -> Result<Vec<Record>, Refusal> {
     let records = facts(before, settings, alteration)?;
-    let (calls, mut losses) = calls(before, &before.with(&records), settings, &alteration.owner);
+    let after = before.with(&records);
+    let (calls, mut losses) = calls(before, &after, settings, &alteration.owner);
+    if matches!(alteration.owner, ConfigTarget::Cluster | ConfigTarget::Broker(_)) {
+        add_deleted(&mut losses, [before, &after], settings, &alteration.owner);
+    }
     let counting = calls.into_iter().map(|(broker, topics)| count(shared, broker, topics));
     for (topic, loss) in join_all(counting).await.into_iter().flatten() {
         add(&mut losses, &topic, loss);
@@ -167,6 +172,32 @@ fn calls(
         }
     }
     (calls, losses)
+}
+
+/// A topic in the trash loses nothing, but it would as soon as it is restored. No leader serves it, so it stays uncounted.
+fn add_deleted(
+    losses: &mut Losses,
+    images: [&Image; 2],
+    settings: &Settings,
+    target: &ConfigTarget,
+) {
+    let broker = if let ConfigTarget::Broker(id) = target { Some(*id) } else { None };
+    let own = broker.and_then(|id| settings.get(&id)).or_else(|| settings.values().next());
+    let own = own.cloned().unwrap_or_default();
+    let restoring = |(topic, _): (&Arc<Topic>, _)| Record::TopicRestored {
+        topic_id: topic.id,
+        name: topic.name.clone(),
+        epochs: Vec::new(),
+    };
+    let restored = images.map(|it| it.with(&Vec::from_iter(it.trash().map(restoring))));
+    for (topic, _) in images[0].trash() {
+        let [before, after] =
+            restored.each_ref().map(|it| TopicConfig::resolve(it, topic.id, broker, &own));
+        if tightening(&before, &after) != Tightening::default() {
+            let partitions = Vec::from_iter(by_broker(topic, target).into_values().flatten());
+            add(losses, topic.name.as_str(), uncounted(&partitions));
+        }
+    }
 }
 
 /// The partitions that `target` affects, by the broker that counts them. One broker's configs affect all its replicas, because each may

@@ -79,7 +79,9 @@ pub(super) async fn plan(
         }
     };
     if let Some(screening) = screening {
-        let screened = screening.finish(shared, context, (&order, partition_count), &parts).await;
+        let screened = screening
+            .finish(shared, context, (&order, partition_count), (&parts, pending_compression))
+            .await;
         screened
             .map_err(|it| if order.request_id.is_some() { failure::with_id(it) } else { it })?;
     }

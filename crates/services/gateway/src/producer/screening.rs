@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use thalweg_metadata_core::{Position, StaticConfigs, TopicConfig};
 use thalweg_rpc::{CallContext, Error};
 use thalweg_schema::framing::{self, Framed};
-use thalweg_types::{Timestamp, TimestampType, TopicId};
+use thalweg_types::{CompressionType, Timestamp, TimestampType, TopicId};
 
 use super::batches::{self, Part};
 use super::order::{Load, Order};
@@ -45,13 +45,13 @@ impl Screening {
         Some(Self { config, is_in_doubt })
     }
 
-    /// Fails with the leaders' refusals. `partition_count` is that of a request with an id.
+    /// Fails with the leaders' refusals. `partition_count` is that of a request with an id, and `compression` is what the batches still lack.
     pub(super) async fn finish(
         self,
         shared: &Shared,
         context: &CallContext,
         (order, partition_count): (&Order, Option<u32>),
-        parts: &[Part],
+        (parts, compression): (&[Part], CompressionType),
     ) -> Result<(), Error> {
         let largest = parts.iter().map(|part| part.batch.len()).max().unwrap_or(0);
         let may_be_too_large = largest as u64 > self.config.max_message_bytes;
@@ -64,7 +64,11 @@ impl Screening {
             if !self.is_in_doubt && limit.await == Ok(None) {
                 return Ok(());
             }
-            let found = delivery::look_up(shared, context, order, partition_count, parts.to_vec());
+            let mut parts = parts.to_vec();
+            for part in &mut parts {
+                part.batch = batches::compressed(std::mem::take(&mut part.batch), compression)?;
+            }
+            let found = delivery::look_up(shared, context, order, partition_count, parts);
             failure::before_sending(&found.await?).map_or(Ok(()), Err)
         })
         .await

@@ -105,6 +105,10 @@ fn a_change_of_configs_that_removes_records_needs_consent_and_counts_them() {
 
     server.ok("config set topic orders retention.ms=1h retention.bytes=1MB");
     server.ok("config set topic unique cleanup.policy=compact");
+    server.ok("topic create deleted");
+    server.ok("topic delete deleted");
+    assert_refused(&server, "config set cluster log.retention.bytes=0", "topic __deleted-");
+    server.ok("topic restore deleted");
     server.ok("config set cluster log.retention.bytes=0");
     assert_eq!(["orders", "customers", "unique"].map(|it| count(&server, it)), [100; 3]);
 }

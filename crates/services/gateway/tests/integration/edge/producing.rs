@@ -290,18 +290,14 @@ async fn when_only_some_partitions_fail_the_error_says_which_records_are_stored(
 async fn a_request_with_one_record_that_the_topic_refuses_stores_nothing() {
     let rig = Rig::start(&[("orders", 3)]).await;
     rig.set_config("orders", "cleanup.policy", "compact").await;
-    rig.set_config("orders", "max.decompressed.message.bytes", "2000000").await;
+    rig.set_config("orders", "max.decompressed.message.bytes", "1000").await;
     let spoilers: [(fn(&mut proto::Record), _, _); 4] = [
         (
             |it| it.value = Some(vec![0; 1_100_000].into()),
             Compression::None,
             ErrorCode::MessageTooLarge,
         ),
-        (
-            |it| it.value = Some(vec![0; 2_100_000].into()),
-            Compression::Lz4,
-            ErrorCode::InvalidRecord,
-        ),
+        (|it| it.value = Some(vec![0; 5_000].into()), Compression::Lz4, ErrorCode::InvalidRecord),
         (|it| it.key = None, Compression::None, ErrorCode::InvalidRecord),
         (|it| it.timestamp_ms = Some(i64::MAX), Compression::None, ErrorCode::InvalidTimestamp),
     ];

@@ -81,12 +81,10 @@ fn a_refusal_names_the_bad_records_by_their_places_in_the_request() {
         |(key, at)| json!({ "key": Grpcurl::encode_bytes(key.as_bytes()), "timestampMs": at }),
     );
     let request = json!({ "topic": "timely", "records": { "records": records } });
-    let answer = grpcurl.call("thalweg.producer.v1.Producer/Produce", &request);
-    let partitions = answer["partitions"].as_array().expect("a list");
-    let errors: Vec<_> =
-        partitions.iter().map(|it| &it["error"]).filter(|it| !it.is_null()).collect();
-    let [error] = errors[..] else { panic!("one partition is refused: {answer}") };
-    assert_eq!(error["name"], "INVALID_TIMESTAMP");
+    let said = grpcurl.try_call("thalweg.producer.v1.Producer/Produce", &request).expect_failure();
+    let detail = &said[said.find('{').expect("the status has a detail")..];
+    let error: Value = serde_json::from_str(detail).expect("it is JSON");
+    assert_eq!([&error["name"], &error["outcome"]], ["INVALID_TIMESTAMP", "OUTCOME_NOT_APPLIED"]);
     assert_eq!(error["recordErrors"].as_array().map(Vec::len), Some(1));
     assert_eq!(error["recordErrors"][0]["index"], 3);
 }
