@@ -302,7 +302,7 @@ class Meaning(Case):
             return self.post_records(records, "encode=true&encode_key=true", {"Idempotency-Key": str(name)})
 
         add_field("key", 0)
-        firsts = []
+        firsts: list[dict[str, object]] = []
         for part, count in [("value", 0), ("value", 1), ("key", 1), ("value", 2), ("key", 2)]:
             add_field(part, count)
             for name, first in enumerate(firsts):

@@ -12,7 +12,9 @@ use super::{FURTHER, SMALL, Started};
 fn forgotten_request_ids_and_skipped_records_fail_their_checks() {
     let window = Duration::from_secs(1);
     let window_ms = window.as_millis().to_string();
-    let settings = [&SMALL[..], &[("gateway.request_id_window_ms", &window_ms)]].concat();
+    let brief =
+        [("gateway.request_id_window_ms", &*window_ms), ("broker.request_id_grace_ms", "0")];
+    let settings = [&SMALL[..], &brief].concat();
     let Some(mut server) = Server::start_with("cluster test", &settings) else { return };
     let (load, topic) = Started::load(&server, "--rate 20 --output json");
 

@@ -8,7 +8,7 @@ use super::run;
 
 const TOPIC: (&str, i32) = ("orders", 12);
 
-/// One broker of two stands still, and the gateway is killed while a call waits for that broker.
+/// One broker of two stands still, and it and the gateway are killed while a call waits for it.
 fn verdict(test: &str, bug: Option<&str>) -> Option<Verdict> {
     let mut cluster = Cluster::prepare(test, &Shape::new(1, 2, 1).direct())?;
     let (broker, gateway) = (Party::Broker(2), Party::Gateway(1));
@@ -27,7 +27,9 @@ fn verdict(test: &str, bug: Option<&str>) -> Option<Verdict> {
         let before = appended();
         wait_until("a further call is stored in part", || appended() > before);
         cluster.kill(gateway);
-        cluster.resume(broker);
+        // Otherwise it would still store the batches that have timed out.
+        cluster.kill(broker);
+        cluster.restart(broker);
         cluster.restart(gateway);
         wait_for_calls(4);
     }))
