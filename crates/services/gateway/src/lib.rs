@@ -59,6 +59,7 @@ mod short_reads;
 mod streams;
 mod throttle;
 mod ticks;
+mod topic_configs;
 mod transactions;
 mod turns;
 

@@ -39,7 +39,6 @@ use crate::shared::Shared;
 use attempt::Attempt;
 use delivery::Sharer;
 use request::Unread;
-pub(crate) use screening::TopicConfigs;
 use sharing::Sharing;
 use token::Ahead;
 

@@ -19,8 +19,8 @@ use crate::budgets::Budgets;
 use crate::drain::Drain;
 use crate::idle_workers::IdleWorkers;
 use crate::metrics::Metrics;
-use crate::producer::TopicConfigs;
 use crate::ticks::Ticks;
+use crate::topic_configs::TopicConfigs;
 use crate::turns::Turns;
 
 /// Longest wait for this node to see a change it has made itself. The change stands in any case.

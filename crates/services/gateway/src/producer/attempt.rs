@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use proto::produce_request::Payload;
 
-/// gRPC's libraries add this to their own retries (gRFC A6).
+/// gRPC's libraries add this to their own retries.
 const RETRY_HEADER: &str = "grpc-previous-rpc-attempts";
 /// With a negative time, they do not retry.
 const PUSHBACK_TRAILER: &str = "grpc-retry-pushback-ms";

@@ -3,26 +3,18 @@
 //! Only a leader knows all rules, and whether it has the batch already. Asking it costs a round trip, so the gateway first looks for a
 //! reason to doubt. Only then does it have all batches [looked up](super::delivery::look_up), which checks them and stores nothing.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
-use parking_lot::RwLock;
-use thalweg_metadata_core::{Position, StaticConfigs, TopicConfig};
+use thalweg_metadata_core::TopicConfig;
 use thalweg_rpc::{CallContext, Error};
 use thalweg_schema::framing::{self, Framed};
-use thalweg_types::{CompressionType, Timestamp, TimestampType, TopicId};
+use thalweg_types::{CompressionType, Timestamp, TimestampType};
 
 use super::batches::{self, Part};
 use super::order::{Load, Order};
 use super::request::Records;
 use super::{delivery, failure, topics};
 use crate::shared::Shared;
-
-/// The configs of the topics that were written to since the metadata last changed. They lack what only the brokers' settings files say.
-#[derive(Default)]
-pub(crate) struct TopicConfigs(RwLock<(Option<Position>, ByTopic)>);
-
-type ByTopic = HashMap<TopicId, Arc<TopicConfig>>;
 
 /// What a request's records show before they are packed.
 pub(super) struct Screening {
@@ -39,7 +31,9 @@ impl Screening {
         if is_one_batch || order.transaction.is_some() {
             return None;
         }
-        let config = config_of(shared, order)?;
+        let config = shared
+            .feed
+            .with_image(|image| shared.topic_configs.get(image, order.topic.as_str()))?;
         let is_in_doubt = may_break_a_rule(&config, order, records, shared.clock.now())
             || schemas_differ(&config, records);
         Some(Self { config, is_in_doubt })
@@ -73,25 +67,6 @@ impl Screening {
         })
         .await
     }
-}
-
-fn config_of(shared: &Shared, order: &Order) -> Option<Arc<TopicConfig>> {
-    shared.feed.with_image(|image| {
-        let (id, position) = (image.topic(order.topic.as_str())?.id, Some(image.position()));
-        if let (at, configs) = &*shared.topic_configs.0.read()
-            && *at == position
-            && let Some(config) = configs.get(&id)
-        {
-            return Some(Arc::clone(config));
-        }
-        let config = Arc::new(TopicConfig::resolve(image, id, None, &StaticConfigs::default()));
-        let (at, configs) = &mut *shared.topic_configs.0.write();
-        if std::mem::replace(at, position) != position {
-            configs.clear();
-        }
-        configs.insert(id, Arc::clone(&config));
-        Some(config)
-    })
 }
 
 fn may_break_a_rule(
