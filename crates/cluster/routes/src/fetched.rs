@@ -2,13 +2,17 @@
 
 use bytes::Bytes;
 use thalweg_record::{BatchHeader, Batches, surely_has_record_from};
-use thalweg_types::{AbortedRange, IsolationLevel, NodeId, Offset};
+use thalweg_types::{AbortedRange, IsolationLevel, LeaderEpoch, NodeId, Offset};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
     pub log_start_offset: Offset,
+    /// Compaction may have erased the tombstones below this offset. It is never lower than it was when `batches` were read.
+    pub erased_to: Offset,
+    /// Of the last offset below the high watermark; [`LeaderEpoch::NONE`] if that is not known.
+    pub last_epoch: LeaderEpoch,
     /// Whole batches, back to back; the first may begin below the offset asked for. A slice holds one batch or several.
     pub batches: Vec<Bytes>,
     /// For `read_committed`: the aborted transactions that have records in `batches`, by first offset.
@@ -18,10 +22,13 @@ pub struct Fetched {
 }
 
 impl Fetched {
-    pub(crate) const NOTHING: Self = Self {
+    /// No records, and no offsets.
+    pub const NOTHING: Self = Self {
         high_watermark: Offset::NONE,
         last_stable_offset: Offset::NONE,
         log_start_offset: Offset::NONE,
+        erased_to: Offset::ZERO,
+        last_epoch: LeaderEpoch::NONE,
         batches: Vec::new(),
         aborted: Vec::new(),
         read_at: None,
@@ -34,7 +41,7 @@ impl Fetched {
         self.batches.iter().rev().find_map(last_of).map(|header| header.next_offset())
     }
 
-    pub(crate) fn size_bytes(&self) -> usize {
+    pub fn size_bytes(&self) -> usize {
         self.batches.iter().map(Bytes::len).sum()
     }
 
@@ -46,7 +53,7 @@ impl Fetched {
     }
 
     /// A copy without the records.
-    pub(crate) fn offsets(&self) -> Self {
+    pub fn offsets(&self) -> Self {
         Self { batches: Vec::new(), aborted: Vec::new(), ..*self }
     }
 
@@ -55,6 +62,8 @@ impl Fetched {
         self.high_watermark = self.high_watermark.max(next.high_watermark);
         self.last_stable_offset = self.last_stable_offset.max(next.last_stable_offset);
         self.log_start_offset = self.log_start_offset.max(next.log_start_offset);
+        self.erased_to = self.erased_to.max(next.erased_to);
+        self.last_epoch = self.last_epoch.max(next.last_epoch);
         self.batches.append(&mut next.batches);
         if !next.aborted.is_empty() {
             self.aborted.append(&mut next.aborted);

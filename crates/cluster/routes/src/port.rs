@@ -14,13 +14,13 @@ use thalweg_metadata_core::config::Entry;
 use thalweg_proto::admin::v1::ReplicaStatus;
 use thalweg_rpc::Error;
 use thalweg_types::{
-    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LogIndex, Marker, NodeId, Offset,
+    Caller, Claim, CoordinatorKey, ErrorCode, IsolationLevel, LeaderEpoch, LogIndex, Marker, NodeId, Offset,
     PartitionIndex, ProducerEpoch, ProducerId, TopicName, TopicPartition,
 };
 
 use crate::brokers::RoutedBrokers;
 use crate::calls::{
-    BrokerStorage, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
+    BrokerStorage, EpochEnd, FetchCall, FetchedPartition, ListedOffset, OffsetQuery, ProduceCall, Produced,
 };
 use crate::maintenance::MaintenanceCall;
 use crate::transactions::{MarkerAuthor, PartitionProducers, ProducerFilter};
@@ -62,6 +62,15 @@ pub trait BrokerPort: Send + Sync + 'static {
         at: OffsetQuery,
         isolation: IsolationLevel,
     ) -> Result<Option<ListedOffset>, Error>;
+
+    /// Where a leader epoch ends in the leader's log, or else the newest epoch before it. `None` if the log knows nothing of it.
+    async fn epoch_end(
+        &self,
+        at: TopicPartition,
+        epoch: LeaderEpoch,
+    ) -> Result<Option<EpochEnd>, Error> {
+        self.routed().find_epoch_end(at, epoch, LeaderEpoch::NONE).await
+    }
 
     /// Ends a transaction in one partition. Resolves when the marker is committed there, also if it was written before (X4). Follows
     /// leader changes for a limited time. Calling again does no harm.
