@@ -36,7 +36,9 @@ def persist(attempt: Callable[[], object]) -> object:
         try:
             return attempt()
         except grpc.RpcError as error:
-            if error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
+            # A proxy that loses its gateway breaks the call off. Only the server's errors have this metadata.
+            is_cut_off = error.code().name in ("INTERNAL", "CANCELLED", "UNKNOWN") and "thalweg-error" not in dict(error.trailing_metadata() or ())
+            if error.code().name not in ("UNAVAILABLE", "DEADLINE_EXCEEDED") and not is_cut_off:
                 sys.exit(error.details())
             time.sleep(0.1)
 

@@ -1,7 +1,7 @@
 //! What the task of a served connection, its socket and its calls know of each other. The figures are counts and hints.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU32, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 
 use tokio::sync::Semaphore;
 
@@ -24,6 +24,7 @@ pub(crate) struct Link {
     pub(crate) delivery_rate: AtomicUsize,
     unjoined_frames: AtomicUsize,
     peer_window_bytes: AtomicU32,
+    pub(crate) peer_is_haproxy: AtomicBool,
 }
 
 impl Default for Link {
@@ -36,6 +37,7 @@ impl Default for Link {
             delivery_rate: AtomicUsize::default(),
             unjoined_frames: AtomicUsize::default(),
             peer_window_bytes: AtomicU32::new(FIRST_WINDOW_BYTES),
+            peer_is_haproxy: AtomicBool::default(),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! An admitted connection as the HTTP/2 library reads and writes it.
 
+mod authority;
 mod heads;
 mod outbox;
 mod resets;
@@ -7,6 +8,7 @@ mod resets;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -47,13 +49,14 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<IO> {
         }
         let before = buffer.filled().len();
         ready!(Pin::new(io).poll_read(context, buffer))?;
-        let (mut bytes, mut data_frames) = (&buffer.filled()[before..], 0);
+        let (mut bytes, mut data_frames) = (&mut buffer.filled_mut()[before..], 0);
         while let Some(head) = heads.next(&mut bytes) {
             match head {
                 Head::Data => data_frames += 1,
                 Head::Headers(stream) => resets.opened(stream),
                 Head::Reset(stream) => resets.cancelled(stream),
                 Head::Window(bytes) => link.set_peer_window(bytes),
+                Head::Haproxy => link.peer_is_haproxy.store(true, Relaxed),
             }
         }
         link.note_read(buffer.filled().len() - before, data_frames);

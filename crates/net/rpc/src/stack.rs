@@ -7,8 +7,7 @@
 //!    counts until its last message. Services may be counted apart;
 //! 4. [`deadline`]: the caller's `grpc-timeout`, capped. Inside admission, so that a refused call costs no timer;
 //! 5. [`intake`]: memory for large messages of all calls is bounded. Inside admission and deadline, which end what holds it;
-//! 6. [`mirror`]: answers are compressed as requests are;
-//! 7. the routes to the services.
+//! 6. the routes to the services.
 //!
 //! No layer fails: each answers with a typed [`Error`] instead of calling the one below. No layer or service waits to become ready
 //! either, so a layer calls the next one directly. Cloning it for each call would touch counters that all threads share.
@@ -20,7 +19,6 @@ pub mod detail;
 pub mod identify;
 mod inflate;
 pub mod intake;
-pub mod mirror;
 pub mod observe;
 pub mod roles;
 
@@ -39,7 +37,6 @@ use deadline::DeadlineLayer;
 use detail::DetailLayer;
 use identify::IdentifyLayer;
 use intake::IntakeLayer;
-use mirror::MirrorLayer;
 use observe::{CallObserver, ObserveLayer};
 use roles::RolesLayer;
 
@@ -97,7 +94,6 @@ pub(crate) fn around(
         .layer(AdmissionLayer::new(options.calls_max, routes.apart()).with_streams(options.streams))
         .layer(DeadlineLayer::new(options.call_time_max))
         .layer(IntakeLayer::new(options.request_bytes_max).with_streams(options.streams))
-        .layer(MirrorLayer)
         .service(routes)
 }
 

@@ -170,6 +170,20 @@ impl Server {
         resume::is_broken(status) || self.has_renewed(thalweg_rpc::Error::from(status.clone()).code)
     }
 
+    /// Opens a command's first stream. A refusal that will pass is waited out, but a server that cannot be reached is reported at once.
+    pub(crate) async fn first_stream<T, F: Future<Output = tonic::Result<T>>>(
+        &self,
+        open: impl Fn() -> F,
+    ) -> Result<T, Failure> {
+        let opened = match open().await {
+            Err(status) if !status.details().is_empty() && self.may_resume(&status) => {
+                resume::repeated(open).await
+            }
+            opened => opened,
+        };
+        opened.map_err(|status| self.failed(status))
+    }
+
     pub(crate) fn answer<T>(
         &self,
         result: tonic::Result<tonic::Response<T>>,

@@ -42,6 +42,7 @@ mod faults;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod groups;
+mod health;
 mod idle_workers;
 mod kafka;
 mod metrics;
@@ -49,6 +50,7 @@ mod mirror;
 mod pace;
 mod producer;
 mod queue;
+mod reflection;
 mod registry;
 mod rights;
 mod room;

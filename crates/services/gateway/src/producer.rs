@@ -27,15 +27,14 @@ mod transactions;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use futures_util::stream::BoxStream;
 use thalweg_proto::producer::v1 as proto;
 use thalweg_routes::{ProduceCall, Receipt};
 use thalweg_rpc::{Requests, context_of};
 use tonic::body::Body;
 use tonic::{Request, Response, Status};
 
-use crate::room::Room;
 use crate::shared::Shared;
+use crate::streams::{self, Responses};
 use attempt::Attempt;
 use delivery::Sharer;
 use request::Unread;
@@ -84,24 +83,20 @@ impl proto::producer_server::Producer for ProducerService {
         }
     }
 
-    type ProduceStreamStream = BoxStream<'static, Result<proto::ProduceStreamResponse, Status>>;
+    type ProduceStreamStream = Responses<proto::ProduceStreamResponse>;
 
     async fn produce_stream(
         &self,
         request: Request<Body>,
     ) -> Result<Response<Self::ProduceStreamStream>, Status> {
-        let (context, attempt) = (context_of(&request), Attempt::of_stream(request.metadata())?);
+        let attempt = Attempt::of_stream(request.metadata())?;
         let (shared, sharing) = (Arc::clone(&self.shared), Arc::clone(&self.sharing));
-        let (injector, room) = (request.extensions().get().cloned(), Room::of(&request));
-        let answers = stream::answers(
-            shared,
-            sharing,
-            Requests::new(request),
-            (context, attempt),
-            room,
-            injector,
-        );
-        Ok(Response::new(answers))
+        streams::open(request, |request, context, room| {
+            let (injector, requests) =
+                (request.extensions().get().cloned(), Requests::new(request));
+            stream::answers(shared, sharing, requests, (context, attempt), room, injector)
+        })
+        .await
     }
 
     async fn init_producer(

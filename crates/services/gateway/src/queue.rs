@@ -11,7 +11,6 @@ mod worker;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::BoxStream;
 use thalweg_kafka_cluster::SHARE_GROUPS_OFF;
 use thalweg_proto::queue::v1 as proto;
 use thalweg_proto::stubs::Encoded;
@@ -26,6 +25,7 @@ use crate::convert;
 use crate::groups::group_id;
 use crate::room::Room;
 use crate::shared::Shared;
+use crate::streams::{self, Responses};
 use pending_acks::PendingAcks;
 use worker::Worker;
 
@@ -58,15 +58,16 @@ impl proto::queue_server::Queue for QueueService {
         Ok(Response::new(settle(&self.0, request.into_inner(), &context).await?))
     }
 
-    type ReceiveStream = BoxStream<'static, Result<Encoded<proto::ReceiveResponse>, Status>>;
+    type ReceiveStream = Responses<Encoded<proto::ReceiveResponse>>;
 
     async fn receive(
         &self,
         request: Request<Streaming<proto::ReceiveRequest>>,
     ) -> Result<Response<Self::ReceiveStream>, Status> {
-        let (context, room) = (context_of(&request), Room::of(&request));
-        let shared = Arc::clone(&self.0);
-        Ok(Response::new(receive::deliveries(shared, request.into_inner(), context, room)))
+        streams::open(request, |request, context, room| {
+            receive::deliveries(Arc::clone(&self.0), request.into_inner(), context, room)
+        })
+        .await
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use thalweg_access::Account;
 use thalweg_metadata_core::access::QuotaKind::ConsumerBytes;
 use thalweg_rpc::unsent::Outlet;
+use tokio::sync::Notify;
 use tonic::Request;
 
 use crate::throttle;
@@ -15,13 +16,23 @@ pub(crate) struct Room {
     pub(crate) outlet: Outlet,
     /// Every stream has one, because it may outlive the time without quotas.
     pub(crate) account: Option<Arc<Account>>,
+    accepted: Arc<Notify>,
 }
 
 impl Room {
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
         let extensions = request.extensions();
         let outlet = extensions.get::<Outlet>().cloned().unwrap_or_default();
-        Self { outlet, account: extensions.get().cloned() }
+        Self { outlet, account: extensions.get().cloned(), accepted: Arc::default() }
+    }
+
+    /// Lets a stream's headers go before its first response. From then on, gRPC does not retry an error.
+    pub(crate) fn accept(&self) {
+        self.accepted.notify_one();
+    }
+
+    pub(crate) async fn accepted(&self) {
+        self.accepted.notified().await;
     }
 
     /// Whether a stream may make its next message now.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use thalweg_access::Authorizer;
 use thalweg_controller_client::ControllerClient;
 use thalweg_kafka::faults::Faults;
 use thalweg_login::Authenticator;
@@ -26,9 +25,6 @@ use thalweg_rpc::{
 };
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use tonic::codec::CompressionEncoding::{Gzip, Zstd};
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
 
 use crate::admin::AdminService;
 use crate::budgets::Budgets;
@@ -36,9 +32,11 @@ use crate::consumer::ConsumerService;
 use crate::drain::Drain;
 use crate::faults::faulty;
 use crate::groups::lag_monitor;
+use crate::health::Health;
 use crate::mirror::{self, MirrorService};
 use crate::producer::ProducerService;
 use crate::queue::QueueService;
+use crate::reflection::with_reflection;
 use crate::registry::Registry;
 use crate::registry::{self, RegistryService};
 use crate::rights::guarded;
@@ -46,10 +44,6 @@ use crate::security::SecurityService;
 use crate::shared::{Parts, REQUEST_ID_WINDOW_MS, Shared};
 use crate::streams::STREAM_PATHS;
 use crate::throttle::throttled;
-
-/// The reflection service also lists itself.
-const REFLECTION_NAMES: [&str; 2] =
-    ["grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"];
 
 /// Counts the streams of the public services apart from their calls.
 pub fn stream_limit(count_max: usize) -> StreamLimit {
@@ -105,8 +99,7 @@ pub struct GatewayHandle {
     feed: Feed,
     drain: Arc<Drain>,
     stopping: watch::Sender<bool>,
-    health: HealthReporter,
-    service_names: Vec<&'static str>,
+    health: Health,
 }
 
 impl Gateway {
@@ -164,28 +157,16 @@ impl Gateway {
             registry,
             options.server.policy.as_ref().map(|it| it.authenticator().clone()),
         );
-        let (services, service_names) = (routes.clone(), routes.names());
+        let services = routes.clone();
         let routes = match &options.faults {
             Some(faults) => routes.wrapped(|service| faulty(service, faults.clone())),
             None => routes,
         };
-        let (health, health_service) = tonic_health::server::health_reporter();
-        let routes = with_reflection(routes.with(health_service), &shared.authorizer)?;
-        for name in &service_names {
-            health.set_service_status(*name, ServingStatus::Serving).await;
-        }
+        let health = Health::new(services.names());
+        let routes = with_reflection(routes.with(health.server()), &shared.authorizer)?;
         let server = Server::new(options.server).observer(metrics).serve_on(listener, routes)?;
         let (feed, drain) = (shared.feed.clone(), Arc::clone(&shared.drain));
-        Ok(GatewayHandle {
-            local_addr,
-            server,
-            services,
-            feed,
-            drain,
-            stopping,
-            health,
-            service_names,
-        })
+        Ok(GatewayHandle { local_addr, server, services, feed, drain, stopping, health })
     }
 }
 
@@ -218,24 +199,17 @@ impl GatewayHandle {
             if has_successor {
                 self.server.stop_accepting();
             }
-            self.report_not_serving().await;
+            self.health.report_not_serving();
         };
         self.drain.run(wait_max, has_successor, announce).await;
     }
 
     /// Reports itself as not serving, ends its streams, stops accepting, lets calls finish for a while, then breaks off the rest.
     pub async fn shutdown(self) {
-        self.report_not_serving().await;
+        self.health.report_not_serving();
         // Nobody listens if there never was a stream.
         let _ = self.stopping.send(true);
         self.server.shutdown().await;
-    }
-
-    async fn report_not_serving(&self) {
-        self.health.set_service_status("", ServingStatus::NotServing).await;
-        for name in &self.service_names {
-            self.health.set_service_status(*name, ServingStatus::NotServing).await;
-        }
     }
 }
 
@@ -247,73 +221,24 @@ fn services(
 ) -> Routes {
     let producer = ProducerServer::new(ProducerService::new(Arc::clone(shared)))
         .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX)
-        .accept_compressed(Gzip)
-        .accept_compressed(Zstd)
-        .send_compressed(Zstd)
-        .send_compressed(Gzip);
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
     let consumer = ConsumerServer::new(ConsumerService(Arc::clone(shared), Arc::clone(&registry)))
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .accept_compressed(Gzip)
-        .accept_compressed(Zstd)
-        .send_compressed(Zstd)
-        .send_compressed(Gzip);
-    let queue = QueueServer::new(QueueService(Arc::clone(shared)))
-        .accept_compressed(Gzip)
-        .accept_compressed(Zstd)
-        .send_compressed(Zstd)
-        .send_compressed(Gzip);
-    let registry = RegistryServer::new(RegistryService(registry))
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .accept_compressed(Gzip)
-        .accept_compressed(Zstd)
-        .send_compressed(Zstd)
-        .send_compressed(Gzip);
+        .max_decoding_message_size(REQUEST_BYTES_MAX);
+    let queue = QueueServer::new(QueueService(Arc::clone(shared)));
+    let registry =
+        RegistryServer::new(RegistryService(registry)).max_decoding_message_size(REQUEST_BYTES_MAX);
     let security =
-        SecurityServer::new(SecurityService { shared: Arc::clone(shared), authenticator })
-            .accept_compressed(Gzip)
-            .accept_compressed(Zstd)
-            .send_compressed(Zstd)
-            .send_compressed(Gzip);
-    let admin = AdminServer::new(AdminService(Arc::clone(shared)))
-        .accept_compressed(Gzip)
-        .accept_compressed(Zstd)
-        .send_compressed(Zstd)
-        .send_compressed(Gzip);
+        SecurityServer::new(SecurityService { shared: Arc::clone(shared), authenticator });
+    let admin = AdminServer::new(AdminService(Arc::clone(shared)));
     let mirror = MirrorServer::new(MirrorService(Arc::clone(shared)))
-        .max_decoding_message_size(REQUEST_BYTES_MAX)
-        .accept_compressed(Gzip)
-        .accept_compressed(Zstd)
-        .send_compressed(Zstd)
-        .send_compressed(Gzip);
+        .max_decoding_message_size(REQUEST_BYTES_MAX);
     // The Security service is not throttled, so that a quota can always be lifted.
     Routes::new()
-        .with(guarded(throttled(producer, shared), &shared.authorizer))
-        .with(guarded(throttled(consumer, shared), &shared.authorizer))
-        .with(guarded(throttled(queue, shared), &shared.authorizer))
-        .with(guarded(throttled(registry, shared), &shared.authorizer))
-        .with(guarded(throttled(admin, shared), &shared.authorizer))
-        .with(guarded(throttled(mirror, shared), &shared.authorizer))
-        .with(guarded(security, &shared.authorizer))
-}
-
-/// Lets clients such as grpcurl ask which services there are and how they are called. Both versions of the protocol: the older one is
-/// what many clients still speak.
-fn with_reflection(
-    routes: Routes,
-    authorizer: &Authorizer,
-) -> Result<Routes, tonic_reflection::server::Error> {
-    let builder = || {
-        let described = tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(thalweg_proto::FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-        // Only what is served here: the descriptors also hold the services nodes use among themselves.
-        routes
-            .names()
-            .into_iter()
-            .chain(REFLECTION_NAMES)
-            .fold(described, tonic_reflection::server::Builder::with_service_name)
-    };
-    let (v1, v1alpha) = (builder().build_v1()?, builder().build_v1alpha()?);
-    Ok(routes.with(guarded(v1, authorizer)).with(guarded(v1alpha, authorizer)))
+        .with(guarded(throttled(producer.with_compression(), shared), &shared.authorizer))
+        .with(guarded(throttled(consumer.with_compression(), shared), &shared.authorizer))
+        .with(guarded(throttled(queue.with_compression(), shared), &shared.authorizer))
+        .with(guarded(throttled(registry.with_compression(), shared), &shared.authorizer))
+        .with(guarded(throttled(admin.with_compression(), shared), &shared.authorizer))
+        .with(guarded(throttled(mirror.with_compression(), shared), &shared.authorizer))
+        .with(guarded(security.with_compression(), &shared.authorizer))
 }

@@ -1,14 +1,20 @@
 //! The responses of a streaming call whose work is done by a task of its own.
 
+use std::pin::Pin;
+use std::time::Duration;
+
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use thalweg_panics::Panicked;
-use thalweg_rpc::Error;
 use thalweg_rpc::unsent::Lease;
+use thalweg_rpc::{CallContext, Error, context_of};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Request, Response, Status};
+
+use crate::room::Room;
 
 pub(crate) const READ_PATH: &str = "/thalweg.consumer.v1.Consumer/Read";
 pub(crate) const FETCH_STREAM_PATH: &str = "/thalweg.consumer.v1.Consumer/FetchStream";
@@ -23,14 +29,36 @@ pub(crate) const STREAM_PATHS: &[&str] = &[
     "/thalweg.queue.v1.Queue/Receive",
 ];
 
+/// How long a stream's headers wait for its outcome. A client may wait for them before it sends its first message.
+const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
+
+pub(crate) type Responses<T> = BoxStream<'static, Result<T, Status>>;
+
 /// A response, and its memory until the connection takes it over.
 pub(crate) type Leased<T> = (T, Option<Lease>);
+
+/// Starts a stream, and answers once it has a first response, or is [accepted](Room::accept) or refused. gRPC retries a call only if its
+/// error comes without headers before it (gRFC A6).
+pub(crate) async fn open<Q, T: Send + 'static>(
+    request: Request<Q>,
+    start: impl FnOnce(Request<Q>, CallContext, Room) -> Responses<T>,
+) -> Result<Response<Responses<T>>, Status> {
+    let (context, room) = (context_of(&request), Room::of(&request));
+    let mut responses = start(request, context, room.clone()).peekable();
+    tokio::select! {
+        biased;
+        refusal = Pin::new(&mut responses).next_if(Result::is_err) => drop(refusal.transpose()?),
+        () = room.accepted() => {}
+        () = sleep(HEADERS_WAIT_MAX) => {}
+    }
+    Ok(Response::new(responses.boxed()))
+}
 
 /// Yields what `task` sends. If the task panics, the stream ends with an error, because a plain end would tell the client that all went well.
 pub(crate) fn responses_of<T: Send + 'static>(
     task: JoinHandle<()>,
     sent: mpsc::Receiver<Result<Leased<T>, Status>>,
-) -> BoxStream<'static, Result<T, Status>> {
+) -> Responses<T> {
     let failure = task.into_stream().filter_map(|ended| {
         let has_panicked = ended.is_err_and(|error| error.is_panic());
         std::future::ready(has_panicked.then(|| Err(Error::from(Panicked).into())))
@@ -43,6 +71,28 @@ mod tests {
     use tonic::Code;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn headers_wait_briefly_for_a_response_a_refusal_or_an_acceptance() {
+        let (soon, late) = (HEADERS_WAIT_MAX / 2, 2 * HEADERS_WAIT_MAX);
+        for (accepts, delay, item, has_headers, waited) in [
+            (false, soon, Ok(7), true, soon),
+            (false, soon, Err(Code::Unavailable), false, soon),
+            (false, late, Err(Code::Unavailable), true, HEADERS_WAIT_MAX),
+            (true, soon, Err(Code::Unavailable), true, Duration::ZERO),
+        ] {
+            let began = tokio::time::Instant::now();
+            let opened = open(Request::new(()), |_, _, room| {
+                accepts.then(|| room.accept());
+                let first = sleep(delay).map(move |()| item.map_err(|code| Status::new(code, "")));
+                first.into_stream().boxed()
+            });
+            let opened = opened.await;
+            assert_eq!((opened.is_ok(), began.elapsed()), (has_headers, waited));
+            let first = async { opened?.into_inner().next().await.unwrap() };
+            assert_eq!(first.await.map_err(|status| status.code()), item);
+        }
+    }
 
     #[tokio::test]
     async fn a_stream_ends_well_only_if_its_task_does() {

@@ -53,7 +53,10 @@ func main() {
 // gRPC retries by itself, but not beyond a deadline, and not in the middle of a stream.
 func persist(attempt func() error) {
 	for err := attempt(); err != nil && err != io.EOF; err = attempt() {
-		if code := status.Code(err); code != codes.Unavailable && code != codes.DeadlineExceeded {
+		// A proxy that loses its gateway breaks the call off. Only the server's errors have details.
+		code, isBare := status.Code(err), len(status.Convert(err).Details()) == 0
+		isCutOff := isBare && (code == codes.Internal || code == codes.Canceled || code == codes.Unknown)
+		if code != codes.Unavailable && code != codes.DeadlineExceeded && !isCutOff {
 			log.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
-use super::rig::{Call, PATH, QUIET, Rig, client_on, flood, read};
+use super::rig::{Call, QUIET, Rig, client_on, flood, read, request};
 use crate::channel::{connected_by, tuned};
 use crate::limits::{ENDLESS_WINDOW_BYTES, FIRST_WINDOW_BYTES, STREAM_WINDOW_BYTES};
 use crate::{Requests, ServerOptions, channel_in_memory};
@@ -73,10 +73,6 @@ async fn through_proxy(rig: &Rig, rate: &Arc<AtomicUsize>) -> DuplexStream {
 fn send_for_ever(response: tokio::sync::mpsc::Sender<Bytes>) -> tokio::task::JoinHandle<()> {
     let piece = zeros(MIB);
     tokio::spawn(async move { while response.send(piece.clone()).await.is_ok() {} })
-}
-
-fn request() -> http::Request<Body> {
-    http::Request::post(PATH).body(Body::empty()).unwrap()
 }
 
 // ------------------------------------------------------------------- Requests
@@ -178,7 +174,8 @@ async fn the_frozen_writers_of_one_user_leave_room_for_those_of_another() {
 #[tokio::test(start_paused = true)]
 async fn our_channel_outlasts_a_window_full_of_small_responses() {
     let mut rig = Rig::new(ServerOptions::default());
-    let mut response = channel_in_memory(rig.connector.clone()).oneshot(request()).await.unwrap();
+    let mut response =
+        channel_in_memory(rig.connector.clone()).oneshot(request(Body::empty())).await.unwrap();
     let served = rig.served().await;
     for _ in 0..50_000 {
         served.response.send(zeros(10)).await.unwrap();
@@ -197,7 +194,7 @@ async fn both_ends_keep_a_slow_link_and_use_it_fully() {
         let channel = connected_by(&endpoint, move |_| {
             std::future::ready(Ok(Box::new(io.lock().take().expect("it connects once")) as _))
         });
-        let mut response = channel.clone().oneshot(request()).await.unwrap();
+        let mut response = channel.clone().oneshot(request(Body::empty())).await.unwrap();
         let (sender, began) = (send_for_ever(rig.served().await.response), Instant::now());
         // While the program reads nothing, the client pings too.
         sleep(Duration::from_secs(25)).await;
@@ -233,6 +230,22 @@ async fn a_dead_client_is_noticed_in_the_stated_time() {
         let died_at = Instant::now();
         served.response.closed().await;
         assert!(seconds.contains(&died_at.elapsed().as_secs()), "{:?}", died_at.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn haproxy_may_leave_a_ping_unread_for_ten_minutes_and_a_library_may_not() {
+    // grpcio and grpc-java turn pushes off too, but allow no streams.
+    for (streams_max, seconds) in [(100, 600..=615), (0, 15..=15)] {
+        let (mut rig, rate) = (Rig::new(ServerOptions::default()), Arc::new(0.into()));
+        let mut builder = h2::client::Builder::new();
+        builder.enable_push(false).max_concurrent_streams(streams_max);
+        let io = through_proxy(&rig, &rate).await;
+        let (mut client, connection) = builder.handshake::<_, Bytes>(io).await.unwrap();
+        tokio::spawn(connection);
+        let (_open, began) = (client.send_request(request(()), false).unwrap(), Instant::now());
+        rig.served().await.response.closed().await;
+        assert!(seconds.contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
     }
 }
 

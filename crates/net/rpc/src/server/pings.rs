@@ -25,7 +25,7 @@ const UNCONFIRMED_BYTES_MAX: usize = 64 << 20;
 const SLOW_BYTES_PER_SECOND: usize = 125_000;
 const GRACE_MAX: Duration = Duration::from_secs(30);
 
-/// A proxy without flow control leaves our ping unread for as long as its own client pauses. This is Kafka's idle time.
+/// nginx and HAProxy stop reading while their own client pauses, and so leave our ping unread. This is Kafka's idle time.
 const PROXY_GRACE: Duration = Duration::from_secs(600);
 
 pub(super) struct Pings {
@@ -110,7 +110,7 @@ impl Pings {
     }
 
     fn grace(&self) -> Duration {
-        if self.link.peer_lacks_flow_control() {
+        if self.link.peer_lacks_flow_control() || self.link.peer_is_haproxy.load(Relaxed) {
             return PROXY_GRACE;
         }
         let seconds = self.unconfirmed_bytes() / SLOW_BYTES_PER_SECOND;

@@ -66,15 +66,19 @@ impl Rig {
     }
 
     pub(crate) async fn call(&mut self, client: &SendRequest<Bytes>) -> Call {
-        let request = Request::post(format!("http://test{PATH}")).body(()).unwrap();
         let mut client = client.clone().ready().await.unwrap();
-        let (response, sent) = client.send_request(request, false).unwrap();
+        let (response, sent) = client.send_request(request(()), false).unwrap();
         Call { sent, received: response.await.unwrap().into_body(), served: self.served().await }
     }
 
     pub(crate) async fn served(&mut self) -> Served {
         self.calls.recv().await.unwrap()
     }
+}
+
+pub(crate) fn request<B>(body: B) -> Request<B> {
+    let request = Request::post(format!("http://test{PATH}"));
+    request.header("content-type", "application/grpc").body(body).unwrap()
 }
 
 pub(crate) async fn client_on(io: impl Io, window_bytes: u32) -> SendRequest<Bytes> {

@@ -6,8 +6,8 @@ use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use thalweg_panics::{contain, contained, planted};
-use tonic::Status;
 use tonic::body::Body;
+use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use super::{Answer, CallService, refusal};
@@ -40,8 +40,9 @@ impl<S: CallService> Service<Request<Body>> for Detailed<S> {
     }
 
     fn call(&mut self, request: Request<Body>) -> Answer {
+        let uri = request.uri().clone();
         let begun = contain(|| {
-            planted(request.uri().path());
+            planted(uri.path());
             self.inner.call(request)
         });
         Box::pin(async move {
@@ -49,19 +50,23 @@ impl<S: CallService> Service<Request<Body>> for Detailed<S> {
                 Ok(response) => response?,
                 Err(panicked) => return Ok(refusal(panicked.into())),
             };
-            Ok(match library_error(&response) {
-                Some(error) => refusal(error),
-                None => response,
-            })
+            let Some(error) = library_error(&response, uri.path()) else { return Ok(response) };
+            // The library's other headers stay, such as the encodings that it would have accepted.
+            let (mut head, _) = response.into_parts();
+            head.headers.extend(refusal(error).into_parts().0.headers);
+            Ok(Response::from_parts(head, Body::empty()))
         })
     }
 }
 
 /// The error behind an answer that consists of nothing else and carries no detail, if the library refused the request.
-fn library_error(response: &Response<Body>) -> Option<Error> {
+fn library_error(response: &Response<Body>, path: &str) -> Option<Error> {
     if !response.headers().contains_key("grpc-status") {
         return None;
     }
-    let status = Status::from_header_map(response.headers())?;
+    let mut status = Status::from_header_map(response.headers())?;
+    if status.code() == Code::Unimplemented && status.message().is_empty() {
+        status = Status::unimplemented(format!("unknown gRPC method: {path}"));
+    }
     Error::refused_by_library(&status)
 }

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::Either;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN};
-use http::{Request, Response};
+use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body::{Frame, SizeHint};
 use thalweg_login::{Authenticator, Failure, HttpSession, RosterEntry};
 use thalweg_types::{Caller, ErrorCode, Proof};
@@ -64,8 +64,8 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         // Refuse without the failure delay, so that an unauthenticated client cannot make the server hold large headers.
-        if let Some(error) = oversized(&request).or_else(|| from_web_page(&request)) {
-            return Either::Right(Box::pin(async { Ok(refusal(error)) }));
+        if let Some(response) = oversized(&request).map(refusal).or_else(|| not_grpc(&request)) {
+            return Either::Right(Box::pin(async { Ok(response) }));
         }
         let header = request.headers_mut().remove(AUTHORIZATION);
         let session = request.extensions_mut().remove::<Arc<HttpSession>>();
@@ -75,7 +75,7 @@ impl<S: CallService> Service<Request<Body>> for Identified<S> {
         };
         let inner = self.inner.clone();
         Either::Right(Box::pin(async move {
-            let header = header.as_ref().map(http::HeaderValue::as_bytes);
+            let header = header.as_ref().map(HeaderValue::as_bytes);
             let caller = match session.caller(&connected, header).await {
                 Ok(caller) => caller,
                 Err(failure) => return Ok(refusal(refused(&failure))),
@@ -113,13 +113,24 @@ fn oversized(request: &Request<Body>) -> Option<Error> {
     Some(error.not_applied())
 }
 
-/// Any page can make a browser send a POST here, with the user's certificate and from the user's network. It cannot give it gRPC's content
-/// type without asking first, and that question is never answered.
-fn from_web_page(request: &Request<Body>) -> Option<Error> {
-    let headers = request.headers();
-    let is_grpc = |kind: &http::HeaderValue| kind.as_bytes().starts_with(b"application/grpc");
-    (headers.contains_key(ORIGIN) && !headers.get(CONTENT_TYPE).is_some_and(is_grpc))
-        .then(|| Error::invalid_request("content-type must be application/grpc").not_applied())
+/// The refusal of a request that is no gRPC call. It has an HTTP status too, because another client would take 200 for a success.
+///
+/// This also keeps web pages out. Any page can make a browser send a POST here, with the user's certificate and from the user's network. It
+/// cannot give it gRPC's content type without asking first, and that question is refused.
+fn not_grpc(request: &Request<Body>) -> Option<Response<Body>> {
+    let is_grpc = |kind: &HeaderValue| kind.as_bytes().starts_with(b"application/grpc");
+    let status = if !request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
+        StatusCode::UNSUPPORTED_MEDIA_TYPE
+    } else if request.method() != Method::POST {
+        StatusCode::METHOD_NOT_ALLOWED
+    } else {
+        return None;
+    };
+    let message = "a call must be a POST with the content-type application/grpc";
+    let mut response = refusal(Error::invalid_request(message).not_applied());
+    *response.status_mut() = status;
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+    Some(response)
 }
 
 /// A failed authentication as the error of its call.

@@ -136,7 +136,7 @@ fn live(options: ServerOptions) -> Live {
     let probe = Arc::new(Probe::default());
     let log = Arc::new(Log::default());
     let service = ProducerServer::from_arc(Arc::clone(&probe));
-    let routes = Routes::new().with(service.accept_compressed(CompressionEncoding::Zstd));
+    let routes = Routes::new().with(service.with_compression());
     let observer: Arc<dyn CallObserver> = log.clone();
     let server = Server::new(options)
         .observer(observer)

@@ -149,6 +149,9 @@ impl<'a> Pipeline<'a> {
         let mut stopped = pin!(self.shared.stopped());
         let mut expired = pin!(self.context.deadline.passed());
         let mut ending: Option<Result<(), Error>> = None;
+        if self.shared.stopped().now_or_never().is_none() {
+            self.room.accept();
+        }
         loop {
             if self.delivering.is_empty()
                 && let Some(ending) = ending

@@ -7,6 +7,7 @@
 mod doors;
 mod programs;
 mod reading;
+mod reconnecting;
 mod writing;
 
 use std::thread::{self, Scope, ScopedJoinHandle};

@@ -32,8 +32,7 @@ pub struct Server<M, T> {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Options {
-    accepted: EnabledCompressionEncodings,
-    sent: EnabledCompressionEncodings,
+    encodings: EnabledCompressionEncodings,
     request_bytes_max: Option<usize>,
     response_bytes_max: Option<usize>,
 }
@@ -73,17 +72,10 @@ impl<M, T> Server<M, T> {
         Self { service, options: Options::default(), methods: PhantomData }
     }
 
-    /// Accepts requests that are compressed in this way.
+    /// Accepts requests in gzip and zstd, and compresses the responses of the callers that use one of them.
     #[must_use]
-    pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-        self.options.accepted.enable(encoding);
-        self
-    }
-
-    /// Compresses responses for callers that accept this encoding.
-    #[must_use]
-    pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-        self.options.sent.enable(encoding);
+    pub fn with_compression(mut self) -> Self {
+        ENCODINGS.into_iter().for_each(|(_, encoding)| self.options.encodings.enable(encoding));
         self
     }
 
@@ -134,8 +126,10 @@ impl<M: NamedService, T> fmt::Debug for Server<M, T> {
 
 impl Options {
     fn grpc<E: Encode, D: Decode>(self, request: &http::Request<Body>) -> Grpc<Codec<E, D>> {
+        let sent = self.encodings(request.headers()).and_then(|[_, sent]| sent);
+        let sent = sent.map(|_| self.encodings).unwrap_or_default();
         Grpc::new(Codec::server(request.extensions()))
-            .apply_compression_config(self.accepted, self.sent)
+            .apply_compression_config(self.encodings, sent)
             .apply_max_message_size_config(self.request_bytes_max, self.response_bytes_max)
     }
 
@@ -152,17 +146,20 @@ impl Options {
     }
 
     /// The encodings of a call's requests and of its responses. `None` if the requests have one that is not accepted.
+    ///
+    /// Only a caller that compresses gets compressed responses. Many libraries announce gzip without being asked to, and records are often
+    /// compressed already, so it would cost every fetch seconds of processor time per gigabyte.
     fn encodings(self, headers: &http::HeaderMap) -> Option<[Option<CompressionEncoding>; 2]> {
         let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-        let named = |name: &str, enabled: EnabledCompressionEncodings| {
+        let named = |name: &str| {
             let encoding = ENCODINGS.into_iter().find(|(known, _)| *known == name.trim());
-            encoding.map(|(_, encoding)| encoding).filter(|it| enabled.is_enabled(*it))
+            encoding.map(|(_, encoding)| encoding).filter(|it| self.encodings.is_enabled(*it))
         };
         let Some(name) = text("grpc-encoding").filter(|name| *name != "identity") else {
             return Some([None; 2]);
         };
         let mut understood = text("grpc-accept-encoding").unwrap_or_default().split(',');
-        Some([Some(named(name, self.accepted)?), understood.find_map(|it| named(it, self.sent))])
+        Some([Some(named(name)?), understood.find_map(named)])
     }
 
     fn sliced<R: 'static, S>(

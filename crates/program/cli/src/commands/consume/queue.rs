@@ -37,7 +37,7 @@ pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Re
         limit: arguments.count.unwrap_or(0),
         ..Default::default()
     };
-    let mut stream = Stream::open(server, &start).await.map_err(|status| server.failed(status))?;
+    let mut stream = server.first_stream(|| Stream::open(server, &start)).await?;
     let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     while !printer.has_enough() {
         let response = tokio::select! {

@@ -25,7 +25,7 @@ const REQUESTS_AHEAD_MAX: usize = 16;
 
 pub(super) async fn run(server: &Server, arguments: &Consume, group: &str) -> Result<(), Failure> {
     let mut start = start(arguments, group);
-    let mut stream = Stream::open(server, start.clone()).await.map_err(|it| server.failed(it))?;
+    let mut stream = server.first_stream(|| Stream::open(server, start.clone())).await?;
     let mut writer =
         GroupWriter { printer: Printer::begin(arguments, Some(server))?, next: BTreeMap::new() };
     let mut broken_since = None;

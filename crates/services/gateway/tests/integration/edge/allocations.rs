@@ -21,7 +21,8 @@ static ALLOCATOR: allocations::Counting = allocations::Counting;
 /// The response, and the allocations of this thread. The nodes and the connections to them run on another.
 async fn call<R: Message + Default>(rig: &Rig, path: &str, request: &impl Message) -> (R, u64) {
     let body = Bytes::from(Slices::of(request).framed(MESSAGE).concat());
-    let request = http::Request::post(path).body(Body::new(Full::new(body))).unwrap();
+    let request = http::Request::post(path).header("content-type", "application/grpc");
+    let request = request.body(Body::new(Full::new(body))).unwrap();
     let (stack, before) = (rig.gateway.stack(), allocations::count());
     let response = stack.oneshot(request).await.unwrap().into_body().collect().await.unwrap();
     let count = allocations::count() - before;

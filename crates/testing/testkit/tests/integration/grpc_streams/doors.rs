@@ -1,4 +1,4 @@
-//! The ways to a gateway: directly, through the edge, and behind nginx with the manual's settings.
+//! The ways to a gateway: directly, through the edge, and behind nginx and HAProxy with the manual's settings.
 
 use std::any::Any;
 use std::fs;
@@ -19,6 +19,7 @@ pub(super) enum Way {
     Direct,
     Edge,
     Nginx,
+    Haproxy,
 }
 
 /// Where a client connects. Its proxy ends when this is dropped.
@@ -30,9 +31,11 @@ pub(super) struct Door {
 impl Way {
     /// Records a skip if it is not.
     pub(super) fn is_installed(self) -> bool {
-        let is_missing = self == Self::Nginx && !clients_directory().join("nginx").exists();
+        let name = format!("{self:?}").to_lowercase();
+        let is_missing = matches!(self, Self::Nginx | Self::Haproxy)
+            && !clients_directory().join(&name).exists();
         if is_missing {
-            skip(TEST, "no nginx: run scripts/install-test-clients");
+            skip(TEST, &format!("no {name}: run scripts/install-test-clients"));
         }
         !is_missing
     }
@@ -42,7 +45,8 @@ impl Way {
         match self {
             Self::Direct => Door { address: grpc, _proxy: Box::new(()) },
             Self::Edge => edge(cluster, gateway),
-            Self::Nginx => nginx(grpc),
+            Self::Nginx => proxy("nginx", grpc, "-e stderr -p . -c config", around_nginx),
+            Self::Haproxy => proxy("haproxy", grpc, "-db -f config", str::to_owned),
         }
     }
 }
@@ -63,32 +67,31 @@ fn edge(cluster: &Cluster, gateway: Party) -> Door {
     Door { address, _proxy: Box::new(process) }
 }
 
-fn nginx(gateway: SocketAddr) -> Door {
+/// `whole` makes the file `config` of the manual's block.
+fn proxy(name: &str, gateway: SocketAddr, arguments: &str, whole: fn(&str) -> String) -> Door {
     let (port, directory) = (reserve_port(), tempfile::tempdir().unwrap());
     let address = port.local_addr().unwrap();
-    let mut server = script("docs/guides/grpc-clients.md", "proxy");
-    // With its punctuation, an address of the manual cannot match one that has just been put in.
-    for (written, real) in [
-        ("listen 127.0.0.1:50052", format!("listen {address}")),
-        ("//127.0.0.1:50051", format!("//{gateway}")),
-    ] {
-        assert!(server.contains(written), "the manual no longer says {written}");
-        server = server.replace(written, &real);
-    }
-    // Only root may write to the default paths.
-    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
-    let paths = paths.map(|name| format!("{name}_temp_path {name};")).join(" ");
-    let whole = format!(
-        "daemon off; master_process off; pid pid; error_log stderr; events {{}}
-         http {{ access_log off; {paths} {server} }}"
-    );
-    fs::write(directory.path().join("nginx.conf"), whole).unwrap();
-    let mut command = Command::new(clients_directory().join("nginx"));
-    command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(directory.path());
-    let mut process = Running::start(&mut command);
-    wait_repeatable("nginx listens", || {
-        assert_eq!(process.0.try_wait().unwrap(), None, "nginx has ended");
+    let block = script("docs/guides/grpc-clients.md", if name == "nginx" { "proxy" } else { name });
+    // It is cut first, so that an address of the manual cannot match one that has just been put in.
+    let (front, rest) = block.split_once("127.0.0.1:50052").unwrap();
+    let (middle, back) = rest.split_once("127.0.0.1:50051").unwrap();
+    let config = whole(&format!("{front}{address}{middle}{gateway}{back}\n"));
+    fs::write(directory.path().join("config"), config).unwrap();
+    let mut command = Command::new(clients_directory().join(name));
+    let mut process = Running::start(command.args(arguments.split(' ')).current_dir(&directory));
+    wait_repeatable("the proxy listens", || {
+        assert_eq!(process.0.try_wait().unwrap(), None, "{name} has ended");
         TcpStream::connect(address).is_ok()
     });
     Door { address, _proxy: Box::new((process, port, directory)) }
+}
+
+fn around_nginx(server: &str) -> String {
+    // Only root may write to the default paths.
+    let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
+    let paths = paths.map(|name| format!("{name}_temp_path {name};")).join(" ");
+    format!(
+        "daemon off; master_process off; pid pid; error_log stderr; events {{}}
+         http {{ access_log off; {paths} {server} }}"
+    )
 }

@@ -18,7 +18,7 @@ const BACKLOG: Log = Log { topic: "backlog", count: 8000, record_bytes: 10_000 }
 /// A link of 1 Mbit/s carries this much in 45 s.
 const SLOWLY_CARRIED_BYTES: u64 = 45 * 125_000;
 
-/// Longer than nginx's default timeouts of 60 s.
+/// Longer than nginx's default timeouts of 60 s, and than the 45 s within which a client must answer a ping.
 const LONG_SILENCE: Duration = Duration::from_secs(70);
 
 /// Set for the process that has a network namespace of its own.
@@ -214,6 +214,12 @@ fn over_a_slow_link_behind_nginx() {
 #[ignore = "takes two minutes; part of make soak"]
 fn a_pause_outlasts_the_default_timeouts_of_nginx() {
     with_a_pause(Way::Nginx, LONG_SILENCE);
+}
+
+#[test]
+#[ignore = "takes two minutes; part of make soak"]
+fn a_pause_outlasts_the_pings_that_haproxy_leaves_unread() {
+    with_a_pause(Way::Haproxy, LONG_SILENCE);
 }
 
 #[test]
