@@ -58,10 +58,6 @@ pub struct FetchCall {
     pub rack: String,
 }
 
-/// Among the extensions of a `Consumer/Fetch` from within the process: it wants each partition's offsets or error, but no record.
-#[derive(Debug, Clone, Copy)]
-pub struct OffsetsOnly;
-
 #[derive(Debug, Clone)]
 pub struct FetchPartition {
     pub topic: TopicName,

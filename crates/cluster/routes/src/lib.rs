@@ -15,7 +15,7 @@
 //! |---|---|
 //! | appends, and their order through retries | `brokers::appends::lanes` |
 //! | fetches | `brokers::fetch` |
-//! | how far a reader of a whole topic has come | `cursor` |
+//! | how far a reader has come | `cursor` |
 //! | records of share groups | `brokers::share` |
 //! | verifying transactional batches | `verification` |
 //! | Kafka calls meant for coordinators | `relay` |
@@ -39,10 +39,10 @@ pub mod wire;
 pub use brokers::{Impatient, LeaderLog, Origin, Resting, RoutedBrokers, RoutedOptions};
 pub use calls::{
     BrokerStorage, EpochEnd, FetchCall, FetchPartition, FetchedPartition, ListedOffset,
-    OffsetQuery, OffsetsOnly, ProduceCall, Produced, ReplicaUsage,
+    OffsetQuery, ProduceCall, Produced, ReplicaUsage,
 };
 pub use coordinators::RoutedCoordinators;
-pub use cursor::{Cursor, TopicShape};
+pub use cursor::{Cursor, Position, TopicShape};
 pub use errors::{awaits_leader, is_about_leader};
 pub use fetched::Fetched;
 pub use port::{BrokerPort, ClientRef, CoordinatorPort, NoCoordinators};

@@ -3,26 +3,21 @@
 mod commit;
 mod credit;
 mod fetch;
-mod fetched;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
-mod hands;
+mod messages;
 mod offsets;
 mod read;
 mod reader;
-mod reading;
 mod search;
-mod starts;
 mod stream;
 mod subscribe;
-mod unlisted;
 
 use std::sync::Arc;
 
 use futures_util::stream::BoxStream;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::OffsetsOnly;
 use thalweg_rpc::context_of;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -46,7 +41,7 @@ impl proto::consumer_server::Consumer for ConsumerService {
         request: Request<proto::ReadRequest>,
     ) -> Result<Response<Self::ReadStream>, Status> {
         let (context, room) = (context_of(&request), Room::of(&request));
-        Ok(Response::new(read::records(Arc::clone(&self.0), request.into_inner(), context, room)))
+        Ok(Response::new(read::records(Arc::clone(&self.0), Arc::clone(&self.1), request.into_inner(), context, room)))
     }
 
     async fn fetch(
@@ -54,8 +49,7 @@ impl proto::consumer_server::Consumer for ConsumerService {
         request: Request<proto::FetchRequest>,
     ) -> Result<Response<Encoded<proto::FetchResponse>>, Status> {
         let (context, room) = (context_of(&request), Room::of(&request));
-        let wants_records = request.extensions().get::<OffsetsOnly>().is_none();
-        let fetched = fetch::fetch(&self.0, request.into_inner(), wants_records, &context, room);
+        let fetched = fetch::fetch(&self.0, request.into_inner(), &context, room);
         Ok(Response::new(fetched.await?))
     }
 
@@ -75,8 +69,8 @@ impl proto::consumer_server::Consumer for ConsumerService {
         &self,
         request: Request<proto::SearchRequest>,
     ) -> Result<Response<Encoded<proto::SearchResponse>>, Status> {
-        let (context, outlet) = (context_of(&request), Room::of(&request).outlet);
-        let found = search::search(&self.0, &self.1, request.into_inner(), &context, &outlet);
+        let (context, room) = (context_of(&request), Room::of(&request));
+        let found = search::search(&self.0, &self.1, request.into_inner(), &context, room);
         Ok(Response::new(Encoded::of(&found.await?)))
     }
 

@@ -5,6 +5,7 @@
 //!
 //! Records that only pass through to a consumer are not decoded into messages: the [`Transcoder`] writes their protobuf encoding.
 
+mod matching;
 mod transcode;
 
 use bytes::{Bytes, BytesMut};
@@ -12,12 +13,13 @@ use thalweg_proto::common::v1::Header;
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, records};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, Offset, PartitionIndex};
+use thalweg_types::{CompressionType, LeaderEpoch, Offset};
 
 use crate::convert;
 
 pub(crate) use thalweg_client_core::Hidden;
-pub(crate) use transcode::{Transcoded, Transcoder};
+pub(crate) use matching::{Matching, SLICE_TIME, Scanned};
+pub(crate) use transcode::{Limits, Transcoded, Transcoder};
 
 /// The size of a record without its key, value and headers: tags, lengths and numbers, rounded up.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 32;
@@ -43,6 +45,8 @@ pub(crate) struct Decoded {
     pub(crate) bytes: usize,
     /// The offset to continue from. `None` if the position has not moved.
     pub(crate) next_offset: Option<Offset>,
+    /// For batches: of the one that ends there.
+    pub(crate) last_epoch: Option<LeaderEpoch>,
     /// Where the last of `batches` ends.
     pub(crate) batches_end: Option<Offset>,
     /// The budget ended before the batches did.
@@ -111,7 +115,7 @@ fn as_batches(
     for bytes in batches.iter().filter(|bytes| !bytes.is_empty()) {
         for batch in Batches::new(bytes) {
             let (header, _) = batch?;
-            decoded.next_offset = Some(header.next_offset());
+            (decoded.next_offset, decoded.last_epoch) = (Some(header.next_offset()), Some(header.leader_epoch));
             if is_hidden(&header) {
                 has_hidden = true;
             } else {
@@ -201,20 +205,6 @@ fn take_batch(
         decoded.records.push(record);
     }
     Ok(())
-}
-
-/// A record that shares no memory with its batch.
-pub(crate) fn copied(
-    partition: PartitionIndex,
-    header: &BatchHeader,
-    record: &Record<'_>,
-) -> proto::Record {
-    let header_values = record.headers.clone().map(|header| header.value);
-    let fields = [record.key, record.value].into_iter().chain(header_values).flatten();
-    let mut payloads = Payloads::Copies(BytesMut::with_capacity(fields.map(<[u8]>::len).sum()));
-    let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type());
-    let copy = payloads.record(record, timestamp_type.into(), header.leader_epoch.0);
-    proto::Record { partition: partition.0, ..copy }
 }
 
 /// The size of a record as budgets and credit count it.

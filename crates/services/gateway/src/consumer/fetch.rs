@@ -1,25 +1,25 @@
-//! The Fetch call: validates the request, fetches from the brokers, and returns records or batches as requested.
+//! The Fetch call: one message of a [`Reader`], which lists every partition.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{Bounds, FetchCall, FetchPartition, FetchedPartition, Wanted};
+use thalweg_routes::Position;
 use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{LeaderEpoch, Offset};
+use thalweg_types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 
-use super::fetched::{InHand, Piece, with_pieces};
-use super::hands::Hands;
-use super::starts::{self, Start};
+use super::messages::with_pieces;
+use super::offsets::offset_query;
+use super::reader::{Appetite, Event, Lane, Piece, Reader, Start, Terms};
 use crate::convert;
 use crate::decode::Form;
 use crate::room::Room;
 use crate::shared::Shared;
 
 pub(super) const PARTITIONS_MAX: usize = 10_000;
-pub(super) const PARTITION_BYTES_DEFAULT: u32 = 1024 * 1024;
+const PARTITION_BYTES_DEFAULT: u32 = 1024 * 1024;
 /// Stays below the 4 MiB that most gRPC clients accept unless told otherwise.
 pub(super) const ANSWER_BYTES_DEFAULT: u32 = 3 * 1024 * 1024;
 pub(super) const BYTES_MAX: u32 = 32 * 1024 * 1024;
@@ -33,105 +33,65 @@ const ANSWER_MARGIN_MAX: Duration = Duration::from_millis(500);
 pub(super) async fn fetch(
     shared: &Arc<Shared>,
     request: proto::FetchRequest,
-    wants_records: bool,
     context: &CallContext,
     room: Room,
 ) -> Result<Encoded<proto::FetchResponse>, Error> {
-    let form = Form::from_wire(request.format)?;
-    let isolation = convert::isolation_level(request.isolation_level)?;
-    let max_bytes = bytes_or("max_bytes", request.max_bytes, ANSWER_BYTES_DEFAULT)?;
-    let min_bytes = convert::at_most("min_bytes", request.min_bytes, BYTES_MAX)?;
+    let (form, isolation) = (Form::from_wire(request.format)?, convert::isolation_level(request.isolation_level)?);
+    let max_bytes = bytes_or("max_bytes", request.max_bytes, ANSWER_BYTES_DEFAULT)? as usize;
     let max_wait_ms = convert::at_most("max_wait_ms", request.max_wait_ms, WAIT_MS_MAX)?;
-    let (rack, starts) = (convert::rack(request.rack)?, partitions(request.partitions)?);
-    let starts = starts::resolve(shared, &context.caller, starts, isolation).await?;
-    let (mut partitions, mut failed) = (Vec::new(), Vec::new());
-    for (place, (mut partition, found)) in starts.into_iter().enumerate() {
-        if !wants_records {
-            partition.wanted.max_bytes = 0;
-        }
-        match found {
-            Ok(()) => partitions.push(partition),
-            Err(error) => failed.push((place, partition, error)),
-        }
-    }
-
-    let remaining = context.deadline.remaining();
-    let margin = (remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX);
-    let patience =
-        if failed.is_empty() { remaining.saturating_sub(margin) } else { Duration::ZERO };
-    let call = FetchCall {
-        partitions,
-        bounds: Bounds {
-            // A minimum above the response's maximum size could never be reached.
-            min_bytes: min_bytes.min(max_bytes) as usize,
-            max_bytes: max_bytes as usize,
-            max_wait: Duration::from_millis(max_wait_ms.into()).min(patience),
-            isolation,
-        },
-        rack,
+    let terms = Terms {
+        min_bytes: convert::at_most("min_bytes", request.min_bytes, BYTES_MAX)? as usize,
+        leader_wait_max: Duration::ZERO,
+        is_stream: false,
+        ..Terms::new(form, isolation, convert::rack(request.rack)?, max_bytes)
     };
-    let mut hands = Hands::new(Arc::clone(shared), Arc::clone(&context.caller), room);
-    let mut lease = None;
-    while lease.is_none() && !call.partitions.is_empty() {
-        hands.shed(false);
-        let brought = hands.fetch(call.clone(), false).await;
-        let fetched = call.partitions.iter().zip(hands.accept(brought)?);
-        hands.list = fetched.map(|(asked, it)| InHand::new(asked.clone(), it, form)).collect();
-        if !wants_records {
-            break;
+    let mut reader = Reader::new(shared, &context.caller, room, terms);
+    reader.add(partitions(request.partitions)?.into_iter())?;
+    let (mut answers, mut is_idle) = (HashMap::new(), false);
+    let cut = loop {
+        if reader.is_over() || (is_idle && !reader.has_events()) {
+            break None;
         }
-        lease = hands.lease(max_bytes as usize).await;
-    }
-
-    let left_bytes = lease.as_ref().map_or(0, |lease| lease.bytes().min(max_bytes as usize));
-    // A broker in this process brings its first batch although none was asked for.
-    let mut budget = Budget { left_bytes, is_used: !wants_records };
-    let mut pieces = Vec::with_capacity(hands.list.len());
-    while let Some(mut hand) = hands.list.pop_front() {
-        let piece = budget.take(&mut hand).await;
-        // Decoded records take more room than their batches, so the response may end before the batches do.
-        if piece.answer.error.is_none() {
-            hand.give_back(&*shared.broker, Offset(piece.answer.next_offset));
+        let remaining = context.deadline.remaining();
+        let patience = remaining.saturating_sub((remaining / 4).clamp(ANSWER_MARGIN_MIN, ANSWER_MARGIN_MAX));
+        let max_wait = Duration::from_millis(max_wait_ms.into()).min(patience);
+        reader.terms.max_wait = if answers.is_empty() { max_wait } else { Duration::ZERO };
+        let bytes = if reader.is_looking() { 0 } else { usize::MAX };
+        match reader.next(Appetite::of(bytes)).await? {
+            Event::Records => match reader.cut(usize::MAX, |_| usize::MAX).await? {
+                None if reader.has_records() => {}
+                cut => break cut,
+            },
+            Event::Idle => is_idle = true,
+            event => answers.extend(failure(&reader, event)),
         }
-        pieces.push(piece);
+    };
+    while reader.has_events() {
+        let event = reader.next(Appetite::NONE).await?;
+        answers.extend(failure(&reader, event));
     }
-    for (place, mut partition, error) in failed {
-        partition.wanted.offset = Offset::NONE;
-        pieces.insert(place, InHand::failed(partition, error).blank());
+    let (pieces, _lease) = cut.map(|cut| (cut.pieces, cut.lease)).unzip();
+    for piece in pieces.into_iter().flatten() {
+        answers.entry(piece.name()).or_insert(piece);
     }
-    Ok(with_pieces(&proto::FetchResponse::default(), pieces))
+    let answer = |(name, lane): (&TopicPartition, &Lane)| {
+        let key = (name.topic.to_string(), name.partition.0);
+        answers.remove(&key).unwrap_or_else(|| Piece { answer: lane.answer(name), ..Piece::default() })
+    };
+    Ok(with_pieces(&proto::FetchResponse::default(), reader.lanes().iter().map(answer)))
 }
 
-/// The bytes left in the response for the remaining partitions.
-struct Budget {
-    left_bytes: usize,
-    /// Whether the response has data already. Only its first data may exceed the budget.
-    is_used: bool,
-}
-
-impl Budget {
-    async fn take(&mut self, hand: &mut InHand) -> Piece {
-        let mut blank = hand.blank();
-        if hand.is_empty() || (self.is_used && self.left_bytes == 0) {
-            return blank;
-        }
-        let bytes_max = self.left_bytes.min(hand.partition.wanted.max_bytes);
-        let piece = hand.answer(bytes_max, usize::MAX).await;
-        if piece.answer.error.is_some() {
-            blank.answer.error = piece.answer.error;
-            return blank;
-        }
-        // The first record, once decompressed, may exceed what the other partitions have left.
-        let fits = !self.is_used || piece.bytes <= self.left_bytes;
-        self.left_bytes = self.left_bytes.saturating_sub(piece.bytes);
-        self.is_used |= piece.bytes > 0;
-        if fits { piece } else { blank }
-    }
-}
-
-pub(super) fn size_bytes(fetched: &FetchedPartition) -> usize {
-    let Ok(fetched) = &fetched.result else { return 0 };
-    fetched.batches.iter().map(bytes::Bytes::len).sum()
+/// The entry that tells a client why a partition is read no longer, if that is what the event says.
+pub(super) fn failure(reader: &Reader, event: Event) -> Option<(convert::Name, Piece)> {
+    let (name, error) = match event {
+        Event::Failed(name, error) => (name, error),
+        Event::Gap(name, gap) => (name.clone(), gap.error(name, "")),
+        _ => return None,
+    };
+    let answer = reader.lanes().get(&name)?.answer(&name);
+    let answer = proto::FetchedPartition { error: Some(error.to_detail()), ..answer };
+    let piece = Piece { answer, ..Piece::default() };
+    Some((piece.name(), piece))
 }
 
 /// `given`, or the default for 0; at most 32 MiB.
@@ -143,41 +103,37 @@ pub(super) fn bytes_or(field: &str, given: u32, default: u32) -> Result<u32, Err
 }
 
 /// The positions to read from, checked: each partition once.
-pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<Start>, Error> {
+pub(super) fn partitions(given: Vec<proto::FetchPartition>) -> Result<Vec<(TopicPartition, Lane)>, Error> {
     convert::some_but_at_most("partitions", given.len(), PARTITIONS_MAX)?;
     let mut seen = HashSet::with_capacity(given.len());
-    let mut partitions = Vec::with_capacity(given.len());
-    for given in given {
-        let (query, partition) = (starts::query(&given)?, check(given)?);
-        if !seen.insert((partition.topic.clone(), partition.partition)) {
-            let message = format!("{}-{} is listed twice", partition.topic, partition.partition);
-            return Err(Error::invalid_request(message));
+    let check = |given: proto::FetchPartition| {
+        let lane = lane(&given)?;
+        let (topic, partition) = (convert::topic_name(&given.topic)?, convert::partition(given.partition)?);
+        let name = TopicPartition { topic, partition };
+        if !seen.insert(name.clone()) {
+            return Err(Error::invalid_request(format!("{name} is listed twice")));
         }
-        partitions.push(Start { partition, query });
-    }
-    Ok(partitions)
+        Ok((name, lane))
+    };
+    given.into_iter().map(check).collect()
 }
 
-fn check(given: proto::FetchPartition) -> Result<FetchPartition, Error> {
-    if given.offset < 0 {
-        return Err(Error::new(
-            thalweg_types::ErrorCode::OffsetOutOfRange,
-            format!(
-                "offset must not be negative: {}; for the beginning or the end, set start",
-                given.offset
-            ),
-        ));
-    }
+fn lane(given: &proto::FetchPartition) -> Result<Lane, Error> {
+    let start = match (given.start, given.offset, given.timestamp_ms) {
+        (0, offset @ ..0, 0) => {
+            let message = format!("offset must not be negative: {offset}; for the beginning or the end, set start");
+            return Err(Error::new(ErrorCode::OffsetOutOfRange, message));
+        }
+        (0, offset, 0) => Start::At(Position::at(Offset(offset))),
+        (0, ..) => return Err(Error::invalid_request("start must be OFFSET_SPEC_TIMESTAMP with timestamp_ms")),
+        (start, 0, time_ms) => Start::Query(offset_query("start", start, time_ms)?),
+        _ => return Err(Error::invalid_request("set offset or start, but not both")),
+    };
     if given.leader_epoch.is_some_and(|epoch| epoch < 0) {
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
-    Ok(FetchPartition {
-        topic: convert::topic_name(&given.topic)?,
-        partition: convert::partition(given.partition)?,
-        wanted: Wanted {
-            offset: Offset(given.offset),
-            max_bytes: bytes_or("max_bytes", given.max_bytes, PARTITION_BYTES_DEFAULT)? as usize,
-            reader_epoch: given.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch),
-        },
-    })
+    let max_bytes = bytes_or("max_bytes", given.max_bytes, PARTITION_BYTES_DEFAULT)?;
+    let mut lane = Lane::new(None, start, max_bytes as usize);
+    lane.reader_epoch = given.leader_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch);
+    Ok(lane)
 }

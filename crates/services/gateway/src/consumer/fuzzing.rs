@@ -7,18 +7,17 @@ use thalweg_proto::consumer::v1 as proto;
 use thalweg_types::{Offset, PartitionIndex};
 
 use super::fetch;
-use crate::decode::{self, Hidden, Transcoder};
+use crate::decode::{self, Hidden, Limits, Transcoder};
 
 /// Checks the partitions of a request: each once, nothing negative.
 pub fn check_fetch(request: proto::FetchRequest) {
     let asked = request.partitions.len();
     let Ok(partitions) = fetch::partitions(request.partitions) else { return };
-    let partitions: Vec<_> = partitions.into_iter().map(|start| start.partition).collect();
     assert_eq!(partitions.len(), asked);
     let places: HashSet<_> =
-        partitions.iter().map(|one| (one.topic.as_str(), one.partition)).collect();
+        partitions.iter().map(|(name, _)| name).collect();
     assert_eq!(places.len(), asked);
-    assert!(partitions.iter().all(|one| one.wanted.offset.0 >= 0 && one.wanted.max_bytes > 0));
+    assert!(partitions.iter().all(|(_, lane)| lane.position.offset >= Offset::NONE && lane.max_bytes > 0));
 }
 
 /// Decodes batches to records from an offset on: none is below it, they go up, and only the first may exceed the budget. The
@@ -26,7 +25,7 @@ pub fn check_fetch(request: proto::FetchRequest) {
 pub fn decode_records(batches: &[Bytes], from: Offset, budget_bytes: usize) {
     let mut transcoder =
         Transcoder::new(batches.to_vec(), Hidden::default(), PartitionIndex(0), from);
-    let transcoded = transcoder.take_here(budget_bytes, usize::MAX);
+    let transcoded = transcoder.take_here(Limits { bytes: budget_bytes, first_bytes: usize::MAX, count: usize::MAX });
     let Ok(decoded) = decode::as_records(batches, &Hidden::default(), from, budget_bytes) else {
         return;
     };

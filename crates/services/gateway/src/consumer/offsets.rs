@@ -13,7 +13,7 @@ use crate::convert;
 use crate::shared::Shared;
 
 /// Partitions asked for at the same time.
-pub(super) const QUERIES_IN_FLIGHT_MAX: usize = 64;
+const QUERIES_IN_FLIGHT_MAX: usize = 64;
 
 pub(super) async fn list(
     shared: &Shared,
@@ -77,7 +77,7 @@ async fn find(
         return Err(Error::invalid_request("leader_epoch must not be negative"));
     }
     let (at, epoch) = (TopicPartition { topic, partition }, LeaderEpoch(query.leader_epoch));
-    let end = shared.broker.routed().find_epoch_end(at, epoch, LeaderEpoch::NONE).await?;
+    let end = shared.broker.epoch_end(at, epoch).await?;
     Ok(end.map(|end| ListedOffset {
         offset: end.end_offset,
         timestamp: Timestamp::NONE,

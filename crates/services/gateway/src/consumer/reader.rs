@@ -1,333 +1,479 @@
-//! Follows partitions for a FetchStream or a Read: fetches them in turn, and cuts what comes into the pieces of messages.
+//! The one way in which records get from the brokers to a gRPC or HTTP client (docs/internals/reading.md).
 //!
 //! ```text
-//!            ┌────────────── nothing in hand: ask the brokers, wait for records ───────────────────┐
-//!  start ─►  │                                                                                     ▼
-//!            └──────── in hand: make a message ◄──────── wait until the client has room ◄──────────┘
+//!  add ─► look-up ─► fetch ─► in hand ─► cut: a message, with its memory
+//!            ▲         │  ▲      │
+//!            └─────────┘  └──────┘ given back, if there is no memory or the client takes nothing
+//!   the log may have changed
 //! ```
 //!
-//! The client must have room, and the gateway memory ([`Hands`]). What was fetched is decoded batch by batch, so a stream never holds more
-//! than one fetch and the records of one batch.
+//! A call adds its partitions, and then takes [`Event`]s. A position moves only with the message that has the records before it, or when
+//! the call has heard of a [`Gap`].
 
-use std::collections::{HashMap, VecDeque};
-use std::pin::Pin;
+mod fetches;
+mod gap;
+mod hands;
+mod in_hand;
+mod lane;
+mod lookups;
+mod matcher;
+mod permitted;
+
+use std::collections::{HashSet, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_access::Rights;
-use thalweg_proto::stubs::Encoded;
-use thalweg_routes::{
-    Bounds, FetchCall, FetchPartition, FetchedPartition, Resting, is_about_leader,
-};
-use thalweg_rpc::unsent::Lease;
-use thalweg_rpc::{CallContext, Error};
-use thalweg_types::{Caller, IsolationLevel, PartitionIndex, TopicName};
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
-use tonic::Status;
+use futures_util::FutureExt as _;
+use indexmap::IndexMap;
+use thalweg_routes::{OffsetQuery, Position, TopicShape};
+use thalweg_rpc::Error;
+use thalweg_rpc::unsent::{Lease, Share};
+use thalweg_types::{Caller, IsolationLevel, Offset, PartitionIndex, TopicName, TopicPartition};
+use tokio::time::{sleep, sleep_until};
 
-use super::fetched::{InHand, Piece};
-use super::hands::{Brought, Hands};
-use super::{fetch, reading, too_late};
-use crate::decode::{Form, RECORD_OVERHEAD_BYTES};
-use crate::shared::{Shared, stopping_error};
-use crate::streams::Leased;
+use crate::decode::{Form, Limits, RECORD_OVERHEAD_BYTES, SLICE_TIME};
+use crate::room::Room;
+use crate::shared::{Shared, unknown_topic};
+use fetches::Fetches;
+pub(super) use gap::{Cause, Gap};
+use hands::Hands;
+pub(super) use in_hand::Piece;
+use lane::Stage;
+pub(super) use lane::{Lane, Start};
+use lookups::{Lookups, Question};
+pub(super) use matcher::Matcher;
+pub(super) use permitted::check as check_right;
 
-pub(super) const MESSAGE_BYTES_DEFAULT: u32 = 1024 * 1024;
-
-/// Messages made but not yet taken by the connection: one on its way, one ready.
-pub(super) const MESSAGES_WAITING_MAX: usize = 2;
-
-/// A stream waits so long for all its start offsets. Then it begins with the partitions that have one.
+/// A reader waits so long for all its start offsets. Then it begins with the partitions that have one.
 pub(super) const STARTS_WAIT_MAX: Duration = Duration::from_millis(250);
 
-/// Pause before brokers are asked again when no leader answers for a partition.
-const LEADERLESS_PAUSE: Duration = Duration::from_millis(50);
+/// Pause before brokers are asked again, if they could not answer or their records could not be sent.
+const PAUSE: Duration = Duration::from_millis(50);
 
-pub(super) type Messages<M> = mpsc::Sender<Result<Leased<Encoded<M>>, Status>>;
+/// An idle reader looks at its topic when the metadata changes, but at most this often.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// The partitions followed.
 pub(super) struct Reader {
+    shared: Arc<Shared>,
+    caller: Arc<Caller>,
     pub(super) terms: Terms,
-    /// The last fetch found nothing to send.
-    is_idle: bool,
-    /// The partitions to fetch next. A partition with unsent data is left out and rejoins at the back, so each gets to be filled first.
-    pub(super) partitions: Vec<FetchPartition>,
-    resting: Resting<FetchPartition>,
-    /// Partitions that no leader answers for, and since when.
-    leaderless: HashMap<(TopicName, PartitionIndex), Instant>,
+    /// In the order in which they were added.
+    lanes: IndexMap<TopicPartition, Lane>,
+    lanes_memory: Option<Share>,
+    whole: Option<Whole>,
+    lookups: Lookups,
+    fetches: Fetches,
+    hands: Hands,
+    /// For the next [`Event::Placed`].
+    placed: Vec<(TopicPartition, Option<OffsetQuery>)>,
+    events: VecDeque<Event>,
 }
 
-/// How the client wants to read.
+/// How a call reads.
 pub(super) struct Terms {
     pub(super) form: Form,
     pub(super) isolation: IsolationLevel,
     pub(super) rack: String,
-    pub(super) min_bytes: usize,
+    pub(super) matcher: Option<Arc<Matcher>>,
+    /// Of one message.
     pub(super) max_bytes: usize,
+    pub(super) min_bytes: usize,
     pub(super) max_wait: Duration,
     /// After so long without a leader, a partition fails.
     pub(super) leader_wait_max: Duration,
+    /// A stream fetches when its client has room, and ahead if that is fast. Any other call fetches once for each message.
+    pub(super) is_stream: bool,
+    /// Its client takes only a few records at a time.
+    pub(super) is_paced: bool,
+    pub(super) survey: Survey,
+}
+
+/// Whether a reader first asks where each log begins and ends, without waiting for its client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Survey {
+    None,
+    AndStop,
+    AndFollow,
+}
+
+/// The topic of a reader that cannot outlive it.
+struct Whole {
+    topic: TopicName,
+    /// As it was when partitions were last taken up, and at the last look.
+    shape: TopicShape,
+    seen: TopicShape,
+    /// The `max_bytes` of added partitions, if those are read.
+    added_bytes: Option<usize>,
+}
+
+/// What a call's client could take now.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Appetite {
+    /// No more is fetched.
+    pub(super) bytes: usize,
+    pub(super) may_send: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum Event {
+    /// Call [`Reader::cut`].
+    Records,
+    /// These partitions have their first position. Each comes with the query that has found it.
+    Placed(Vec<(TopicPartition, Option<OffsetQuery>)>),
+    /// The partition waits for [`Reader::go_on`].
+    Gap(TopicPartition, Gap),
+    /// The partition is read no longer.
+    Failed(TopicPartition, Error),
+    /// A survey or a look-up has ended, and found nothing wrong.
+    Seen,
+    /// A fetch has found no records.
+    Idle,
 }
 
 /// The content of one message.
 pub(super) struct Cut {
-    /// Not empty. A partition whose piece has an error is followed no longer.
+    /// At most one for each partition. One without bytes only moves its position.
     pub(super) pieces: Vec<Piece>,
-    pub(super) charged_bytes: u64,
     pub(super) lease: Lease,
 }
 
+impl Appetite {
+    pub(super) const NONE: Self = Self::of(0);
+
+    pub(super) const fn of(bytes: usize) -> Self {
+        Self { bytes, may_send: bytes > 0 }
+    }
+}
+
+impl Terms {
+    /// Of a stream that waits for leaders, and sends each record at once.
+    pub(super) fn new(form: Form, isolation: IsolationLevel, rack: String, max_bytes: usize) -> Self {
+        Self {
+            form,
+            isolation,
+            rack,
+            matcher: None,
+            max_bytes,
+            min_bytes: 1,
+            // It costs nothing while it waits.
+            max_wait: Duration::from_secs(30),
+            leader_wait_max: Duration::MAX,
+            is_stream: true,
+            is_paced: false,
+            survey: Survey::None,
+        }
+    }
+}
+
 impl Reader {
-    pub(super) fn new(terms: Terms) -> Self {
-        let (partitions, resting, leaderless) = Default::default();
-        Self { terms, is_idle: false, partitions, resting, leaderless }
-    }
-
-    pub(super) fn has_work(&self, hands: &Hands) -> bool {
-        !self.partitions.is_empty() || !hands.list.is_empty()
-    }
-
-    /// Whether the next step is a message. Call it before every wait, because it gives back the records that cannot be kept.
-    pub(super) fn is_due(&mut self, hands: &mut Hands, may_send: bool) -> bool {
-        let may_send = may_send && hands.is_ready();
-        self.partitions.extend(hands.shed(may_send));
-        let rested =
-            if self.has_work(hands) { self.resting.take_due() } else { self.resting.take_all() };
-        self.partitions.extend(rested);
-        may_send && !hands.list.is_empty()
-    }
-
-    // ------------------------------------------------------------------- Fetching
-
-    /// Fetches at most `credit_bytes`. With records in hand, it waits for the client's room instead. `None` means that [`Self::is_due`]
-    /// is to be called again. The future may be dropped.
-    pub(super) async fn wait(
-        &self,
-        shared: &Shared,
-        hands: &Hands,
-        credit_bytes: usize,
-    ) -> Option<Brought> {
-        if !hands.list.is_empty() {
-            hands.room.ready().await;
-            return None;
-        }
-        let terms = &self.terms;
-        let max_bytes = hands.stream_bytes(terms.max_bytes).min(credit_bytes.max(1));
-        // Once the client's wait has passed, the next record is sent at once. Only a missing leader still needs a look at the time.
-        let (min_bytes, max_wait) = if self.is_idle || terms.min_bytes == 1 {
-            (1, shared.ticks.stretch(terms.max_wait.max(shared.leader_wait_max / 2)))
-        } else {
-            (terms.min_bytes.min(max_bytes), terms.max_wait)
-        };
-        let max_wait = self.resting.max_wait(max_wait);
-        let call = FetchCall {
-            partitions: self.partitions.clone(),
-            bounds: Bounds { min_bytes, max_bytes, max_wait, isolation: terms.isolation },
-            rack: terms.rack.clone(),
-        };
-        tokio::select! {
-            biased;
-            brought = hands.fetch(call, true) => Some(brought),
-            () = self.resting.interruption() => None,
+    pub(super) fn new(shared: &Arc<Shared>, caller: &Arc<Caller>, room: Room, terms: Terms) -> Self {
+        Self {
+            lookups: Lookups::new(Arc::clone(shared), Arc::clone(caller), terms.isolation),
+            hands: Hands::new(Arc::clone(shared), Arc::clone(caller), room),
+            shared: Arc::clone(shared),
+            caller: Arc::clone(caller),
+            terms,
+            lanes: IndexMap::new(),
+            lanes_memory: None,
+            whole: None,
+            fetches: Fetches::default(),
+            placed: Vec::new(),
+            events: VecDeque::new(),
         }
     }
 
-    /// Takes what [`Self::wait`] has fetched. The partitions must not have changed in between.
-    pub(super) async fn accept(
+    // ------------------------------------------------------------------- Partitions
+
+    /// Fails before it takes any partition, if there is no memory for them all.
+    pub(super) fn add(
         &mut self,
-        hands: &mut Hands,
-        brought: Brought,
+        lanes: impl ExactSizeIterator<Item = (TopicPartition, Lane)>,
     ) -> Result<(), Error> {
-        let fetched = hands.accept(brought)?;
-        self.resting.note(&fetched, self.terms.min_bytes);
-        self.take(fetched, &mut hands.list);
-        if hands.list.is_empty() && !self.leaderless.is_empty() {
-            hands.release();
-            sleep(LEADERLESS_PAUSE).await;
+        self.hold(self.lanes.len() + lanes.len())?;
+        self.lanes.reserve_exact(lanes.len());
+        let image = self.shared.feed.image();
+        for (name, mut lane) in lanes {
+            lane.topic_id = lane.topic_id.or_else(|| Some(image.topic(name.topic.as_str())?.id));
+            match lane.start {
+                Start::At(_) => self.placed.push((name.clone(), None)),
+                Start::Query(query) => {
+                    self.lookups.ask(&name, &mut lane, Question::Start(query));
+                    self.fetches.pause(STARTS_WAIT_MAX);
+                }
+            }
+            self.lanes.insert(name, lane);
         }
+        self.wake();
         Ok(())
     }
 
-    /// Queues the results that have data or an error for sending. The other partitions rest, or are fetched again.
-    fn take(&mut self, fetched: Vec<FetchedPartition>, in_hand: &mut VecDeque<InHand>) {
-        let asked = std::mem::take(&mut self.partitions);
-        for (partition, fetched) in asked.into_iter().zip(fetched) {
-            let is_empty = fetched.result.is_ok() && fetch::size_bytes(&fetched) == 0;
-            if self.is_brief_leader_error(&fetched) || is_empty {
-                self.partitions.extend(self.resting.add(partition, &fetched).err());
-            } else {
-                in_hand.push_back(InHand::new(partition, fetched, self.terms.form));
-            }
-        }
-        self.is_idle = in_hand.is_empty();
+    /// Makes the reader fail once this topic is gone. With `added_bytes`, it takes up the topic's new partitions.
+    pub(super) fn tie_to(&mut self, topic: TopicName, shape: TopicShape, added_bytes: Option<usize>) {
+        self.whole = Some(Whole { topic, shape, seen: shape, added_bytes });
     }
 
-    /// Whether the result is a leader error that has not lasted too long. The reader then continues as if there were no new records.
-    fn is_brief_leader_error(&mut self, fetched: &FetchedPartition) -> bool {
-        let name = (fetched.topic.clone(), fetched.partition);
-        match &fetched.result {
-            Err(error) if is_about_leader(error) => {
-                let since = *self.leaderless.entry(name).or_insert_with(Instant::now);
-                since.elapsed() < self.terms.leader_wait_max
+    pub(super) fn retain(&mut self, is_kept: impl Fn(&TopicPartition) -> bool) {
+        self.lanes.retain(|name, _| is_kept(name));
+        self.placed.retain(|(name, _)| is_kept(name));
+        self.forget(|name| !is_kept(name));
+        // Giving memory back cannot fail.
+        let _ = self.hold(self.lanes.len());
+    }
+
+    /// Tells each partition which offsets to read next, and how many bytes of them at a time. `None` pauses it.
+    pub(super) fn steer(&mut self, aim: impl Fn(&TopicPartition) -> Option<(Range<Offset>, usize)>) {
+        let (mut moved, mut is_changed) = (HashSet::new(), false);
+        for (name, lane) in &mut self.lanes {
+            let aim = aim(name);
+            if std::mem::replace(&mut lane.is_paused, aim.is_none()) != aim.is_none() {
+                is_changed = true;
+                moved.extend(lane.is_paused.then(|| name.clone()));
             }
-            Ok(_) | Err(_) => {
-                self.leaderless.remove(&name);
-                false
+            let Some((offsets, max_bytes)) = aim else { continue };
+            is_changed |= std::mem::replace(&mut lane.end, offsets.end) != offsets.end;
+            lane.max_bytes = max_bytes;
+            if offsets.start != lane.position.offset {
+                lane.move_to(Position::at(offsets.start));
+                moved.insert(name.clone());
+            } else if lane.stage == Stage::Stopped {
+                lane.stage = Stage::Behind;
+                moved.insert(name.clone());
             }
+        }
+        if is_changed || !moved.is_empty() {
+            self.forget(|name| moved.contains(name));
+            self.wake();
+        }
+    }
+
+    /// Moves a partition past its gap.
+    pub(super) fn go_on(&mut self, name: &TopicPartition, position: Position) {
+        if let Some(lane) = self.lanes.get_mut(name) {
+            lane.move_to(position);
+            self.wake();
+        }
+    }
+
+    pub(super) fn lanes(&self) -> &IndexMap<TopicPartition, Lane> {
+        &self.lanes
+    }
+
+    /// Of the topic that the reader is tied to, as it was when partitions were last taken up.
+    pub(super) fn shape(&self) -> Option<TopicShape> {
+        self.whole.as_ref().map(|whole| whole.shape)
+    }
+
+    fn hold(&mut self, count: usize) -> Result<(), Error> {
+        let user = &self.caller.identity.principal;
+        self.shared.budgets.hold_partitions(&mut self.lanes_memory, user, count)
+    }
+
+    /// Drops what was fetched or found for these partitions.
+    fn forget(&mut self, is_meant: impl Fn(&TopicPartition) -> bool) {
+        self.hands.give_back(&is_meant);
+        self.events.retain(|it| !matches!(it, Event::Gap(name, _) | Event::Failed(name, _) if is_meant(name)));
+        self.fetches.cancel();
+    }
+
+    fn look_at_topic(&mut self) -> Result<(), Error> {
+        let Some(Whole { topic, shape: known, seen, added_bytes }) = &mut self.whole else { return Ok(()) };
+        let shape = TopicShape::of(&self.shared.feed, topic.as_str());
+        let Some(shape) = shape.filter(|shape| shape.id == known.id) else {
+            let message = format!("topic {topic} has been deleted");
+            return Err(Error { message, ..unknown_topic(topic) });
+        };
+        let added = known.partition_count..shape.partition_count;
+        *seen = shape;
+        let Some(max_bytes) = added_bytes.filter(|_| !added.is_empty()) else { return Ok(()) };
+        *known = shape;
+        let (topic, start) = (topic.clone(), Start::At(Position::at(Offset::ZERO)));
+        self.add(added.map(|index| {
+            let name = TopicPartition { topic: topic.clone(), partition: PartitionIndex(index) };
+            (name, Lane::new(Some(shape.id), start, max_bytes))
+        }))
+    }
+
+    // ------------------------------------------------------------------- Waiting
+
+    /// Whether an event will come without any appetite.
+    pub(super) fn is_looking(&self) -> bool {
+        self.has_events() || !self.lookups.is_empty() || self.fetches.is_surveying()
+    }
+
+    /// Whether the next event is there already.
+    pub(super) fn has_events(&self) -> bool {
+        !self.events.is_empty() || !self.placed.is_empty()
+    }
+
+    /// Whether nothing is left to read or to tell.
+    pub(super) fn is_over(&self) -> bool {
+        !self.has_events() && self.lanes.values().all(Lane::is_over)
+    }
+
+    pub(super) fn has_records(&self) -> bool {
+        !self.hands.list.is_empty()
+    }
+
+    /// Whether the last message had no memory. The next fetch waits for it.
+    pub(super) fn is_short(&self) -> bool {
+        self.hands.is_short()
+    }
+
+    /// Lets so much time pass before the next fetch.
+    pub(super) fn pause(&mut self, time: Duration) {
+        self.fetches.pause(time);
+    }
+
+    /// Works until there is something to tell. The future may be dropped, and must be when the appetite changes.
+    pub(super) async fn next(&mut self, appetite: Appetite) -> Result<Event, Error> {
+        loop {
+            while let Some(answer) = self.lookups.next().now_or_never() {
+                self.take_answer(answer);
+            }
+            self.take_fetched()?;
+            // Partitions are fetched by name, so this must come between a fetch and its message.
+            self.look_at_topic()?;
+            let is_due = appetite.may_send && self.hands.is_ready();
+            if !self.placed.is_empty() {
+                return Ok(Event::Placed(std::mem::take(&mut self.placed)));
+            }
+            if let Some(event) = self.events.pop_front() {
+                return Ok(event);
+            }
+            self.shed(is_due, appetite);
+            self.start_survey();
+            self.start_fetch(appetite);
+            let Self { shared, whole, lookups, fetches, hands, .. } = self;
+            let (has_records, paused_until) = (!hands.list.is_empty(), fetches.paused_until());
+            tokio::select! {
+                biased;
+                answer = lookups.next() => self.take_answer(answer),
+                () = fetches.arrival() => {}
+                () = std::future::ready(()), if has_records && is_due => return Ok(Event::Records),
+                () = hands.room.ready(), if has_records && appetite.may_send => {}
+                () = hands.overdue() => {}
+                () = or_never(paused_until.map(sleep_until)) => {}
+                () = or_never(whole.as_ref().map(|it| changed(shared, &it.topic, it.seen))) => {}
+            }
+        }
+    }
+
+    /// Records that are not sent next must be counted, or go back.
+    fn shed(&mut self, is_due: bool, appetite: Appetite) {
+        let given_back = self.hands.shed(is_due);
+        for (place, name) in given_back.iter().enumerate() {
+            let Some((index, _, lane)) = self.lanes.get_full_mut(name) else { continue };
+            lane.stage = Stage::Behind;
+            if place == 0 {
+                // The first has had its turn.
+                self.fetches.turn = index + 1;
+                self.fetches.cancel();
+            }
+        }
+        if !given_back.is_empty() && !appetite.may_send && self.terms.is_stream {
+            self.fetches.pause(PAUSE);
         }
     }
 
     // ------------------------------------------------------------------- Sending
 
-    /// Cuts the next message from the records in hand. `None` if there is no memory for it, or nothing to say.
+    /// Makes the next message of the records in hand, with at most `records_max` of them, and `records_max_of` each partition.
+    /// `None` if there is no memory for it, or nothing to say. Dropping the future loses records, so it must end the call.
     pub(super) async fn cut(
         &mut self,
-        shared: &Shared,
-        caller: &Caller,
-        hands: &mut Hands,
+        mut records_max: usize,
+        records_max_of: impl Fn(&TopicPartition) -> usize,
     ) -> Result<Option<Cut>, Error> {
-        let Some(lease) = hands.lease(self.terms.max_bytes).await else { return Ok(None) };
-        withhold_forbidden(&mut hands.list, shared.authorizer.admit(caller)?);
-        let (pieces, bytes) = self.next_pieces(&mut hands.list, lease.bytes()).await;
-        hands.release();
-        Ok((!pieces.is_empty()).then_some(Cut { pieces, charged_bytes: bytes as u64, lease }))
-    }
-
-    /// Also returns their charge.
-    async fn next_pieces(
-        &mut self,
-        in_hand: &mut VecDeque<InHand>,
-        room_bytes: usize,
-    ) -> (Vec<Piece>, usize) {
-        let mut pieces = Vec::new();
-        let (mut used_bytes, max_bytes) = (0, self.terms.max_bytes.min(room_bytes));
-        while used_bytes < max_bytes
-            && let Some(hand) = in_hand.front_mut()
-            && (used_bytes == 0 || hand.next_bytes().await <= max_bytes - used_bytes)
-        {
-            let from = hand.partition.wanted.offset;
-            let piece = hand.answer(max_bytes - used_bytes, usize::MAX).await;
-            let (answer, mut bytes) = (&piece.answer, piece.bytes);
-            if bytes == 0 && answer.next_offset > from.0 {
-                // Only hidden batches: a client that reads up to an offset must learn that it is there. It is not free, because clients
-                // grant what they were charged, and a grant of 0 is an error.
-                bytes = RECORD_OVERHEAD_BYTES;
-            }
-            if hand.is_empty()
-                && let Some(hand) = in_hand.pop_front()
-                && answer.error.is_none()
-            {
-                self.partitions.push(hand.partition);
-            }
-            used_bytes += bytes;
-            if answer.error.is_some() || bytes > 0 {
+        let granted = self.hands.lease(self.terms.max_bytes, self.terms.matcher.is_some()).await;
+        self.withhold_forbidden()?;
+        let Some(lease) = granted else { return Ok(self.cut_passed()) };
+        let max_bytes = self.terms.max_bytes.min(lease.bytes());
+        let (mut pieces, mut used_bytes, began) = (Vec::new(), 0, std::time::Instant::now());
+        for _ in 0..self.hands.list.len() {
+            let Some(hand) = self.hands.list.front_mut() else { break };
+            let lane = &mut self.lanes[&hand.name];
+            let left_bytes = max_bytes - used_bytes;
+            let limits = Limits {
+                bytes: left_bytes.min(lane.max_bytes),
+                first_bytes: if used_bytes == 0 { lease.bytes() } else { left_bytes },
+                count: records_max.min(records_max_of(&hand.name)),
+            };
+            let (mut piece, error) = hand.take(limits).await;
+            let has_moved = std::mem::replace(&mut lane.position, hand.position) != hand.position;
+            piece.answer = lane.answer(&hand.name);
+            if has_moved {
+                lane.unread_since = None;
+                used_bytes += piece.bytes.max(RECORD_OVERHEAD_BYTES);
+                records_max -= piece.offsets.len();
                 pieces.push(piece);
             }
+            let is_full = used_bytes >= max_bytes || !has_moved;
+            match error {
+                Some(error) => {
+                    let name = hand.name.clone();
+                    self.stop(&name, Event::Failed(name.clone(), error));
+                }
+                None if hand.is_empty() => drop(self.hands.list.pop_front()),
+                None if is_full && self.terms.is_stream => break,
+                // A client that takes a few records at a time need not finish this partition's whole fetch before it sees the others.
+                None => self.hands.list.rotate_left(1),
+            }
+            let is_late = self.terms.matcher.is_some() && began.elapsed() >= SLICE_TIME;
+            if used_bytes >= max_bytes || records_max == 0 || is_late {
+                break;
+            }
         }
-        (pieces, used_bytes)
+        self.hands.release();
+        Ok((!pieces.is_empty()).then_some(Cut { pieces, lease }))
+    }
+
+    /// A match that has to wait for its memory is fetched again. The records that the filter has passed on its way there are not.
+    fn cut_passed(&mut self) -> Option<Cut> {
+        let hand = self.hands.list.front_mut().filter(|_| self.terms.matcher.is_some())?;
+        let (mut piece, lane) = (hand.passed(), &mut self.lanes[&hand.name]);
+        let has_moved = std::mem::replace(&mut lane.position, hand.position) != hand.position;
+        piece.answer = lane.answer(&hand.name);
+        has_moved.then(|| Cut { pieces: vec![piece], lease: self.hands.room.outlet.lease(0) })
+    }
+
+    /// A permission may have been revoked while the records waited for their client.
+    fn withhold_forbidden(&mut self) -> Result<(), Error> {
+        let rights = self.shared.authorizer.admit(&self.caller)?;
+        let refused = |name: &TopicPartition| Some((name.clone(), check_right(rights, &name.topic).err()?));
+        let refused: Vec<_> = self.hands.list.iter().filter_map(|it| refused(&it.name)).collect();
+        for (name, error) in refused {
+            self.stop(&name, Event::Failed(name.clone(), error));
+        }
+        Ok(())
+    }
+
+    fn stop(&mut self, name: &TopicPartition, event: Event) {
+        self.lanes[name].stage = Stage::Stopped;
+        self.hands.list.retain(|hand| hand.name != *name);
+        self.events.push_back(event);
     }
 }
 
-/// Does a stream's work until it ends, the client is gone, the gateway stops or the deadline has passed.
-pub(super) async fn while_open<M>(
-    shared: &Shared,
-    context: &CallContext,
-    messages: &Messages<M>,
-    work: Pin<&mut impl Future<Output = Result<(), Error>>>,
-) -> Result<(), Error> {
-    tokio::select! {
-        biased;
-        () = messages.closed() => Ok(()),
-        () = shared.stopped() => Err(stopping_error()),
-        () = context.deadline.passed() => Err(too_late()),
-        result = work => result,
-    }
-}
-
-/// Replaces fetched records by an error if the client's permission was revoked while they waited for the client.
-fn withhold_forbidden(in_hand: &mut VecDeque<InHand>, rights: Rights<'_>) {
-    for hand in in_hand.iter_mut().filter(|hand| !hand.is_empty()) {
-        if let Err(error) = reading::check(rights, &hand.partition.topic) {
-            *hand = InHand::failed(hand.partition.clone(), error);
+/// Resolves when the topic is no longer as it was known.
+pub(super) async fn changed(shared: &Shared, topic: &TopicName, known: TopicShape) {
+    let mut changes = shared.feed.changed();
+    let is_changed = || TopicShape::of(&shared.feed, topic.as_str()) != Some(known);
+    changes.mark_unchanged();
+    while !is_changed() {
+        if changes.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+        if !is_changed() {
+            sleep(LOOK_PAUSE).await;
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use thalweg_record::BatchBuilder;
-    use thalweg_routes::Wanted;
-    use thalweg_types::{CompressionType, ErrorCode, LeaderEpoch, Offset, Timestamp};
-
-    use super::*;
-    use thalweg_routes::Fetched;
-
-    fn partition(index: i32) -> FetchPartition {
-        FetchPartition {
-            topic: TopicName::new("orders").unwrap(),
-            partition: PartitionIndex(index),
-            wanted: Wanted {
-                offset: Offset::ZERO,
-                max_bytes: 1_000,
-                reader_epoch: LeaderEpoch::NONE,
-            },
-        }
-    }
-
-    fn name(index: i32) -> (TopicName, PartitionIndex) {
-        (partition(index).topic, PartitionIndex(index))
-    }
-
-    fn one_record() -> Fetched {
-        let mut builder = BatchBuilder::new(CompressionType::None);
-        builder.push(Timestamp(1), None, Some(b"a"), &[]).unwrap();
-        let batch = builder.finish().unwrap().freeze();
-        Fetched { batches: vec![batch], ..nothing() }
-    }
-
-    fn nothing() -> Fetched {
-        Fetched {
-            high_watermark: Offset(1),
-            last_stable_offset: Offset(1),
-            log_start_offset: Offset::ZERO,
-            batches: Vec::new(),
-            aborted: Vec::new(),
-            read_at: None,
-        }
-    }
-
-    #[tokio::test]
-    async fn what_has_sent_something_goes_behind_the_others_and_what_has_failed_is_left_out() {
-        let mut reader = Reader::new(Terms {
-            form: Form::Records,
-            isolation: IsolationLevel::ReadUncommitted,
-            rack: String::new(),
-            min_bytes: 1,
-            max_bytes: 1_000,
-            max_wait: Duration::ZERO,
-            leader_wait_max: Duration::MAX,
-        });
-        reader.partitions = (0..4).map(partition).collect();
-        reader.leaderless = (2..4).map(|index| (name(index), Instant::now())).collect();
-        let results = [
-            Ok(one_record()),
-            Err(ErrorCode::OffsetOutOfRange.into()),
-            Err(ErrorCode::LeaderNotAvailable.into()),
-            Ok(nothing()),
-        ];
-        let fetched = (0..4).map(partition).zip(results).map(|(asked, result)| FetchedPartition {
-            topic: asked.topic,
-            partition: asked.partition,
-            result,
-            origin: None,
-        });
-        let mut in_hand = VecDeque::new();
-        reader.take(fetched.collect(), &mut in_hand);
-        assert_eq!(reader.leaderless.keys().collect::<Vec<_>>(), [&name(2)]);
-        let (pieces, _) = reader.next_pieces(&mut in_hand, 1_000).await;
-        let told = pieces.iter().map(|one| (one.answer.partition, one.answer.error.is_some()));
-        assert_eq!(told.collect::<Vec<_>>(), [(0, false), (1, true)]);
-        let next = reader.partitions.iter().map(|one| (one.partition.0, one.wanted.offset.0));
-        assert_eq!(next.collect::<Vec<_>>(), [(2, 0), (3, 0), (0, 1)]);
+/// Never resolves if there is no future.
+pub(super) async fn or_never<T>(future: Option<impl Future<Output = T>>) -> T {
+    match future {
+        Some(future) => future.await,
+        None => std::future::pending().await,
     }
 }

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use thalweg_record::{BatchBuilder, RecordHeader, control_batch, stamp};
 use thalweg_types::{
+    PartitionIndex,
     AbortedRange, CoordinatorEpoch, LeaderEpoch, Marker, ProducerEpoch, ProducerId, Sequence,
     Timestamp, TransactionProtocol, TransactionResult,
 };
@@ -161,7 +162,7 @@ fn assert_transcoded_as_generated(log: &[Bytes], hidden: &Hidden, from: Offset, 
     while !transcoder.is_empty() {
         let from = transcoder.next_offset;
         let decoded = as_records(log, hidden, from, budget).unwrap();
-        let taken = transcoder.take_here(budget, usize::MAX);
+        let taken = transcoder.take_here(Limits { bytes: budget, first_bytes: usize::MAX, count: usize::MAX });
         assert!(taken.error.is_none(), "{taken:?}");
         assert_eq!((taken.offsets, taken.bytes), (offsets(&decoded), decoded.bytes));
         assert_eq!(transcoder.next_offset, decoded.next_offset.unwrap_or(from));
@@ -220,8 +221,9 @@ async fn the_transcoder_gives_the_records_before_a_damaged_batch_and_then_ends()
     let log = vec![batch(CompressionType::None, 0, 1_000), damaged];
     assert!(is_heavy(&log));
     let mut transcoder = Transcoder::new(log, Hidden::default(), PartitionIndex(0), Offset(995));
-    assert_eq!(transcoder.take(usize::MAX, 2).await.offsets, [995, 996]);
-    let rest = transcoder.take(usize::MAX, usize::MAX).await;
+    let all = Limits { bytes: usize::MAX, first_bytes: usize::MAX, count: usize::MAX };
+    assert_eq!(transcoder.take(Limits { count: 2, ..all }).await.offsets, [995, 996]);
+    let rest = transcoder.take(all).await;
     assert_eq!(rest.offsets, [997, 998, 999]);
     assert_eq!(rest.error.unwrap().code, thalweg_types::ErrorCode::CorruptMessage);
     assert!(transcoder.is_empty());

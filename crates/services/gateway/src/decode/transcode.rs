@@ -4,14 +4,16 @@
 
 use std::collections::VecDeque;
 use std::sync::LazyLock;
+use std::time::Instant;
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_varint, encoded_len_varint};
 use thalweg_record::{BatchError, BatchHeader, Batches, DecompressLimits, Record, RecordsCursor};
 use thalweg_rpc::Error;
-use thalweg_types::{CompressionType, ErrorCode, Offset, PartitionIndex};
+use thalweg_types::{CompressionType, ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use tokio::sync::Semaphore;
 
+use super::matching::{Matching, Scanned, Verdict};
 use super::{Hidden, RECORD_OVERHEAD_BYTES, is_heavy, undecodable};
 use crate::convert;
 use crate::shared::processors;
@@ -42,10 +44,25 @@ pub(crate) struct Transcoder {
     is_heavy: bool,
     /// Was found by a look at the next record, and is reported when that is taken.
     failure: Option<BatchError>,
-    /// Everything before it has been taken, or is hidden.
+    /// The last record that the filter has let through. It is not asked again.
+    matched: Offset,
+    /// Everything before it has been taken, or is hidden, or does not match.
     pub(crate) next_offset: Offset,
-    /// The batches that begin here or later are left out.
+    /// Of the batch that has the offset before that.
+    pub(crate) epoch: LeaderEpoch,
+    /// The records from here on are left out.
     pub(crate) end_offset: Offset,
+    pub(crate) matching: Option<Matching>,
+    pub(crate) scanned: Scanned,
+}
+
+/// Of the records that are taken at once.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) bytes: usize,
+    /// The first record may take so many instead.
+    pub(crate) first_bytes: usize,
+    pub(crate) count: usize,
 }
 
 /// Some records, ready to be sent.
@@ -68,7 +85,6 @@ impl Transcoder {
     ) -> Self {
         runs.retain(|run| !run.is_empty());
         let (is_heavy, runs) = (is_heavy(&runs), runs.into());
-        let (next_offset, end_offset) = (from, Offset(i64::MAX));
         Self {
             is_heavy,
             runs,
@@ -76,18 +92,22 @@ impl Transcoder {
             hidden,
             partition,
             failure: None,
-            next_offset,
-            end_offset,
+            matched: Offset::NONE,
+            next_offset: from,
+            epoch: LeaderEpoch::NONE,
+            end_offset: Offset::MAX,
+            matching: None,
+            scanned: Scanned::default(),
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.runs.is_empty() && self.open.is_none()
+        self.runs.is_empty() && self.open.is_none() && self.failure.is_none()
     }
 
-    /// The next records within both limits, but at least one if there is one.
-    pub(crate) async fn take(&mut self, budget_bytes: usize, count_max: usize) -> Transcoded {
-        let taken = self.work(move |it| it.take_here(budget_bytes, count_max)).await;
+    /// The next records. A filter may run out of time before it has found one.
+    pub(crate) async fn take(&mut self, limits: Limits) -> Transcoded {
+        let taken = self.work(move |it| it.take_here(limits)).await;
         taken.unwrap_or_else(|| Transcoded {
             error: Some(ErrorCode::UnknownServerError.into()),
             ..Transcoded::default()
@@ -98,8 +118,8 @@ impl Transcoder {
     pub(crate) async fn next_bytes(&mut self) -> usize {
         // The record is nearly always in a batch that is open already, and then this is little work.
         let bytes = match self.open {
-            Some(_) => Some(self.next_bytes_here()),
-            None => self.work(Self::next_bytes_here).await,
+            Some(_) if self.matching.is_none() => Some(self.next_bytes_here()),
+            _ => self.work(Self::next_bytes_here).await,
         };
         bytes.unwrap_or(0)
     }
@@ -114,7 +134,7 @@ impl Transcoder {
 
     /// Whether its work waits for a thread.
     pub(crate) fn is_heavy(&self) -> bool {
-        self.is_heavy
+        self.is_heavy || self.matching.is_some()
     }
 
     /// `None` after a panic.
@@ -122,7 +142,7 @@ impl Transcoder {
         &mut self,
         work: impl FnOnce(&mut Self) -> T + Send + 'static,
     ) -> Option<T> {
-        if !self.is_heavy {
+        if !self.is_heavy() {
             return Some(work(self));
         }
         let turn = HEAVY_WORK.acquire().await;
@@ -135,6 +155,9 @@ impl Transcoder {
     }
 
     fn next_bytes_here(&mut self) -> usize {
+        if self.failure.is_some() {
+            return 0;
+        }
         let mut bytes = 0;
         let found = self.read_while(|record, _| {
             bytes = charged_bytes(record);
@@ -145,31 +168,33 @@ impl Transcoder {
     }
 
     /// Like [`take`](Self::take), on this thread.
-    pub(crate) fn take_here(&mut self, budget_bytes: usize, count_max: usize) -> Transcoded {
+    pub(crate) fn take_here(&mut self, limits: Limits) -> Transcoded {
         let open_bytes = self.open.as_ref().map_or(0, RecordsCursor::size_bytes);
         let stored_bytes = open_bytes + self.runs.iter().map(Bytes::len).sum::<usize>();
         // Whole offsets and timestamps take more room than the deltas in a batch.
-        let capacity = budget_bytes.min(stored_bytes + stored_bytes / 4);
+        let capacity = if self.matching.is_some() { 0 } else { limits.bytes.min(stored_bytes + stored_bytes / 4) };
         let mut taken = Transcoded { encoded: Vec::with_capacity(capacity), ..Default::default() };
         let filled = self.failure.take().map_or(Ok(()), Err);
-        if let Err(error) = filled.and_then(|()| self.fill(&mut taken, budget_bytes, count_max)) {
+        if let Err(error) = filled.and_then(|()| self.fill(&mut taken, limits)) {
             taken.error = Some(undecodable(self.next_offset, &error));
             self.runs.clear();
         }
         taken
     }
 
-    fn fill(
-        &mut self,
-        taken: &mut Transcoded,
-        budget_bytes: usize,
-        count_max: usize,
-    ) -> Result<(), BatchError> {
+    fn fill(&mut self, taken: &mut Transcoded, limits: Limits) -> Result<(), BatchError> {
         let partition = self.partition.0.into();
-        self.read_while(|record, header| {
-            let bytes = taken.bytes + charged_bytes(record);
-            if taken.bytes > 0 && (bytes > budget_bytes || taken.offsets.len() >= count_max) {
+        let (decoding, mut decoded) = (self.matching.clone().filter(|it| it.decodes), Vec::new());
+        let filled = self.read_while(|record, header| {
+            let mut bytes = taken.bytes + charged_bytes(record);
+            let bytes_max = if taken.bytes == 0 { limits.first_bytes } else { limits.bytes };
+            if bytes > bytes_max || taken.offsets.len() >= limits.count {
                 return false;
+            }
+            if let Some(matching) = &decoding {
+                let parts = matching.decode(record);
+                bytes += parts.iter().flatten().flatten().map(|it| it.json.len()).sum::<usize>();
+                decoded.push(parts);
             }
             let timestamp_type = convert::timestamp_type(header.attributes.timestamp_type()) as i64;
             let leader_epoch = header.leader_epoch.0.into();
@@ -179,7 +204,9 @@ impl Transcoder {
             taken.offsets.push(record.offset.0);
             taken.bytes = bytes;
             true
-        })
+        });
+        self.scanned.decoded = decoded;
+        filled
     }
 
     /// Offers the reader's next records to `take`, and stops before the first that it declines.
@@ -188,26 +215,56 @@ impl Transcoder {
         &mut self,
         mut take: impl FnMut(&Record<'_>, &BatchHeader) -> bool,
     ) -> Result<(), BatchError> {
+        let began = self.matching.as_ref().map(|_| Instant::now());
+        let first_offset = self.next_offset;
         while let Some(mut cursor) = self.next_visible()? {
-            let header = *cursor.header();
+            let (header, mut is_at_end) = (*cursor.header(), false);
             cursor.read_while(|record| {
                 if record.offset < self.next_offset {
                     return true;
                 }
-                let is_taken = take(record, &header);
-                if is_taken {
-                    self.next_offset = Offset(record.offset.0.saturating_add(1));
+                is_at_end = record.offset >= self.end_offset;
+                let verdict = match &self.matching {
+                    _ if is_at_end => Verdict::Later,
+                    Some(matching) if record.offset != self.matched => {
+                        // Each call gets on, however slow its filter is.
+                        let began = began.filter(|_| self.next_offset > first_offset);
+                        matching.judge(self.partition, record, began, &mut self.scanned)
+                    }
+                    _ => Verdict::Yes,
+                };
+                if verdict == Verdict::Yes {
+                    self.matched = record.offset;
                 }
-                is_taken
+                let is_passed = verdict == Verdict::No || (verdict == Verdict::Yes && take(record, &header));
+                if is_passed {
+                    (self.next_offset, self.epoch) = (Offset(record.offset.0.saturating_add(1)), header.leader_epoch);
+                }
+                is_passed
             })?;
-            if !cursor.is_at_end() {
+            if is_at_end {
+                self.end();
+            } else if cursor.is_at_end() {
+                // Compaction may have removed the batch's last records.
+                self.pass(&header);
+            } else {
                 self.open = Some(cursor);
                 break;
             }
-            // Compaction may have removed the batch's last records.
-            self.next_offset = self.next_offset.max(header.next_offset());
         }
+        self.scanned.time += began.map(|it| it.elapsed()).unwrap_or_default();
         Ok(())
+    }
+
+    fn pass(&mut self, header: &BatchHeader) {
+        if header.next_offset() > self.next_offset {
+            (self.next_offset, self.epoch) = (header.next_offset().min(self.end_offset), header.leader_epoch);
+        }
+    }
+
+    fn end(&mut self) {
+        self.next_offset = self.next_offset.max(self.end_offset);
+        self.runs.clear();
     }
 
     /// Takes the open batch, or opens the next one that has records for the reader.
@@ -218,18 +275,18 @@ impl Transcoder {
         while let Some(mut run) = self.runs.pop_front() {
             let Some((header, _)) = Batches::new(&run).next().transpose()? else { continue };
             if header.base_offset >= self.end_offset {
-                self.next_offset = self.next_offset.max(self.end_offset);
-                self.runs.clear();
+                self.end();
                 break;
             }
             let batch = run.split_to(header.size_bytes());
+            self.scanned.bytes += batch.len();
             if !run.is_empty() {
                 self.runs.push_front(run);
             }
             if header.next_offset() > self.next_offset && !self.hidden.covers(&header) {
                 return RecordsCursor::open(&batch, &DecompressLimits::default()).map(Some);
             }
-            self.next_offset = self.next_offset.max(header.next_offset());
+            self.pass(&header);
         }
         Ok(None)
     }

@@ -1,20 +1,18 @@
 //! Pages over logs in memory, with any batches, gaps, limits and interruptions.
 
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use thalweg_filter::{Decoders, Filter};
 use thalweg_proto::consumer::v1 as proto;
 use thalweg_record::{BatchBuilder, BatchHeader};
-use thalweg_routes::{FetchPartition, Fetched};
-use thalweg_types::{
-    CompressionType, ErrorCode, IsolationLevel, Offset, PartitionIndex, Timestamp, TopicName,
-    TopicPartition,
-};
+use thalweg_types::{CompressionType, Offset, PartitionIndex, Timestamp, TopicName, TopicPartition};
 
-use super::lane::Lane;
 use super::page::{Order, Page, Terms};
+use super::range::Range;
+use crate::consumer::reader::Piece;
+use crate::decode::{self, Hidden, Matching, Transcoder};
 
 /// Partition, offset and timestamp.
 type Place = (i32, i64, i64);
@@ -62,51 +60,44 @@ impl Log {
         log
     }
 
-    fn fetch(&self, asked: &FetchPartition, count: usize) -> Result<Fetched, thalweg_rpc::Error> {
-        let from = asked.wanted.offset;
-        if !(self.start..=self.end).contains(&from.0) {
-            return Err(ErrorCode::OffsetOutOfRange.into());
-        }
-        let is_behind = |it: &&Bytes| BatchHeader::parse(it).expect("valid").next_offset() <= from;
-        Ok(Fetched {
-            high_watermark: Offset(self.end),
-            last_stable_offset: Offset(self.end),
-            log_start_offset: Offset(self.start),
-            batches: self.batches.iter().skip_while(is_behind).take(count).cloned().collect(),
-            aborted: Vec::new(),
-            read_at: None,
-        })
+    /// What a reader makes of so many batches.
+    fn piece(&self, partition: i32, offsets: std::ops::Range<Offset>, count: usize, limits: decode::Limits) -> Piece {
+        assert!((self.start..self.end).contains(&offsets.start.0));
+        let is_behind = |it: &&Bytes| BatchHeader::parse(it).expect("valid").next_offset() <= offsets.start;
+        let batches = self.batches.iter().skip_while(is_behind).take(count).cloned().collect();
+        let mut transcoder = Transcoder::new(batches, Hidden::default(), PartitionIndex(partition), offsets.start);
+        let filter = Arc::new(Filter::new(None, "wanted", "").expect("valid"));
+        transcoder.matching = Some(Matching { filter, decoders: Decoders::default(), decodes: false });
+        transcoder.end_offset = offsets.end;
+        let records = transcoder.take_here(limits).encoded.into();
+        let (topic, next_offset) = ("t".to_owned(), transcoder.next_offset.0);
+        let answer = proto::FetchedPartition { topic, partition, next_offset, ..Default::default() };
+        Piece { answer, records, scanned: transcoder.scanned, ..Piece::default() }
     }
 }
 
 fn call(logs: &[Log], ranges: &[proto::SearchRange], limits: Limits) -> proto::SearchResponse {
     let Limits { order, records_max, bytes_max, batches_max, is_hurried } = limits;
-    let (filter, decoders) = (Filter::new(None, "wanted", "").expect("valid"), Decoders::default());
-    let terms = Terms { filter, decoders, decodes: false, order, records_max, bytes_max };
-    let lane = |range: &proto::SearchRange| {
+    let terms = Terms { order, records_max, bytes_max };
+    let range = |range: &proto::SearchRange| {
         let topic = TopicName::new("t").expect("valid");
         let name = TopicPartition { topic, partition: PartitionIndex(range.partition) };
-        Lane::new(name, range.start_offset, range.end_offset, &terms)
+        (name, Range::new(range.start_offset, range.end_offset, &terms))
     };
-    let lanes = ranges.iter().map(lane).collect();
-    let mut page = Page::new(terms, lanes);
-    while !(is_hurried && page.searched_offsets() > 0) {
-        for lane in page.lanes.iter_mut().filter(|lane| lane.needs_bounds()) {
-            let log = &logs[lane.name.partition.0 as usize];
-            lane.take_bounds(Ok([log.start, log.end]));
-        }
-        let due = page.due(40_000);
-        if page.has_ready() {
-            page.scan(Instant::now() + Duration::from_secs(if is_hurried { 0 } else { 60 }));
-            continue;
-        } else if due.is_empty() {
-            break;
-        }
-        for index in due {
-            let asked = page.lanes[index].next_fetch();
-            let fetched = logs[asked.partition.0 as usize].fetch(&asked, batches_max);
-            page.take(index, fetched, IsolationLevel::ReadUncommitted);
-        }
+    let ranges = ranges.iter().map(range).collect();
+    let mut page = Page::new(terms, ranges);
+    for (name, range) in &mut page.ranges {
+        let log = &logs[name.partition.0 as usize];
+        range.take_bounds(log.start..log.end);
+    }
+    while !(is_hurried && page.searched_offsets() > 0) && page.choose(40_000) {
+        let limits = decode::Limits { bytes: 500, first_bytes: 500, count: page.piece_records_max() };
+        let piece = |(name, range): (&TopicPartition, &Range)| {
+            let partition = name.partition.0;
+            Some(logs[partition as usize].piece(partition, range.aim()?.0, batches_max, limits))
+        };
+        let pieces: Vec<_> = page.ranges.iter().filter_map(piece).collect();
+        pieces.into_iter().for_each(|piece| page.take(piece).expect("valid"));
     }
     page.into_response()
 }

@@ -12,17 +12,18 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use thalweg_routes::{FetchCall, FetchPartition, FetchedPartition};
+use thalweg_routes::{FetchCall, Fetched, FetchedPartition};
 use thalweg_rpc::Error;
 use thalweg_rpc::unsent::{Lease, Share};
-use thalweg_types::{Caller, IsolationLevel};
+use thalweg_types::{Caller, TopicPartition};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
 
-use super::fetched::InHand;
-use super::reading;
+use super::in_hand::InHand;
+use super::{Terms, or_never, permitted};
 use crate::room::Room;
 use crate::shared::Shared;
+use crate::turns::Turn;
 
 const KEPT_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -37,7 +38,7 @@ const FAST_BYTES_MAX: usize = 3 << 20;
 const FREE_PARTS: usize = 8;
 
 /// The wait of a fetch that holds a turn or memory. It is not zero, because only a waiting fetch passes over a silent broker.
-const BRIEF_WAIT: Duration = Duration::from_millis(1);
+pub(super) const BRIEF_WAIT: Duration = Duration::from_millis(1);
 
 pub(super) struct Hands {
     shared: Arc<Shared>,
@@ -69,13 +70,16 @@ struct Claims {
     turn: Option<OwnedSemaphorePermit>,
     /// The memory of compressed records while they wait for a thread.
     work: Option<Lease>,
+    /// For a filter.
+    thread: Option<Turn>,
 }
 
 /// The result of [`Hands::fetch`], for [`Hands::accept`].
 pub(super) struct Brought {
     fetched: Result<Vec<FetchedPartition>, Error>,
     claims: Claims,
-    isolation: IsolationLevel,
+    /// The memory of what was fetched ahead.
+    _ahead: Option<Share>,
 }
 
 impl Hands {
@@ -96,17 +100,41 @@ impl Hands {
 
     // ------------------------------------------------------------------- Fetching
 
+    /// How many bytes to fetch now, if any. With records in hand, only a fast stream fetches, and it gets the memory for that first.
+    pub(super) fn plan(&mut self, terms: &Terms, wanted_bytes: usize) -> Option<(usize, Option<Share>)> {
+        let outlet = &self.room.outlet;
+        let is_fast = terms.is_stream && outlet.is_fast() && outlet.is_plentiful();
+        let mut bytes = terms.max_bytes;
+        if is_fast {
+            bytes = bytes.max(FAST_BYTES_MAX.min(FAST_MESSAGES * bytes));
+        }
+        if terms.is_paced {
+            bytes = bytes.min((self.kept().free_bytes() / FREE_PARTS).max(FETCH_BYTES_MIN));
+        }
+        if self.list.is_empty() {
+            return (wanted_bytes > 0).then(|| (bytes.min(wanted_bytes), None));
+        }
+        if !is_fast || terms.is_paced || wanted_bytes < self.held_bytes() + bytes {
+            return None;
+        }
+        let mut share = self.shared.budgets.read_ahead.share(&self.caller.identity.principal);
+        // Half of the memory is left to the records in hand of slow readers, who would otherwise fetch theirs again and again.
+        (share.free_bytes() > 4 * bytes && share.try_resize(bytes)).then_some((bytes, Some(share)))
+    }
+
     /// Fetches no more than the next message may hold, unless the reader is fast. A stream first waits until its client has room. The future may be dropped.
     pub(super) fn fetch(
         &self,
         mut call: FetchCall,
-        is_stream: bool,
+        terms: &Terms,
+        ahead: Option<Share>,
     ) -> impl Future<Output = Brought> + use<> {
         let (shared, caller) = (Arc::clone(&self.shared), Arc::clone(&self.caller));
         let (room, lack, is_behind) = (self.room.clone(), self.lack, self.is_behind);
+        let (is_stream, matcher) = (terms.is_stream, terms.matcher.clone());
         async move {
             let (outlet, mut claims) = (&room.outlet, Claims::default());
-            loop {
+            while ahead.is_none() {
                 if is_stream {
                     room.ready().await;
                 }
@@ -138,39 +166,25 @@ impl Hands {
                 }
                 share
             });
-            let isolation = bounds.isolation;
-            Brought { fetched: reading::read(&shared, &caller, call).await, claims, isolation }
+            let fetched = permitted::read(&shared, &caller, call).await;
+            if let Some(matcher) = matcher.filter(|_| fetched.as_deref().is_ok_and(|it| size_bytes(it) > 0)) {
+                matcher.prepare().await;
+            }
+            Brought { fetched, claims, _ahead: ahead }
         }
     }
 
     /// The caller puts the results that it wants to send into the list.
     pub(super) fn accept(&mut self, brought: Brought) -> Result<Vec<FetchedPartition>, Error> {
-        let Brought { fetched, claims, isolation } = brought;
-        let fetched = fetched?;
-        (self.claims, self.lack, self.used_at) = (claims, None, Instant::now());
-        let mut results = fetched.iter().flat_map(|one| &one.result);
-        let bytes: usize = results.clone().flat_map(|it| &it.batches).map(|it| it.len()).sum();
-        self.shared.metrics.fetched_bytes.inc_by(bytes as u64);
-        // Finding the ends walks over all batches, and they matter only while memory is short.
-        self.is_behind = bytes > 0
-            && (self.room.outlet.is_plentiful()
-                || results
-                    .any(|it| it.end_offset().is_some_and(|end| end < it.readable_end(isolation))));
+        let fetched = brought.fetched?;
+        (self.claims, self.lack, self.used_at) = (brought.claims, None, Instant::now());
+        self.shared.metrics.fetched_bytes.inc_by(size_bytes(&fetched) as u64);
         Ok(fetched)
     }
 
-    /// How much a stream should fetch whose messages may have `message_bytes`.
-    pub(super) fn stream_bytes(&self, message_bytes: usize) -> usize {
-        if self.room.outlet.is_fast() && self.room.outlet.is_plentiful() {
-            message_bytes.max(FAST_BYTES_MAX.min(FAST_MESSAGES * message_bytes))
-        } else {
-            message_bytes
-        }
-    }
-
-    /// How much a reader should fetch that takes only a few records at a time.
-    pub(super) fn read_ahead_bytes(&mut self) -> usize {
-        (self.kept().free_bytes() / FREE_PARTS).max(FETCH_BYTES_MIN)
+    /// `has_more`: the last fetch has left records in the logs.
+    pub(super) fn note(&mut self, has_more: bool) {
+        self.is_behind = has_more || (!self.list.is_empty() && self.room.outlet.is_plentiful());
     }
 
     /// Whether a fetch is worth it before the client wants more.
@@ -185,15 +199,22 @@ impl Hands {
         self.claims.lease.is_some() || self.room.is_ready()
     }
 
+    pub(super) fn is_short(&self) -> bool {
+        matches!(self.lack, Some(Lack::Memory(..)))
+    }
+
     /// The memory for a message of the records in hand. After `None`, call [`Self::shed`] and fetch again.
-    pub(super) async fn lease(&mut self, wanted_bytes: usize) -> Option<Lease> {
+    pub(super) async fn lease(&mut self, wanted_bytes: usize, has_filter: bool) -> Option<Lease> {
         self.used_at = Instant::now();
         let is_heavy = self.list.iter().any(InHand::is_heavy);
         if is_heavy && self.claims.turn.is_none() && !self.keep() && !self.room.outlet.is_fast() {
             self.lack = Some(Lack::Turn);
             return None;
         }
-        let first_bytes = match self.list.iter_mut().find(|hand| !hand.is_empty()) {
+        if has_filter {
+            self.claims.thread = Some(self.shared.search_threads.take(&self.caller).await);
+        }
+        let first_bytes = match self.list.front_mut() {
             Some(hand) => hand.next_bytes().await,
             None => 0,
         };
@@ -217,8 +238,8 @@ impl Hands {
 
     // ------------------------------------------------------------------- Keeping
 
-    /// Call it before every wait. `may_send`: the next step is a message. Returns the partitions whose records were given back.
-    pub(super) fn shed(&mut self, may_send: bool) -> Vec<FetchPartition> {
+    /// `may_send`: the next step is a message. Returns the partitions whose records were given back.
+    pub(super) fn shed(&mut self, may_send: bool) -> Vec<TopicPartition> {
         if may_send && self.lack.is_none() && !self.list.is_empty() {
             return Vec::new();
         }
@@ -228,32 +249,26 @@ impl Hands {
             self.has_given_back &= self.list.is_empty();
             return Vec::new();
         }
-        // The first has had its turn.
-        self.list.rotate_left(1.min(self.list.len()));
-        let mut partitions = Vec::new();
-        self.list.retain_mut(|hand| {
-            if !hand.is_empty() {
-                hand.give_back(&*self.shared.broker, hand.partition.wanted.offset);
-                partitions.push(hand.partition.clone());
-            }
-            hand.is_empty()
-        });
         self.has_given_back = true;
+        let names = self.give_back(|_| true);
         self.keep();
-        partitions
+        names
+    }
+
+    pub(super) fn give_back(&mut self, is_meant: impl Fn(&TopicPartition) -> bool) -> Vec<TopicPartition> {
+        let (meant, others): (VecDeque<_>, _) = self.list.drain(..).partition(|it| is_meant(&it.name));
+        self.list = others;
+        meant.into_iter().map(|hand| hand.give_back(&*self.shared.broker)).collect()
     }
 
     /// When [`Self::shed`] is due at the latest.
-    pub(super) fn kept_until(&self) -> Option<Instant> {
-        self.list.iter().any(|hand| !hand.is_empty()).then(|| self.used_at + KEPT_TIME_MAX)
+    fn kept_until(&self) -> Option<Instant> {
+        (!self.list.is_empty()).then(|| self.used_at + KEPT_TIME_MAX)
     }
 
     /// Waits until then. Never resolves while no records are kept.
     pub(super) async fn overdue(&self) {
-        match self.kept_until() {
-            Some(until) => sleep_until(until).await,
-            None => std::future::pending().await,
-        }
+        or_never(self.kept_until().map(sleep_until)).await;
     }
 
     fn keep(&mut self) -> bool {
@@ -271,4 +286,15 @@ impl Hands {
     fn held_bytes(&self) -> usize {
         self.list.iter().map(InHand::held_bytes).sum()
     }
+}
+
+/// The next call of the same client goes on there.
+impl Drop for Hands {
+    fn drop(&mut self) {
+        self.give_back(|_| true);
+    }
+}
+
+fn size_bytes(fetched: &[FetchedPartition]) -> usize {
+    fetched.iter().flat_map(|one| &one.result).map(Fetched::size_bytes).sum()
 }

@@ -9,7 +9,6 @@ use thalweg_types::access::Operation::Read;
 use thalweg_types::{Caller, TopicName};
 use tokio::time::sleep;
 
-use super::fetch::size_bytes;
 use crate::rights::Refused;
 use crate::shared::{Shared, stopping_error};
 
@@ -88,7 +87,7 @@ async fn read_allowed(
     }
     let mut fetched = shared.broker.fetch(call).await?;
     // The permission may have been revoked during the wait.
-    for one in fetched.iter_mut().filter(|one| size_bytes(one) > 0) {
+    for one in fetched.iter_mut().filter(|one| one.result.as_ref().is_ok_and(|it| !it.batches.is_empty())) {
         if let Err(error) = check(rights, &one.topic) {
             one.result = Err(error);
         }
@@ -96,6 +95,6 @@ async fn read_allowed(
     Ok(refused.among(fetched))
 }
 
-pub(super) fn check(rights: Rights<'_>, topic: &TopicName) -> Result<(), Error> {
+pub(in crate::consumer) fn check(rights: Rights<'_>, topic: &TopicName) -> Result<(), Error> {
     Ok(rights.check(Read.on_topic(topic.as_str()))?)
 }
