@@ -58,9 +58,9 @@ macro_rules! catalogue {
                 matches!(self, Self::M107 | Self::M108)
             }
 
-            /// Whether it is a bug of the gateway, which the checker finds with real processes.
+            /// Whether it is a bug of the gateway, which its simulation finds, or the checker with real processes.
             pub fn is_of_gateways(self) -> bool {
-                matches!(self, Self::M134 | Self::M135)
+                (Self::M134..=Self::M138).contains(&self)
             }
 
             /// Whether it is a bug of a broker's or a controller's files, which only simulations with the real ones find.
@@ -207,6 +207,9 @@ catalogue! {
     M124 "Two members of one process may hold the same task.",
     M134 "A write succeeds although some of its batches have failed.",
     M135 "A gateway takes gRPC's retry of a write that no leader would recognise.",
+    M136 "A gateway grants the memory for a message although its budget is full.",
+    M137 "A call that waits for memory is not woken when some is freed.",
+    M138 "A reader goes on at its offset although an unclean election has replaced the records before it.",
 }
 
 /// Whether the given bug is planted on this thread. Combine it with a rule's condition, using `||`

@@ -5,4 +5,5 @@
 mod edge;
 mod nodes;
 mod routed;
+mod simulated;
 mod tap;

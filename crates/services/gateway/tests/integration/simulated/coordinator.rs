@@ -1,0 +1,174 @@
+//! The real rules of groups, hosted in memory. The world judges every offset that they store.
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use thalweg_group_core::request::ListGroups;
+use thalweg_group_core::response::ListedGroups;
+use thalweg_group_core::{
+    self as groups, GroupCall, GroupConfig, Groups, Now, Token, TopicFacts, Topics,
+};
+use thalweg_kafka::{Request, Response};
+use thalweg_kafka_coordination::{Cores, answer_group_call};
+use thalweg_routes::{ClientRef, CoordinatorKey, CoordinatorPort};
+use thalweg_rpc::Error;
+use thalweg_txn_core::{self as transactions, Producer, Refusal};
+use thalweg_types::{
+    ErrorCode, GroupId, Moment, NodeId, Offset, Timestamp, TopicId, TopicName, TopicPartition,
+    TransactionProtocol, TransactionalId, Uuid,
+};
+use tokio::time::sleep;
+
+use super::world::{SharedWorld, TOPICS, World};
+
+pub(super) struct Coordinator {
+    world: SharedWorld,
+    core: Mutex<Groups>,
+}
+
+struct Asking<'a>(&'a Coordinator, groups::Client);
+
+impl Coordinator {
+    pub(super) fn new(world: SharedWorld) -> Self {
+        let config = GroupConfig { consumer_heartbeat_interval_ms: 1_000, ..Default::default() };
+        let mut core = Groups::new(config);
+        let locked = world.lock();
+        core.start(&*locked, now(&locked));
+        drop(locked);
+        Self { world, core: Mutex::new(core) }
+    }
+
+    pub(super) fn advance(&self) {
+        let (world, mut core) = (self.world.lock(), self.core.lock());
+        core.handle_metadata(&*world, now(&world));
+        core.handle_deadline(&*world, now(&world));
+    }
+}
+
+fn now(world: &World) -> Now {
+    let ms = world.began.elapsed().as_millis();
+    Now::assumed(Moment(ms as u64), Timestamp(ms as i64))
+}
+
+impl CoordinatorPort for Coordinator {
+    fn call<'a>(
+        &'a self,
+        _: CoordinatorKey<'a>,
+        client: ClientRef,
+        request: Request,
+        version: i16,
+    ) -> BoxFuture<'a, Result<Response, Error>> {
+        let client = groups::Client { id: "".into(), host: "".into(), claim: client.claim };
+        let [there, back] = [(); 2].map(|()| self.world.lock().dice.delay());
+        Box::pin(async move {
+            sleep(there).await;
+            let response =
+                Box::pin(answer_group_call(&Asking(self, client), version, request)).await;
+            sleep(back).await;
+            Ok(response.unwrap())
+        })
+    }
+
+    fn call_each(
+        &self,
+        _: ClientRef,
+        _: Request,
+        _: i16,
+    ) -> BoxFuture<'_, Vec<(NodeId, Result<Response, Error>)>> {
+        unreachable!()
+    }
+}
+
+impl Topics for World {
+    fn topic(&self, name: &str) -> Option<TopicFacts> {
+        let topic = TOPICS.iter().position(|it| *it == name)?;
+        let partitions = self.topics[topic].partition_count as i32;
+        (partitions > 0).then(|| TopicFacts { id: self.id_of(topic, 0).topic_id, partitions })
+    }
+
+    fn name_of(&self, id: TopicId) -> Option<TopicName> {
+        let name =
+            TOPICS.into_iter().find(|name| self.topic(name).is_some_and(|it| it.id == id))?;
+        TopicName::new(name).ok()
+    }
+
+    /// No member has a pattern.
+    fn for_each_name(&self, _: &mut dyn FnMut(&TopicName)) {}
+}
+
+impl Cores for Asking<'_> {
+    /// The consumer protocol answers every call at once.
+    async fn ask_group(&self, group: &str, request: groups::Request) -> groups::Response {
+        let mut world = self.0.world.lock();
+        let call =
+            GroupCall { token: Token(0), client: self.1.clone(), fresh: Uuid::ZERO, request };
+        let mut effects = self.0.core.lock().handle(call, &*world, now(&world));
+        for record in effects.records {
+            if let groups::Record::Offset(key, Some(stored)) = record {
+                world.commit(group, key.partition.0 as usize, stored.offset.0);
+            }
+        }
+        effects.answers.pop().unwrap().1
+    }
+
+    fn topic(&self, name: &str) -> Option<TopicFacts> {
+        self.0.world.lock().topic(name)
+    }
+
+    // Members need none of the rest.
+
+    async fn ask_groups(
+        &self,
+        _: Vec<GroupId>,
+        _: fn(Vec<GroupId>) -> groups::Request,
+    ) -> Vec<groups::Response> {
+        unreachable!()
+    }
+
+    async fn list_groups(&self, _: ListGroups) -> ListedGroups {
+        unreachable!()
+    }
+
+    fn group_operations(&self, _: bool) -> i32 {
+        unreachable!()
+    }
+
+    async fn log_end(&self, _: TopicPartition) -> Option<Offset> {
+        unreachable!()
+    }
+
+    async fn make_offsets_topic(&self) -> i32 {
+        unreachable!()
+    }
+
+    fn offsets_partition(&self, _: &str) -> Option<TopicPartition> {
+        unreachable!()
+    }
+
+    async fn ask_transaction(&self, _: transactions::Request) -> transactions::Response {
+        unreachable!()
+    }
+
+    async fn verify(
+        &self,
+        _: TransactionalId,
+        _: Producer,
+        _: TopicPartition,
+        _: TransactionProtocol,
+    ) -> Result<(), ErrorCode> {
+        unreachable!()
+    }
+
+    async fn describe_transactions(
+        &self,
+        _: Vec<TransactionalId>,
+    ) -> Vec<(TransactionalId, Result<transactions::response::Described, Refusal>)> {
+        unreachable!()
+    }
+
+    async fn list_transactions(
+        &self,
+        _: transactions::request::List,
+    ) -> Result<transactions::response::Listed, ErrorCode> {
+        unreachable!()
+    }
+}
